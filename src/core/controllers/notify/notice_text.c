@@ -29,80 +29,73 @@ struct draft {
 
 /* ---- plain text ------------------------------------------------------------------------------ */
 
-static int write_line(struct buf *b, const char *label, const char *value) {
-    return value && value[0] ? buf_printf(b, "%s: %s\n", label, value) : 0;
+static void write_line(struct buf_writer *b, const char *label, const char *value) {
+    if (value && value[0])
+        BUF_WRITER_PRINT(b, "%s: %s\n", label, value);
 }
 
-static int write_headline(const struct notice_words *w, struct buf *b) {
-    return buf_printf(b, "%s%s%s", w->headline, w->why[0] ? ": " : "", w->why);
+static void write_headline(const struct notice_words *w, struct buf_writer *b) {
+    BUF_WRITER_PRINT(b, "%s%s%s", w->headline, w->why[0] ? ": " : "", w->why);
 }
 
-static int write_caller(const notice *x, const struct notice_words *w, struct buf *b) {
-    int r = write_line(b, "started by", x->started_by);
-
-    return r == 0 ? write_line(b, "parameters", w->params) : r;
+static void write_caller(const notice *x, const struct notice_words *w, struct buf_writer *b) {
+    write_line(b, "started by", x->started_by);
+    write_line(b, "parameters", w->params);
 }
 
-static int write_members(const struct draft *d, struct buf *b) {
-    int r = notice_members_count(d->x) > 0 ? buf_append_str(b, "\nThe other events:\n") : 0;
-
-    for (size_t i = 0; r == 0 && i < notice_members_count(d->x); i++) {
+static void write_members(const struct draft *d, struct buf_writer *b) {
+    if (notice_members_count(d->x) > 0)
+        BUF_WRITER_PRINT(b, "\nThe other events:\n");
+    for (size_t i = 0; i < notice_members_count(d->x); i++) {
         struct notice_words w;
 
-        r = notice_words(d->origin, d->x->members->events[i], d->arena, &w);
-        if (r == 0)
-            r = write_headline(&w, b);
-        if (r == 0)
-            r = w.host[0] ? buf_printf(b, " (host %s)\n", w.host) : buf_append_str(b, "\n");
-        if (r == 0)
-            r = write_caller(d->x->members->events[i], &w, b);
+        BUF_WRITER_DO(b, notice_words(d->origin, d->x->members->events[i], d->arena, &w));
+        if (b->error != 0)
+            return;
+        write_headline(&w, b);
+        if (w.host[0])
+            BUF_WRITER_PRINT(b, " (host %s)", w.host);
+        BUF_WRITER_PRINT(b, "\n");
+        write_caller(d->x->members->events[i], &w, b);
     }
-    return r;
 }
 
 /* Appends the details to @b, one per line. */
-static int write_details(const struct draft *d, struct buf *b) {
+static void write_details(const struct draft *d, struct buf_writer *b) {
     char id[JOB_ID_BYTES_MAX], at[CIVIL_TEXT_BYTES];
     const notice *x = d->x;
-    int r = 0;
 
     if (x->failures > 1 && x->stall == 0 && !x->single_run)
-        r = buf_printf(b, "%" PRIu64 " consecutive %s have failed\n", x->failures,
-                       x->circuit ? "attempts" : "runs");
-    if (r == 0)
-        r = write_line(b, "cluster", d->origin->cluster_name);
-    if (r == 0)
-        r = write_line(b, "host", d->words.host);
-    if (r == 0)
-        r = write_line(b, "command", d->command);
-    if (r == 0)
-        r = write_caller(x, &d->words, b);
-    if (r == 0 && x->tick_s > 0)
-        r = write_line(b, "tick", civil_print(x->tick_s, "Z", at));
-    if (r == 0 && x->last_success_ms != 0)
-        r = write_line(b, "last success",
-                       x->last_success_ms > 0 ? civil_print(x->last_success_ms / 1000, "Z", at)
-                                              : "none");
-    if (r == 0 && x->job_seq > 0) {
+        BUF_WRITER_PRINT(b, "%" PRIu64 " consecutive %s have failed\n", x->failures,
+                         x->circuit ? "attempts" : "runs");
+    write_line(b, "cluster", d->origin->cluster_name);
+    write_line(b, "host", d->words.host);
+    write_line(b, "command", d->command);
+    write_caller(x, &d->words, b);
+    if (x->tick_s > 0)
+        write_line(b, "tick", civil_print(x->tick_s, "Z", at));
+    if (x->last_success_ms != 0)
+        write_line(b, "last success",
+                   x->last_success_ms > 0 ? civil_print(x->last_success_ms / 1000, "Z", at)
+                                          : "none");
+    if (x->job_seq > 0) {
         job_id_format(x->job_seq, id);
-        r = buf_printf(b, "%s: %s, ", notice_is_rollup(x) ? "first job" : "job", id);
-        if (r == 0 && x->attempt > 0)
-            r = buf_printf(b, "attempt %" PRIu32 ", ", x->attempt);
-        if (r == 0 && x->step[0])
-            r = buf_printf(b, "step %s\ndetails: chronos workflow get %s\n", x->step,
-                           d->words.run_id);
-        else if (r == 0)
-            r = buf_printf(b, "queue %s\ndetails: chronos job get %s\n", x->queue, id);
-        if (r == 0)
-            r = write_line(b, "rerun", d->words.rerun);
-    } else if (r == 0 && x->schedule[0]) {
-        r = buf_printf(b, "details: chronos schedule get %s\n", x->schedule);
-    } else if (r == 0 && x->circuit) {
-        r = buf_printf(b, "details: chronos queue get %s\n", x->queue);
-    } else if (r == 0 && x->alarm[0]) {
-        r = write_line(b, "details", "chronos status");
+        BUF_WRITER_PRINT(b, "%s: %s, ", notice_is_rollup(x) ? "first job" : "job", id);
+        if (x->attempt > 0)
+            BUF_WRITER_PRINT(b, "attempt %" PRIu32 ", ", x->attempt);
+        if (x->step[0])
+            BUF_WRITER_PRINT(b, "step %s\ndetails: chronos workflow get %s\n", x->step,
+                             d->words.run_id);
+        else
+            BUF_WRITER_PRINT(b, "queue %s\ndetails: chronos job get %s\n", x->queue, id);
+        write_line(b, "rerun", d->words.rerun);
+    } else if (x->schedule[0]) {
+        BUF_WRITER_PRINT(b, "details: chronos schedule get %s\n", x->schedule);
+    } else if (x->circuit) {
+        BUF_WRITER_PRINT(b, "details: chronos queue get %s\n", x->queue);
+    } else if (x->alarm[0]) {
+        write_line(b, "details", "chronos status");
     }
-    return r;
 }
 
 /* ---- email ----------------------------------------------------------------------------------- */
@@ -120,29 +113,25 @@ static char *subject_of(const struct draft *d) {
                         d->command[shown] ? "..." : "");
 }
 
-static int write_output_heading(const notice *x, struct buf *b) {
+static void write_output(const notice *x, struct buf_writer *b) {
     if (x->event != (int32_t) FSM_NOTICE_OUTPUT)
-        return buf_append_str(b, "\nLast lines of output:\n\n");
-    if (x->output_bytes <= x->output.len)
-        return buf_append_str(b, "\nOutput:\n\n");
-    return buf_printf(b, "\nThe last %zu of %" PRIu64 " bytes of output:\n\n", x->output.len,
-                      x->output_bytes);
+        BUF_WRITER_PRINT(b, "\nLast lines of output:\n\n");
+    else if (x->output_bytes <= x->output.len)
+        BUF_WRITER_PRINT(b, "\nOutput:\n\n");
+    else
+        BUF_WRITER_PRINT(b, "\nThe last %zu of %" PRIu64 " bytes of output:\n\n", x->output.len,
+                         x->output_bytes);
+    BUF_WRITER_DO(b, buf_append(&b->buf, x->output.data, x->output.len));
 }
 
-static int write_mail(const struct draft *d, struct buf *b) {
-    int r = write_headline(&d->words, b);
-
-    if (r == 0)
-        r = buf_append_str(b, "\n");
-    if (r == 0)
-        r = write_details(d, b);
-    if (r == 0)
-        r = write_line(b, "dashboard", d->words.url);
-    if (r == 0 && d->x->output.len > 0)
-        r = write_output_heading(d->x, b);
-    if (r == 0 && d->x->output.len > 0)
-        r = buf_append(b, d->x->output.data, d->x->output.len);
-    return r == 0 ? write_members(d, b) : r;
+static void write_mail(const struct draft *d, struct buf_writer *b) {
+    write_headline(&d->words, b);
+    BUF_WRITER_PRINT(b, "\n");
+    write_details(d, b);
+    write_line(b, "dashboard", d->words.url);
+    if (d->x->output.len > 0)
+        write_output(d->x, b);
+    write_members(d, b);
 }
 
 /* ---- chat ------------------------------------------------------------------------------------ */
@@ -161,24 +150,24 @@ static bool is_mention(struct slice text) {
 /* Appends @text between the markers @open and @close, unless it is empty. Escapes "&", "<" and ">",
  * which are markup in Slack even within code. Otherwise a job's output could mention every member
  * of a channel. */
-static int write_escaped(struct buf *b, const char *open, struct slice text, const char *close) {
-    int r;
-
+static void write_escaped(struct buf_writer *b, const char *open, struct slice text,
+                          const char *close) {
     if (text.len == 0)
-        return 0;
-    r = buf_append_str(b, open);
-    for (size_t i = 0; r == 0 && i < text.len; i++) {
-        char c = (char) text.data[i];
+        return;
+    BUF_WRITER_PRINT(b, "%s", open);
+    for (size_t i = 0; i < text.len; i++) {
+        const char c = (char) text.data[i];
+        const char *escaped = c == '&'   ? "&amp;"
+                              : c == '<' ? "&lt;"
+                              : c == '>' ? "&gt;"
+                              : c == '`' ? "'" /* a backtick could end the code block */
+                                         : NULL;
 
-        r = c == '&'   ? buf_append_str(b, "&amp;")
-            : c == '<' ? buf_append_str(b, "&lt;")
-            : c == '>' ? buf_append_str(b, "&gt;")
-            : c == '`' ? buf_append_str(b, "'") /* a backtick could end the code block */
-                       : buf_append(b, &c, 1);
-        if (r == 0 && c == '@' && is_mention(slice_of(text.data + i, text.len - i)))
-            r = buf_append_str(b, ZERO_WIDTH_SPACE);
+        BUF_WRITER_DO(b, escaped ? buf_append_str(&b->buf, escaped) : buf_append(&b->buf, &c, 1));
+        if (c == '@' && is_mention(slice_of(text.data + i, text.len - i)))
+            BUF_WRITER_PRINT(b, ZERO_WIDTH_SPACE);
     }
-    return r == 0 ? buf_append_str(b, close) : r;
+    BUF_WRITER_PRINT(b, "%s", close);
 }
 
 /* Returns true if a chat service could format a part of @line. An underscore within a word, as in
@@ -191,46 +180,35 @@ static bool has_markup(struct slice line) {
     return false;
 }
 
-/* Writes the chat message to @text, using @part as scratch space. User-supplied text that could
- * contain markup is formatted as code, so that the chat service does not interpret it. */
-static int write_chat(const struct draft *d, struct buf *part, struct buf *text) {
-    int r = write_headline(&d->words, part);
-    bool code = r == 0 && has_markup(slice_of(part->data, part->len));
+/* Writes the chat message to @text. User-supplied text that could contain markup is formatted as
+ * code, so that the chat service does not interpret it. */
+static void write_chat(const struct draft *d, struct buf_writer *text) {
+    _cleanup_(buf_writer_done) struct buf_writer part = {.buf.max = BUFFER_BYTES_MAX};
+    bool code;
 
-    if (r == 0)
-        r = write_escaped(text, code ? "`" : "", slice_of(part->data, part->len),
-                          code ? "`\n" : "\n");
-    if (r == 0)
-        r = write_escaped(text, "", slice_of_text(d->words.url), "\n");
-    buf_clear(part);
-    if (r == 0)
-        r = write_details(d, part);
-    if (r == 0)
-        r = write_members(d, part);
-    if (r == 0)
-        r = write_escaped(text, "```\n", slice_of(part->data, part->len), "```\n");
-    return r != 0
-               ? r
-               : write_escaped(text, "```\n",
-                               fsm_notice_last_lines(slice_of(d->x->output.data, d->x->output.len)),
-                               "\n```");
+    write_headline(&d->words, &part);
+    code = has_markup(slice_of(part.buf.data, part.buf.len));
+    write_escaped(text, code ? "`" : "", slice_of(part.buf.data, part.buf.len),
+                  code ? "`\n" : "\n");
+    write_escaped(text, "", slice_of_text(d->words.url), "\n");
+    buf_clear(&part.buf);
+    write_details(d, &part);
+    write_members(d, &part);
+    BUF_WRITER_DO(text, part.error);
+    write_escaped(text, "```\n", slice_of(part.buf.data, part.buf.len), "```\n");
+    write_escaped(text, "```\n",
+                  fsm_notice_last_lines(slice_of(d->x->output.data, d->x->output.len)), "\n```");
 }
 
-static int write_slack(const struct draft *d, struct buf *b) {
-    struct buf part, text;
-    int r;
+static void write_slack(const struct draft *d, struct buf_writer *b) {
+    _cleanup_(buf_writer_done) struct buf_writer text = {.buf.max = BUFFER_BYTES_MAX};
 
-    buf_init(&part, BUFFER_BYTES_MAX);
-    buf_init(&text, BUFFER_BYTES_MAX);
-    r = write_chat(d, &part, &text);
-    if (r == 0)
-        r = buf_append_str(b, "{\"text\": ");
-    if (r == 0)
-        r = json_quote(b, slice_of(text.data, text.len), NOTICE_BODY_BYTES_MAX - 100,
-                       /* head= */ true);
-    buf_done(&part);
-    buf_done(&text);
-    return r == 0 ? buf_append_str(b, "}") : r;
+    write_chat(d, &text);
+    BUF_WRITER_DO(b, text.error);
+    BUF_WRITER_PRINT(b, "{\"text\": ");
+    BUF_WRITER_DO(b, json_quote(&b->buf, slice_of(text.buf.data, text.buf.len),
+                                NOTICE_BODY_BYTES_MAX - 100, /* head= */ true));
+    BUF_WRITER_PRINT(b, "}");
 }
 
 /* ---- the complete message -------------------------------------------------------------------- */
@@ -266,25 +244,26 @@ int notice_write(const struct notice_origin *origin, const Chronos__Internal__V1
     const char *subject = begin_draft(&d) == 0 ? subject_of(&d) : NULL;
     bool mail = n->format == (uint32_t) FORMAT(EMAIL);
     bool webhook = n->format == (uint32_t) FORMAT(WEBHOOK);
-    struct buf b;
-    int r;
+    _cleanup_(buf_writer_done) struct buf_writer b = {.buf.max = BUFFER_BYTES_MAX};
 
     if (!subject || !secrets)
         return -ENOMEM;
-    buf_init(&b, BUFFER_BYTES_MAX);
-    r = webhook ? notice_webhook_write(origin, x, &d.words, a, &b)
-        : mail  ? write_mail(&d, &b)
-                : write_slack(&d, &b);
-    *ret = (struct env_message){.url = mail ? NULL : n->address,
-                                .to = mail ? n->address : NULL,
-                                .subject = subject,
-                                .id = d.words.id,
-                                .at_s = now_ms / 1000,
-                                .secrets = webhook ? secrets : "",
-                                .type = "application/json",
-                                .body = slice_of(NULL, 0)};
-    if (r == 0)
-        ret->body = slice_of(arena_memdup(a, b.data, b.len), b.len);
-    buf_done(&b);
-    return r == 0 && !ret->body.data ? -ENOMEM : r;
+    if (webhook)
+        notice_webhook_write(origin, x, &d.words, a, &b);
+    else if (mail)
+        write_mail(&d, &b);
+    else
+        write_slack(&d, &b);
+    if (b.error != 0)
+        return b.error;
+    *ret =
+        (struct env_message){.url = mail ? NULL : n->address,
+                             .to = mail ? n->address : NULL,
+                             .subject = subject,
+                             .id = d.words.id,
+                             .at_s = now_ms / 1000,
+                             .secrets = webhook ? secrets : "",
+                             .type = "application/json",
+                             .body = slice_of(arena_memdup(a, b.buf.data, b.buf.len), b.buf.len)};
+    return ret->body.data ? 0 : -ENOMEM;
 }

@@ -3,6 +3,7 @@
 
 #include "base/buf.h"
 #include "core/controllers/notify/notice_text.h"
+#include "lib/codec/buf_writer.h"
 
 typedef Chronos__Internal__V1__NoticeRecord notice;
 
@@ -37,6 +38,6 @@ static inline size_t notice_members_count(const notice *x) {
 
 /* ---- notice_webhook.c -------------------- */
 
-/* Appends the JSON body of a webhook to @b. Returns 0, -ENOMEM or ERR_LIMIT. */
-int notice_webhook_write(const struct notice_origin *origin, const notice *x,
-                         const struct notice_words *w, struct arena *a, struct buf *b) _must_check_;
+/* Appends the JSON body of a webhook to @b. Its errors are -ENOMEM and ERR_LIMIT. */
+void notice_webhook_write(const struct notice_origin *origin, const notice *x,
+                          const struct notice_words *w, struct arena *a, struct buf_writer *b);
