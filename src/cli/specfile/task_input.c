@@ -51,17 +51,15 @@ char *task_input_parse(const char *text, size_t len, struct arena *arena, struct
     size_t at = 0;
     const char *problem = json_problem(slice_of(text, len), &at);
 
-    if (problem) {
-        errtext_set(reterr,
-                    "is not valid JSON: %s at byte %zu; a valid example is '{\"to\": \"ann\"}'",
-                    problem, at + 1);
-        return NULL;
-    }
+    if (problem)
+        return errtext_fail(
+            reterr, NULL,
+            "is not valid JSON: %s at byte %zu; a valid example is '{\"to\": \"ann\"}'", problem,
+            at + 1);
     compact(slice_of(text, len), &b);
     if (b.len <= INPUT_BYTES_MAX)
         return keep(&b, arena);
-    errtext_set(reterr, TOO_LARGE);
-    return NULL;
+    return errtext_fail(reterr, NULL, TOO_LARGE);
 }
 
 /* Returns the length of the number, true, false or null at @p. */

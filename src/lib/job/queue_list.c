@@ -21,10 +21,9 @@ bool queue_list_check(const char *list, const char *setting, struct errtext *ret
             return true;
         p += len + 1;
     }
-    errtext_set(
-        reterr,
+    return errtext_fail(
+        reterr, false,
         "%s \"%.200s\": expected at most %d queue names or patterns separated by commas, such as "
         "default,billing.*",
         setting, list, SCHEMA_WORKER_HELLO_QUEUES_ITEMS_MAX);
-    return false;
 }

@@ -135,7 +135,7 @@ void api_finish(struct api_call *call) {
     end(call, RPC_OK, NULL, NULL, 0);
 }
 
-void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) {
+bool api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) {
     char text[FAIL_TEXT_BYTES], details[ERROR_DETAILS_BYTES_MAX];
     const struct rpc_metadata md = {.key = ERROR_DETAILS_KEY, .value = details};
     va_list ap;
@@ -152,6 +152,7 @@ void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) {
         end(call, code, text, &md, 1);
     else
         end(call, code, text, NULL, 0);
+    return false;
 }
 
 void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
@@ -209,9 +210,10 @@ void api_fail_for(struct api_call *call, enum rpc_code code, enum rpc_reason rea
     end(call, code, text, md, ARRAY_LEN(md));
 }
 
-void api_fail_memory(struct api_call *call) {
+bool api_fail_memory(struct api_call *call) {
     api_fail_because(call, RPC_RESOURCE_EXHAUSTED, RPC_REASON_NO_MEMORY,
                      "this node is out of memory");
+    return false;
 }
 
 void api_fail_read(struct api_call *call, const char *what, int r) {

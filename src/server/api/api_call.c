@@ -204,10 +204,8 @@ static bool validate(struct api_call *call, ProtobufCMessage *request) {
     const struct api_method *m = call->served->method;
     struct errtext e;
 
-    if (field_rules_check(m->rules, request, "", &e) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
-        return false;
-    }
+    if (field_rules_check(m->rules, request, "", &e) != 0)
+        return api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     if (fsm_feature_level(replica_fsm(call->api->replica)) < m->level) {
         api_fail_error(call, ERR_VERSION);
         return false;

@@ -149,8 +149,8 @@ int api_write_encoded(struct api_call *call, struct bytes *message) _must_check_
 /* Finishes a stream successfully. */
 void api_finish(struct api_call *call);
 /* Fails the call with @code and a message. For a code that requires an enum rpc_reason, use
- * api_fail_because() instead. */
-void api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) _printf_(3, 4);
+ * api_fail_because() instead. Returns false, which a failed check can return to its caller. */
+bool api_fail(struct api_call *call, enum rpc_code code, const char *fmt, ...) _printf_(3, 4);
 /* Like api_fail(), but also sends @value as the metadata @key, unless @value is empty. */
 void api_fail_with(struct api_call *call, enum rpc_code code, const char *key, const char *value,
                    const char *fmt, ...) _printf_(5, 6);
@@ -166,7 +166,8 @@ void api_fail_for(struct api_call *call, enum rpc_code code, enum rpc_reason rea
  * and UNAVAILABLE require a reason, because clients must distinguish their causes. */
 void api_fail_because(struct api_call *call, enum rpc_code code, enum rpc_reason reason,
                       const char *fmt, ...) _printf_(4, 5);
-void api_fail_memory(struct api_call *call);
+/* Returns false, like api_fail(). */
+bool api_fail_memory(struct api_call *call);
 /* If @call needs the replicated state and this node is quarantined because its state has diverged
  * from the majority's, fails the call and returns true. */
 bool api_reject_if_quarantined(struct api_call *call);

@@ -37,8 +37,7 @@ static const struct env_cipher *cipher_of(const struct replica *r, struct errtex
 
     if (c->seal)
         return c;
-    errtext_set(ret_why, "this process cannot encrypt or decrypt values");
-    return NULL;
+    return errtext_fail(ret_why, NULL, "this process cannot encrypt or decrypt values");
 }
 
 /* ---- values ---------------------------------------------------------------------------------- */

@@ -30,11 +30,10 @@ bool fsm_secret_is_usable(const struct fsm *f, struct slice name, struct slice q
 
     if (s && patterns_have(s->queues, queue))
         return true;
-    errtext_set(ret_why,
-                "the secret %.*s does not exist or is not available to the queue %.*s; see "
-                "\"chronos secret list\" and \"chronos secret set --help\"",
-                SHOWN(name), SHOWN(queue));
-    return false;
+    return errtext_fail(ret_why, false,
+                        "the secret %.*s does not exist or is not available to the queue %.*s; see "
+                        "\"chronos secret list\" and \"chronos secret set --help\"",
+                        SHOWN(name), SHOWN(queue));
 }
 
 int secrets_read(struct fsm *f, const struct fsm_secret *s, struct record_secret *ret) {

@@ -139,16 +139,12 @@ bool access_allows_patterns(struct api_call *call, char *const *queues, size_t c
 static bool check_scope(struct api_call *call, const Chronos__V1__CreateTokenRequest *req) {
     bool is_worker = req->role == CHRONOS__V1__ROLE__ROLE_WORKER;
 
-    if (req->role == CHRONOS__V1__ROLE__ROLE_ADMIN && (req->n_queues > 0 || req->n_schedules > 0)) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "queues: an admin token cannot be limited to queues or schedules");
-        return false;
-    }
-    if (is_worker && req->n_schedules > 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "schedules: a worker token can be limited to queues, but not to schedules");
-        return false;
-    }
+    if (req->role == CHRONOS__V1__ROLE__ROLE_ADMIN && (req->n_queues > 0 || req->n_schedules > 0))
+        return api_fail(call, RPC_INVALID_ARGUMENT,
+                        "queues: an admin token cannot be limited to queues or schedules");
+    if (is_worker && req->n_schedules > 0)
+        return api_fail(call, RPC_INVALID_ARGUMENT,
+                        "schedules: a worker token can be limited to queues, but not to schedules");
     for (size_t i = 0; i < req->n_rights; i++) {
         if (req->rights[i] != CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
             continue;
@@ -175,11 +171,9 @@ bool access_read_grant(struct api_call *call, const Chronos__V1__CreateTokenRequ
     if (!check_scope(call, req))
         return false;
     if (req->n_kinds > 0 && req->role != CHRONOS__V1__ROLE__ROLE_SUBMITTER &&
-        req->role != CHRONOS__V1__ROLE__ROLE_OPERATOR) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "kinds: only a submitter or operator token can be limited to kinds of job");
-        return false;
-    }
+        req->role != CHRONOS__V1__ROLE__ROLE_OPERATOR)
+        return api_fail(call, RPC_INVALID_ARGUMENT,
+                        "kinds: only a submitter or operator token can be limited to kinds of job");
     for (size_t i = 0; i < req->n_kinds; i++)
         rec->kinds |= 1U << req->kinds[i];
     for (size_t i = 0; i < req->n_rights; i++)

@@ -214,11 +214,11 @@ static bool allows_kind(const struct fsm_token *t, const Chronos__V1__JobSpec *s
 
     if (!access_is_limited_to_kinds(t) || kind == 0 || (t->kinds >> kind & 1U))
         return true;
-    errtext_set(ret_why,
-                "%s: the token %s is not allowed to run jobs of the kind \"%s\"; use a token "
-                "created with --kind %s",
-                field, t->name, names[kind], names[kind]);
-    return false;
+    return errtext_fail(
+        ret_why, false,
+        "%s: the token %s is not allowed to run jobs of the kind \"%s\"; use a token "
+        "created with --kind %s",
+        field, t->name, names[kind], names[kind]);
 }
 
 /* Returns false with the reason if @spec needs a right that @t lacks. @field is the path of @spec
@@ -226,30 +226,26 @@ static bool allows_kind(const struct fsm_token *t, const Chronos__V1__JobSpec *s
 static bool may_define(const struct fsm_token *t, const Chronos__V1__JobSpec *spec,
                        const char *field, struct errtext *ret_why) {
     if (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL &&
-        !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL)) {
-        errtext_set(ret_why,
-                    "%s.shell: the token %s lacks the right \"shell\"; submit a program with "
-                    "arguments, or use a token created with --allow shell",
-                    field, t->name);
-        return false;
-    }
-    if (spec->user[0] != '\0' && !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_USER)) {
-        errtext_set(ret_why,
-                    "%s.user: the token %s lacks the right \"user\", which is needed to run a job "
-                    "as another user; use a token created with --allow user",
-                    field, t->name);
-        return false;
-    }
+        !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_SHELL))
+        return errtext_fail(
+            ret_why, false,
+            "%s.shell: the token %s lacks the right \"shell\"; submit a program with "
+            "arguments, or use a token created with --allow shell",
+            field, t->name);
+    if (spec->user[0] != '\0' && !access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_USER))
+        return errtext_fail(
+            ret_why, false,
+            "%s.user: the token %s lacks the right \"user\", which is needed to run a job "
+            "as another user; use a token created with --allow user",
+            field, t->name);
     /* A token that is limited only to schedules may choose any queue for them. */
     if (secret_uses_field(spec) &&
-        !access_sees_queue(t,
-                           spec->queue[0] != '\0' ? spec->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT)) {
-        errtext_set(ret_why,
-                    "%s.%s: the token %s has no access to the job's queue, which is needed to use "
-                    "its secrets; use a token created with --queue",
-                    field, secret_uses_field(spec), t->name);
-        return false;
-    }
+        !access_sees_queue(t, spec->queue[0] != '\0' ? spec->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT))
+        return errtext_fail(
+            ret_why, false,
+            "%s.%s: the token %s has no access to the job's queue, which is needed to use "
+            "its secrets; use a token created with --queue",
+            field, secret_uses_field(spec), t->name);
     return true;
 }
 

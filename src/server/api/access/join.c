@@ -24,10 +24,9 @@ STATIC_ASSERT(SCHEMA_JOIN_REQUEST_HOSTS_ITEMS_MAX + 2 <= CERT_HOSTS_MAX,
 static bool signs(struct api_call *call) {
     if (call->api->o.authority)
         return true;
-    api_fail(call, RPC_FAILED_PRECONDITION,
-             "this cluster does not issue its own certificates; add "
-             "nodes with --join ADDRESS");
-    return false;
+    return api_fail(call, RPC_FAILED_PRECONDITION,
+                    "this cluster does not issue its own certificates; add "
+                    "nodes with --join ADDRESS");
 }
 
 /* ---- CreateJoinToken ------------------------------------------------------------------------- */

@@ -222,21 +222,17 @@ static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *
 static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
     struct retries *x = calloc(1, sizeof(*x) + req->n_job_ids * sizeof(x->items[0]));
 
-    if (!x) {
-        api_fail_memory(call);
-        return false;
-    }
+    if (!x)
+        return api_fail_memory(call);
     arena_init(&x->texts, TEXTS_BYTES_MAX);
     call->data = x;
     call->data_free = retries_free;
     for (; x->count < req->n_job_ids; x->count++) {
         struct wanted *w = &x->items[x->count];
 
-        if (job_id_parse(req->job_ids[x->count], &w->seq) != 0) {
-            api_fail(call, RPC_INVALID_ARGUMENT, "job_ids[%zu]: is not a job id such as j11",
-                     x->count);
-            return false;
-        }
+        if (job_id_parse(req->job_ids[x->count], &w->seq) != 0)
+            return api_fail(call, RPC_INVALID_ARGUMENT, "job_ids[%zu]: is not a job id such as j11",
+                            x->count);
         w->origin = w->seq;
         w->position = x->count;
     }

@@ -23,13 +23,12 @@ static bool is_event(const char *word) {
 static bool may_have(struct api_call *call, const char *field, size_t i, const char *word) {
     const bool is_alarm = strcmp(word, "alarm") == 0;
 
-    if (is_alarm && strcmp(field, "rule") != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "%s.when[%zu]: alarms belong to no queue or schedule; select them with \"chronos "
-                 "notify rule\"",
-                 field, i);
-        return false;
-    }
+    if (is_alarm && strcmp(field, "rule") != 0)
+        return api_fail(
+            call, RPC_INVALID_ARGUMENT,
+            "%s.when[%zu]: alarms belong to no queue or schedule; select them with \"chronos "
+            "notify rule\"",
+            field, i);
     if ((!is_alarm && strcmp(word, "output") != 0) ||
         fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)
         return true;

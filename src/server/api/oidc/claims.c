@@ -133,17 +133,15 @@ bool claims_check_conditions(char *const *conditions, size_t count, bool is_ci,
         const char *text = conditions[i];
         const struct slice name = slice_of(text, strcspn(text, "="));
 
-        if (name.len == 0 || text[name.len] == '\0' || text[name.len + 1] == '\0') {
-            errtext_set(reterr, "\"%s\" must have the form CLAIM=VALUE, such as groups=ops", text);
-            return false;
-        }
-        if (slice_is(name, "email") && has_open_domain(text + name.len + 1)) {
-            errtext_set(reterr,
-                        "\"%s\" also matches the domains of others; end it with your domain, as in "
-                        "email=*@example.com",
-                        text);
-            return false;
-        }
+        if (name.len == 0 || text[name.len] == '\0' || text[name.len + 1] == '\0')
+            return errtext_fail(reterr, false,
+                                "\"%s\" must have the form CLAIM=VALUE, such as groups=ops", text);
+        if (slice_is(name, "email") && has_open_domain(text + name.len + 1))
+            return errtext_fail(
+                reterr, false,
+                "\"%s\" also matches the domains of others; end it with your domain, as in "
+                "email=*@example.com",
+                text);
         has_owner = has_owner || names_owner(name, text + name.len + 1);
     }
     if (is_ci && !has_owner)

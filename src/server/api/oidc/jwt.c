@@ -41,20 +41,16 @@ bool jwt_parse(const char *text, struct arena *arena, struct jwt *ret, struct er
         t.signature = read_part(last + 1, last + strlen(last), false, arena);
         t.signed_part = slice_of(text, (size_t) (last - text));
     }
-    if (t.header.len == 0 || t.claims.len == 0) {
-        errtext_set(reterr,
-                    "the ID token is not a signed JWT, which has three parts separated by "
-                    "dots");
-        return false;
-    }
+    if (t.header.len == 0 || t.claims.len == 0)
+        return errtext_fail(reterr, false,
+                            "the ID token is not a signed JWT, which has three parts separated by "
+                            "dots");
     t.is_rsa = json_string_is(json_get(t.header, "alg"), "RS256");
     if ((!t.is_rsa && !json_string_is(json_get(t.header, "alg"), "ES256")) ||
-        json_get(t.header, "crit").len > 0) {
-        errtext_set(reterr,
-                    "the ID token's algorithm is not supported; configure the issuer to "
-                    "sign with RS256 or ES256, without extensions");
-        return false;
-    }
+        json_get(t.header, "crit").len > 0)
+        return errtext_fail(reterr, false,
+                            "the ID token's algorithm is not supported; configure the issuer to "
+                            "sign with RS256 or ES256, without extensions");
     *ret = t;
     return true;
 }

@@ -253,26 +253,21 @@ static bool take_days(struct api_call *call, Chronos__V1__SetCalendarRequest *re
     body->labels = end;
     body->days.len = 4 * req->n_days;
     body->days.data = arena_alloc(&call->api->scratch, body->days.len + 1);
-    if (!end || !body->days.data) {
-        api_fail_memory(call);
-        return false;
-    }
+    if (!end || !body->days.data)
+        return api_fail_memory(call);
     *end = '\0';
     if (req->n_days > 0)
         qsort(req->days, req->n_days, sizeof(*req->days), compare_dates);
     for (size_t i = 0; i < req->n_days; i++) {
         int32_t day;
 
-        if (!calendar_parse_date(req->days[i]->date, &day)) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "days: \"%s\" is not a date from 1970 to 2199 in the form YYYY-MM-DD",
-                     req->days[i]->date);
-            return false;
-        }
-        if (i > 0 && compare_dates(&req->days[i - 1], &req->days[i]) == 0) {
-            api_fail(call, RPC_INVALID_ARGUMENT, "days: %s occurs twice", req->days[i]->date);
-            return false;
-        }
+        if (!calendar_parse_date(req->days[i]->date, &day))
+            return api_fail(call, RPC_INVALID_ARGUMENT,
+                            "days: \"%s\" is not a date from 1970 to 2199 in the form YYYY-MM-DD",
+                            req->days[i]->date);
+        if (i > 0 && compare_dates(&req->days[i - 1], &req->days[i]) == 0)
+            return api_fail(call, RPC_INVALID_ARGUMENT, "days: %s occurs twice",
+                            req->days[i]->date);
         put_le32(body->days.data + 4 * i, (uint32_t) day);
         end = stpcpy(stpcpy(end, req->days[i]->label), "\n");
     }

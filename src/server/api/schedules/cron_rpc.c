@@ -27,11 +27,10 @@ static bool is_host(struct api_call *call, const Chronos__V1__CronHost *host) {
     const struct fsm *f = replica_fsm(call->api->replica);
     const struct fsm_worker *w = fsm_worker_find(f, host->worker_id);
 
-    if (call->host[0] != '\0' && strcmp(call->host, host->worker_id) != 0) {
-        api_fail(call, RPC_PERMISSION_DENIED, "the certificate belongs to worker %s, not to %s",
-                 call->host, host->worker_id);
-        return false;
-    }
+    if (call->host[0] != '\0' && strcmp(call->host, host->worker_id) != 0)
+        return api_fail(call, RPC_PERMISSION_DENIED,
+                        "the certificate belongs to worker %s, not to %s", call->host,
+                        host->worker_id);
     if (w && fsm_worker_is_connected(f, w) && w->incarnation == host->incarnation && !w->tasks)
         return true;
     if (!api_look_again(call))

@@ -450,10 +450,8 @@ bool explain_schedule(struct explanation *x, const char *name) {
     if (schedule_rpc_find(x->call, name, &s, &rec) != 0 ||
         schedule_rpc_definition(x->call, rec, &spec, &t, &e) != 0)
         return false;
-    if (schedule_rpc_pause_of(a, s, rec, &a->scratch, &pause) < 0) {
-        api_fail_memory(x->call);
-        return false;
-    }
+    if (schedule_rpc_pause_of(a, s, rec, &a->scratch, &pause) < 0)
+        return api_fail_memory(x->call);
     if (t && timetable_zone(t) && !timetable_zone(t)->tz)
         e = timetable_zone(t)->error;
     error = rec->alarm[0] != '\0' ? rec->alarm : e.s;

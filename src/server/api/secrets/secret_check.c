@@ -163,9 +163,8 @@ static bool check_stored(struct api_call *call, uint64_t seq, struct check c, bo
     if (r != SECRET_CHECK_UNUSABLE)
         return true;
     named = access_sees_schedule(access_token(call), rec);
-    api_fail(call, RPC_FAILED_PRECONDITION, "value: %s%s would fail with the new value: %s",
-             named ? "the schedule " : "a schedule", named ? rec->name : "", c.why->s);
-    return false;
+    return api_fail(call, RPC_FAILED_PRECONDITION, "value: %s%s would fail with the new value: %s",
+                    named ? "the schedule " : "a schedule", named ? rec->name : "", c.why->s);
 }
 
 /* Many schedules can share a secret, so they are read only if the new value can be a problem. */

@@ -217,10 +217,9 @@ static bool covers(struct api_call *call, const char *name, const char *queues, 
     for (char *q = strtok_r(copy, " ", &save); q; q = strtok_r(NULL, " ", &save)) {
         if (access_sees_queue(t, q))
             continue;
-        api_fail(call, RPC_PERMISSION_DENIED,
-                 "queues: the token %s needs access to all queues of the secret %s%s", t->name,
-                 name, hint);
-        return false;
+        return api_fail(call, RPC_PERMISSION_DENIED,
+                        "queues: the token %s needs access to all queues of the secret %s%s",
+                        t->name, name, hint);
     }
     return true;
 }

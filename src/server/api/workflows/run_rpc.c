@@ -21,8 +21,7 @@
 static bool take_id(struct api_call *call, const char *id) {
     if (strlen(id) < JOB_ID_BYTES_MAX && job_id_parse(id, &call->seq) == 0)
         return true;
-    api_fail(call, RPC_INVALID_ARGUMENT, "id: is not the id of a run or a job, such as j11");
-    return false;
+    return api_fail(call, RPC_INVALID_ARGUMENT, "id: is not the id of a run or a job, such as j11");
 }
 
 /* Returns the run that created the job call->seq, or NULL if the call has failed. */
@@ -145,10 +144,8 @@ static bool may_run_current(struct api_call *call, const struct run_record *run,
                             const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__ScheduleSpec *spec = validate_schedule_stored(rec, &call->api->scratch);
 
-    if (!spec) {
-        api_fail_memory(call);
-        return false;
-    }
+    if (!spec)
+        return api_fail_memory(call);
     for (size_t i = 0; i < spec->n_steps; i++)
         if (!access_may_rerun(call, spec->steps[i]->name, spec->steps[i]->job,
                               !has_own_variables(run)))
@@ -175,13 +172,12 @@ static bool may_rerun(struct api_call *call, const struct run_record *run, bool 
         api_fail_read(call, "the workflow", r);
         return false;
     }
-    if (!access_sees_schedule(t, rec)) {
-        api_fail(call, RPC_PERMISSION_DENIED,
-                 "id: the run's workflow is now outside the scope of the token %s; use a token "
-                 "that covers all its steps",
-                 t->name);
-        return false;
-    }
+    if (!access_sees_schedule(t, rec))
+        return api_fail(
+            call, RPC_PERMISSION_DENIED,
+            "id: the run's workflow is now outside the scope of the token %s; use a token "
+            "that covers all its steps",
+            t->name);
     *ret_version = rec->version;
     return current_definition ? may_run_current(call, run, rec) : may_run_original(call, run, rec);
 }
