@@ -87,12 +87,11 @@ static void load(struct replica *r, struct slice content) {
 /* ---- other nodes ----------------------------------------------------------------------------- */
 
 static bool serve(struct replica *r, uint64_t from, const Chronos__Internal__V1__PeerCall *call) {
-    _cleanup_(buf_done) struct buf out = {0};
+    _cleanup_(buf_done) struct buf out = {.max = PART_BYTES_MAX};
     bool ok;
 
     if (call->kind != PEER_CALL_HISTORY)
         return false;
-    buf_init(&out, PART_BYTES_MAX);
     ok = call->body.len == 1 && encode(r, call->body.data[0], PARTS, &out) == 0;
     peer_calls_reply(r, from, call->id, ok ? 0 : CODE_INTERNAL, "",
                      slice_of(out.data, ok ? out.len : 0), false);

@@ -279,15 +279,13 @@ static int add_tracked(struct fsm *f, const struct apply *a, struct record_notif
 static int join(struct fsm *f, const struct record_notifier *rec, uint64_t at,
                 const struct record_notice *x) {
     struct open_notice group;
-    struct buf members;
+    _cleanup_(buf_done) struct buf members = {.max = FSM_RECORD_BYTES_MAX};
     int r = open_notice(f, rec, at, &group);
 
-    buf_init(&members, FSM_RECORD_BYTES_MAX);
     if (r == 0)
         r = notice_join_group(f, &group.x, x, &members);
     if (r == 0)
         r = put_notice(f, &group);
-    buf_done(&members);
     return r;
 }
 
@@ -357,21 +355,19 @@ static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
 /* Completes @x and encodes it into f->notify.notice. All notifiers share its id, which contains the
  * log index and the event's position within that entry. */
 static int encode(struct fsm *f, struct apply *a, struct record_notice x) {
-    struct buf command;
+    _cleanup_(buf_done) struct buf command = {.max = FSM_RECORD_BYTES_MAX};
     int r = 0;
 
     x.at_ms = a->now_ms;
     x.clock_steps_ms = f->clock_steps_ms;
     x.index = a->index;
     x.ordinal = a->notices++;
-    buf_init(&command, FSM_RECORD_BYTES_MAX);
     if (f->feature_level >= FSM_NOTICE_GROUPS_LEVEL) {
         x.unique_id = true;
         r = notice_add_command(f, &x, &command);
     }
     if (r == 0)
         r = record_encode(&record_shape_notice, &x, &f->notify.notice);
-    buf_done(&command);
     return r;
 }
 
