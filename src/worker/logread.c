@@ -2,7 +2,6 @@
 
 #include "base/chain.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>

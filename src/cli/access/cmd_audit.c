@@ -9,7 +9,6 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 #include <time.h>
 

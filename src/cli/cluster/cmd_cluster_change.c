@@ -11,7 +11,6 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
-#include <string.h>
 
 struct change_values {
     struct cli_common common;

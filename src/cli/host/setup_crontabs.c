@@ -8,7 +8,6 @@
 
 #include "chronos/internal/v1/host_table.pb-c.h"
 
-#include <stdlib.h>
 #include <unistd.h>
 
 int setup_crontabs_pause(const char *dir) {

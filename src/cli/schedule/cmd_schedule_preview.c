@@ -7,7 +7,6 @@
 #include "platform/os/tzdir.h"
 #include "lib/cron/preview.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -15,7 +15,6 @@
 #include "lib/codec/pack.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 
 #define XXH_INLINE_ALL

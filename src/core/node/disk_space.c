@@ -12,7 +12,6 @@
 #include "core/fsm/command.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 
 #define LOOK_MS 1000

@@ -7,7 +7,6 @@
 
 #include "base/chain.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

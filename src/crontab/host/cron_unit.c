@@ -6,7 +6,6 @@
 #include "platform/process/service_settings.h"
 
 #include <glob.h>
-#include <stdlib.h>
 #include <string.h>
 
 #define FILE_BYTES_MAX 65536

@@ -5,7 +5,6 @@
 #include "crontab/host/cron_daemon.h"
 #include "crontab/mirror/host_rules.h"
 #include "cli/must.h"
-#include "lib/cron/cron.h"
 #include "lib/job/cron_rules.h"
 #include "lib/job/job_payload.h"
 #include "platform/os/clock.h"

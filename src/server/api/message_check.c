@@ -4,7 +4,6 @@
 #include "lib/codec/wire.h"
 #include "base/utf8.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

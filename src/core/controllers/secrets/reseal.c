@@ -7,8 +7,6 @@
 #include "core/controllers/controllers.h"
 #include "core/controllers/secrets/sealing.h"
 
-#include "core/fsm/command.h"
-
 #include "chronos/v1/notify_service.pb-c.h"
 
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name

@@ -3,7 +3,6 @@
 
 #include "base/patterns.h"
 #include "core/controllers/workers/reports.h"
-#include "core/fsm/record.h"
 #include "core/scheduler/ticker.h"
 #include "lib/job/job_id.h"
 #include "lib/schedule/cron_entry.h"

@@ -1,7 +1,6 @@
 #include "core/controllers/workers/param_types.h"
 
 #include <errno.h>
-#include <string.h>
 
 #define DEFINITION_BYTES_MAX (8UL * FSM_SCHEDULE_BYTES_MAX)
 

@@ -4,7 +4,6 @@
 #include "base/map.h"
 #include "core/controllers/controllers.h"
 #include "base/utf8.h"
-#include "core/fsm/command.h"
 #include "lib/job/job_id.h"
 
 #include <stdlib.h>

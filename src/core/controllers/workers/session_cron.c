@@ -9,7 +9,6 @@
 #include "lib/cron/cron.h"
 #include "lib/schedule/cron_entry.h"
 
-#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

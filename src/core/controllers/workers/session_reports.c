@@ -9,7 +9,6 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 
 struct report {
     Chronos__Internal__V1__UpdateJobStatus item;

@@ -12,7 +12,6 @@
 #include "core/fsm/jobs/replace_internal.h"
 
 #include "core/fsm/jobs/jobs_internal.h"
-#include "core/fsm/store.h"
 #include "lib/job/job_id.h"
 
 #include <stdio.h>

@@ -3,7 +3,6 @@
 #include "core/fsm/notify/notices_internal.h"
 
 #include "base/patterns.h"
-#include "core/fsm/store.h"
 
 #include <errno.h>
 

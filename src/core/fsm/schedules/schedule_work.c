@@ -5,7 +5,6 @@
 #include "core/fsm/store.h"
 #include "base/array.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 

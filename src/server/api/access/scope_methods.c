@@ -7,12 +7,9 @@
 #include "server/api/workflows/run_view.h"
 #include "server/api/validate/validate_schedule.h"
 #include "base/patterns.h"
-#include "lib/secrets/masked.h"
-#include "lib/secrets/secret_uses.h"
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
-#include <errno.h>
 #include <string.h>
 
 static const void *member(const ProtobufCMessage *m, const char *name) {

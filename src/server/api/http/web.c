@@ -2,7 +2,6 @@
 
 #include "server/api/api_impl.h"
 #include "server/api/http/pages.h"
-#include "base/chain.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -1,6 +1,5 @@
 #include "server/api/metrics/metrics_text.h"
 
-#include "base/err.h"
 #include "base/utf8.h"
 
 #include <inttypes.h>

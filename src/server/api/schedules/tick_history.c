@@ -1,7 +1,5 @@
 #include "server/api/schedules/tick_history.h"
 
-#include "core/fsm/record.h"
-
 #define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define NARROW_STEPS_MAX 2000 /* for each record; see timetable_next() */
 

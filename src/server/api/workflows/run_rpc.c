@@ -6,7 +6,6 @@
 
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
-#include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/workflows/run_view.h"
