@@ -42,6 +42,15 @@ const struct fsm_result *api_result(struct api_call *call, const struct replica_
     return NULL;
 }
 
+const struct fsm_result *api_accepted(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+
+    if (!result || result->code == FSM_OK)
+        return result;
+    api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
+    return NULL;
+}
+
 /* ---- responses ------------------------------------------------------------------------------- */
 
 void api_answer(struct api_call *call, const ProtobufCMessage *m) {

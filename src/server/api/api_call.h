@@ -110,6 +110,8 @@ void api_propose_encoded(struct api_call *call, struct bytes *command, unsigned 
                          api_proposed_fn *then);
 /* Returns the result of a command with one item, or NULL if the call has failed. */
 const struct fsm_result *api_result(struct api_call *call, const struct replica_proposed *res);
+/* Like api_result(), but also fails the call with FAILED_PRECONDITION if the item was rejected. */
+const struct fsm_result *api_accepted(struct api_call *call, const struct replica_proposed *res);
 
 /* Building blocks for other asynchronous replica requests. Pass the result of api_wait() as the
  * callback's argument. The callback must call api_resume() first. If that returns false, no

@@ -49,17 +49,12 @@ static size_t find_addresses(const struct api_call *call, char **ret, size_t max
 
 static void on_created(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__CreateJoinTokenResponse resp = CHRONOS__V1__CREATE_JOIN_TOKEN_RESPONSE__INIT;
-    const struct fsm_result *result = api_result(call, res);
     char *addresses[7];
     uint8_t hash[CERT_HASH_BYTES];
     struct errtext why;
 
-    if (!result)
+    if (!api_accepted(call, res))
         return;
-    if (result->code != FSM_OK) {
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
-        return;
-    }
     if (cert_hash(call->api->o.authority->cert, hash, &why) < 0) {
         api_fail_memory(call);
         return;

@@ -124,7 +124,7 @@ static const char *task_warning(struct api *a, const struct target *t, bool has_
 
 static void on_changed(struct api_call *call, const struct replica_proposed *res) {
     const struct target *t = call->data;
-    const struct fsm_result *result = api_result(call, res);
+    const struct fsm_result *result = api_accepted(call, res);
     Chronos__V1__SetQueueResponse resp = CHRONOS__V1__SET_QUEUE_RESPONSE__INIT;
     struct view v;
     char *warning;
@@ -132,10 +132,6 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
 
     if (!result)
         return;
-    if (result->code != FSM_OK) {
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
-        return;
-    }
     r = view_of(call->api, t->queue, CIRCUITS_SHOWN, &v);
     if (r == 0 && t->task[0])
         r = add_activity(call->api, CHRONOS__V1__ACTIVITY_PERIOD__ACTIVITY_PERIOD_HOUR, &v.queue);

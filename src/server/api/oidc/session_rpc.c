@@ -26,14 +26,6 @@
 #define REJECTION_BYTES 2500                        /* enough for about 45 group ids */
 #define UNCONST(text) ((char *) (uintptr_t) (text)) /* for a message that is only packed */
 
-static bool succeeded(struct api_call *call, const struct replica_proposed *res) {
-    const struct fsm_result *result = api_result(call, res);
-
-    if (result && result->code != FSM_OK)
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
-    return result && result->code == FSM_OK;
-}
-
 /* ---- new sessions ---------------------------------------------------------------------------- */
 
 /* Writes the input for "chronos login" to @out, or "" if the CLI needs more than it can contain. */
@@ -58,7 +50,7 @@ static void on_started(struct api_call *call, const struct replica_proposed *res
     const struct new_token *t = call->data;
     char token[TOKEN_TEXT_BYTES], login[LOGIN_STRING_BYTES] = "";
 
-    if (!succeeded(call, res))
+    if (!api_accepted(call, res))
         return;
     token_print(&t->token, token);
     if (call->token_id[0] != '\0') /* CopySession */
@@ -347,7 +339,7 @@ static void on_switched(struct api_call *call, const struct replica_proposed *re
     Chronos__V1__SwitchSessionResponse resp = CHRONOS__V1__SWITCH_SESSION_RESPONSE__INIT;
 
     resp.index = res->index;
-    if (succeeded(call, res))
+    if (api_accepted(call, res))
         api_answer(call, &resp.base);
 }
 
@@ -366,7 +358,7 @@ static void on_ended(struct api_call *call, const struct replica_proposed *res) 
     Chronos__V1__EndSessionResponse resp = CHRONOS__V1__END_SESSION_RESPONSE__INIT;
 
     resp.index = res->index;
-    if (succeeded(call, res))
+    if (api_accepted(call, res))
         api_answer(call, &resp.base);
 }
 

@@ -145,14 +145,9 @@ void secret_key_await(struct api_call *call, void *request, api_handler *then) {
 
 static void on_rotated(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__RotateSecretKeyResponse resp = CHRONOS__V1__ROTATE_SECRET_KEY_RESPONSE__INIT;
-    const struct fsm_result *result = api_result(call, res);
 
-    if (!result)
+    if (!api_accepted(call, res))
         return;
-    if (result->code != FSM_OK) {
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
-        return;
-    }
     resp.key = key_view(call->api, fsm_secret_key_current(fsm_of(call)));
     resp.index = res->index;
     if (resp.key)
