@@ -2,6 +2,7 @@
 
 #include "base/chain.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>

@@ -11,6 +11,7 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
+#include <string.h>
 
 struct change_values {
     struct cli_common common;

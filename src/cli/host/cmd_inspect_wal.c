@@ -141,8 +141,10 @@ static void print_records(const struct wal_view *w) {
         {"KIND", TABLE_LEFT, false},    {"BYTES", TABLE_RIGHT, false},
         {"SUMMARY", TABLE_LEFT, true},
     };
-    _cleanup_(table_done) struct table t = TABLE_OF(columns, "BYTES,TERM");
+    _cleanup_(table_done) struct table t = {0};
 
+    table_init(&t, columns, ARRAY_LEN(columns));
+    t.spare = "BYTES,TERM";
     for (size_t i = 0; i < w->count; i++) {
         const struct shown *s = shown_at(w, i);
 

@@ -7,6 +7,7 @@
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
+#include <string.h>
 #include <unistd.h>
 
 int cli_job_fail(const char *id, const struct client_error *e) {

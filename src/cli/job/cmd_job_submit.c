@@ -8,6 +8,7 @@
 #include "lib/job/job_id.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #define JOB_TEXT_MAX 1024

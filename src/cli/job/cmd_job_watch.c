@@ -2,6 +2,7 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
+#include "lib/job/job_id.h"
 
 #include <errno.h>
 #include <inttypes.h>

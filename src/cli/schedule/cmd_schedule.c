@@ -1,6 +1,7 @@
 /* `chronos schedule`: the group, and the small commands get, pause, resume, trigger. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "cli/commands.h"
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/call/job_level.h"

@@ -7,6 +7,7 @@
 #include "platform/os/tzdir.h"
 #include "lib/cron/preview.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

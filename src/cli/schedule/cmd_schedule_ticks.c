@@ -24,7 +24,7 @@ static int list_ticks(const struct ticks_values *v, char *name, bool only_missed
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_pages_done) struct cli_pages pages = {.what = name, .request = &req.base};
     _cleanup_(buf_done) struct buf json = {0};
-    _cleanup_(table_done) struct table t = TABLE_OF(schedule_tick_columns, "LATE,TOOK");
+    _cleanup_(table_done) struct table t = {0};
     const Chronos__V1__ListTicksResponse *res;
 
     pages.exit_code = cli_connect(&v->common, &c);
@@ -33,6 +33,8 @@ static int list_ticks(const struct ticks_values *v, char *name, bool only_missed
     req.only_missed = only_missed;
     req.consistency = v->stale ? CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE
                                : CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
+    table_init(&t, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.spare = "LATE,TOOK";
     for (uint64_t count = 0; count < v->limit; count += res->n_ticks) {
         req.page_size = (uint32_t) MIN(v->limit - count, (uint64_t) PAGE_SIZE_MAX);
         res = cli_next_page(&pages);
@@ -116,7 +118,7 @@ static int parse_bound(const char *option, const char *text, int64_t *ret_ms) {
 
 static void report_backfill(const struct backfill_values *v,
                             const Chronos__V1__BackfillScheduleResponse *res) {
-    _cleanup_(table_done) struct table t = TABLE_OF(schedule_tick_columns, "LATE,TOOK");
+    _cleanup_(table_done) struct table t = {0};
 
     if (v->common.output == CLI_JSON) {
         cli_print_message(&res->base);
@@ -126,6 +128,8 @@ static void report_backfill(const struct backfill_values *v,
         printf("%" PRIu64 " tick%s would run\n", res->ticks, res->ticks == 1 ? "" : "s");
         return;
     }
+    table_init(&t, schedule_tick_columns, SCHEDULE_TICK_COLUMNS);
+    t.spare = "LATE,TOOK";
     for (size_t i = 0; i < res->n_outcomes; i++)
         schedule_tick_row(&t, res->outcomes[i]);
     table_print(&t, stdout);

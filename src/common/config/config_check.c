@@ -571,8 +571,10 @@ static int check_backup(struct config *c, struct errtext *reterr) {
     struct errtext why = {""};
     int r;
 
-    drop_empty(&c->backup.schedule);
-    drop_empty(&c->backup.dir);
+    if (c->backup.schedule && !c->backup.schedule[0])
+        c->backup.schedule = NULL;
+    if (c->backup.dir && !c->backup.dir[0])
+        c->backup.dir = NULL;
     if (!c->backup.schedule && !c->backup.dir)
         return 0;
     if (!c->backup.schedule)
@@ -648,7 +650,10 @@ static int check_http_jobs(struct config *c, struct errtext *reterr) {
     drop_empty(&c->worker.http_ca);
     if (sender_guard_init(&guard, c->worker.http_allow, &why) != 0)
         return refuse(c, "worker.http_allow", reterr, why.s);
-    return c->worker.enabled ? check_readable(c, "worker.http_ca", c->worker.http_ca, reterr) : 0;
+    if (!c->worker.enabled || !c->worker.http_ca || access(c->worker.http_ca, R_OK) == 0)
+        return 0;
+    errtext_set(&why, "%.200s: %s", c->worker.http_ca, strerror(errno));
+    return refuse(c, "worker.http_ca", reterr, why.s);
 }
 
 /* As for backups an empty text is a setting that is not made. */
@@ -677,9 +682,11 @@ static int check_notify(struct config *c, struct errtext *reterr) {
         return refuse(c, "notify.heartbeat", reterr, why.s);
     if (sender_guard_init(&guard, c->notify.allow_addresses, &why) != 0)
         return refuse(c, "notify.allow_addresses", reterr, why.s);
-    r = check_readable(c, "notify.ca", c->notify.ca, reterr);
-    if (r == 0)
-        r = check_proxy(c, reterr);
+    if (c->notify.ca && access(c->notify.ca, R_OK) != 0) {
+        errtext_set(&why, "%.200s: %s", c->notify.ca, strerror(errno));
+        return refuse(c, "notify.ca", reterr, why.s);
+    }
+    r = check_proxy(c, reterr);
     return r != 0 ? r : check_mail(c, reterr);
 }
 
@@ -772,9 +779,12 @@ int config_finish(struct config *c, struct errtext *reterr) {
     ASSERT(c);
     if (c->worker.queues && !queue_list_check(c->worker.queues, "worker.queues", reterr))
         return 1;
-    drop_empty(&c->worker.users);
-    drop_empty(&c->worker.cgroup);
-    drop_empty(&c->worker.default_user);
+    if (c->worker.users && !c->worker.users[0])
+        c->worker.users = NULL;
+    if (c->worker.cgroup && !c->worker.cgroup[0])
+        c->worker.cgroup = NULL;
+    if (c->worker.default_user && !c->worker.default_user[0])
+        c->worker.default_user = NULL;
     fill_timing(c);
     r = check_words(c, reterr);
     if (r == 0)

@@ -10,6 +10,7 @@
 #include "core/fsm/command.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #define ZONES_LOOK_MS 60000

@@ -15,6 +15,7 @@
 #include "lib/codec/pack.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdlib.h>
 
 #define XXH_INLINE_ALL

@@ -3,6 +3,7 @@
 #include "core/fsm/access/access_internal.h"
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
+#include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/queues/queues_shared.h"

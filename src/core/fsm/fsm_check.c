@@ -10,6 +10,7 @@
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace_internal.h"
+#include "core/fsm/jobs/keys_internal.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/record_kinds.h"
 #include "core/fsm/store.h"

@@ -12,6 +12,7 @@
 #include "core/fsm/command.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 
 #define LOOK_MS 1000

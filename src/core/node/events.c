@@ -7,6 +7,7 @@
 
 #include "base/chain.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -11,6 +11,9 @@
 
 #include "core/fsm/command.h"
 
+#include <errno.h>
+#include <stdlib.h>
+
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 #define FOUNDERS_WAIT_MS 2000
 #define REPORT_AGE_MS_MAX 5000

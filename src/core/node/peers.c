@@ -10,6 +10,7 @@
 #include "lib/codec/wire.h"
 #include "core/node/raft_wire.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

@@ -8,6 +8,9 @@
  * Thread: the loop; scrub_step_run is on the disk thread. */
 #include "core/node/replica_internal.h"
 
+#include <errno.h>
+#include <stdio.h>
+
 #define SCRUB_STEP_BYTES (128U * 1024)
 #define SCRUB_BYTES_PER_S (2ULL * 1024 * 1024)
 #define STEP_NS (SCRUB_STEP_BYTES * NS_PER_S / SCRUB_BYTES_PER_S)

@@ -1,6 +1,7 @@
 /* Expression to an English sentence, from its compiled times: what it says is what will happen. */
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "lib/cron/civil.h"
 #include "lib/cron/cron_internal.h"

@@ -2,6 +2,8 @@
  * -167 to 167 in a rule's time), unrolled into changes. */
 #include "lib/cron/tz.h"
 
+#include <string.h>
+
 #include "lib/cron/civil.h"
 
 #define UNROLL_FROM_YEAR 1900

@@ -4,6 +4,7 @@
 #include "lib/codec/wire.h"
 #include "base/utf8.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

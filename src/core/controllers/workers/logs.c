@@ -13,6 +13,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 struct logs_stream {
     struct logs_stream *prev, *next;

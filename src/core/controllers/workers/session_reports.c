@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 struct report {
     Chronos__Internal__V1__UpdateJobStatus item;

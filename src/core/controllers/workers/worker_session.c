@@ -4,6 +4,7 @@
 
 #include "base/chain.h"
 #include "core/controllers/workers/beats.h"
+#include "core/controllers/workers/leases.h"
 #include "core/controllers/workers/logs.h"
 #include "core/controllers/workers/polls.h"
 #include "core/controllers/workers/progress.h"

@@ -4,6 +4,8 @@
  * one which is processed late, after the pause was lifted, is not run either. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include <errno.h>
+
 static int pause_all(struct fsm *f, struct apply *a, const struct item_pause_schedule *s,
                      struct slice reason, struct fsm_result *res) {
     struct schedules_pause *p = &f->schedules_pause;

@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 
 static int emit(struct fsm *f, const struct outcome *o, uint64_t ordinal) {
     const struct schedule_work *w = f->work;

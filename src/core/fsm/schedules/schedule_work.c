@@ -5,6 +5,7 @@
 #include "core/fsm/store.h"
 #include "base/array.h"
 
+#include <errno.h>
 #include <inttypes.h>
 #include <stdlib.h>
 

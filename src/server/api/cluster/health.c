@@ -10,6 +10,7 @@
 #include "grpc/health/v1/health.pb-c.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #define HEALTH_WATCHES_MAX 1000
 

@@ -8,6 +8,7 @@
 #include "lib/schema/labels.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
+#include "lib/job/job_id.h"
 
 #include <stdlib.h>
 

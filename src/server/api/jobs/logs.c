@@ -15,6 +15,7 @@
 #include "server/api/jobs/convert.h"
 #include "base/chain.h"
 #include "core/controllers/workers/logs.h"
+#include "lib/job/job_id.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <string.h>
 
 /* Searches for one schedule's next run. Past them, exclusions hide it: next_tick_ms is then an
  * instant before which there is none. */
