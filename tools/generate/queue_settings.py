@@ -51,7 +51,7 @@ def setting_of(schema: Schema, field: Field) -> Setting:
             field.fail(f"SetQueue and QueueRecord each need the field `{kind} {stored}`")
     setting = Setting(field, message, [command[stored] for stored in parts])
     if setting.stored[0].number >= MASK_BITS:
-        field.fail(f"its first field in SetQueue is its bit in the mask, and needs a number below {MASK_BITS}")
+        setting.stored[0].fail(f"the field is a bit of SetQueue.fields, and needs a number below {MASK_BITS}")
     return setting
 
 
