@@ -77,6 +77,7 @@ LINGER_INTERVAL = 0.2
 CLEANUP_MAX = 5.0  # A stopped attempt's threads have at most this many seconds to react to the end of its programs.
 ZOMBIES_MAX = 100
 OVERSIZED = "reached max_memory"
+STARVED = "ran out of memory"
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
@@ -217,7 +218,7 @@ class _Process:
         self._jobs += 1
         if out_of_memory:
             self._was_starved = True
-            return "ran out of memory"
+            return STARVED
         if self._is_oversized():
             return OVERSIZED
         if self._jobs >= self._program.max_jobs:
@@ -342,6 +343,7 @@ class _AsyncProcess(_Process):
         self._buffer = bytearray()
         self._has_unread_stop = False
         self._handling: set[Context] = set()  # The attempts whose handlers have not ended.
+        self._cancelled: set[Context] = set()  # Those of them that this process has cancelled.
         self._is_spoiled = False  # It is true once an attempt has left work that ends, although others may need it.
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
@@ -380,13 +382,20 @@ class _AsyncProcess(_Process):
         context = Context(assignment, functools.partial(self.send, number), True, self._program.complete_after_stop)
         if self._contexts:  # Only the first one can have been alone.
             context._has_neighbours = next(iter(self._contexts.values()))._has_neighbours = True
+        context._saw_stop = bool(self._cancelled)
         self._contexts[number] = context
         self._handling.add(context)
         self._running[number] = asyncio.create_task(self._run(number, context))
 
     def _cancel(self, number: int) -> None:
-        if number in self._running and not self._contexts[number]._is_failing:
+        """Cancels a handler, and marks the others, because they may await a future that it then cancels."""
+        if number in self._running and not (context := self._contexts[number])._is_failing:
             self._running[number].cancel()
+            if context in self._handling:
+                if not self._cancelled:  # Otherwise all of them are marked already.
+                    for other in self._handling:
+                        other._saw_stop = True
+                self._cancelled.add(context)
 
     async def _run(self, number: int, context: Context) -> None:
         token = current.set(context)
@@ -404,6 +413,7 @@ class _AsyncProcess(_Process):
             ending, out_of_memory = _ending(error, context)
         current.reset(token)
         self._handling.remove(context)
+        self._cancelled.discard(context)
         if self._has_unread_stop:
             self._read_timeout(context)
         is_kept = self._keep(context, ending)
@@ -439,7 +449,7 @@ class _AsyncProcess(_Process):
         self._spoil()
         for fraction in (1 / 2, 3 / 4):  # A task can ignore its first cancellation, or start others to clean up.
             others = [other for other in self._handling if not other.stop_reason]
-            if others and any(not task.done() and task not in self.leftovers.strays for task in context._tasks):
+            if others and any(not task.done() for task in context._tasks):
                 log.warning("cancelling the asyncio tasks of job %s, which the jobs %s may be using; start the tasks "
                             "that jobs share inside shared()",
                             context.job_id, ", ".join(sorted(other.job_id for other in others)))
@@ -521,7 +531,8 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
         context = crash_context(assignment, stop_reason)
         token = current.set(context)
         task = program.tasks[context.task]
-        for hook in hooks.process_crash if message and not context._has_expired else ():
+        is_crash = message and not (context._has_expired or assignment.get("was_excused"))
+        for hook in hooks.process_crash if is_crash else ():
             with logging_failure("on_process_crash"):
                 if inspect.iscoroutine(value := hook(ChronosError(message), context)):
                     asyncio.run(value)
@@ -538,6 +549,7 @@ async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mm
             await value
     process = _AsyncProcess(channel, alerts, program)
     process.leftovers.track_tasks(asyncio.get_running_loop())
+    process.leftovers.track_forks()
     signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))
     asyncio.get_running_loop().add_reader(channel, process.receive)
     process.send(0, "ready", None)

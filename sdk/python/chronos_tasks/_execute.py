@@ -150,7 +150,7 @@ def _is_excluded(task: Executable, context: Context, error: BaseException) -> bo
 
 def _final_error(task: Executable, context: Context, error: BaseException) -> BaseException | None:
     """Applies retry_on. Returns the exception for the on_failure functions, or None unless the job now fails."""
-    context._excuse = excuse_for(context, error)
+    context._excuse = excuse_for(context, error, task._retries_timeouts)
     if context._excuse:
         return None
     cause = deciding(error)

@@ -86,7 +86,7 @@ class Context:
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
                  "_has_neighbours", "_is_abandoned", "_has_launched", "_is_disturbed", "_excuse", "is_async",
-                 "stop_reason", "_tag", "__weakref__")
+                 "stop_reason", "_tag", "_saw_stop", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -100,6 +100,7 @@ class Context:
         self._has_launched = False  # It is true if the attempt has started a program.
         self._tag: int | None = None  # The number in the tag of the attempt's programs.
         self._is_disturbed = False  # It is true if another attempt's asyncio tasks were cancelled while this one ran.
+        self._saw_stop = False  # It is true if another attempt's handler was cancelled while this one ran.
         self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
@@ -327,15 +328,17 @@ def is_final(cause: BaseException) -> bool:
     return isinstance(cause, Final) and not isinstance(cause, InvalidInput)
 
 
-def excuse_for(context: Context, error: BaseException) -> str:
+def excuse_for(context: Context, error: BaseException, retries_timeouts: bool) -> str:
     """Returns the event in a shared process because of which the job runs again without using a retry, or ""."""
     if any(map(is_final, leaves_of(error))):
         return ""
     if context._has_neighbours and not context.stop_reason and is_out_of_memory(error):
         return "ran out of memory"
-    if context._is_disturbed and (context.stop_reason == "timeout"
-                                  or not context.stop_reason and isinstance(error, asyncio.CancelledError)):
+    is_cancelled = not context.stop_reason and isinstance(error, asyncio.CancelledError)
+    if context._is_disturbed and (is_cancelled or context.stop_reason == "timeout" and retries_timeouts):
         return "cancelled the asyncio tasks of another job"
+    if context._saw_stop and is_cancelled:
+        return "cancelled the handler of another job"
     return ""
 
 

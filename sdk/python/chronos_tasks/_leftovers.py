@@ -22,7 +22,6 @@ import subprocess
 import sys
 import threading
 import time
-import weakref
 from collections.abc import Callable, Container, Iterable, Iterator
 from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
@@ -38,6 +37,7 @@ KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to ex
 RECORD_WAITS_MAX = 100
 POLL_INTERVAL = 0.02
 ENV_POSITION = 10  # The index of `env` among the arguments of subprocess.Popen.
+LAUNCH_EVENTS = frozenset(("os.fork", "os.forkpty", "os.posix_spawn", "os.system"))
 
 
 class Process(NamedTuple):
@@ -221,6 +221,12 @@ def _reject_abandoned(program: object) -> None:
         raise Stopped(attempt.stop_reason)
 
 
+def _note_launch(event: str, _arguments: object) -> None:
+    """Notices the calls that bypass the wrappers, as after `from os import fork`. Their programs have no record."""
+    if event in LAUNCH_EVENTS and (attempt := thread_owner()):
+        attempt._has_launched = True
+
+
 class Leftovers:
     """The owners of a handler process's threads, tasks and programs. Create it after the start hooks.
 
@@ -242,8 +248,7 @@ class Leftovers:
         self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
-        # The tasks that asyncio.gather() created for a call that has ended. No other code has received them.
-        self.strays: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
+        self._starting = threading.local()  # Its attribute `process` is true while multiprocessing starts one.
         self._tags: Tags | None = None  # A process that runs one attempt at a time needs none.
         track_threads()
         self._track_programs()
@@ -265,7 +270,11 @@ class Leftovers:
             is_pooled = _belongs_to_pool(process) and thread_owner() is not SHARED
             if attempt := thread_owner():
                 attempt._has_launched = True
-            start_process(process)
+            self._starting.process = True
+            try:
+                start_process(process)
+            finally:
+                self._starting.process = False
             if process.pid and is_pooled:
                 self._pooled.add(process.pid)
             elif process.pid:
@@ -385,28 +394,35 @@ class Leftovers:
             return transport, protocol
 
         loop.set_task_factory(create_tracked)
-        self._track_gather()
         self._tags = Tags() if sys.platform == "linux" else None
         if not isinstance(loop, asyncio.BaseEventLoop):  # A loop such as uvloop does not use subprocess.Popen.
             for name in ("subprocess_exec", "subprocess_shell"):
                 with contextlib.suppress(AttributeError):  # The programs of a loop without attributes have no record.
                     setattr(loop, name, functools.partial(start_tracked, getattr(loop, name)))
 
-    def _track_gather(self) -> None:
-        """Records the tasks that asyncio.gather() leaves running when one of its arguments raises an exception."""
-        gather = asyncio.gather
+    def track_forks(self) -> None:
+        """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""
+        def fork_tracked(fork: Callable[[], Any]) -> Any:
+            if getattr(self._starting, "process", False):  # It may belong to a pool instead of the attempt.
+                return fork()
+            _reject_abandoned(sys.executable)
+            result = fork()
+            if pid := result[0] if isinstance(result, tuple) else result:
+                self._adopt(pid)
+            return result
 
-        @functools.wraps(gather)
-        def gather_tracked(*awaitables: Any, **options: Any) -> Any:
-            if not current.get(None) or "loop" in options:
-                return gather(*awaitables, **options)
-            coroutines = {id(each): each for each in awaitables if asyncio.iscoroutine(each)}
-            tasks = {key: asyncio.ensure_future(coroutine) for key, coroutine in coroutines.items()}
-            outer = gather(*(tasks.get(id(each), each) for each in awaitables), **options)
-            outer.add_done_callback(lambda _: self.strays.update(task for task in tasks.values() if not task.done()))
-            return outer
+        def spawn_tracked(spawn: Callable[..., int], path: Any, argv: Any, env: Any, /, **options: Any) -> int:
+            _reject_abandoned(path)
+            pid = spawn(path, argv, self._tags.environment(env) if self._tags else env, **options)
+            self._adopt(pid)
+            return pid
 
-        setattr(asyncio, "gather", gather_tracked)
+        wrappers: dict[str, Callable[..., Any]] = {"fork": fork_tracked, "forkpty": fork_tracked,
+                                                   "posix_spawn": spawn_tracked, "posix_spawnp": spawn_tracked}
+        for name, wrapper in wrappers.items():
+            if original := getattr(os, name, None):
+                setattr(os, name, functools.wraps(original)(functools.partial(wrapper, original)))
+        sys.addaudithook(_note_launch)
 
     async def await_records(self) -> None:
         """Lets the event loop finish starting the programs of other attempts, so that their owners are known."""

@@ -7,7 +7,8 @@ If a process dies with several async attempts, the pool cannot know which one is
 divides their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes
 a process alone fails. The same applies to attempts that run out of memory in a shared process, and to those that time
 out or raise CancelledError after the process has cancelled the asyncio tasks of another attempt. Any other exception is
-the failure of the handler that raised it.
+the failure of the handler that raised it. If the cluster fails a released job because it may start only once, the pool
+calls its on_failure functions in a new process.
 """
 from __future__ import annotations
 
@@ -47,7 +48,8 @@ EXIT_TIMEOUT = 5.0
 LINGER_TIMEOUT = 300.0  # A replaced process waits this long for its background work.
 LINGERING_EXTRA = 8  # At most this many more processes than the pool's size can do so at a time.
 OVERSIZED_TIMEOUT = 5.0  # A process above its memory limit waits only this long. The pool's size limits their number.
-OVERSIZED_MAX = 3  # No async process is replaced while this many above their memory limit are finishing their jobs.
+OVERSIZED_MAX = 3  # While this many async processes above their memory limit finish their jobs, a replacement waits.
+THROTTLE_TIMEOUT = 60.0  # It waits at most this long, because those jobs may depend on one that has not started.
 CRASH_HOOKS_TIMEOUT = 30.0
 RESTART_DELAY_MAX = 5.0
 GROUPS = 4  # The attempts of a process that died are divided into this many groups.
@@ -57,7 +59,7 @@ RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 
 class Attempt:
     __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
-                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result")
+                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -76,6 +78,7 @@ class Attempt:
         self.failure: Ending | None = None  # The attempt's ending, once its on_failure functions have started.
         self.is_final = False  # It is true if the attempt must not be retried after a timeout.
         self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
+        self.excused: _child.Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
 
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
@@ -126,7 +129,7 @@ class Child:
         self.killed = False
         self.retiring = bool(crashes)  # The process takes no more attempts, and exits after its last one.
         self.lingering: asyncio.TimerHandle | None = None  # The process has retired, and waits for background work.
-        self.is_oversized = False  # The process has reached its memory limit.
+        self.is_oversized = False  # The process has reached its memory limit, or has run out of memory.
         self._is_hurried = False  # The wait for background work has been shortened.
         self._signalled_at = 0.0
         self._may_linger = True
@@ -244,15 +247,21 @@ class Child:
     def separate(self, attempt: Attempt, cause: str) -> Ending:
         """Assigns the job to a group for its next attempt, and returns the ending that releases it."""
         self.pool.suspect(attempt, next(self._groups))
-        return {**RELEASED, "message": f"the process that the job shared {cause}"}
+        message = f"the process that the job shared {cause}"
+        assignment: dict[str, Any] = {**attempt.assignment, "was_excused": True, "retry_delay_ms": -1}
+        if "result" not in assignment and failure_hooks(self.pool.program.tasks[assignment["task"]]):
+            attempt.excused = (assignment, "timeout", "") if attempt.stop_reason == "timeout" else (
+                assignment, "", message)
+        return {**RELEASED, "message": message}
 
     def _conclude(self, attempt: Attempt, kind: str, body: Any) -> None:
         """Ends an attempt after a message of this kind."""
+        ending = self.separate(attempt, body) if kind == "excused" else body
         if attempt.stop_reason == "timeout" and kind != "stopped":
             attempt.stop_reason = ""  # The handler is excused, or it ended before the request.
         if attempt.stop_reason == "timeout":
             self.pool.queue_hooks(attempt, "")  # A handler that has blocked the event loop has not called them.
-        self.pool.ended(attempt, self.separate(attempt, body) if kind == "excused" else body)
+        self.pool.ended(attempt, ending)
 
     def _redirect(self, attempt: Attempt) -> None:
         """Passes an attempt that this process has not started to another one, unless it was stopped meanwhile."""
@@ -375,7 +384,7 @@ class Child:
                 self.ready, self.deadline = True, math.inf
                 self.pool.started()
             elif kind == "retire":
-                self.is_oversized |= body == _child.OVERSIZED
+                self.is_oversized |= body in (_child.OVERSIZED, _child.STARVED)
                 self.retire(body)
             elif kind == "kept":
                 self._kept = body
@@ -440,6 +449,7 @@ class Pool:
         self._has_started = False
         self._restart_at = 0.0
         self._is_throttled = False  # While it is true, the regular process is missing because of OVERSIZED_MAX.
+        self._throttle_ends = 0.0
         self._suspects: dict[str, int] = {}  # The group of each job that was in a process that died.
         self._crashes: list[_child.Crash] = []  # These wait for the crash hooks.
         self.children: list[Child] = []
@@ -513,9 +523,12 @@ class Pool:
                      and not any(attempt.waits for attempt in child.attempts.values())] if needs_process else []
         was_throttled, self._is_throttled = self._is_throttled, self.is_async and len(oversized) >= OVERSIZED_MAX
         if self._is_throttled and not was_throttled:
-            log.warning("taking no async jobs until one of the handler processes %s has finished its jobs, because "
-                        "they have reached max_memory; raise that limit, or give long jobs their own worker",
-                        ", ".join(oversized))
+            self._throttle_ends = time.monotonic() + THROTTLE_TIMEOUT
+            log.warning("taking no async jobs for up to %g seconds, because the handler processes %s have reached "
+                        "max_memory or run out of memory, and are still running jobs; allow more memory, or give long "
+                        "jobs their own worker", THROTTLE_TIMEOUT, ", ".join(oversized))
+        elif time.monotonic() >= self._throttle_ends:
+            self._is_throttled = False
 
     def _report_crashes(self) -> None:
         crashes, self._crashes = self._crashes, []
@@ -560,8 +573,11 @@ class Pool:
         task = self.program.tasks[assignment["task"]]
         if "result" not in assignment and (crash and self.program.hooks.process_crash or failure_hooks(task) and (
                 _child.needs_failure_hooks(task, _child.crash_context(assignment, attempt.stop_reason)))):
-            self._crashes.append((assignment, attempt.stop_reason, crash))
-            self.changed()
+            self.queue_crash((assignment, attempt.stop_reason, crash))
+
+    def queue_crash(self, crash: _child.Crash) -> None:
+        self._crashes.append(crash)
+        self.changed()
 
     def suspect(self, attempt: Attempt, group: int) -> None:
         self._suspects[attempt.key[0]] = group

@@ -46,6 +46,9 @@ REPORT_WAIT_LEVEL = 6  # A node of a cluster below this feature level may reject
 EXPIRY_SLACK = 0.25  # An assignment can arrive this late, which delays the worker's estimate of its total timeout.
 MINIMAL_SLOTS = 32  # With this many slots, responses are large, and the worker requests their minimal form.
 FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
+# Neither an assignment nor the response to a release shows whether max_attempts lets the job start again. A further
+# report about an attempt that has ended changes nothing, and is stale unless the job has ended as it describes.
+FINAL_RELEASE = {"outcome": "ATTEMPT_OUTCOME_FAILED", "reason": "FAILURE_REASON_WORKER_LOST"}
 Key = tuple[str, int]
 
 
@@ -120,6 +123,7 @@ class Session:
         self._with_success_hooks = {name for name, task in pool.program.tasks.items() if success_hooks(task)}
         self._reports: dict[Key, tuple[Attempt, bytes]] = {}  # The reports that are not acknowledged.
         self._reporting: set[Key] = set()  # Those of them that _report() is sending.
+        self._inquiries: set[Key] = set()  # The attempts whose report is FINAL_RELEASE.
         self._suspects = 0  # This many reports are sent singly, to find the one that the node rejected.
         self._replaced: Key | None = None  # The last report that was replaced by a failure.
         self._cursor = ""
@@ -360,13 +364,23 @@ class Session:
         self._suspects = max(self._suspects - len(keys), 0)
         # A minimal response has no results unless a report was stale.
         for key, result in zip(keys, response.get("results") or itertools.repeat(None)):
-            if not (report := self._reports.pop(key, None)):
-                continue
-            if result and result.get("stale"):
-                log.warning("job %s no longer belongs to this worker, so its outcome was discarded", key[0])
-            elif report[0].result:
-                self._start_success_hooks(report[0])
+            if report := self._reports.pop(key, None):
+                self._acknowledged(report[0], bool(result and result.get("stale")))
         return response
+
+    def _acknowledged(self, attempt: Attempt, is_stale: bool) -> None:
+        """Starts the hooks that depend on the cluster's response to a report."""
+        if attempt.key in self._inquiries:
+            self._inquiries.remove(attempt.key)
+            if attempt.excused and not is_stale:
+                self.pool.queue_crash(attempt.excused)
+        elif is_stale:
+            log.warning("job %s no longer belongs to this worker, so its outcome was discarded", attempt.key[0])
+        elif attempt.result:
+            self._start_success_hooks(attempt)
+        elif attempt.excused and not attempt.stop_reason:
+            self._inquiries.add(attempt.key)
+            self._reports[attempt.key] = attempt, _encode_report(attempt, FINAL_RELEASE)
 
     def _start_success_hooks(self, completed: Attempt) -> None:
         call = Attempt({**completed.assignment, **SUCCESS_LIMITS, "result": completed.result}, time.monotonic())

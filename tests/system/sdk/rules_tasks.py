@@ -6,6 +6,7 @@ import pathlib
 import subprocess
 import threading
 import time
+from os import posix_spawnp
 
 from chronos_tasks import App, Final, context, shared
 
@@ -113,6 +114,12 @@ async def start_daemon(prefix):
     subprocess.run(f"{prefix} sh -c 'echo $$; exec sleep 300 >&-' &", shell=True, check=True,
                    stdout=(pipe := os.pipe())[1])
     note("program", int(os.read(pipe[0], 20)))
+    await hold()
+
+
+@app.task
+async def spawn_directly():
+    note("program", posix_spawnp("sleep", ["sleep", "300"], os.environ))
     await hold()
 
 

@@ -16,6 +16,7 @@ import threading
 import time
 
 import chronos_tasks as sdk
+from chronos_tasks import _pool
 
 CONFIG = json.loads(sys.argv[1])
 LEDGER = pathlib.Path("ledger")
@@ -79,6 +80,11 @@ async def start_program(way):
             raise
     elif way in ("direct", "loop", "session"):
         cache.append(subprocess.Popen(["sh", "-c", script], start_new_session=way == "session"))
+    elif way == "spawn":
+        os.posix_spawnp("sh", ["sh", "-c", script], os.environ)
+    elif way == "fork":
+        if not os.fork():
+            os.execvp("sh", ["sh", "-c", script])
     elif way == "shell":
         following = f"echo continued {attempt.job_id} {attempt.attempt} $$ - >>ledger"
         threading.Thread(target=os.system, args=(f"sh -c '{script}'; {following}",)).start()
@@ -117,21 +123,41 @@ async def look_up():
     """Shares one shielded call between concurrent jobs, as a DNS cache does."""
     if "lookup" not in pools or pools["lookup"].done() and not pools["lookup"].cancelled():
         pools["lookup"] = start_task("lookup", asyncio.sleep(0.6))
+    await join(pools["lookup"])
+
+
+async def join(call):
     try:
-        await asyncio.shield(pools["lookup"])
+        await asyncio.shield(call)
     except asyncio.CancelledError:
         if not sdk.context().stop_reason:
             note("disconnected")
         raise
 
 
+async def lead_flight(seconds):
+    """Makes a call without a task of its own. Concurrent jobs await its future, which is cancelled with the caller."""
+    flight = pools["flight"] = asyncio.get_running_loop().create_future()
+    try:
+        await asyncio.sleep(seconds)
+    except asyncio.CancelledError:
+        note("severed", "flight")
+        flight.cancel()
+        raise
+    flight.set_result(None)
+
+
 async def perform(step):
     if step.startswith("nap"):
         await sleep(int(step[3:]) / 10)
     elif step.endswith("pool"):
-        open_pool(step)
+        open_pool(step.removeprefix("strict"))
     elif step == "lookup":
         await look_up()
+    elif step == "flight":
+        await (join(pools[step]) if step in pools and not pools[step].done() else lead_flight(0.6))
+    elif step == "open":
+        pathlib.Path("gate").touch()
     elif step == "task":
         start_task(step, asyncio.Event().wait())
     elif step == "gate":
@@ -145,7 +171,7 @@ async def perform(step):
 
 
 async def fail_soon():
-    await sleep(0.02)
+    await sleep(0.2)
     note("raise", "retried")
     raise Unreachable
 
@@ -179,7 +205,7 @@ async def end(ending):
         note("raise", errors[ending][0])
         raise errors[ending][1]
     if ending == "gather":
-        await (asyncio.gather(fail_soon(), sleep(FOREVER_S)) if sdk.context().is_async else fail_soon())
+        await (asyncio.gather(fail_soon(), lead_flight(FOREVER_S)) if sdk.context().is_async else fail_soon())
     elif ending == "crash":
         note("crash")
         os.kill(os.getpid(), signal.SIGKILL)
@@ -197,14 +223,23 @@ async def end(ending):
 
 async def play(steps, ending, recovers, is_timed):
     note("start")
+    try:
+        return await follow(steps, ending, recovers, is_timed)
+    finally:
+        note("end")
+
+
+async def follow(steps, ending, recovers, is_timed):
     note_programs()
     for step in steps:
         await perform(step)
     if any(program.poll() is not None for program in shared_programs) or (
             "sharedpool" in pools and pools["sharedpool"].done()):
         note("broken")
+    if "strictpool" in steps and pools["pool"].done() and not sdk.context().stop_reason:
+        await end("raise")  # This pool notices that its task has ended, and raises an error of its own.
     if "pool" in steps and pools["pool"].done() and not sdk.context().stop_reason:
-        note("disconnected")
+        note("disconnected", "hangs" if is_timed else "-")
         # A call to a pool without its task either hangs or raises CancelledError.
         await (wait_for_stop("hang") if is_timed else pools["pool"])
     await end("return" if recovers and sdk.context().failures else ending)
@@ -227,6 +262,7 @@ POLICIES = {"any": {}, "listed": {"retry_on": Unreachable}}
 if not CONFIG["released"]:
     POLICIES["filtered"] = {"retry_on": Unreachable, "filter_timeouts": True}
     app.on_success(succeeded)
+    _pool.THROTTLE_TIMEOUT = 2
 for policy, options in POLICIES.items():
     app.task(policy, **options)(play_blocking if CONFIG["kind"] == "processes" else play)
 app.on_failure(lambda _, attempt: note("on_failure", attempt=attempt))

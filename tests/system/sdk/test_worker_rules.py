@@ -126,8 +126,8 @@ def test_failed_tasks(c):
         job = worker.submit("leave_task", {"way": way}, retry=sdk.Retry(retry, delay=0.001) if retry else None)
         c.equal(f"{way}: the task ends before the report and any retry, despite a neighbour",
                 (bool(finished(job).result), (worker.directory / f"ended-{way}").exists()), (bool(retry), True))
-        c.equal(f"{way}: a warning names the neighbour, unless only gather() had the task",
-                f"tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log(), way != "gather")
+        c.check(f"{way}: a warning names the neighbour",
+                f"tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log())
         (worker.directory / "gate").touch()
         info = finished(neighbour)
         c.equal(f"{way}: the neighbour completes in its first attempt", (info.state, info.attempt), ("completed", 1))
@@ -174,6 +174,10 @@ def test_orphans(c):
     c.equal("only the orphan without a tag causes a warning",
             re.findall("killed the background processes (.*), which", worker.log()), pids[2:])
     hidden.cancel()
+    job = worker.started("spawn_directly", kill_grace=600)
+    job.cancel()
+    finished(job)
+    c.check("a stop kills the program of a function that was imported from os", is_killed(worker.noted("program")[-1]))
     c.equal("the tag is the only change to a program's environment and arguments",
             finished(worker.submit("show_environment")).result, ["set", "given", "sh 0 it's"])
     worker.stop()

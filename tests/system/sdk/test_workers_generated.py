@@ -6,9 +6,9 @@ handlers write a ledger, which workers_oracle.py judges. A slow machine can brea
 seconds, and a process above max_memory has EXIT_WAIT_S to exit. The operations are:
 
     worker KIND [memory] [jobs]     KIND is "processes", "loop" or "uvloop"; the words set max_memory and max_jobs
-    job RETRIES POLICY STEP,... ENDING [recovers]       submits a job, which overlaps the others
+    job RETRIES POLICY STEP,... ENDING [recovers] [once]    submits a job that overlaps others; "once" is max_attempts=1
     pause                           waits until the last job has finished, or the worker takes no more jobs
-    settle                          ends the step "gate" of all jobs, and waits until they have finished
+    settle                          ends the step "gate" unless a job has the step "open", and waits for all jobs
 
 SDKS=python or SDKS=typescript selects one SDK. RELEASE names the built checkout of a release, whose SDKs are then
 tested without the features that 0.6.0 lacks.
@@ -39,25 +39,30 @@ TIMEOUT_MS = 400
 LONG_MS = 3_600_000
 WAIT_S = 60
 EXIT_WAIT_S = 25  # A process above max_memory must exit after 5 seconds. Other replaced ones can remain for 5 minutes.
-WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared")
+WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared", "spawn", "fork")
 ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.7, "cancel": 1,
            "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
            "raise-timed": 2}
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
-THEMES = (("pool",), ("pool", "lookup"), ("task",), ("background", "daemon"))
+THEMES = (("pool",), ("pool", "lookup"), ("strictpool",), ("flight",), ("task",), ("background", "daemon"))
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
          "job 1 any shell,grow hang-return recovers; job 2 any session,nap1 return",
          "worker loop; job 2 any pool,loop gather recovers; job 1 listed pool,nap3 final recovers; "
          "job 0 any pool,nap8 return recovers; job 1 any direct return recovers",
-         "worker uvloop; job 1 any pool,nap8 return recovers; job 1 any loop,nap1 hang")
+         "worker uvloop; job 1 any pool,nap8 return recovers; job 1 any loop,nap1 hang",
+         "worker loop; job 0 any strictpool gather; job 0 any nap1,flight return; job 0 any strictpool,nap8 return; "
+         "job 0 any nap1,flight return once; job 1 filtered nap0 hang",
+         "worker loop; job 0 any flight hang; job 0 any flight return; job 1 any spawn,nap8 return; "
+         "job 1 any fork hang recovers")
 numbers = itertools.count(1)
 
 
 def generate_waves(rng):
-    """Returns a sequence in which each process gets a long job, and then exceeds max_memory."""
-    wave = ["job 0 any gate return", "job 0 any grow return", "pause"]
-    return [f"worker {rng.choice(('loop', 'uvloop'))} memory", *wave * rng.randint(2, oracle.OVERSIZED_MAX + 2)]
+    """Returns a sequence in which each process gets a job that waits for the last one, and then lacks memory."""
+    wave = ["job 0 any gate return", rng.choice(("job 0 any grow return", "job 0 any nap0 starve")), "pause"]
+    return [f"worker {rng.choice(('loop', 'uvloop'))} memory", *wave * rng.randint(2, oracle.OVERSIZED_MAX + 2),
+            "job 0 any open return"]
 
 
 def generate(rng):
@@ -68,16 +73,16 @@ def generate(rng):
     theme = rng.choice(THEMES) if rng.random() < 0.5 else ()
     for number in range(rng.randint(2, 6)):
         steps = [rng.choice(choices) for choices, chance in (
-            (("pool", "pool", "sharedpool"), 0.4), (("task",), 0.25), (WAYS, 0.6),
+            (("pool", "pool", "strictpool", "sharedpool"), 0.4), (("task",), 0.25), (WAYS, 0.6),
             (("grow",), 0.4 * ("memory" in limits)),
-            (("nap1", "nap3", "nap8", "nap8", "lookup"), 0.65)) if rng.random() < chance]
+            (("nap1", "nap3", "nap8", "nap8", "lookup", "flight"), 0.65)) if rng.random() < chance]
         ending = rng.choices(list(ENDINGS), list(ENDINGS.values()))[0]
         if theme and (number == 0 or rng.random() < 0.6):  # The first job does not succeed, and opens any pool.
-            ending = rng.choices(("hang", "raise-timed", "return"), (1, 1, 3 * bool(number)))[0]
+            ending = rng.choices(("hang", "raise-timed", "gather", "return"), (1, 1, 0.5, 3 * bool(number)))[0]
             steps = [rng.choice(theme), "nap8" if ending == "return" else rng.choice(("nap1", "nap3"))]
         policy = rng.choices(("any", "listed", "filtered"), (4, 1, 1))[0]
         sequence.append(f"job {rng.choice((0, 1, 1, 2))} {policy} {','.join(steps) or 'nap0'} {ending}"
-                        + " recovers" * (rng.random() < 0.5))
+                        + " recovers" * (rng.random() < 0.5) + " once" * (rng.random() < 0.2))
         if rng.random() < 0.12:
             sequence.append("settle")
     return sequence
@@ -111,15 +116,17 @@ class Run:
 
     def op_job(self, retries, policy, steps, ending, *flags):
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
-        omitted += ["task", "lookup"] * (not self.has_asyncio)
+        omitted += ["task", "lookup", "flight", "strictpool"] * (not self.has_asyncio)
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
                          [step for step in steps.split(",") if step not in omitted],
                          "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)
+        job.is_once = "once" in flags
         plan = json.dumps({"steps": job.steps, "ending": job.ending, "recovers": job.recovers,
                            "is_timed": ending in oracle.TIMED})
         spec = rpc.job_pb.JobSpec(
             task=rpc.job_pb.Task(name=job.policy, input=plan), queue=self.config["queue"],
             retry=rpc.job_pb.Retry(times=job.retries, delay_ms=1) if job.retries else None,
+            max_attempts=1 if job.is_once else None,
             run_timeout_ms=TIMEOUT_MS if ending in oracle.TIMED else LONG_MS,
             kill_grace_ms=200 if ending == "deaf" else LONG_MS)
         job.id = api.submit(spec).job_id
@@ -135,6 +142,7 @@ class Run:
             if (info := api.get(job.id)).state not in STATES:
                 return False
             job.state, job.failures, job.attempts = STATES[info.state], info.failures, info.attempt
+            job.is_lost = info.failure_reason == rpc.job_pb.FAILURE_REASON_WORKER_LOST
             job.is_overdue = rpc.ENDED_BY_CLUSTER in str(info)
         return True
 
@@ -143,7 +151,8 @@ class Run:
                         or "taking no async jobs" in self.log(), WAIT_S, 0.1)
 
     def op_settle(self):
-        (self.directory / "gate").touch()
+        if not any("open" in job.steps for job in self.jobs):
+            (self.directory / "gate").touch()
         return poll_for(lambda: self.worker.poll() is not None or self._has_settled(), WAIT_S, 0.2)
 
     def finish(self):
@@ -187,6 +196,7 @@ def execute(sequence):
                               "stops": words["stopped"] + words["deaf"], "programs": words["program"],
                               "hooks": words["on_failure"] + words["on_success"], "large processes": words["large"],
                               "cancelled tasks": words["severed"], "disconnected runs": words["disconnected"],
+                              "final releases": sum(job.is_lost for job in run.jobs),
                               "overdue jobs": sum(job.is_overdue for job in run.jobs)})
         result.trace += [sdk, *map(str, run.jobs), *(" ".join(map(str, entry)) for entry in run.ledger()), run.log()]
     return result

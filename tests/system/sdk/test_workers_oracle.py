@@ -2,7 +2,8 @@
 """The oracle of test_workers_generated.py accepts valid histories, and names the rule that an invalid one breaks.
 
 Each history is written by hand, for one job with one retry. An entry is a word, the attempt, the process and a detail.
-The fact "neighbour" gives the ending and the entries of a second job, which was cancelled.
+The fact "neighbour" gives the ending and the entries of a second job, which was cancelled. They are inserted
+at "position", by default after the first entry.
 """
 from tests.system.lib import checks
 from tests.system.sdk import workers_oracle as oracle
@@ -11,8 +12,10 @@ STOPPED = "start 1 7 -; program 1 9 {}; stopped 1 7 -; start 2 7 -; {} 2 7 9; re
 FAILS = "start 1 7 -; raise 1 7 {}; start 2 7 -; raise 2 7 retried; on_failure 2 7 -"
 THIRD_RUN = "; start 3 8 -; raise 3 8 retried"
 CRASHES = "start 1 7 -; crash 1 7 -; start 2 8 -; crash 2 8 -"
-CRASHED_ELSEWHERE = {"neighbour": ("crash", "start 1 5 -; crash 1 5 -")}
+CRASHED_ELSEWHERE = {"neighbour": ("crash", "start 1 5 -; crash 1 5 -"), "position": 0}
 SEVERED = {"neighbour": ("cancel", "start 1 7 -; severed 1 7 pool")}
+RELEASED_ONCE = {**SEVERED, "failures": 0, "attempts": 1, "is_lost": True}
+HANGS = "start 1 7 -; end 1 7 -; start 2 8 -; end 2 8 -; start 3 8 -; end 3 8 -; on_failure 3 8 -"
 # Each case has the start of the expected violation, the job's ending and state, the ledger, and further facts.
 CASES: list[tuple[str, str, str, str, dict]] = [
     ("", "raise", "failed", FAILS.format("retried"), {}),
@@ -31,6 +34,16 @@ CASES: list[tuple[str, str, str, str, dict]] = [
      {**SEVERED, "failures": 1, "attempts": 2}),
     ("", "raise", "failed", "start 0 7 -; disconnected 0 7 -; " + FAILS.format("retried"), {**SEVERED, "attempts": 3}),
     ("Counted: a job ran more often", "raise", "failed", FAILS.format("retried") + THIRD_RUN, SEVERED),
+    ("", "hang", "failed", HANGS, SEVERED),
+    ("Counted: a job ran more often", "hang", "failed", HANGS.replace("start 1 7 -", "end 0 7 -; start 1 7 -"),
+     SEVERED),
+    ("Counted: a job ran again despite retry_on", "hang", "failed",
+     "start 1 7 -; stopped 1 7 -; start 2 8 -; on_failure 2 8 -", {**SEVERED, "policy": "filtered"}),
+    ("Counted: a job was excused too often", "starve", "failed",
+     "start 0 7 -; raise 0 7 memory; " + FAILS.format("memory") + THIRD_RUN, {"neighbour": ("cancel", "start 1 7 -")}),
+    ("", "return", "failed", "start 1 7 -; disconnected 1 7 -; on_failure 1 8 -", RELEASED_ONCE),
+    ("Final: on_failure did not run", "return", "failed", "start 1 7 -; disconnected 1 7 -", RELEASED_ONCE),
+    ("Counted: a job was lost", "raise", "failed", "start 1 7 -; raise 1 7 retried; on_failure 1 8 -", RELEASED_ONCE),
     ("Exclusive: an asyncio task", "raise", "failed", "opened 1 7 task; start 2 7 -; on_failure 2 7 -", {}),
     ("", "raise", "failed", "opened 1 7 task; severed 1 7 task; start 2 7 -; on_failure 2 7 -", {}),
     ("Exclusive: a program overlapped", "hang", "completed", STOPPED.format("helper", "alive"),
@@ -63,9 +76,11 @@ def test_histories(c):
         job = oracle.Job(1, facts.get("policy", "any"), [], ending, False, "j", state, facts.get("failures", 2))
         jobs, ledger = [job], ledger_of(job, entries)
         job.attempts = facts.get("attempts", 0)
+        job.is_once = job.is_lost = facts.get("is_lost", False)
         if neighbour := facts.get("neighbour"):
             jobs.append(oracle.Job(0, "any", [], neighbour[0], False, "n", "cancelled"))
-            ledger = ledger_of(jobs[1], neighbour[1]) + ledger
+            position = facts.get("position", 1)
+            ledger[position:position] = ledger_of(jobs[1], neighbour[1])
         history = oracle.History(jobs, ledger, facts.get("log", ""), facts.get("shares_process", True),
                                  facts.get("max_jobs", 0), True, facts.get("oversized", []))
         kinds = [violation.kind for violation in oracle.judge(history)]

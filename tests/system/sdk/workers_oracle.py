@@ -6,7 +6,7 @@ Exclusive  No program of a stopped attempt, and no asyncio task of any attempt, 
 Spared     A stop ends neither the programs of other jobs nor anything that the application has declared as shared.
            A job is not charged for an attempt that lost an asyncio task of another job.
 Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory. At most OVERSIZED_MAX
-           replaced processes above that limit run jobs at a time.
+           replaced processes that lack memory run jobs at a time, and one more for each pause with a warning.
 
 Each exception names the section of docs/reference/python-sdk.md or typescript-sdk.md that gives its reason.
 """
@@ -42,6 +42,8 @@ class Job:
     failures: int = 0  # The cluster has counted this many failed attempts, if the job has retries.
     is_overdue: bool = False  # It is true if the cluster has ended an attempt because the worker's report was late.
     attempts: int = 0  # The cluster has assigned the job this many times.
+    is_once: bool = False  # It is true for max_attempts=1.
+    is_lost: bool = False  # It is true if the job failed with WORKER_LOST, as it does if it cannot be released.
 
 
 @dataclasses.dataclass
@@ -95,12 +97,28 @@ def _forbids_retry(job, entry):
     return job.policy == "filtered" and entry.word in ("stopped", "deaf")
 
 
+def _witnessed(h, job, start):
+    """Returns True if the work of another job was cancelled in the process while this attempt's handler ran."""
+    for entry in h.ledger[h.ledger.index(start):]:
+        # A handler that blocks the event loop delays the entry about a cancellation beyond its own end.
+        if (entry.word, entry.job, entry.attempt) == ("end", job.id, start.attempt) and job.ending != "late":
+            break
+        if entry.word == "severed" and entry.pid == start.pid and entry.job != job.id:
+            return True
+    return False
+
+
+def _disconnected(job, own):
+    """Returns the attempts that lost another job's work, except those that then hung although timeouts are final."""
+    return {e.attempt for e in own if e.word == "disconnected" and (job.policy, e.detail) != ("filtered", "hangs")}
+
+
 def _disturbed(h, job, own):
-    """Returns the attempts that may run again because another job's asyncio task was cancelled. See "Workers"."""
-    severed = {e.pid for e in h.ledger if e.word == "severed" and e.job != job.id}
-    raised = {e.attempt for e in own if e.word == "raise"}
-    return {e.attempt for e in own if e.pid in severed and e.attempt not in raised
-            and (e.word == "disconnected" or e.word == "start" and job.ending in TIMED)}
+    """Returns the attempts that may run again because another job's work was cancelled. See "Background work"."""
+    raised, disconnected = {e.attempt for e in own if e.word == "raise"}, _disconnected(job, own)
+    may_time_out = job.ending in TIMED and job.policy != "filtered"
+    return {e.attempt for e in own if e.word == "start" and e.attempt not in raised
+            and (may_time_out or e.attempt in disconnected) and _witnessed(h, job, e)}
 
 
 def _counted(h, job, own, lost):
@@ -110,6 +128,12 @@ def _counted(h, job, own, lost):
     excused |= _disturbed(h, job, own)
     if len(charged := [e for e in runs if e.attempt not in excused]) > job.retries + 1:
         yield "Counted: a job ran more often than its retries allow", f"{len(charged)} runs"
+    # After each excused run, the job shares its process with fewer jobs. With max_attempts=1, it does not run again.
+    if len(runs) - (job.retries + 1) > (0 if job.is_once else len(h.jobs) - 1) and len(charged) <= job.retries + 1:
+        yield "Counted: a job was excused too often", f"{len(runs)} runs"
+    is_unseen = lost and all(run.attempt < job.attempts for run in runs)
+    if job.is_lost and not (job.is_once and (job.attempts in excused or is_unseen)):
+        yield "Counted: a job was lost without a cause", ""
     for entry in own:
         if entry.attempt not in excused and any(run.attempt > entry.attempt for run in runs):
             if _forbids_retry(job, entry):
@@ -118,7 +142,7 @@ def _counted(h, job, own, lost):
             elif entry.word == "return" and job.ending not in TIMED:
                 yield "Counted: a job ran again after it had returned", f"after attempt {entry.attempt}"
     may_stop_early = any(_forbids_retry(job, e) for e in own) or job.policy == "filtered" and job.ending in TIMED
-    if job.state == "failed" and 0 < job.failures <= job.retries and not may_stop_early:
+    if job.state == "failed" and 0 < job.failures <= job.retries and not (may_stop_early or job.is_lost):
         yield "Counted: a job failed with retries left", f"after {job.failures} failures"
     returned = [e for e in own if e.word == "return"]
     if job.state == "completed" and not (returned or job.ending == "late"):
@@ -136,7 +160,7 @@ def _final(h, job, own, lost):
     overran = job.ending == "deaf" and sum(e.word == "deaf" for e in own) < max(job.failures, 1)
     if len(failures) > (job.state == "failed"):
         yield "Final: on_failure ran too often", f"{len(failures)} times, and the job is {job.state}"
-    if job.state == "failed" and not (failures or may_be_cut or overran):
+    if job.state == "failed" and not failures and (job.is_lost or not (may_be_cut or overran)):
         yield "Final: on_failure did not run", ""
     if len(successes) > (job.state == "completed"):
         yield "Final: on_success ran too often", f"{len(successes)} times, and the job is {job.state}"
@@ -175,8 +199,8 @@ def _programs(h, job, own, lost):
 
 
 def _tasks(_, job, own, lost):
-    disconnected = {e.attempt for e in own if e.word == "disconnected" and e.pid not in lost}
-    is_last = job.state == "failed" and job.attempts in disconnected
+    disconnected = _disconnected(job, [e for e in own if e.pid not in lost])
+    is_last = job.state == "failed" and job.attempts in disconnected and not job.is_lost
     if is_last or disconnected and job.failures > job.attempts - len(disconnected) - (job.state == "completed"):
         yield "Spared: a job was charged after another job's task was cancelled", ""
     running = set()
@@ -190,7 +214,7 @@ def _tasks(_, job, own, lost):
 
 
 def _most_oversized(h, lost):
-    """Returns the greatest number of processes that ran jobs although a job had returned above max_memory."""
+    """Returns the greatest number of processes that ran jobs although they had been replaced for their memory."""
     large, replaced, most = set(), set(), 0
     running: dict[str, int] = {}  # The process of each running job.
     for entry in (e for e in h.ledger if e.pid not in lost):
@@ -201,12 +225,14 @@ def _most_oversized(h, lost):
         elif entry.word in ("return", "raise", "stopped"):
             running.pop(entry.job, None)
             replaced |= large & {entry.pid} if entry.word == "return" else set()
+            # A later attempt has a process of its own, whose start never waits.
+            replaced |= {entry.pid} if (entry.detail, entry.attempt) == ("memory", 1) else set()
         most = max(most, len(replaced & set(running.values())))
     return most
 
 
 def _bounded(h, lost):
-    if (most := _most_oversized(h, lost)) > OVERSIZED_MAX:
+    if (most := _most_oversized(h, lost)) > OVERSIZED_MAX + h.log.count("taking no async jobs for up to"):
         yield "Bounded: too many processes above max_memory ran jobs", f"{most} processes"
     for pid, count in collections.Counter(e.pid for e in h.ledger if e.word == "start").items():
         if count > h.max_jobs > 0:

@@ -41,6 +41,8 @@ function startProgram(way, { jobId, attempt }) {
   const script = `echo program ${jobId} ${attempt} $$ ${way} >>ledger; exec sleep ${config.sleep}`;
   const ways = {
     direct: () => spawn('sh', ['-c', script], { stdio: 'ignore' }),
+    spawn: () => ways.direct(),
+    fork: () => ways.direct(),
     loop: () => execFile('sh', ['-c', script], { env: { PATH: process.env.PATH } }),
     session: () => spawn('sh', ['-c', script], { stdio: 'ignore', detached: true }),
     shell: () => exec(`sh -c '${script}'; echo continued ${jobId} ${attempt} $$ - >>ledger`),
@@ -56,6 +58,7 @@ async function perform(step, context) {
   const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
   else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
+  else if (step === 'open') appendFileSync('gate', '');
   else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
   else if (cache.push(Buffer.alloc(config.memory << 20, 1))) note('large');
