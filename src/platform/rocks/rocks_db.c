@@ -4,6 +4,7 @@
 #include "platform/rocks/rocks_db.h"
 
 #include "platform/os/files.h"
+#include "platform/os/open_files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -25,7 +26,6 @@
 #define STAGE_MEMTABLE_BYTES (8 * MIB)
 #define STAGE_MEMTABLES_MAX 2
 #define BLOCK_CACHE_BYTES (8 * MIB)
-#define OPEN_FILES_MAX 128
 #define BACKGROUND_JOBS_MAX 2
 #define LEVEL1_BYTES (64 * MIB)
 #define FILE_BYTES (16 * MIB)
@@ -126,7 +126,9 @@ static void set_options(rocksdb_options_t *o) {
     rocksdb_options_set_memtable_whole_key_filtering(o, 1);
     rocksdb_options_set_min_write_buffer_number_to_merge(o, 1);
     rocksdb_options_set_max_background_jobs(o, BACKGROUND_JOBS_MAX);
-    rocksdb_options_set_max_open_files(o, OPEN_FILES_MAX);
+    rocksdb_options_set_max_open_files(o, (int) open_files_tables());
+    /* With several shards, a file whose shard is full would be opened again for every read. */
+    rocksdb_options_set_table_cache_numshardbits(o, 0);
     rocksdb_options_set_max_file_opening_threads(o, 1);
     rocksdb_options_set_max_bytes_for_level_base(o, LEVEL1_BYTES);
     rocksdb_options_set_target_file_size_base(o, FILE_BYTES);
