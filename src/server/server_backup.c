@@ -183,7 +183,7 @@ static void run_write(struct disk_job *job) {
         backup_dir_partial(b->dir, &b->name, path, sizeof(path));
         b->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     }
-    b->rc = b->fd < 0 ? -errno : files_write_all(b->fd, b->piece.data, b->piece.len);
+    b->rc = b->fd < 0 ? -errno : files_write_paced(b->fd, b->piece.data, b->piece.len);
     if (b->rc < 0)
         errtext_set(&b->why, "%s", strerror(-b->rc));
 }

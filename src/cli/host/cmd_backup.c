@@ -89,7 +89,7 @@ static int on_piece(void *arg, const ProtobufCMessage *message) {
 
     c->rc = backup_reader_feed(&c->reader, slice_of(m->data.data, m->data.len), &c->why);
     if (c->rc == 0)
-        c->rc = files_write_all(c->fd, m->data.data, m->data.len);
+        c->rc = files_write_paced(c->fd, m->data.data, m->data.len);
     return c->rc;
 }
 

@@ -37,6 +37,16 @@ int files_write_all(int fd, const void *data, size_t len) {
     return 0;
 }
 
+int files_write_paced(int fd, const void *data, size_t len) {
+    int r = files_write_all(fd, data, len);
+
+    if (r < 0 ||
+        sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE) == 0)
+        return r;
+    /* A later fsync() would not report a write error again. */
+    return errno == ENOSYS || errno == ESPIPE || errno == EINTR ? 0 : -errno;
+}
+
 ssize_t files_read_all(int fd, void *out, size_t out_bytes) {
     size_t len = 0;
 

@@ -11,6 +11,9 @@
 void files_close(int *fd);
 /* Writes all of @data at the file position. Returns 0, or -errno after a possibly partial write. */
 int files_write_all(int fd, const void *data, size_t len) _must_check_;
+/* The same, but also waits until the earlier data has reached the device, and starts to write back
+ * @data. A large file then never has so much unwritten data that it delays the syncs of the log. */
+int files_write_paced(int fd, const void *data, size_t len) _must_check_;
 /* Reads until @out is full or the file ends. Returns the number of bytes, or -errno. */
 ssize_t files_read_all(int fd, void *out, size_t out_bytes) _must_check_;
 /* Reads at most @out_bytes - 1 bytes of the file @path and appends a NUL. Returns the length, or
