@@ -388,6 +388,7 @@ static int write_back(struct fsm *f, bool behind) {
     f->written_index = f->applied_index;
     f->written_behind = behind;
     f->index.known_seq = f->next_seq;
+    f->index.reads = 0;
     return 0;
 }
 
@@ -406,5 +407,6 @@ bool fsm_store_is_busy(const struct fsm *f) {
 bool fsm_wants_write_back(const struct fsm *f) {
     ASSERT(f);
     ASSERT(f->written_index <= f->applied_index);
-    return f->overlay.arena.used_bytes > f->options.overlay_bytes_max;
+    return f->overlay.arena.used_bytes > f->options.overlay_bytes_max ||
+           f->index.reads > INDEX_READS_MAX;
 }

@@ -764,7 +764,8 @@ SHAPE(keys_shape, CUSTOM(tables, key_tables), LOCAL(bulk)); /* it is closed afte
 SHAPE(index_shape,
     SAME(from_seq),
     LOCAL(has_unfinished), /* false after a start on a full disk */
-    LOCAL(known_seq), /* follows the write-backs */
+    /* These follow the write-backs. */
+    LOCAL(known_seq), LOCAL(reads), LOCAL(noted_piece), LOCAL(filter), LOCAL(filter_piece),
     /* Scratch of one write-back. */
     LOCAL(changes), LOCAL(changes_count), LOCAL(changes_cap), LOCAL(groups), LOCAL(groups_count),
     LOCAL(groups_cap), LOCAL(slots), LOCAL(slots_count), LOCAL(arena), LOCAL(head));

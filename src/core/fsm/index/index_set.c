@@ -30,7 +30,7 @@ size_t index_set_encode(const struct index_set *s, uint8_t ret[INDEX_SET_BYTES_M
     size_t count = 0, n = 0;
 
     for (size_t i = 0; i < INDEX_SET_WORDS; i++)
-        count += (size_t) __builtin_popcountl(s->word[i]);
+        count += s->word[i] != 0 ? (size_t) __builtin_popcountl(s->word[i]) : 0;
     if (2 * count >= INDEX_SET_BYTES_MAX) {
         for (size_t i = 0; i < INDEX_SET_WORDS; i++)
             put_le64(ret + 8 * i, s->word[i]);

@@ -18,6 +18,7 @@
 /* A job's terms are its state, queue, task, schedule, worker, labels and INDEX_MANY_LABELS. An open
  * failure has two more, and a held job and a run that its host has started each have one more. */
 #define INDEX_TERMS_MAX (5 + INDEX_LABELS_MAX + 1 + 2 + 1)
+#define INDEX_READS_MAX 4096 /* a write-back is due when it would read this many sets */
 #define INDEX_PREFIX "lx"
 #define INDEX_PREFIX_BYTES 2
 #define INDEX_KEY_BYTES 18
@@ -54,9 +55,14 @@ struct index_change;
 struct index_group;
 
 struct job_index {
-    uint64_t from_seq;   /* first job covered; <= 1 if all are, INDEX_NONE if none is */
-    uint64_t known_seq;  /* this and all later jobs are not in the kv store yet */
-    bool has_unfinished; /* the stored set of unfinished jobs is up to date */
+    uint64_t from_seq;    /* first job covered; <= 1 if all are, INDEX_NONE if none is */
+    uint64_t known_seq;   /* this and all later jobs are not in the kv store yet */
+    bool has_unfinished;  /* the stored set of unfinished jobs is up to date */
+    size_t reads;         /* an estimate of the sets that the next write-back must read */
+    uint64_t noted_piece; /* of the last job that `reads` has counted */
+    /* A Bloom filter with one hash function. It contains every stored set whose piece is at least
+     * filter_piece, which is 0 before the first batch. */
+    uint64_t filter[8192], filter_piece;
     /* The batch being built. Empty between calls. */
     struct index_change *changes;
     size_t changes_count, changes_cap;

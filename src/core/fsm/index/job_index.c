@@ -22,6 +22,7 @@
 #define STEP_BYTES (256UL * 1024)
 #define STEP_SETS 200
 #define STEP_DELETES 1024
+#define FILTER_PIECES 16 /* the filter is emptied after this many pieces */
 #define KEPT_MAX 65536UL /* tables with more entries than this are freed after the batch */
 #define NO_CHANGE UINT32_MAX
 
@@ -171,7 +172,13 @@ int index_note(struct fsm *f, struct overlay_entry *e, struct slice value) {
 
     if (overlay_key(e).data[0] != 'j')
         return 0;
+    const uint64_t piece = get_be64(overlay_key(e).data + 1) / FIND_SET_JOBS;
+
     index_terms(value, &t);
+    /* A removal changes all sets of the job, and a transition only those that its neighbors share.
+     */
+    f->index.reads += !e->exists || piece != f->index.noted_piece ? t.count : 0;
+    f->index.noted_piece = piece;
     e->terms = arena_memdup(&f->overlay.arena, &t,
                             offsetof(struct index_terms, term) + t.count * sizeof(t.term[0]));
     return e->terms ? 0 : -ENOMEM;
@@ -219,11 +226,15 @@ static struct slice key_of(const struct index_group *g, uint8_t out[INDEX_KEY_BY
 /* Reads into f->read the stored piece that the changes in @g apply to, if there is one. */
 static int read_piece(struct fsm *f, const struct index_group *g) {
     const uint64_t jobs = g->kind == GROUP_FAILURES ? FAILURES_PIECE_JOBS : FIND_SET_JOBS;
+    struct job_index *x = &f->index;
+    uint64_t *word = &x->filter[(g->term / 64 + g->piece) % ARRAY_LEN(x->filter)], before = *word;
     uint8_t key[INDEX_KEY_BYTES];
 
     buf_clear(&f->read);
-    if (g->piece > (f->index.known_seq - 1) / jobs)
-        return 0; /* no job of this piece has been stored yet */
+    *word |= 1UL << (g->term % 64);
+    if (g->piece > (x->known_seq - 1) / jobs ||
+        (g->kind == GROUP_TERM && g->piece >= x->filter_piece && *word != before))
+        return 0; /* no job of this piece, or none with this term, has been stored yet */
     return store_seen(f, f->kv->ops->get(f->kv, key_of(g, key), &f->read));
 }
 
@@ -307,8 +318,13 @@ static struct kv_op head_op(struct job_index *x, uint64_t applied_index) {
 
 int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
     struct job_index *x = &f->index;
+    const uint64_t unused_piece = (x->known_seq - 1) / FIND_SET_JOBS + 1;
     int r;
 
+    if (x->filter_piece == 0 || unused_piece >= x->filter_piece + FILTER_PIECES) {
+        memset(x->filter, 0, sizeof(x->filter));
+        x->filter_piece = unused_piece;
+    }
     buf_clear(&f->read);
     /* Reserve the maximum size in advance, so that memory use does not depend on the data. */
     r = buf_reserve(&f->read, FAILURES_PIECE_BYTES_MAX);
