@@ -144,6 +144,7 @@ struct env {
     struct env_zones zones;
     struct env_sender sender;
     struct env_cipher cipher;
-    struct disk disk;         /* the data directory */
-    const struct logger *log; /* borrowed for the node's life; may be NULL */
+    struct share_meter *shares; /* of the loop; borrowed for the node's life; may be NULL */
+    struct disk disk;           /* the data directory */
+    const struct logger *log;   /* borrowed for the node's life; may be NULL */
 };

@@ -29,8 +29,6 @@ void server_set_state(struct server *s, enum server_state to) {
 
 /* ---- the turn -------------------------------------------------------------------------------- */
 
-static void arm_timer(struct server *s);
-
 /* A replica that failed must not send another byte: no drain, no flush. */
 static void die_if_failed(struct server *s) {
     struct errtext why = {0};
@@ -50,27 +48,6 @@ static bool check_api(struct server *s) {
     if (s->state < SERVER_STOPPING_API)
         api_check(s->api);
     return false;
-}
-
-static void turn(struct server *s) {
-    const struct mono now = clock_mono();
-
-    if (!s->replica || s->state == SERVER_CLOSING)
-        return;
-    /* Any wake-up also serves the checks that a sleeping replica has postponed. */
-    if (replica_wants_turn(s->replica) || mono_reached(now, replica_deadline(s->replica)) ||
-        mono_reached(now, mono_add_ms(s->turned_at, TURN_EACH_MS))) {
-        s->turned_at = now;
-        replica_turn(s->replica);
-        die_if_failed(s);
-    }
-    for (struct server_check *c = s->checks; c < s->checks + s->checks_count; c++) {
-        if (!mono_reached(now, c->at))
-            continue;
-        c->at = mono_add_ms(now, c->each_ms);
-        c->is_urgent = c->run(s);
-    }
-    arm_timer(s);
 }
 
 static void on_timer(uv_timer_t *t) {
@@ -98,12 +75,42 @@ static void arm_timer(struct server *s) {
     (void) uv_timer_start(&s->timer, on_timer, ms, 0);
 }
 
-static void on_check(uv_check_t *c) {
-    turn(c->data);
+static void turn(struct server *s) {
+    const struct mono now = clock_mono();
+
+    if (!s->replica || s->state == SERVER_CLOSING)
+        return;
+    /* Any wake-up also serves the checks that a sleeping replica has postponed. */
+    if (replica_wants_turn(s->replica) || mono_reached(now, replica_deadline(s->replica)) ||
+        mono_reached(now, mono_add_ms(s->turned_at, TURN_EACH_MS))) {
+        s->turned_at = now;
+        share_enter(&s->shares, SHARE_REPLICA);
+        replica_turn(s->replica);
+        share_enter(&s->shares, SHARE_OTHER);
+        die_if_failed(s);
+    }
+    for (struct server_check *c = s->checks; c < s->checks + s->checks_count; c++) {
+        if (!mono_reached(now, c->at))
+            continue;
+        c->at = mono_add_ms(now, c->each_ms);
+        c->is_urgent = c->run(s);
+    }
+    arm_timer(s);
 }
 
+static void on_check(uv_check_t *c) {
+    struct server *s = c->data;
+
+    s->woke_at.ns = uv_now(&s->loop) * NS_PER_MS; /* libuv read the clock when its wait ended */
+    turn(s);
+}
+
+/* This handle was started first, so libuv runs it last before it waits for events. */
 static void on_prepare(uv_prepare_t *p) {
-    turn(p->data);
+    struct server *s = p->data;
+
+    turn(s);
+    share_finish(&s->shares, s->woke_at, &s->log);
 }
 
 /* ---- signals --------------------------------------------------------------------------------- */
@@ -155,7 +162,8 @@ static int init_loop(struct server *s) {
     (void) uv_timer_init(&s->loop, &s->timer);
     (void) uv_timer_init(&s->loop, &s->stop_timer);
     s->prepare.data = s->check.data = s->timer.data = s->stop_timer.data = s;
-    s->timer_at = MONO_NEVER;
+    s->timer_at = s->woke_at = MONO_NEVER;
+    s->shares = (struct share_meter){.clock = clock_env(), .limit_ns = SHARE_NS};
     for (size_t i = 0; i < ARRAY_LEN(signums); i++) {
         (void) uv_signal_init(&s->loop, &s->signals[i]);
         s->signals[i].data = s;

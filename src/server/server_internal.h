@@ -107,6 +107,8 @@ struct server {
     struct server_check checks[SERVER_CHECKS_MAX];
     size_t checks_count;
     struct mono turned_at;
+    struct mono woke_at; /* the start of the current iteration */
+    struct share_meter shares;
     uv_timer_t stop_timer; /* of the transfer, and of the disk's last jobs */
     struct server_memory memory;
     unsigned waiting_looks; /* in a row that found this node waiting */

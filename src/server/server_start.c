@@ -296,6 +296,7 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.replica = s->replica;
     ao.address = c->node.listen;
     ao.log = &s->log;
+    ao.shares = &s->shares;
     ao.node_id = c->node.id;
     ao.commit_timeout_ms = c->limits.commit_timeout_ms;
     ao.connections_max = connections_max;
@@ -607,7 +608,7 @@ static int start_cipher(struct server *s) {
 }
 
 int server_start(struct server *s) {
-    struct env env = {.clock = clock_env(), .log = &s->log};
+    struct env env = {.clock = clock_env(), .shares = &s->shares, .log = &s->log};
     uint32_t connections_max = 0;
     int rc;
 

@@ -180,6 +180,8 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
         if (n->membership[0] && n->snapshot_percent >= 0) /* an older node reports neither */
             text_fieldf("Snapshot", "sending to node %" PRIu64 ": %" PRId64 "%%", n->id,
                         n->snapshot_percent);
+        if (n->is_indexing)
+            text_fieldf("Index", "node %" PRIu64 " is rebuilding its job index", n->id);
         if (r)
             text_fieldf("Repair",
                         "node %" PRIu64 " diverged at index %" PRIu64

@@ -14,6 +14,7 @@
 
 struct indexing {
     struct mono at; /* time of the next step */
+    bool is_logged; /* the start of the current rebuild is in the log */
 };
 
 static void iterate(struct replica *r) {
@@ -22,7 +23,14 @@ static void iterate(struct replica *r) {
 
     if (fsm_index_complete(replica_fsm(r)) || !mono_reached(replica_iteration_at(r), x->at))
         return;
-    rc = fsm_index_step(replica_fsm(r));
+    share_enter(replica_env(r)->shares, SHARE_MAINTENANCE);
+    rc = fsm_store_is_busy(replica_fsm(r)) ? 0 : fsm_index_step(replica_fsm(r));
+    if (x->is_logged == fsm_index_complete(replica_fsm(r)))
+        log_info(replica_env(r)->log,
+                 x->is_logged ? "rebuilt the job index" : "rebuilding the job index", "index=%llu",
+                 (unsigned long long) replica_applied(r));
+    share_enter(replica_env(r)->shares, SHARE_REPLICA);
+    x->is_logged = !fsm_index_complete(replica_fsm(r));
     x->at = mono_add_ms(replica_iteration_at(r), EACH_MS);
     if (rc == -ENOSPC || rc == -EDQUOT)
         x->at = mono_add_ms(replica_iteration_at(r), DISK_FULL_MS);

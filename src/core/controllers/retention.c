@@ -366,7 +366,8 @@ static bool catch_up(struct replica *r, int64_t now_ms, int64_t *ret_wait_ms) {
             return true;
         slot = slot_for(t, &t->ranges[i]);
         *ret_wait_ms = 2 + MAX(-t->credit, 0) / CREDIT_PER_MS;
-        if (!slot || t->credit < 0 || fsm_store_is_busy(replica_fsm(r)))
+        if (!slot || t->credit < 0 || fsm_store_is_busy(replica_fsm(r)) ||
+            share_is_spent(replica_env(r)->shares))
             return false;
         *ret_wait_ms = RETRY_MS;
         if (!scan(r, i, excess, now_ms, slot))
@@ -434,9 +435,11 @@ static void iterate(struct replica *r) {
     earned = (int64_t) (mono_diff_ns(now, t->paid_at) / (NS_PER_MS / CREDIT_PER_MS));
     t->credit = MAX(t->credit, MIN(t->credit + earned, CREDIT_FOR_SCAN));
     t->paid_at = now;
+    share_enter(replica_env(r)->shares, SHARE_MAINTENANCE);
     sweep(t, now);
     if (!replica_wall_steps(r))
         update_alarm(r, catch_up(r, replica_wall(r).ms, &wait_ms));
+    share_enter(replica_env(r)->shares, SHARE_REPLICA);
     if (t->behind_since.ns == MONO_NEVER.ns) /* unused credit is not saved up */
         t->credit = MIN(t->credit, CREDIT_FOR_SCAN);
     if (excess_of(r).jobs > ALARM_JOBS || excess_of(r).bytes > ALARM_BYTES)

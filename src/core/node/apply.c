@@ -3,25 +3,12 @@
 #include "core/node/replica_internal.h"
 
 #include "base/codec.h"
-#include "core/scheduler/ticker.h"
 
 #include <errno.h>
 
 /* Of entries. Less is applied in microseconds, and what it causes can share the turn's commit. */
 #define LONG_BYTES 1024
-#define WEIGHT_PER_TURN (2 * TICKER_ITEMS_MAX)
-#define REMOVALS_PER_WEIGHT 4
-#define BYTES_PER_WEIGHT 4096 /* so a turn ends after about 2 MiB of large entries */
-
-/* A backlog of many schedules is applied in slices as well: what changed one, and the jobs that it
- * made, take longer than other entries. */
-static void weigh(struct replica *r, const struct fsm_output *out) {
-    r->apply_weight += out->schedules_count;
-    if (out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_REMOVE_JOBS)
-        r->apply_weight += out->results_count / REMOVALS_PER_WEIGHT;
-    for (size_t i = 0; i < out->ticks_count; i++)
-        r->apply_weight += out->ticks[i].fired ? TICKER_JOB_ITEMS - 1 : 0;
-}
+#define PAUSE_MS 1
 
 static void apply_output(struct replica *r, uint64_t index, const struct fsm_output *out) {
     events_add(r, index, out);
@@ -34,7 +21,6 @@ static void apply_output(struct replica *r, uint64_t index, const struct fsm_out
         replica_snapshot_now(r);
         r->events.added = true; /* listeners must check their streams */
     }
-    weigh(r, out);
     controllers_applied(r, out);
 }
 
@@ -107,32 +93,31 @@ bool apply_is_long(const struct replica *r) {
 void apply_committed(struct replica *r) {
     uint64_t applied = fsm_applied_index(r->fsm);
     struct raft_event ev = {.type = RAFT_EV_APPLIED};
-    size_t budget = APPLY_ENTRIES_PER_TURN;
+    int rc;
 
+    r->apply_at = MONO_NEVER;
     if (applied >= r->apply_target || is_suspended(r))
         return;
-    if (r->apply_weight >= WEIGHT_PER_TURN) {
-        r->wants_turn = true;
+    /* Waiting for the previous write-back would stop the whole loop, so only applying pauses. */
+    if (share_is_spent(r->env.shares) ||
+        (fsm_wants_write_back(r->fsm) && fsm_store_is_busy(r->fsm))) {
+        r->apply_at = mono_add_ms(r->now, PAUSE_MS);
         return;
     }
-    while (applied < r->apply_target && budget-- > 0 && r->apply_weight < WEIGHT_PER_TURN) {
-        const struct raft_entry *e = raft_entry_at(r->raft, applied + 1);
+    /* On a full disk the overlay grows with the log, which has its own end. */
+    rc = fsm_wants_write_back(r->fsm) ? fsm_write_behind(r->fsm) : 0;
+    if (rc < 0 && rc != -ENOSPC && rc != -EDQUOT) {
+        replica_fail(r, rc, "state store: %s", err_name(rc));
+        return;
+    }
+    do {
+        const struct raft_entry *e = raft_entry_at(r->raft, ++applied);
 
         ASSERT(e);
-        r->apply_weight += bytes_slice(e->data).len / BYTES_PER_WEIGHT;
         if (apply_entry(r, e) < 0)
             return;
-        applied++;
-    }
-    if (fsm_wants_write_back(r->fsm)) {
-        int rc = fsm_write_behind(r->fsm);
-
-        /* On a full disk the overlay grows with the log, which has its own end. */
-        if (rc < 0 && rc != -ENOSPC && rc != -EDQUOT) {
-            replica_fail(r, rc, "state store: %s", err_name(rc));
-            return;
-        }
-    }
+    } while (applied < r->apply_target && !share_is_spent(r->env.shares) &&
+             (rc < 0 || !fsm_wants_write_back(r->fsm)));
     ev.applied_index = applied;
     (void) replica_step(r, &ev, NULL);
     if (applied < r->apply_target)

@@ -59,7 +59,7 @@ void replica_metrics(const struct replica *r, struct replica_metrics *ret) {
         .commit = r->metrics.commit,
         .sync = r->metrics.sync,
         .elections = r->metrics.elections,
-        .turns_us = r->turn_max_us,
+        .turns_us = r->env.shares ? r->env.shares->longest_ns / NS_PER_US : 0,
         .disk_free_bytes = r->disk_space.free_bytes,
         .disk_total_bytes = r->disk_space.total_bytes,
         .log_bytes = r->persist.log.bytes,

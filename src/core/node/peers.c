@@ -161,6 +161,7 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.alarms = alarms.lines;
     f.alarm_facts = alarms.facts;
     f.disk_free_bytes = r->disk_space.free_bytes;
+    f.is_indexing = !fsm_index_complete(r->fsm);
     f.feature_max = features_max(r);
     f.hold_level = r->o.hold_level;
     if (r->o.hold_level > 0)
@@ -306,6 +307,7 @@ static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal_
     (void) snprintf(p->newer_settings, sizeof(p->newer_settings), "%s", f->newer_settings);
     p->facts_at = r->now;
     p->disk_free_bytes = f->disk_free_bytes;
+    p->is_indexing = f->is_indexing;
     take_alarms(p, f);
     divergence_heard(r, p, f->divergence);
     controllers_heard(r, f);

@@ -118,10 +118,15 @@ void reads_answer(struct replica *r) {
     while (p) {
         struct pending_read *next = p->next;
 
-        if (p->confirmed && p->index <= applied)
+        if (p->confirmed && p->index <= applied) {
             read_answer(r, p, REPLICA_OK);
-        else if (p->context == 0)
+            if (next && share_is_spent(r->env.shares)) {
+                r->wants_turn = true;
+                break;
+            }
+        } else if (p->context == 0) {
             break; /* younger ones are not confirmed either */
+        }
         p = next;
     }
 }

@@ -414,7 +414,7 @@ int replica_open(const struct replica_options *o, const struct env *env, struct 
         r->hints = *o->hints;
     r->o.hints = NULL;                  /* borrowed for this call */
     r->membership.facts_changed = true; /* it may have been started at another address */
-    r->persist.mark_at = r->notice.due_at = MONO_NEVER;
+    r->persist.mark_at = r->notice.due_at = r->apply_at = MONO_NEVER;
     arena_init(&r->rx_arena, 2 * ARENA_BYTES_MAX);
     cluster_clock_init(r);
     rc = r->version && r->client_address && r->peer_address ? 0 : -ENOMEM;
@@ -514,13 +514,10 @@ struct mono replica_lazily(const struct replica *r, struct mono at) {
 }
 
 void replica_turn(struct replica *r) {
-    uint64_t took_ns;
-
     r->now = r->env.clock.mono(r->env.clock.ctx);
     r->wants_turn = false;
     if (r->failed)
         return;
-    r->apply_weight = 0;
     combine_flush(r, /* stopping= */ false);
     fire_timeouts(r);
     snapshots_turn(r);
@@ -533,11 +530,14 @@ void replica_turn(struct replica *r) {
         reads_drain(r);
         if (apply_is_long(r))
             hand_over(r);
+        share_enter(r->env.shares, SHARE_APPLY);
         apply_committed(r);
         if (r->failed)
             return; /* damage met by apply: the state may be asked nothing any more */
         commit_notice_iterate(r);
+        share_enter(r->env.shares, SHARE_READS);
         reads_answer(r);
+        share_enter(r->env.shares, SHARE_REPLICA);
         cluster_clock_iterate(r);
         membership_turn(r);
         controllers_iterate(r);
@@ -550,8 +550,6 @@ void replica_turn(struct replica *r) {
     review_sleep(r);
     events_notify(r);
     hand_over(r);
-    took_ns = mono_diff_ns(r->env.clock.mono(r->env.clock.ctx), r->now);
-    r->turn_max_us = MAX(r->turn_max_us, took_ns / 1000);
 }
 
 bool replica_wants_turn(const struct replica *r) {
@@ -567,7 +565,7 @@ struct mono replica_deadline(const struct replica *r) {
     d = mono_min(d, timer_heap_deadline(&r->reads.deadlines));
     d = mono_min(d, timer_heap_deadline(&r->peer_call_deadlines));
     d = mono_min(d, replica_lazily(r, mono_min(r->facts_at, r->disk_space.at)));
-    d = mono_min(d, r->notice.due_at);
+    d = mono_min(d, mono_min(r->notice.due_at, r->apply_at));
     d = mono_min(d, snapshots_deadline(r));
     d = mono_min(d, transfers_deadline(r));
     d = mono_min(d, scrub_deadline(r));

@@ -21,7 +21,6 @@
 
 #define PEER_MESSAGE_VERSION 1
 #define ARENA_BYTES_MAX (64UL * 1024 * 1024)
-#define APPLY_ENTRIES_PER_TURN 4096
 #define FORWARD_SEEN_MAX 16384
 #define PROPOSE_BATCH 128
 #define FORWARDED_MAX 4096 /* proposals a follower may have handed to a leader unanswered */
@@ -186,6 +185,7 @@ struct peer {
     size_t alarms_count, alarms_cap;
     uint64_t disk_free_bytes;
     struct peer_divergence divergence;
+    bool is_indexing;
     bool send_facts;
     bool no_clients; /* as in its last message */
     /* Where it is looked for (peer_set.c). */
@@ -277,7 +277,7 @@ struct replica {
     struct mono now; /* of the turn in progress */
     bool wants_turn;
     bool formed;          /* this process wrote the first entry of the cluster's log */
-    uint64_t turn_max_us; /* the longest so far */
+    struct mono apply_at; /* if not MONO_NEVER, applying waits for the store and retries then */
     int failed;
     struct errtext failure;
     uint64_t incarnation;
@@ -313,7 +313,6 @@ struct replica {
 
     struct commit_notice notice;
     uint64_t apply_target;
-    size_t apply_weight; /* of what changed schedules, applied in this turn */
     uint64_t applied_term;
     bool was_leader;
     struct arena rx_arena; /* the peer message being handled */

@@ -100,6 +100,7 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
     n->last_contact_ms = -1;
     n->snapshot_percent = transfers_percent(r, m->id);
     n->disk_free_bytes = self ? r->disk_space.free_bytes : p ? p->disk_free_bytes : 0;
+    n->is_indexing = self ? !fsm_index_complete(r->fsm) : p && p->is_indexing;
     fill_membership(r, a, m, n);
     n->hold_level = features_hold_of(r, m->id);
     if (n->hold_level > 0)
@@ -196,7 +197,7 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
     s.log_bytes = r->persist.log.bytes;
     s.answered_by = r->o.id;
     s.index = s.applied_index;
-    s.turn_max_us = r->turn_max_us;
+    s.turn_max_us = r->env.shares ? r->env.shares->longest_ns / NS_PER_US : 0;
     s.version = r->version;
     fill_pause(r, &s);
     s.jobs_pending = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING);

@@ -218,13 +218,11 @@ static void refuse_bytes(struct peer_conn *c, int r, const struct errtext *why) 
 
 /* Bulk data waits in the kernel while the loop sees to everything else once. */
 static void pause_bulk(struct peer_conn *c, size_t bytes) {
-    if (c->turn != c->net->turn)
-        c->turn_bytes = 0;
-    c->turn = c->net->turn;
     c->turn_bytes += bytes;
     if (c->turn_bytes < BULK_TURN_BYTES)
         return;
     (void) uv_read_stop((uv_stream_t *) &c->tcp);
+    c->turn_bytes = 0;
     c->paused = true;
     c->net->paused++;
 }

@@ -168,7 +168,6 @@ static void tell_ready(struct peer_net *n) {
 static void on_prepare(uv_prepare_t *p) {
     struct peer_net *n = CONTAINER_OF(p, struct peer_net, prepare);
 
-    n->turn++;
     if (n->paused > 0)
         peer_accept_resume(n);
     tell_ready(n);

@@ -27,7 +27,6 @@ struct peer_net {
     struct peer_conn *incoming; /* list, newest first */
     struct peer_net_counters counters;
     struct rng rng;
-    uint64_t turn;                /* counts loop turns, for read budgets */
     unsigned paused;              /* incoming connections that used theirs up */
     struct resolver_cache *names; /* owned, or NULL */
     unsigned bulk_ready;          /* links whose on_bulk_ready is due */
@@ -78,8 +77,7 @@ struct peer_conn {
     uint64_t from;        /* incoming: the node at the other end, 0 before the handshake */
     uint64_t deadline_ms; /* incoming: of the handshake, in uv_now() time */
     char address[64];     /* of the other end, for the log */
-    uint64_t turn;        /* bulk: the loop turn that turn_bytes are of */
-    size_t turn_bytes;
+    size_t turn_bytes;    /* bulk: read since the last pause */
     bool bulk;
     bool begun;       /* the first bytes have come */
     bool paused;      /* not reading until the next turn */

@@ -14,6 +14,7 @@
 #include "base/buf.h"
 #include "base/err.h"
 #include "base/list.h"
+#include "lib/loop/share.h"
 #include "base/timer_heap.h"
 #include "net/rpc/h1.h"
 #include "net/rpc/h2_memory.h"
@@ -74,7 +75,11 @@ struct h2_hub {
     uv_timer_t timer;   /* fires at the earliest deadline */
     struct mono timer_at;
     struct timer_heap deadlines;
+    struct share_meter *shares; /* borrowed; may be NULL */
     struct list conns, dirty, events;
+    /* The readable connections that wait for SHARE_REQUESTS and for SHARE_HANDSHAKES, oldest first.
+     * They are not polled for input meanwhile. */
+    struct list requests, handshakes;
     struct list late;   /* events deferred to the next loop iteration */
     size_t unpack_work; /* decompression work in this iteration; see rpc_pack.h */
     size_t conns_count;
@@ -99,7 +104,7 @@ struct h2_conn {
     struct h2_hub *hub;
     /* On a client, the rpc_channel, or NULL if that channel has moved to a new connection. */
     void *owner;
-    struct list of_hub, of_dirty;
+    struct list of_hub, of_dirty, of_waiting;
     struct list streams;
     size_t unsent_bytes; /* bytes queued by this connection's streams */
     /* On a server, the client's address as a key in rpc_accept.origins, or 0 if the connection is
@@ -174,7 +179,8 @@ int h2_hub_new(uv_loop_t *loop, const struct h2_role *role, void *owner,
 void h2_hub_free(struct h2_hub *h);
 /* Enables TLS for new connections. @tls must outlive the hub. Returns 0 or -ENOMEM. */
 int h2_hub_set_tls(struct h2_hub *h, struct tls_context *tls) _must_check_;
-/* Delivers pending events to the owner. Does nothing if called from an event callback. */
+/* Delivers pending events to the owner until the current share is spent. Does nothing if called
+ * from an event callback. */
 void h2_hub_deliver(struct h2_hub *h);
 /* Schedules an immediate loop iteration, which calls on_settled. */
 void h2_hub_kick(struct h2_hub *h);
@@ -193,6 +199,8 @@ struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int
 /* Schedules a flush of @c at the end of this loop iteration. */
 void h2_conn_wake(struct h2_conn *c);
 void h2_conn_flush(struct h2_conn *c);
+/* Reads from @c, which has waited in hub.requests or hub.handshakes. */
+void h2_conn_resume(struct h2_conn *c);
 /* Longer than a worker's heartbeat interval, and shorter than the timeout for headers. */
 #define H2_QUIET_MS 7000
 /* Returns true if @c has no timeout within H2_QUIET_MS. */

@@ -9,6 +9,7 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -62,6 +63,7 @@ void h2_conn_close(struct h2_conn *c, const char *why) {
     c->closing = true;
     list_remove(&c->of_hub);
     list_remove(&c->of_dirty);
+    list_remove(&c->of_waiting);
     h->conns_count--;
     conn_lose_streams(c);
     uv_close((uv_handle_t *) &c->poll, on_conn_closed);
@@ -142,8 +144,11 @@ static ssize_t conn_send(struct h2_conn *c, const uint8_t *data, size_t len) {
 
 static void on_poll(uv_poll_t *p, int status, int events);
 
-static int conn_watch(struct h2_conn *c) {
-    return uv_poll_start(&c->poll, UV_READABLE | (c->rest ? UV_WRITABLE : 0), on_poll);
+static void conn_watch(struct h2_conn *c) {
+    const int input = list_is_empty(&c->of_waiting) ? UV_READABLE : 0;
+    const int r = uv_poll_start(&c->poll, input | (c->rest ? UV_WRITABLE : 0), on_poll);
+
+    ASSERT(r == 0); /* fails only if another handle watches the descriptor */
 }
 
 /* Sends @out and buffers the part that the kernel does not accept. No more output is collected
@@ -159,7 +164,8 @@ static int conn_write(struct h2_conn *c, struct slice out) {
     if (!c->rest)
         return -ENOMEM;
     memcpy(c->rest, out.data + n, c->rest_len);
-    return conn_watch(c);
+    conn_watch(c);
+    return 0;
 }
 
 /* Encrypts hub.out, appends it to the pending TLS output and sends both. */
@@ -187,10 +193,8 @@ static void conn_write_rest(struct h2_conn *c) {
         return;
     free(c->rest);
     c->rest = NULL;
-    if (conn_watch(c) < 0)
-        h2_conn_close(c, "cannot poll the socket");
-    else
-        h2_conn_wake(c);
+    conn_watch(c);
+    h2_conn_wake(c);
 }
 
 /* Collects frames until there are no more or hub.out is full. */
@@ -374,6 +378,40 @@ static bool conn_read(struct h2_conn *c) {
     return true;
 }
 
+/* Handshakes have their own share, so that thousands of them do not delay the connected clients. */
+static bool is_handshake(const struct h2_conn *c) {
+    return c->tls && !c->heard;
+}
+
+/* Reads from @c now if its share has time left and nothing waits before it, and otherwise later. */
+static void conn_on_readable(struct h2_conn *c) {
+    struct h2_hub *h = c->hub;
+    struct list *waiting = is_handshake(c) ? &h->handshakes : &h->requests;
+
+    if (!h->shares ||
+        (list_is_empty(waiting) && list_is_empty(&h->events) && !share_is_spent(h->shares))) {
+        (void) conn_read(c);
+        return;
+    }
+    list_append(waiting, &c->of_waiting);
+    h2_hub_kick(h);
+    conn_watch(c);
+}
+
+void h2_conn_resume(struct h2_conn *c) {
+    struct pollfd end = {.fd = c->fd, .events = POLLRDHUP};
+
+    list_remove(&c->of_waiting);
+    conn_watch(c);
+    if (!c->greeted) /* the wait does not count toward the timeout */
+        c->since_ms = uv_now(c->hub->loop);
+    /* Handshakes for clients that have given up would make the next clients give up too. */
+    if (is_handshake(c) && poll(&end, 1, 0) > 0)
+        h2_conn_close(c, "connection closed by peer");
+    else
+        (void) conn_read(c);
+}
+
 static int conn_begin(struct h2_conn *c);
 
 static void conn_connected(struct h2_conn *c) {
@@ -396,6 +434,7 @@ static void on_poll(uv_poll_t *p, int status, int events) {
     struct h2_conn *c = CONTAINER_OF(p, struct h2_conn, poll);
     struct h2_hub *h = c->hub;
 
+    share_enter(h->shares, is_handshake(c) ? SHARE_HANDSHAKES : SHARE_REQUESTS);
     if (c->connecting) {
         conn_connected(c);
     } else if (status < 0) {
@@ -408,9 +447,10 @@ static void on_poll(uv_poll_t *p, int status, int events) {
         if (events & UV_WRITABLE && c->rest)
             conn_write_rest(c);
         if (events & UV_READABLE && !c->closing)
-            (void) conn_read(c);
+            conn_on_readable(c);
     }
     h2_hub_deliver(h);
+    share_enter(h->shares, SHARE_OTHER);
 }
 
 /* --- timeouts --- */
@@ -425,6 +465,8 @@ bool h2_conn_is_quiet(const struct h2_conn *c, uint64_t now_ms) {
 void h2_conn_sweep(struct h2_conn *c, uint64_t now_ms) {
     const struct h2_role *role = c->hub->role;
 
+    if (!list_is_empty(&c->of_waiting))
+        return; /* the peer is not silent; its input waits for this side */
     if (c->lingering) {
         if (now_ms - c->since_ms >= CONN_LINGER_MS)
             h2_conn_close(c, "closed locally");
@@ -460,7 +502,7 @@ static int conn_begin(struct h2_conn *c) {
     if (r == 0 && c->tls && !c->hub->role->is_server)
         r = tls_begin(c->tls, &c->sealed);
     if (r == 0)
-        r = conn_watch(c);
+        conn_watch(c);
     if (r == 0 && c->session)
         h2_conn_wake(c);
     return r;
@@ -485,6 +527,7 @@ struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int
     c->fd = fd;
     c->connecting = !connected;
     list_init(&c->of_dirty);
+    list_init(&c->of_waiting);
     list_init(&c->streams);
     list_init(&c->of_hub);
     h->handles++;

@@ -1,6 +1,8 @@
 /* The hub: event delivery, flushing and deadlines. See h2.h. */
 #include "net/rpc/h2.h"
 
+#include "platform/os/clock.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -10,10 +12,6 @@
  * this limit fails only its call. nghttp2 closes the connection if the block is larger, or if one
  * encoded name or value exceeds 64 KiB, which bounds the memory that it needs to decode them. */
 #define CONTINUATIONS_MAX 64
-
-static struct mono now_mono(void) {
-    return (struct mono){.ns = uv_hrtime()};
-}
 
 static void on_sweep(uv_timer_t *t);
 
@@ -32,10 +30,12 @@ void h2_hub_deliver(struct h2_hub *h) {
     if (h->delivering || h->closed)
         return;
     h->delivering = true;
-    while (!h->closed && (l = list_first(&h->events))) {
+    while (!h->closed && (l = list_first(&h->events)) && !share_is_spent(h->shares)) {
         list_remove(l);
         h->role->on_event(CONTAINER_OF(l, struct h2_stream, event));
     }
+    if (!list_is_empty(&h->events))
+        h2_hub_kick(h);
     h->delivering = false;
     if (!h->closed && h->role->on_settled)
         h->role->on_settled(h); /* may free the owner, and with it the hub */
@@ -55,9 +55,20 @@ static void close_worst(struct h2_hub *h) {
         h2_conn_close(worst, "the client is not reading its responses");
 }
 
-/* Delivers events and flushes connections. Flushing closes streams and frees queue space, so events
- * are delivered again afterwards. Output from that second delivery is sent in the next iteration,
- * which starts immediately. */
+/* Reads from the connections in @waiting until the share @kind is spent. */
+static void resume(struct h2_hub *h, struct list *waiting, enum share kind) {
+    struct list *l = NULL;
+
+    share_enter(h->shares, kind);
+    while ((l = list_first(waiting)) && !share_is_spent(h->shares)) {
+        h2_conn_resume(CONTAINER_OF(l, struct h2_conn, of_waiting));
+        h2_hub_deliver(h);
+    }
+}
+
+/* Delivers events, reads waiting input and flushes connections. Flushing closes streams and frees
+ * queue space, so events are delivered again afterwards. Output from that second delivery is sent
+ * in the next iteration, which starts immediately. */
 static void on_prepare(uv_prepare_t *p) {
     struct h2_hub *h = CONTAINER_OF(p, struct h2_hub, prepare);
     struct list *l = NULL;
@@ -69,18 +80,26 @@ static void on_prepare(uv_prepare_t *p) {
         return;
     h->unpack_work = 0;
     list_move(&h->late, &h->events);
+    share_enter(h->shares, SHARE_REQUESTS);
     h2_hub_deliver(h);
+    resume(h, &h->requests, SHARE_REQUESTS);
+    resume(h, &h->handshakes, SHARE_HANDSHAKES);
+    share_enter(h->shares, SHARE_RESPONSES);
     list_init(&now);
     list_move(&h->dirty, &now);
-    while ((l = list_first(&now))) {
+    while ((l = list_first(&now)) && !share_is_spent(h->shares)) {
         list_remove(l);
         h2_conn_flush(CONTAINER_OF(l, struct h2_conn, of_dirty));
     }
+    list_move(&h->dirty, &now); /* the connections that were not reached come first */
+    list_move(&now, &h->dirty);
     if (!h->closed && h->unsent_bytes > h->role->unsent_bytes_max)
         close_worst(h);
+    share_enter(h->shares, SHARE_REQUESTS);
     h2_hub_deliver(h);
+    share_enter(h->shares, SHARE_OTHER);
     if (!h->closed && list_is_empty(&h->dirty) && list_is_empty(&h->events) &&
-        list_is_empty(&h->late))
+        list_is_empty(&h->late) && list_is_empty(&h->requests) && list_is_empty(&h->handshakes))
         (void) uv_idle_stop(&h->idle);
 }
 
@@ -101,7 +120,6 @@ static void on_sweep(uv_timer_t *t) {
         (void) uv_timer_stop(t);
     else if (is_quiet)
         (void) uv_timer_start(t, on_sweep, H2_QUIET_MS, SWEEP_MS);
-    h2_hub_deliver(h);
 }
 
 void h2_hub_watch(struct h2_hub *h) {
@@ -116,7 +134,7 @@ static void hub_arm(struct h2_hub *h);
 
 static void on_timer(uv_timer_t *t) {
     struct h2_hub *h = CONTAINER_OF(t, struct h2_hub, timer);
-    struct mono now = now_mono();
+    struct mono now = clock_mono();
 
     h->timer_at = MONO_NEVER;
     while (mono_reached(now, timer_heap_deadline(&h->deadlines))) {
@@ -131,7 +149,6 @@ static void on_timer(uv_timer_t *t) {
         h2_stream_post(s, h);
     }
     hub_arm(h);
-    h2_hub_deliver(h);
 }
 
 /* Arms the timer if the earliest deadline is now earlier than the timer. When a deadline is
@@ -139,14 +156,13 @@ static void on_timer(uv_timer_t *t) {
  * costs no timer update. */
 static void hub_arm(struct h2_hub *h) {
     struct mono at = timer_heap_deadline(&h->deadlines);
-    uint64_t ms = 0;
+    const struct mono now = {uv_now(h->loop) * NS_PER_MS}; /* libuv's timers count from there */
 
     if (at.ns >= h->timer_at.ns)
         return;
     h->timer_at = at;
-    ms = (mono_diff_ns(at, now_mono()) + NS_PER_MS - 1) / NS_PER_MS;
-    uv_update_time(h->loop);
-    (void) uv_timer_start(&h->timer, on_timer, ms, 0);
+    (void) uv_timer_start(&h->timer, on_timer, (mono_diff_ns(at, now) + NS_PER_MS - 1) / NS_PER_MS,
+                          0);
 }
 
 int h2_stream_set_deadline(struct h2_stream *s, struct h2_hub *h, struct mono at) {
@@ -212,6 +228,8 @@ int h2_hub_new(uv_loop_t *loop, const struct h2_role *role, void *owner, struct 
     list_init(&h->dirty);
     list_init(&h->events);
     list_init(&h->late);
+    list_init(&h->requests);
+    list_init(&h->handshakes);
     h2_memory_init(&h->memory);
     timer_heap_init(&h->deadlines);
     r = hub_init(h);

@@ -220,6 +220,7 @@ int rpc_server_new(uv_loop_t *loop, const struct rpc_server_options *o, struct r
         return r;
     }
     s->calls.hub->body_bytes_max = s->calls.message_bytes_max;
+    s->calls.hub->shares = o->shares;
     s->calls.proxies = o->proxies;
     s->calls.plain = o->plain;
     (void) uv_timer_init(loop, &s->grace);

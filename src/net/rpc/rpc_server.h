@@ -9,7 +9,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "base/log.h"
-#include "base/time.h"
+#include "lib/loop/share.h"
 #include "net/rpc/http.h"
 #include "net/rpc/rpc_code.h"
 #include "platform/crypto/tls.h"
@@ -52,6 +52,7 @@ struct rpc_server_options {
     uint32_t connections_max;     /* more are closed at once; 0 = no bound */
     uint32_t per_address_max;     /* of one address, or of one IPv6 network; 0 = no bound */
     const struct logger *log;     /* borrowed for the server's life; says so; may be NULL */
+    struct share_meter *shares;   /* borrowed for the server's life; may be NULL */
     struct tls_context *tls;      /* borrowed for the server's life; NULL: plain */
     /* The addresses of trusted reverse proxies, or NULL; borrowed for the server's life. Their
      * X-Forwarded-For header names the client, and per_address_max does not apply to them. */

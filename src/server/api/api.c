@@ -100,7 +100,6 @@ void api_options_default(struct api_options *o) {
         .sessions_max = 10000,
         .session_lifetime_ms = 8 * 3600 * 1000,
         .sign_of_life_ms = 5000,
-        .slice_ns = 4 * NS_PER_MS,
     };
 }
 
@@ -114,6 +113,7 @@ static int serve(struct api *a, uv_loop_t *loop, const char *address, struct err
         .connections_max = a->o.connections_max,
         .per_address_max = a->o.per_address_max,
         .log = a->o.log,
+        .shares = a->o.shares,
         .tls = a->o.tls,
         .proxies = &a->proxies,
         .plain = &a->plain,

@@ -59,7 +59,7 @@ struct api_options {
     struct api_oidc oidc;
     const char *client_ca_path; /* borrowed; the CA for login strings; may be NULL */
     uint64_t sign_of_life_ms;   /* an idle watch sends its index this often. Default 5,000 */
-    uint64_t slice_ns; /* how long a call may run before it yields to the loop. Default 4 ms */
+    struct share_meter *shares; /* borrowed; if NULL, calls never yield to the loop */
 };
 
 /* All defaults; the caller then sets replica, address, log and node_id. */

@@ -36,7 +36,6 @@ struct api_call *api_call_new(struct api *a, struct rpc_call *rpc, struct api_se
             return NULL;
     }
     *call = (struct api_call){.api = a, .served = served, .rpc = rpc, .started = {uv_hrtime()}};
-    call->slice_started = call->started;
     call->deadline = status_answer_by(rpc_call_deadline(rpc), call->started);
     a->calls_count++;
     if (is_client(call))

@@ -44,7 +44,6 @@ struct api_call {
     struct bytes *kept;           /* a reference to the copy of `request`, or NULL */
     struct background_task *task; /* queued or running for this call, or NULL */
     struct api_yielded *yielded;  /* owned; set while api_yield() waits */
-    struct mono slice_started;    /* the start of the call's current time slice */
     size_t scope_checked;         /* items of the request that have passed the scope check */
     struct item_errors denied;    /* jobs of a batch that have failed the scope check instead */
     bool checks_item;             /* api_fail() adds a denial to `denied`, and the call continues */

@@ -134,7 +134,7 @@ struct api_yielded {
 };
 
 bool api_slice_is_over(const struct api_call *call) {
-    return mono_diff_ns((struct mono){uv_hrtime()}, call->slice_started) >= call->api->o.slice_ns;
+    return share_slice_is_over(call->api->o.shares);
 }
 
 static void yielded_free(struct api_yielded *y, struct api *a, size_t held_bytes) {
@@ -150,7 +150,6 @@ static void resume(struct api_scan *scan) {
     struct api *a = call->api;
 
     call->yielded = NULL;
-    call->slice_started = (struct mono){uv_hrtime()};
     arena_swap(&a->scratch, &y->arena);
     y->then(call, y->request);
     yielded_free(y, a, held_bytes);

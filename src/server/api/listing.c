@@ -10,7 +10,6 @@
 /* The limit on the incomplete pages of all listings that wait for their next slice. A listing that
  * would exceed it responds with a short page. */
 #define HELD_BYTES_MAX (32UL * 1024 * 1024)
-#define SLICE_NS (4 * NS_PER_MS)
 
 void listing_free(struct listing *l) {
     ASSERT(!l->scan.queued);
@@ -69,7 +68,8 @@ static void answer(struct listing *l) {
 /* ---- the scan -------------------------------------------------------------------------------- */
 
 bool listing_pause(struct listing *l) {
-    if (++l->slice_records % l->kind->clock_every != 0 || uv_hrtime() < l->slice_end_ns)
+    if (++l->slice_records % l->kind->clock_every != 0 ||
+        !(api_slice_is_over(l->call) || (!l->cursor_is_hidden && listing_is_late(l, uv_hrtime()))))
         return false;
     l->outcome = LISTING_MORE;
     return true;
@@ -81,7 +81,6 @@ bool listing_is_late(const struct listing *l, uint64_t now_ns) {
 
 static void slice(struct api_scan *scan) {
     struct listing *l = CONTAINER_OF(scan, struct listing, scan);
-    uint64_t now = uv_hrtime();
     int r;
 
     l->api->lists_held_bytes -= l->page.len;
@@ -90,8 +89,7 @@ static void slice(struct api_scan *scan) {
         return;
     }
     l->outcome = LISTING_END; /* what stays when the records run out */
-    l->slice_end_ns = now + MIN(SLICE_NS, l->ms_max * NS_PER_MS);
-    l->slice_records = 0; /* each slice looks at one at least */
+    l->slice_records = 0;     /* each slice looks at one at least */
     arena_clear(&l->api->scratch);
     r = l->kind->scan(l);
     if (r < 0) {
@@ -101,7 +99,7 @@ static void slice(struct api_scan *scan) {
     }
     if (l->outcome == LISTING_MORE &&
         (l->cursor_is_hidden ||
-         (!listing_is_late(l, now) &&
+         (!listing_is_late(l, uv_hrtime()) &&
           (l->page.len == 0 || l->api->lists_held_bytes + l->page.len <= HELD_BYTES_MAX)))) {
         l->api->lists_held_bytes += l->page.len;
         scan_queue(l->api, &l->scan);

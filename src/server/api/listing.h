@@ -51,7 +51,6 @@ struct listing {
     uint64_t index; /* in the answer; 0 = not yet known */
     struct buf page;
     size_t count;
-    uint64_t slice_end_ns;
     size_t slice_records;
     enum listing_outcome outcome;
     /* A page token would now contain a name that the caller may not see, so the scan goes on. */

@@ -7,10 +7,10 @@ static void on_idle(uv_idle_t *idle) {
     struct api *a = idle->data;
     struct api_scan *s = a->scans;
 
-    if (!s)
-        return;
     scan_remove(a, s);
+    share_enter(a->o.shares, SHARE_LONG_CALLS);
     s->slice(s);
+    share_enter(a->o.shares, SHARE_OTHER);
 }
 
 void scan_queue(struct api *a, struct api_scan *s) {

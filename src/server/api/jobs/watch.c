@@ -151,9 +151,9 @@ static int pick(struct api_watch *w, const struct replica_event *events, size_t 
 
 static void pump_all(struct api_scan *scan);
 
-/* Sends everything new, as far as the queue takes it. If the time slice that began at @started is
- * over first, returns false; pump_all() then continues in a later loop iteration. */
-static bool pump(struct api_watch *w, uint64_t started) {
+/* Sends everything new, as far as the queue takes it. If the time slice is over first, returns
+ * false; pump_all() then continues in a later loop iteration. */
+static bool pump(struct api_watch *w) {
     struct api *a = w->api;
 
     while (w->state == WATCH_OPEN) {
@@ -180,7 +180,7 @@ static bool pump(struct api_watch *w, uint64_t started) {
             send_message(w, slice_of(picked.data, picked.len));
         if (count == 0)
             break;
-        if (uv_hrtime() - started >= a->o.slice_ns) {
+        if (share_slice_is_over(a->o.shares)) {
             a->watch_scan.slice = pump_all;
             if (!a->watch_scan.queued)
                 scan_queue(a, &a->watch_scan);
@@ -193,13 +193,12 @@ static bool pump(struct api_watch *w, uint64_t started) {
 /* Serves the watches round-robin, until all are up to date or the time slice is over. */
 static void pump_all(struct api_scan *scan) {
     struct api *a = CONTAINER_OF(scan, struct api, watch_scan);
-    uint64_t started = uv_hrtime();
 
     for (size_t n = a->watches_count; n > 0; n--) {
         struct api_watch *w = a->watch_next ? a->watch_next : a->watches;
 
         a->watch_next = w->next;
-        if (!pump(w, started))
+        if (!pump(w))
             return;
     }
 }
@@ -225,7 +224,7 @@ static void watch_on_writable(struct api_call *call) {
         return;
     watch_set_state(w, WATCH_OPEN);
     if (!w->api->watch_scan.queued)
-        (void) pump(w, uv_hrtime());
+        (void) pump(w);
 }
 
 /* ---- the call -------------------------------------------------------------------------------- */
@@ -239,7 +238,7 @@ static void open_at(struct api_watch *w, uint64_t cursor) {
     }
     send_message(w,
                  slice_of(NULL, 0)); /* tells the client where it stands before anything happens */
-    (void) pump(w, uv_hrtime());
+    (void) pump(w);
 }
 
 static void on_barrier(void *arg, enum replica_status status, uint64_t index) {

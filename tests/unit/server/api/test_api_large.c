@@ -410,6 +410,14 @@ static void test_long_stream(void **state) {
 
 /* ---- handlers that yield --------------------------------------------------------------------- */
 
+static struct mono stopped_clock(void *ctx) {
+    (void) ctx;
+    return (struct mono){0};
+}
+
+/* With this meter, every slice is over at once. */
+static struct share_meter no_time = {.clock.mono = stopped_clock};
+
 static bool is_yielding(void *arg) {
     return ((struct world *) arg)->api->scans != NULL;
 }
@@ -425,7 +433,7 @@ static void test_batch_yields(void **state) {
     const struct fsm *f = replica_fsm(w->replica);
     struct client c;
 
-    w->api->o.slice_ns = 0;
+    w->api->o.shares = &no_time;
     send_request(w, &c, "POST /v1/jobs/batch", "", body);
     os_test_run_until(&w->loop, is_yielding, w);
     hang_up(&c);
@@ -457,7 +465,7 @@ static void test_scope_yields(void **state) {
     new_token(w, "POST /v1/cluster/close", "", "", admin);
     new_token(w, "POST /v1/tokens", admin,
               "{\"name\":\"s\",\"role\":\"ROLE_SUBMITTER\",\"queues\":[\"own\"]}", scoped);
-    w->api->o.slice_ns = 0;
+    w->api->o.shares = &no_time;
     send_request(w, &c, "POST /v1/jobs/batch", scoped, denied);
     os_test_run_until(&w->loop, is_yielding, w);
     free(receive(w, &c, "200", "spec.queue")); /* only the last job is denied */
@@ -477,10 +485,10 @@ static void test_preview_yields(void **state) {
     struct world *w = *state;
     struct client c;
 
-    w->api->o.slice_ns = UINT64_MAX;
+    w->api->o.shares = NULL;
     send_request(w, &c, "POST /v1/schedules/preview", "", body);
     whole = receive(w, &c, "200", "2030-04-10");
-    w->api->o.slice_ns = 0;
+    w->api->o.shares = &no_time;
     send_request(w, &c, "POST /v1/schedules/preview", "", body);
     os_test_run_until(&w->loop, is_yielding, w);
     free(receive(w, &c, "200", strstr(whole, "\r\n\r\n")));
@@ -502,7 +510,7 @@ static void test_watches_yield(void **state) {
     struct world *w = *state;
     struct client c[3];
 
-    w->api->o.slice_ns = 0;
+    w->api->o.shares = &no_time;
     send_request(w, &c[0], "GET /v1/jobs/events?from_start", "", "");
     for (size_t i = 0; i < 3; i++)
         submit_thousand(w);
