@@ -2,6 +2,7 @@
 """Compares Chronos with other systems, under the same load and on the same disk. `make bench PEERS=1` runs it.
 
     graphile          the throughput of the TypeScript SDK, compared with graphile-worker on PostgreSQL
+    graphile-tls      the same, but Chronos uses TLS and tokens
     graphile-latency  the time from a submit to the start of its handler, compared with graphile-worker
     bullmq            the throughput of the TypeScript SDK, compared with BullMQ on Redis
     bullmq-latency    the time from a submit to its result, compared with BullMQ
@@ -27,6 +28,7 @@ import select
 import shutil
 import signal
 import socket
+import ssl
 import statistics
 import subprocess
 import sys
@@ -96,10 +98,14 @@ def clean_environment() -> dict[str, str]:
     return {name: value for name, value in os.environ.items() if not name.startswith("CHRONOS_")}
 
 
-def status_of(addresses: str) -> dict[str, Any]:
+def status_of(addresses: str, credentials: Optional[pathlib.Path] = None) -> dict[str, Any]:
     """Returns the status of the cluster from the first of the addresses."""
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(f"http://{addresses.split(',')[0]}/v1/cluster") as response:
+    if credentials:
+        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(
+            context=ssl.create_default_context(cafile=credentials / "ca.crt")))
+        opener.addheaders = [("Authorization", f"Bearer {(credentials / 'admin-token').read_text('ascii').strip()}")]
+    with opener.open(f"{'https' if credentials else 'http'}://{addresses.split(',')[0]}/v1/cluster") as response:
         return dict(json.load(response))
 
 
@@ -156,25 +162,31 @@ class Servers:
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
-def start_chronos(servers: Servers, options: argparse.Namespace, nodes: int = NODES) -> str:
-    """Starts nodes with the default settings, and returns their addresses. Clients use the first one."""
+def start_chronos(servers: Servers, options: argparse.Namespace, nodes: int = NODES, tls: bool = False) -> str:
+    """Starts nodes with the default settings, and returns their addresses. Clients use the first one.
+
+    With `tls`, the nodes require TLS and tokens, and the result ends with "@" and the directory of the credentials."""
+    credentials, security = servers.directory / "credentials" if tls else None, []
+    if credentials:
+        output_of(options.binary, "credentials", credentials)
+        security = [f"--tls.ca_dir={credentials}", f"--security.admin_token_file={credentials}/admin-token"]
     ports = free_ports(2 * nodes)
     clients, peers = ([f"127.0.0.1:{port}" for port in part] for part in (ports[:nodes], ports[nodes:]))
     members = [f"--member={i + 1}={peers[i]},{clients[i]}" for i in range(nodes)]
     for i in range(nodes):
         servers.start(f"n{i}", [options.binary, "server", "--bootstrap", f"--node.id={i + 1}", "--worker.enabled=false",
-                                f"--node.data_dir={servers.directory}/n{i}", *members], env={})
+                                f"--node.data_dir={servers.directory}/n{i}", *members, *security], env={})
 
     def leader() -> int:
         with contextlib.suppress(OSError):
-            status = status_of(clients[0])
+            status = status_of(clients[0], credentials)
             is_ready = status["feature_level"] > 1 and not status.get("feature_level_pending")
             return int(status["leader_id"]) if is_ready else 0
         return 0
 
     wait_for("Chronos", leader)
     first = (leader() - 1 + options.follower) % nodes
-    return ",".join(clients[first:] + clients[:first])
+    return ",".join(clients[first:] + clients[:first]) + (f"@{credentials}" if tls else "")
 
 
 def start_redis(servers: Servers, appendfsync: str) -> str:
@@ -324,9 +336,9 @@ class System:
             return load(*program, self.client, self.start(servers), *arguments)
 
 
-def chronos(options: argparse.Namespace, nodes: int = NODES) -> System:
+def chronos(options: argparse.Namespace, nodes: int = NODES, tls: bool = False) -> System:
     return System("1 node" if nodes == 1 else f"{nodes} nodes", "chronos",
-                  lambda servers: start_chronos(servers, options, nodes))
+                  lambda servers: start_chronos(servers, options, nodes, tls))
 
 
 def on_redis(name: str, appendfsync: str) -> System:
@@ -393,8 +405,18 @@ def prepare_node() -> None:
 def compare_graphile(options: argparse.Namespace) -> Iterator[Sample]:
     prepare_node()
     print(f"  {output_of(find_postgres(), '--version').strip()}", file=sys.stderr)
-    return compare_sizes("Produce and consume", GRAPHILE, {3: 1.8, 1: 2.8}, options, options.rounds, lambda system: (
+    return compare_sizes("Produce and consume", GRAPHILE, {3: 2.0, 1: 2.8}, options, options.rounds, lambda system: (
         functools.partial(system.measure, options, NODE_LOAD, 256, NODE_JOBS * options.seconds)))
+
+
+def compare_graphile_tls(options: argparse.Namespace) -> Iterator[Sample]:
+    prepare_node()
+    clusters = [chronos(options, nodes, tls=True) for nodes in (NODES, 1)]
+    for theirs, *results in in_turns(options.rounds, [
+            functools.partial(system.measure, options, NODE_LOAD, 256, NODE_JOBS * options.seconds)
+            for system in (GRAPHILE, *clusters)]):
+        for cluster, ours in zip(clusters, results):
+            yield Sample(f"TLS and tokens, {cluster.title}", GRAPHILE.title, None, ours, theirs)
 
 
 def compare_graphile_latency(options: argparse.Namespace) -> Iterator[Sample]:
@@ -443,7 +465,8 @@ def compare_celery(options: argparse.Namespace) -> Iterator[Sample]:
 
 
 # The first word of a name is its group in tests/bench/packages.txt.
-COMPARISONS = {"graphile": compare_graphile, "graphile-latency": compare_graphile_latency, "bullmq": compare_bullmq,
+COMPARISONS = {"graphile": compare_graphile, "graphile-tls": compare_graphile_tls,
+               "graphile-latency": compare_graphile_latency, "bullmq": compare_bullmq,
                "bullmq-latency": compare_bullmq_latency, "batches": compare_batches, "celery": compare_celery,
                "rabbitmq": compare_rabbitmq, "etcd": compare_etcd}
 

@@ -6,11 +6,17 @@
 // SYSTEM is chronos, bullmq or graphile. Each job adds two numbers, and must run exactly once. By default, an additional
 // quarter of the jobs runs first and is not measured. The variable INPUT_BYTES adds that much text to each input.
 //
+// If ADDRESSES ends with @DIRECTORY, Chronos is reached with the CA and the admin token of `chronos credentials`.
+//
 // The second form measures the time from a submit to the start of the handler or to the result, for one job at a time.
 // Each line of its standard input is the number of jobs in a block.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
 import { createInterface } from 'node:readline';
+import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const BATCH_JOBS = 500;
@@ -42,13 +48,17 @@ async function add({ a, b }) {
   return a + b;
 }
 
-async function chronos(address, concurrency) {
+async function chronos(target, concurrency) {
   const { App } = await import('../../../sdk/typescript/dist/index.mjs');
-  const app = new App({ address });
+  const [address, credentials] = target.split(/@(.*)/);
+  const [ca, token] = credentials ? ['ca.crt', 'admin-token'].map((name) => readFileSync(`${credentials}/${name}`, 'utf8').trim()) : [];
+  const app = new App({ address, token, tls: ca && { ca } });
   const task = app.task('add', add);
   const worker = app.start({ concurrency });
-  const status = `http://${address.split(',')[0]}/v1/cluster`;
-  const completed = async () => (await (await fetch(status)).json()).jobs_completed;
+  const status = `${ca ? 'https' : 'http'}://${address.split(',')[0]}/v1/cluster`;
+  const options = ca ? { ca, headers: { authorization: `Bearer ${token}` } } : {};
+  const get = () => new Promise((resolve, reject) => (ca ? https : http).get(status, options, resolve).on('error', reject));
+  const completed = async () => (await json(await get())).jobs_completed;
   const before = await completed();
   await worker.ready();
   return {
