@@ -301,6 +301,8 @@ def all_tests() -> list[Task]:
         Task("load.slow_disk", ["env", "CHRONOS_STRICT=1",
                                 *script_command(ROOT / "tests/system/storage/test_slow_disk.py"), CHRONOS],
              Load.EXCLUSIVE, (program,), ("chronos",)),
+        Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.EXCLUSIVE,
+             (program,), ("chronos",)),
         upgrade("upgrade", previous, previous_sdk),
         *(upgrade(f"upgrade.{version}", step) for version, step in older.items()),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],

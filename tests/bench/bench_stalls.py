@@ -67,7 +67,7 @@ class Bench:
         self.probes = {}
         for n in self.cluster.nodes:
             with open(f"{n.data_dir}.probe", "w+b") as f:
-                f.truncate(8)
+                f.truncate(16)
                 self.probes[n] = mmap.mmap(f.fileno(), 8)
             os.environ.update(LD_PRELOAD=library, LOOP_PROBE_FILE=f.name)
             n.start()

@@ -1,8 +1,8 @@
 /* A preloaded library that measures the longest iteration of a process's event loop.
  *
- * An iteration is the CPU time that the main thread uses between two waits for events, so other
- * load on the machine has little effect on it. The maximum, in nanoseconds, is kept in the first
- * eight bytes of the file that LOOP_PROBE_FILE names. bench_stalls.py reads and resets it. */
+ * An iteration lasts from one wait for events of the main thread to the next. The file that
+ * LOOP_PROBE_FILE names holds two maximums as 64-bit numbers of nanoseconds: the CPU time, on which
+ * other load has little effect, and the elapsed time. The benchmarks read and reset them. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -15,7 +15,8 @@
 
 static volatile uint64_t *longest_ns;
 static _Thread_local int is_main_thread;
-static uint64_t started_ns;
+static const clockid_t clocks[2] = {CLOCK_THREAD_CPUTIME_ID, CLOCK_MONOTONIC};
+static uint64_t started_ns[2];
 static int (*real_epoll_pwait)(int, struct epoll_event *, int, int, const sigset_t *);
 
 __attribute__((constructor)) static void init(void) {
@@ -23,30 +24,33 @@ __attribute__((constructor)) static void init(void) {
     int fd = path ? open(path, O_RDWR | O_CLOEXEC) : -1;
 
     real_epoll_pwait = (__typeof__(real_epoll_pwait)) dlsym(RTLD_NEXT, "epoll_pwait");
-    longest_ns = mmap(NULL, sizeof(*longest_ns), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
+    longest_ns = mmap(NULL, sizeof(started_ns), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     if (longest_ns == MAP_FAILED)
         abort();
     (void) close(fd);
     is_main_thread = 1;
 }
 
-static uint64_t cpu_ns(void) {
+static uint64_t read_ns(clockid_t clock) {
     struct timespec t;
 
-    (void) clock_gettime(CLOCK_THREAD_CPUTIME_ID, &t);
+    (void) clock_gettime(clock, &t);
     return (uint64_t) t.tv_sec * 1000000000 + (uint64_t) t.tv_nsec;
 }
 
 int epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout,
                 const sigset_t *ss) {
-    uint64_t spent_ns = is_main_thread ? cpu_ns() - started_ns : 0;
     int r;
 
-    if (spent_ns > *longest_ns)
-        *longest_ns = spent_ns;
+    for (size_t i = 0; is_main_thread && i < 2 && started_ns[i] > 0; i++) {
+        uint64_t spent_ns = read_ns(clocks[i]) - started_ns[i];
+
+        if (spent_ns > longest_ns[i])
+            longest_ns[i] = spent_ns;
+    }
     r = real_epoll_pwait(fd, events, maxevents, timeout, ss);
-    if (is_main_thread)
-        started_ns = cpu_ns();
+    for (size_t i = 0; is_main_thread && i < 2; i++)
+        started_ns[i] = read_ns(clocks[i]);
     return r;
 }
 
