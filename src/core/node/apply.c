@@ -91,35 +91,30 @@ bool apply_is_long(const struct replica *r) {
 }
 
 void apply_committed(struct replica *r) {
-    uint64_t applied = fsm_applied_index(r->fsm);
-    struct raft_event ev = {.type = RAFT_EV_APPLIED};
-    int rc;
+    struct raft_event ev = {.type = RAFT_EV_APPLIED, .applied_index = fsm_applied_index(r->fsm)};
+    int rc = 0;
 
     r->apply_at = MONO_NEVER;
-    if (applied >= r->apply_target || is_suspended(r))
+    if (ev.applied_index >= r->apply_target || is_suspended(r))
         return;
-    /* Waiting for the previous write-back would stop the whole loop, so only applying pauses. */
-    if (share_is_spent(r->env.shares) ||
-        (fsm_wants_write_back(r->fsm) && fsm_store_is_busy(r->fsm))) {
-        r->apply_at = mono_add_ms(r->now, PAUSE_MS);
-        return;
-    }
-    /* On a full disk the overlay grows with the log, which has its own end. */
-    rc = fsm_wants_write_back(r->fsm) ? fsm_write_behind(r->fsm) : 0;
-    if (rc < 0 && rc != -ENOSPC && rc != -EDQUOT) {
-        replica_fail(r, rc, "state store: %s", err_name(rc));
-        return;
-    }
-    do {
-        const struct raft_entry *e = raft_entry_at(r->raft, ++applied);
+    for (; ev.applied_index < r->apply_target; ev.applied_index++) {
+        const struct raft_entry *e = raft_entry_at(r->raft, ev.applied_index + 1);
+        const bool must_write = rc == 0 && fsm_wants_write_back(r->fsm);
 
         ASSERT(e);
+        /* Waiting for the previous write-back would stop the loop, so only applying pauses. */
+        if (share_is_spent(r->env.shares) || (must_write && fsm_store_is_busy(r->fsm))) {
+            r->apply_at = mono_add_ms(r->now, PAUSE_MS);
+            break;
+        }
+        /* On a full disk the overlay grows with the log, which has its own end. */
+        rc = must_write ? fsm_write_behind(r->fsm) : rc;
+        if (rc < 0 && rc != -ENOSPC && rc != -EDQUOT) {
+            replica_fail(r, rc, "state store: %s", err_name(rc));
+            return;
+        }
         if (apply_entry(r, e) < 0)
             return;
-    } while (applied < r->apply_target && !share_is_spent(r->env.shares) &&
-             (rc < 0 || !fsm_wants_write_back(r->fsm)));
-    ev.applied_index = applied;
+    }
     (void) replica_step(r, &ev, NULL);
-    if (applied < r->apply_target)
-        r->wants_turn = true;
 }
