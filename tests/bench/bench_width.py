@@ -24,6 +24,7 @@ from tests.system.lib.cluster import Cluster, cli
 
 TASKS = [f"task{k}" for k in range(50)]
 RUNS = 5
+POLL_S = 5  # the longest wait of a poll
 OVERVIEW = ["/v1/cluster?with_verdict=true",
             "/v1/schedules?only_unwell=true&page_size=200",
             "/v1/schedules?soonest_first=true&with_recent=true&page_size=5",
@@ -51,6 +52,8 @@ class Link:
                      f"Content-Length: {len(body)}\r\n\r\n".encode() + body)
         head = (await reader.readuntil(b"\r\n\r\n")).lower()
         text = await reader.readexactly(int(head.split(b"content-length:")[1].split()[0]))
+        if head.split()[1] == b"504" and path == "/v1/workers/poll":  # The machine is overloaded.
+            return await self.send(path, value)
         if not head.split()[1].startswith(b"2"):
             raise Rejected(f"{path}: {text[:300]!r}")
         return text
@@ -61,11 +64,13 @@ class Link:
 
 class Bench:
     def __init__(self):
-        # A loaded machine must not make the node declare its workers lost.
-        flags = ["--worker.lease", "60s", "--limits.connections_per_address", "8192"]
+        # The workers must stay alive while their polls are suspended.
+        flags = ["--worker.lease", "10m", "--limits.connections_per_address", "8192"]
         self.node = Cluster(1, workers=False, flags=flags).nodes[0]
         self.workers = []
         self.done = 0
+        self.may_poll = asyncio.Event()
+        self.may_poll.set()
 
     def stop(self):
         for worker in self.workers:
@@ -97,6 +102,7 @@ class Bench:
                            for a in response.get("assignments", [])]
                 if reports:
                     await asyncio.sleep(hold_s * rng.uniform(0.5, 1.5))
+                await self.may_poll.wait()
                 request = fields | {"cursor": response["cursor"], "reports": reports}
                 response = await link.call("/v1/workers/poll", request)
                 self.done += len(reports)
@@ -110,7 +116,7 @@ class Bench:
             await asyncio.sleep(0.05)
 
     async def report(self, what, action):
-        """Prints the lowest cost of @action, which includes the polls that the node serves meanwhile."""
+        """Prints the lowest cost of @action."""
         costs = []
         while len(costs) < RUNS and sum(costs) < 2000:
             before = self.loop_ms()
@@ -180,12 +186,15 @@ async def measure_overview(scale):
         await b.until_done(failed)
         print(f"With {schedules} schedules, of which {failed} have failed, {workers} workers and {queues} queues:")
         before, started = b.loop_ms(), time.monotonic()
-        await asyncio.sleep(5)
+        await asyncio.sleep(POLL_S)
         print(f"{(b.loop_ms() - before) / (time.monotonic() - started):9.1f} ms  one second of polls and periodic work")
+        b.may_poll.clear()  # Otherwise a call that waits longer for the CPU would be charged for more polls.
+        await asyncio.sleep(POLL_S)
         for path in OVERVIEW:
             await b.report_get(path)
         await b.report_command("check")
         await b.report_command("status")
+        b.may_poll.set()
     b.stop()
 
 
