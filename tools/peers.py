@@ -169,7 +169,8 @@ def start_chronos(servers: Servers, options: argparse.Namespace, nodes: int = NO
     credentials, security = servers.directory / "credentials" if tls else None, []
     if credentials:
         output_of(options.binary, "credentials", credentials)
-        security = [f"--tls.ca_dir={credentials}", f"--security.admin_token_file={credentials}/admin-token"]
+        security = [f"--tls.ca_dir={credentials}", f"--security.admin_token_file={credentials}/admin-token",
+                    f"--security.worker_token_file={credentials}/worker-token"]
     ports = free_ports(2 * nodes)
     clients, peers = ([f"127.0.0.1:{port}" for port in part] for part in (ports[:nodes], ports[nodes:]))
     members = [f"--member={i + 1}={peers[i]},{clients[i]}" for i in range(nodes)]

@@ -6,7 +6,7 @@
 // SYSTEM is chronos, bullmq or graphile. Each job adds two numbers, and must run exactly once. By default, an additional
 // quarter of the jobs runs first and is not measured. The variable INPUT_BYTES adds that much text to each input.
 //
-// If ADDRESSES ends with @DIRECTORY, Chronos is reached with the CA and the admin token of `chronos credentials`.
+// If ADDRESSES ends with @DIRECTORY, Chronos is reached with the CA and the tokens of `chronos credentials`.
 //
 // The second form measures the time from a submit to the start of the handler or to the result, for one job at a time.
 // Each line of its standard input is the number of jobs in a block.
@@ -51,10 +51,11 @@ async function add({ a, b }) {
 async function chronos(target, concurrency) {
   const { App } = await import('../../../sdk/typescript/dist/index.mjs');
   const [address, credentials] = target.split(/@(.*)/);
-  const [ca, token] = credentials ? ['ca.crt', 'admin-token'].map((name) => readFileSync(`${credentials}/${name}`, 'utf8').trim()) : [];
+  const read = (name) => credentials && readFileSync(`${credentials}/${name}`, 'utf8').trim();
+  const [ca, token] = [read('ca.crt'), read('admin-token')];
   const app = new App({ address, token, tls: ca && { ca } });
   const task = app.task('add', add);
-  const worker = app.start({ concurrency });
+  const worker = app.start({ concurrency, token: read('worker-token') });
   const status = `${ca ? 'https' : 'http'}://${address.split(',')[0]}/v1/cluster`;
   const options = ca ? { ca, headers: { authorization: `Bearer ${token}` } } : {};
   const get = () => new Promise((resolve, reject) => (ca ? https : http).get(status, options, resolve).on('error', reject));
