@@ -64,7 +64,8 @@ static void test_apply(void **state) {
 
 static void test_reads(void **state) {
     struct node_world w;
-    struct replica *r = w.nodes[node_world_begin(&w, 1)].replica;
+    const unsigned leader = node_world_begin(&w, 1);
+    struct replica *r = w.nodes[leader].replica;
     struct share_clock c;
 
     (void) state;
