@@ -61,7 +61,8 @@ from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_
                        execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
-from ._leftovers import Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while
+from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
+                         was_asked_to_cancel)
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -75,6 +76,7 @@ PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
 LINGER_INTERVAL = 0.2
 CLEANUP_MAX = 5.0  # A stopped attempt's threads have at most this many seconds to react to the end of its programs.
+SPARED_CLEANUP = 2.0  # The tasks that are cancelled only at the exit have this many seconds to end.
 ZOMBIES_MAX = 100
 OVERSIZED = "reached max_memory"
 STARVED = "ran out of memory"
@@ -156,11 +158,16 @@ def detach(parent: int, tie: tuple[int, int]) -> None:
         reconfigure(line_buffering=True)  # A kill would lose buffered output.
 
 
+def memory_of(pid: int | str) -> float:
+    """Returns the resident memory of a process in MiB. Raises OSError if /proc does not show it."""
+    with open(f"/proc/{pid}/statm", "rb") as file:
+        return int(file.read().split()[1]) * mmap.PAGESIZE / 2 ** 20
+
+
 def _memory() -> float:
     """Returns the resident memory of this process in MiB. Without /proc, it is the peak."""
     if sys.platform == "linux":
-        with open("/proc/self/statm", "rb") as file:
-            return int(file.read().split()[1]) * mmap.PAGESIZE / 2 ** 20
+        return memory_of("self")
     return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2 ** 20 if sys.platform == "darwin" else 2 ** 10)
 
 
@@ -169,6 +176,14 @@ def _ending(error: BaseException, context: Context) -> tuple[Ending, bool]:
     if out_of_memory := is_out_of_memory(error):
         traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
     return raised(error, context._is_final), out_of_memory
+
+
+def _may_repeat(context: Context, ending: Ending) -> bool:
+    """Returns True if the job of an attempt that was not stopped can run again after this ending."""
+    if isinstance(ending, bytes):
+        return False
+    return bool(context._excuse) or ending["outcome"] == "ATTEMPT_OUTCOME_SNOOZED" or not (
+        "final" in ending or context._is_last(ending.get("retry_after_ms", 0)))
 
 
 def _grace(context: Context, fraction: float) -> float:
@@ -241,7 +256,7 @@ class _Process:
     def _end_programs(self, context: Context, has_neighbours: bool = False) -> bool:
         """Kills the programs of an attempt whose leftovers are not kept. Returns True if it may have had any.
 
-        While other attempts run, they may be using a program of a failed one, so it ends only with the process.
+        While other attempts run, they may be using a program of a failed one, so this function leaves it.
         """
         had_programs = bool(context.stop_reason) and self.leftovers.end_stopped(context, has_neighbours)
         if has_neighbours:
@@ -344,6 +359,7 @@ class _AsyncProcess(_Process):
         self._has_unread_stop = False
         self._handling: set[Context] = set()  # The attempts whose handlers have not ended.
         self._cancelled: set[Context] = set()  # Those of them that this process has cancelled.
+        self.spared: list[Context] = []  # The failed attempts whose tasks continue until the last attempt has ended.
         self._is_spoiled = False  # It is true once an attempt has left work that ends, although others may need it.
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
@@ -416,11 +432,12 @@ class _AsyncProcess(_Process):
         self._cancelled.discard(context)
         if self._has_unread_stop:
             self._read_timeout(context)
+        if context._disturbed_by and isinstance(ending, dict) and "output" in ending:
+            ending["output"] = (f"The worker cancelled the asyncio tasks of job {context._disturbed_by} during this "
+                                f"attempt. If jobs share those tasks, start them inside shared().\n{ending['output']}")
         is_kept = self._keep(context, ending)
-        if not is_kept and context._tasks and (context.stop_reason or isinstance(ending, dict)):
-            await self._end_tasks(context)
-        if context.stop_reason:
-            await self._await_cleanup(context)
+        if not is_kept and (context.stop_reason or isinstance(ending, dict)):
+            await self._clean_up(context, _may_repeat(context, ending))
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
         if not is_kept and (self._end_programs(context, bool(self._running)) or has_threads(context)):
@@ -444,9 +461,28 @@ class _AsyncProcess(_Process):
             self._is_spoiled = True
             self.send(0, "retire", LEFTOVERS)
 
+    async def _clean_up(self, context: Context, may_repeat: bool) -> None:
+        """Ends the work of a failed or stopped attempt. Other attempts may need it, so it ends only if it must."""
+        if context._tasks:
+            self._spoil()
+            if context.stop_reason or may_repeat or not self._handling:
+                await self._end_tasks(context)
+            else:
+                self.spared.append(context)
+        if context.stop_reason:
+            await self._await_cleanup(context)
+        elif may_repeat:
+            await self.leftovers.await_records()
+            if len(self._running) > 1 and (self.leftovers.has_programs(context) or has_threads(context)):
+                self._spoil()
+                if self.leftovers.end_stopped(context, True):
+                    log.warning("killed the programs of the failed job %s before its retry; start the programs that "
+                                "jobs share inside shared()", context.job_id)
+
     async def _end_tasks(self, context: Context) -> None:
         """Cancels the tasks of a failed or stopped attempt, and marks the running handlers, which may need them."""
-        self._spoil()
+        # A second cancellation would interrupt a cleanup, such as the request that cancels a database statement.
+        await wait_while(lambda: any(map(was_asked_to_cancel, context._tasks)), _grace(context, 1 / 4))
         for fraction in (1 / 2, 3 / 4):  # A task can ignore its first cancellation, or start others to clean up.
             others = [other for other in self._handling if not other.stop_reason]
             if others and any(not task.done() for task in context._tasks):
@@ -454,7 +490,7 @@ class _AsyncProcess(_Process):
                             "that jobs share inside shared()",
                             context.job_id, ", ".join(sorted(other.job_id for other in others)))
                 for other in others:
-                    other._is_disturbed = True
+                    other._disturbed_by = context.job_id
             await cancel_tasks(context._tasks, _grace(context, fraction))
 
     async def _await_cleanup(self, context: Context) -> None:
@@ -554,6 +590,7 @@ async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mm
     asyncio.get_running_loop().add_reader(channel, process.receive)
     process.send(0, "ready", None)
     await process.closed.wait()
+    await cancel_tasks([task for context in process.spared for task in context._tasks], SPARED_CLEANUP)
     process.leftovers.discard()
     while process.must_linger():
         await asyncio.sleep(LINGER_INTERVAL)

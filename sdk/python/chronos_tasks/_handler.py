@@ -85,8 +85,8 @@ class Context:
 
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
-                 "_has_neighbours", "_is_abandoned", "_has_launched", "_is_disturbed", "_excuse", "is_async",
-                 "stop_reason", "_tag", "_saw_stop", "__weakref__")
+                 "_has_neighbours", "_is_abandoned", "_has_launched", "_disturbed_by", "_excuse", "is_async",
+                 "stop_reason", "_tag", "_saw_stop", "_has_lost_task", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -99,8 +99,9 @@ class Context:
         self._is_abandoned = False  # It is true if the attempt was stopped and has ended, so it can start no program.
         self._has_launched = False  # It is true if the attempt has started a program.
         self._tag: int | None = None  # The number in the tag of the attempt's programs.
-        self._is_disturbed = False  # It is true if another attempt's asyncio tasks were cancelled while this one ran.
+        self._disturbed_by = ""  # The last job whose asyncio tasks were cancelled while this attempt ran.
         self._saw_stop = False  # It is true if another attempt's handler was cancelled while this one ran.
+        self._has_lost_task = False  # It is true if one of its tasks then awaited something that was cancelled.
         self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
@@ -335,7 +336,7 @@ def excuse_for(context: Context, error: BaseException, retries_timeouts: bool) -
     if context._has_neighbours and not context.stop_reason and is_out_of_memory(error):
         return "ran out of memory"
     is_cancelled = not context.stop_reason and isinstance(error, asyncio.CancelledError)
-    if context._is_disturbed and (is_cancelled or context.stop_reason == "timeout" and retries_timeouts):
+    if context._disturbed_by and (is_cancelled or context.stop_reason == "timeout" and retries_timeouts):
         return "cancelled the asyncio tasks of another job"
     if context._saw_stop and is_cancelled:
         return "cancelled the handler of another job"

@@ -145,6 +145,11 @@ def _library_helpers() -> set[Any]:
             for name, attribute in (("resource_tracker", "_pid"), ("forkserver", "_forkserver_pid"))}
 
 
+def was_asked_to_cancel(task: asyncio.Future[Any]) -> bool | None:
+    """Returns True if the task has received a call of cancel(), or None before Python 3.11."""
+    return bool(cancelling()) if (cancelling := getattr(task, "cancelling", None)) else None
+
+
 async def cancel_tasks(tasks: Iterable[asyncio.Future[Any]], timeout: float) -> None:
     """Cancels the tasks, and gives them `timeout` seconds to end."""
     if cancelled := [task for task in list(tasks) if task.cancel()]:
@@ -218,7 +223,7 @@ def _reject_abandoned(program: object) -> None:
     attempt._has_launched = True
     if attempt._is_abandoned:
         _warn_of_late_program(attempt, program)
-        raise Stopped(attempt.stop_reason)
+        raise Stopped(attempt.stop_reason or "failed")
 
 
 def _note_launch(event: str, _arguments: object) -> None:
@@ -378,7 +383,7 @@ class Leftovers:
             if (attempt := current.get(None)) and not _shared.is_sharing.get():
                 attempt._tasks.add(task)
                 self._tasks[task] = attempt
-                task.add_done_callback(lambda done: self._tasks.pop(done)._tasks.discard(done))
+                task.add_done_callback(self._end_task)
             return task
 
         async def start_tracked(start: Callable[..., Any], *args: Any, **options: Any) -> Any:
@@ -399,6 +404,12 @@ class Leftovers:
             for name in ("subprocess_exec", "subprocess_shell"):
                 with contextlib.suppress(AttributeError):  # The programs of a loop without attributes have no record.
                     setattr(loop, name, functools.partial(start_tracked, getattr(loop, name)))
+
+    def _end_task(self, task: asyncio.Future[Any]) -> None:
+        attempt = self._tasks.pop(task)
+        attempt._tasks.discard(task)
+        if (attempt._disturbed_by or attempt._saw_stop) and task.cancelled() and was_asked_to_cancel(task) is False:
+            attempt._has_lost_task = True
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""
@@ -489,7 +500,8 @@ class Leftovers:
     def interrupt(self, attempt: Context, table: dict[int, list[Process]] | None = None) -> set[int]:
         """Kills the running programs that may belong to a stopped attempt, and returns their ids."""
         table = self._table() if table is None else table
-        since = attempt._assignment.get("started", math.inf) if attempt._has_launched else math.inf
+        is_suspect = attempt._has_launched and attempt.stop_reason  # A failure ends only the attempt's known programs.
+        since = attempt._assignment.get("started", math.inf) if is_suspect else math.inf
         unrecorded = self._unrecorded(table, since) if attempt.is_async else self._unkept(table)
         owned = self._owned(table, lambda owner: owner is attempt)
         for program in owned:  # A killed program can become an orphan, and loses its environment before it has exited.
@@ -497,6 +509,7 @@ class Leftovers:
         running = {p.pid for p in (*owned, *unrecorded) if not p.is_zombie}
         _kill(running)
         if attempt._has_neighbours and (uncertain := sorted(running & {p.pid for p in unrecorded})):
+            self._owners.update(dict.fromkeys(uncertain, attempt))  # One that exits slowly gets no second warning.
             log.warning("killed the background processes %s, which the stopped job %s or another job has started; "
                         "their environment does not show their owner", ", ".join(map(str, uncertain)), attempt.job_id)
         return running

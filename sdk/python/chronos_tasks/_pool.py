@@ -188,6 +188,13 @@ class Child:
     def usable(self) -> bool:
         return not (self.killed or self.retiring)
 
+    def lacks_memory(self) -> bool:
+        """Returns True if the process is oversized. Its own measurement is as old as the end of its last attempt."""
+        if self.retiring and not self.is_oversized and self.pool.program.max_memory < math.inf:
+            with contextlib.suppress(OSError):
+                self.is_oversized = _child.memory_of(self.pid) >= self.pool.program.max_memory
+        return self.is_oversized
+
     def first(self) -> Attempt | None:
         return next(iter(self.attempts.values()), None)
 
@@ -519,7 +526,7 @@ class Pool:
 
         A process does not count while one of its handlers waits for a job, because that job may need the replacement.
         """
-        oversized = [str(child.pid) for child in self.children if child.is_oversized and child.attempts
+        oversized = [str(child.pid) for child in self.children if child.attempts and child.lacks_memory()
                      and not any(attempt.waits for attempt in child.attempts.values())] if needs_process else []
         was_throttled, self._is_throttled = self._is_throttled, self.is_async and len(oversized) >= OVERSIZED_MAX
         if self._is_throttled and not was_throttled:

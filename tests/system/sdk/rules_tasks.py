@@ -155,6 +155,18 @@ async def clean_up():
 
 
 @app.task
+async def clean_up_in_task():
+    async def work():
+        try:
+            await hold()
+        finally:
+            await asyncio.sleep(0.2)
+            note("rolled-back", context().job_id)
+
+    await asyncio.gather(work(), asyncio.sleep(3600))
+
+
+@app.task
 async def use_pool(hangs):
     if not pools:
         with shared():

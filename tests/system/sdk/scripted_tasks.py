@@ -119,11 +119,21 @@ def open_pool(name):
                 pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
 
 
-async def look_up():
-    """Shares one shielded call between concurrent jobs, as a DNS cache does."""
+def look_up():
+    """Returns a call that concurrent jobs share, as a DNS cache does."""
     if "lookup" not in pools or pools["lookup"].done() and not pools["lookup"].cancelled():
         pools["lookup"] = start_task("lookup", asyncio.sleep(0.6))
-    await join(pools["lookup"])
+    return pools["lookup"]
+
+
+async def look_up_in_group():
+    """Returns False if the call was cancelled, which a TaskGroup does not report."""
+    async def call():
+        await asyncio.shield(look_up())
+
+    async with asyncio.TaskGroup() as group:
+        task = group.create_task(call())
+    return not task.cancelled()
 
 
 async def join(call):
@@ -153,7 +163,7 @@ async def perform(step):
     elif step.endswith("pool"):
         open_pool(step.removeprefix("strict"))
     elif step == "lookup":
-        await look_up()
+        await join(look_up())
     elif step == "flight":
         await (join(pools[step]) if step in pools and not pools[step].done() else lead_flight(0.6))
     elif step == "open":
@@ -232,7 +242,11 @@ async def play(steps, ending, recovers, is_timed):
 async def follow(steps, ending, recovers, is_timed):
     note_programs()
     for step in steps:
-        await perform(step)
+        if step != "group":
+            await perform(step)
+        elif not await look_up_in_group():
+            note("disconnected")
+            return sdk.context().attempt
     if any(program.poll() is not None for program in shared_programs) or (
             "sharedpool" in pools and pools["sharedpool"].done()):
         note("broken")

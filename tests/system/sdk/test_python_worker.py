@@ -348,12 +348,12 @@ def test_shared_task(c):
     for symptom, options, expected in (("raises", {}, ("failed", 1, None)),
                                        ("hangs", {"timeout": 1 + checks.patience() / 2}, ("completed", 2, 0))):
         path = str(directory / symptom)
-        bad = submit("share_task", {"path": path, "fail": True})
+        bad = submit("share_task", {"path": path, "fail": True}, retry=sdk.Retry(1, delay=0.001))
         c.require("a job creates a shared asyncio task", poll_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
         good = submit("share_task", {"path": path, "fail": False}, **options).wait(WAIT_S)
         c.equal(f"a job that {symptom} after the task's cancellation has {expected[0]} in attempt {expected[1]}",
                 (good.state, good.attempt, good.result), expected)
-        c.equal("the job that failed first is charged", (bad.wait(WAIT_S).state, bad.info().attempt), ("failed", 1))
+        c.equal("the job that failed first is charged", (bad.wait(WAIT_S).state, bad.info().attempt), ("failed", 2))
         c.check("a warning names both jobs", logged(f"tasks of job {bad.id}, which the jobs {good.id} may be using"))
     stop(worker)
 

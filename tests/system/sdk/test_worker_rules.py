@@ -121,17 +121,23 @@ def test_late_program(c):
 
 def test_failed_tasks(c):
     worker = Worker("python")
-    for way, retry in (("gather", 1), ("final", 0), ("retried", 1)):
+    for way, retry in (("gather", 1), ("retried", 1), ("final", 0)):
         neighbour = worker.started("await_gate")
         job = worker.submit("leave_task", {"way": way}, retry=sdk.Retry(retry, delay=0.001) if retry else None)
-        c.equal(f"{way}: the task ends before the report and any retry, despite a neighbour",
-                (bool(finished(job).result), (worker.directory / f"ended-{way}").exists()), (bool(retry), True))
-        c.check(f"{way}: a warning names the neighbour",
-                f"tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log())
+        c.equal(f"{way}: beside a neighbour, the task ends before the report only if a retry follows",
+                (bool(finished(job).result), (worker.directory / f"ended-{way}").exists()), (bool(retry), bool(retry)))
+        c.equal(f"{way}: a warning then names the neighbour",
+                f"tasks of job {job.id}, which the jobs {neighbour.id}" in worker.log(), bool(retry))
         (worker.directory / "gate").touch()
         info = finished(neighbour)
         c.equal(f"{way}: the neighbour completes in its first attempt", (info.state, info.attempt), ("completed", 1))
         (worker.directory / "gate").unlink()
+    c.check("otherwise the task is cancelled after the last job of its process",
+            poll_for((worker.directory / "ended-final").exists, WAIT_S))
+    job = worker.started("clean_up_in_task", kill_grace=600)
+    job.cancel()
+    finished(job)
+    c.equal("a task that is already cleaning up is not cancelled again", worker.noted("rolled-back"), [job.id])
     neighbour, job = worker.started("hold"), worker.started("clean_up", kill_grace=600)
     job.cancel()
     finished(job)

@@ -44,17 +44,20 @@ ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve
            "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
            "raise-timed": 2}
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
-THEMES = (("pool",), ("pool", "lookup"), ("strictpool",), ("flight",), ("task",), ("background", "daemon"))
+THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group"), ("strictpool",), ("flight",), ("task",),
+          ("background", "daemon"))
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
          "job 1 any shell,grow hang-return recovers; job 2 any session,nap1 return",
          "worker loop; job 2 any pool,loop gather recovers; job 1 listed pool,nap3 final recovers; "
          "job 0 any pool,nap8 return recovers; job 1 any direct return recovers",
          "worker uvloop; job 1 any pool,nap8 return recovers; job 1 any loop,nap1 hang",
-         "worker loop; job 0 any strictpool gather; job 0 any nap1,flight return; job 0 any strictpool,nap8 return; "
-         "job 0 any nap1,flight return once; job 1 filtered nap0 hang",
+         "worker loop; job 1 any strictpool gather recovers; job 0 any nap1,flight return; "
+         "job 0 any strictpool,nap8 return; job 0 any nap1,flight return once; job 1 filtered nap0 hang",
          "worker loop; job 0 any flight hang; job 0 any flight return; job 1 any spawn,nap8 return; "
-         "job 1 any fork hang recovers")
+         "job 1 any fork hang recovers",
+         "worker loop; job 0 any lookup hang; job 0 any nap1,group return; job 1 any direct,nap1 raise recovers; "
+         "settle; job 1 any nap0 gather recovers; job 0 any nap1,flight return")
 numbers = itertools.count(1)
 
 
@@ -116,7 +119,7 @@ class Run:
 
     def op_job(self, retries, policy, steps, ending, *flags):
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
-        omitted += ["task", "lookup", "flight", "strictpool"] * (not self.has_asyncio)
+        omitted += ["task", "lookup", "group", "flight", "strictpool"] * (not self.has_asyncio)
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
                          [step for step in steps.split(",") if step not in omitted],
                          "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)
@@ -169,7 +172,7 @@ class Run:
         if not poll_for(lambda: self.worker.poll() is not None, WAIT_S, 0.1) or self.jobs and self.worker.returncode:
             return [generated.Violation("the worker did not exit normally", str(self.worker.returncode))]
         return oracle.judge(oracle.History(self.jobs, self.ledger(), self.log(), self.config["kind"] != "processes",
-                                           self.config["jobs"], not RELEASE, oversized))
+                                           self.config["jobs"], not RELEASE, oversized, self.has_asyncio))
 
     def close(self):
         """Ends the worker and the programs that may outlive it."""

@@ -55,6 +55,7 @@ class History:
     max_jobs: int
     has_on_success: bool
     oversized: list[int]  # These processes exceeded max_memory, and did not exit while the worker was idle.
+    has_asyncio: bool = False  # It is true for async Python handlers, whose known programs also end after a failure.
 
 
 def parse(text):
@@ -178,6 +179,7 @@ def _programs(h, job, own, lost):
     # If a job runs again after a late attempt, that attempt has timed out, or was lost with its process.
     stopped = {e.attempt for e in own if e.word in ("stopped", "deaf", "late") and e.pid not in crashed}
     stopped -= {e.attempt for e in own if e.word == "late" and e.pid in lost}
+    failed = {e.attempt for e in own if e.word == "raise" and e.pid not in lost and h.has_asyncio}
     returned = {e.attempt for e in own if e.word == "return" and e.pid not in crashed}
     for entry in own:
         if entry.word == "broken":
@@ -187,7 +189,9 @@ def _programs(h, job, own, lost):
         if entry.word not in ("alive", "gone"):
             continue
         program = programs[int(entry.detail)]
-        if entry.word == "alive" and program.attempt in stopped and program.attempt < entry.attempt:
+        # A pool may be shared, and a thread may start its program after the failure.
+        must_end = program.attempt in stopped or program.attempt in failed and program.detail not in ("helper", "shell")
+        if entry.word == "alive" and must_end and program.attempt < entry.attempt:
             # "Background work" and "Subprocesses": a process that jobs share keeps a presumed helper, with a warning.
             if program.detail != "helper" or not h.shares_process:
                 yield f"Exclusive: a program overlapped the retry ({program.detail})", f"process {program.pid}"
@@ -203,6 +207,8 @@ def _tasks(_, job, own, lost):
     is_last = job.state == "failed" and job.attempts in disconnected and not job.is_lost
     if is_last or disconnected and job.failures > job.attempts - len(disconnected) - (job.state == "completed"):
         yield "Spared: a job was charged after another job's task was cancelled", ""
+    if job.state == "completed" and job.attempts in disconnected:
+        yield "Spared: a job completed although one of its calls was cancelled", ""
     running = set()
     for entry in own:
         if (entry.word, entry.detail) == ("opened", "task") and entry.pid not in lost:
