@@ -115,16 +115,18 @@ void cron_store_done(struct cron_store *s) {
 /* ---- the claim ------------------------------------------------------------------------------- */
 
 /* The copy is outdated only if a worker of release 0.6.0 has run since, or /run outlasts boots. */
-bool cron_store_read_claim(const struct cron_store *s, struct host_claim *ret) {
+bool cron_store_read_claim(struct cron_store *s, struct host_claim *ret) {
     const bool has_claim = worker_dir_read_claim(s->claim_fd, ret);
     struct host_claim copy;
 
     if (!worker_dir_read_copy(s->directory, &copy))
         return has_claim;
-    if (has_claim && ret->start > copy.start)
+    if (has_claim && ret->start > copy.start) {
+        s->is_restored = false; /* that worker has changed the file without noting its version */
         free(copy.items);
-    else
+    } else {
         *ret = copy;
+    }
     return true;
 }
 

@@ -36,7 +36,7 @@ void cron_store_unlock(const struct cron_store *s);
 void cron_store_done(struct cron_store *s);
 
 /* Returns false if there is no valid claim. The caller frees ret->items. */
-bool cron_store_read_claim(const struct cron_store *s, struct host_claim *ret);
+bool cron_store_read_claim(struct cron_store *s, struct host_claim *ret);
 void cron_store_claim(struct cron_store *s, const struct host_claim *claim, bool sync);
 
 /* Notes that the cluster has learned of a restore, if there was one. */
