@@ -19,6 +19,7 @@ node:
 
 cluster:
   name: chronos                  # the cluster id is derived from it at --bootstrap
+  hold_level: 0                  # do not rise above this feature level until "chronos cluster finalize"
   members:                       # the initial members; after bootstrap, only a list of addresses to try
     - {id: 1, address: "127.0.0.1:7402", client_address: "127.0.0.1:7400"}
     - {id: 2, address: "127.0.0.1:7412", client_address: "127.0.0.1:7410"}

@@ -225,6 +225,13 @@ def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
                        load, needs, SYSTEM_TARGETS)
 
 
+def on_held_cluster(test: Task) -> Task:
+    """Returns the same test of the newest release, with nodes that hold the feature level of that release."""
+    _, level, _ = releases()[0].version.split(".")
+    return dataclasses.replace(test, name=f"held.{test.name.rpartition('.')[2]}",
+                               command=["env", f"CHRONOS_SERVER_CLUSTER_HOLD_LEVEL={level}", *test.command])
+
+
 def chaos_tests(build: Task) -> Iterator[Task]:
     """Yields the short chaos cases. The seed is fixed, so every run injects the same faults."""
     lines = output("tools/chaos.sh", CHRONOS, "--list").splitlines()
@@ -274,9 +281,11 @@ def all_tests() -> list[Task]:
 
     units = list(cmake_tests(release))
     system = list(system_tests(program, web, django6))
+    released = list(released_tests(program, web, django6))
     return [
         *system,
-        *released_tests(program, web, django6),
+        *released,
+        *(on_held_cluster(test) for test in released if test.name.startswith(f"released.{releases()[0].version}.")),
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
         Task("model", ["model/run.sh"]),
         Task("coverage", ["tools/coverage.sh"]),
@@ -304,6 +313,10 @@ def all_tests() -> list[Task]:
         Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.EXCLUSIVE,
              (program,), ("chronos",)),
         upgrade("upgrade", previous, previous_sdk),
+        *(Task(name, ["sh", "-c", f'old=$({shlex.join(previous.command)}) && NODES={nodes} exec "$@" "$old"', "sh",
+                      *script_command(ROOT / "tests/upgrade/test_held_upgrade.py"), CHRONOS],
+               Load.TIMED, (program, previous), ("chronos",))
+          for name, nodes in (("held_upgrade.single", 1), ("held_upgrade.cluster", 3))),
         *(upgrade(f"upgrade.{version}", step) for version, step in older.items()),
         *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
                Load.EXCLUSIVE, (program, previous, older["0.4.0"]), ("chronos",), timeout_s=3600)

@@ -21,8 +21,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
+#define NO_UPGRADE_BACKUP "raising the feature level without a backup"
 #define LOOK_MS 500
 #define PIECE_BYTES (1024UL * 1024)
 /* A new leader waits this long before it starts a backup, so that it first learns of the latest
@@ -58,6 +60,8 @@ struct server_backup {
     uint64_t keep;
     enum backup_phase phase;
     bool stopping;
+    bool for_upgrade; /* it precedes a rise of the feature level, and is not retried */
+    bool has_result;  /* a backup has been written or has failed */
     /* When this node started. If no backup exists, the overdue alarm counts from this time. */
     struct mono since;
     struct mono leads;    /* when this node became leader; MONO_NEVER if it is not */
@@ -114,7 +118,11 @@ static void drop(struct server_backup *b) {
     b->view = replica_view_close(b->view);
     buf_clear(&b->piece);
     set_phase(b, PHASE_DROPPING);
-    if (!b->stopping) {
+    b->has_result = true;
+    if (!b->stopping && b->for_upgrade) {
+        log_error(&s->log, NO_UPGRADE_BACKUP, "dir=\"%s\" error=\"%s\"", b->dir,
+                  b->why.s[0] ? b->why.s : err_name(b->rc));
+    } else if (!b->stopping) {
         (void) snprintf(b->failure, sizeof(b->failure), "%.250s",
                         b->why.s[0] ? b->why.s : err_name(b->rc));
         b->again_at = mono_add_ms(clock_mono(), b->pause_ms);
@@ -160,7 +168,9 @@ static void on_finished(struct disk_job *job) {
     set_phase(b, PHASE_IDLE);
     b->failure[0] = '\0';
     b->pause_ms = PAUSE_MS;
-    note(b, &b->name, b->bytes);
+    b->has_result = true;
+    if (!b->for_upgrade) /* a backup in the data directory does not replace a scheduled one */
+        note(b, &b->name, b->bytes);
     backup_name_print(&b->name, name);
     log_info(&b->server->log, "backup written", "file=\"%s/%s\" bytes=%llu removed=%u", b->dir,
              name, (unsigned long long) b->bytes, b->removed);
@@ -177,8 +187,16 @@ static void read_on(struct server_backup *b) {
 
 static void run_write(struct disk_job *job) {
     struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
+    const uint64_t needed = 2 * b->server->config.storage.reserve_bytes + b->piece.len;
     char path[PATH_MAX];
+    struct statvfs fs;
 
+    /* The node rejects writes if less than the reserve is free, so stop well before that. */
+    if (b->for_upgrade && statvfs(b->dir, &fs) == 0 && fs.f_bavail * fs.f_frsize < needed) {
+        errtext_set(&b->why, "less than twice storage.reserve_bytes would remain free");
+        b->rc = -ENOSPC;
+        return;
+    }
     if (b->fd < 0) {
         backup_dir_partial(b->dir, &b->name, path, sizeof(path));
         b->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
@@ -317,45 +335,65 @@ static void look_into_directory(struct server_backup *b) {
                  b->dir, strerror(-rc));
 }
 
-static void fill_name(struct server_backup *b) {
-    const uint8_t *id = replica_cluster_id(b->server->replica);
+/* Creates a writer that keeps @keep backups in @dir. Returns 0 or -errno. */
+static int create(struct server *s, const char *dir, uint64_t keep, struct server_backup **ret) {
+    struct server_backup *b = calloc(1, sizeof(*b));
+    int rc = b ? disk_queue_new(&s->loop, &b->queue) : -ENOMEM;
 
-    (void) snprintf(b->name.cluster, sizeof(b->name.cluster), "%s", b->server->config.cluster.name);
-    (void) hex_encode(id, 16, b->name.id);
-    b->name.node_id = b->server->config.node.id;
-}
-
-int server_backup_start(struct server *s) {
-    struct errtext why = {0};
-    struct server_backup *b;
-    int rc;
-
-    if (!s->config.backup.dir)
-        return 0;
-    b = calloc(1, sizeof(*b));
-    rc = b ? backup_times_init(&b->times, s->config.backup.schedule, &why) : -ENOMEM;
-    if (rc == 0)
-        rc = disk_queue_new(&s->loop, &b->queue);
     if (rc < 0) {
-        server_fail(s, "backup.schedule", rc, &why);
-        if (b)
-            backup_times_done(&b->times);
         free(b);
         return rc;
     }
     b->server = s;
-    b->dir = s->config.backup.dir;
-    b->keep = s->config.backup.keep;
+    b->dir = dir;
+    b->keep = keep;
     b->fd = -1;
     b->since = clock_mono();
     b->leads = MONO_NEVER;
     b->pause_ms = PAUSE_MS;
     buf_init(&b->piece, 64 * PIECE_BYTES);
-    fill_name(b);
-    look_into_directory(b);
-    server_add_check(s, check_due, LOOK_MS);
-    s->backup = b;
+    (void) snprintf(b->name.cluster, sizeof(b->name.cluster), "%s", s->config.cluster.name);
+    (void) hex_encode(replica_cluster_id(s->replica), 16, b->name.id);
+    b->name.node_id = s->config.node.id;
+    *ret = b;
     return 0;
+}
+
+int server_backup_start(struct server *s) {
+    struct errtext why = {0};
+    int rc;
+
+    if (!s->config.backup.dir)
+        return 0;
+    rc = create(s, s->config.backup.dir, s->config.backup.keep, &s->backup);
+    if (rc == 0)
+        rc = backup_times_init(&s->backup->times, s->config.backup.schedule, &why);
+    if (rc < 0) {
+        server_fail(s, "backup.schedule", rc, &why);
+        return rc;
+    }
+    look_into_directory(s->backup);
+    server_add_check(s, check_due, LOOK_MS);
+    return 0;
+}
+
+bool server_backup_before_rise(void *server) {
+    struct server *s = server;
+    struct server_backup *b;
+    int rc;
+
+    if (s->state != SERVER_SERVING)
+        return false;
+    rc = s->upgrade_backup ? 0 : create(s, s->config.node.data_dir, 1, &s->upgrade_backup);
+    if (rc < 0) {
+        log_error(&s->log, NO_UPGRADE_BACKUP, "error=\"%s\"", err_name(rc));
+        return true;
+    }
+    b = s->upgrade_backup;
+    b->for_upgrade = true;
+    if (b->phase == PHASE_IDLE && !b->has_result)
+        begin(b, replica_wall(s->replica).ms / 1000);
+    return b->has_result;
 }
 
 void server_backup_stop(struct server_backup *b) {

@@ -142,6 +142,7 @@ struct server {
     struct server_token worker_token; /* of the embedded worker */
     struct server_token provided_admin, provided_worker; /* from security.*_token_file */
     struct server_backup *backup;                        /* NULL: no backups by themselves */
+    struct server_backup *upgrade_backup;                /* NULL until it is needed */
     uint8_t cluster_id[16];
     bool forming;               /* this start is the one that forms the cluster */
     bool waiting;               /* it joins and may not have been sent anything yet */

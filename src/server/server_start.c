@@ -169,6 +169,10 @@ static void options_from_config(struct server *s, struct replica_options *o) {
     const struct config *c = &s->config;
 
     list_shared_settings(s, o);
+    o->hold_level = (uint32_t) c->cluster.hold_level;
+    o->newer_settings = config_newer_settings(&s->config);
+    o->prepare_rise = server_backup_before_rise;
+    o->prepare_rise_ctx = s;
     o->client_address = c->node.advertise;
     o->peer_address = c->node.advertise_peer;
     o->pending_proposals_max = c->limits.pending_proposals;

@@ -37,6 +37,7 @@ static void finish(struct server *s) {
     if (s->watches_clock)
         clock_watch_close(&s->clock_watch, NULL);
     s->backup = server_backup_free(s->backup);
+    s->upgrade_backup = server_backup_free(s->upgrade_backup);
     s->sender = sender_stop(s->sender);
     s->bulk_queue = disk_queue_stop(s->bulk_queue);
     s->disk_queue = disk_queue_stop(s->disk_queue);
@@ -155,6 +156,7 @@ void server_stop(struct server *s) {
              (unsigned long long) s->config.worker.drain_timeout_ms);
     server_notify_stopping(s);
     server_backup_stop(s->backup);
+    server_backup_stop(s->upgrade_backup);
     api_leave(s->api);
     hand_over(s, SERVER_HANDING_OVER);
 }

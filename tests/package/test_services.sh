@@ -1,14 +1,14 @@
 #!/usr/bin/env bash
 # Goal: each download works with a real systemd (inside.sh), and so do the procedures of the manual (test_runbooks.py).
 # Method: Debian 12 and 13 boot in private namespaces. On Debian 12, the package replaces that of the previous release.
-# Usage: test_services.sh BUILD_DIR [RELEASE:KIND...|runbooks|downgrade|cron]
+# Usage: test_services.sh BUILD_DIR [RELEASE:KIND...|runbooks|downgrade|hold|cron]
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/package/checks.sh
 need_root
 build=$1
 shift
-[[ $# -gt 0 ]] || set -- bookworm:deb trixie:deb bookworm:rpm trixie:tar runbooks downgrade cron
+[[ $# -gt 0 ]] || set -- bookworm:deb trixie:deb bookworm:rpm trixie:tar runbooks downgrade hold cron
 
 work=$(mktemp -d)
 root=$work/root
@@ -68,6 +68,17 @@ downgrade() {
     tools/hosts.sh down
 }
 
+held_upgrade() {
+    local old
+    old=$(dirname "$(tools/previous_release.sh)")
+    "$old/../tools/dist.py" --build "$old" --out "$work/previous" deb >/dev/null
+    tools/hosts.sh init "$work"/previous/*.deb cron exim4-daemon-light
+    cp "$work"/new/*.deb "$CHRONOS_HOSTS/shared/"
+    ok "a single server returns from a held upgrade" tests/package/held_upgrade.sh 1
+    ok "so do three nodes" tests/package/held_upgrade.sh 2 3 4
+    tools/hosts.sh down
+}
+
 for part; do
     echo "== $part"
     if [[ $part == runbooks ]]; then
@@ -76,6 +87,8 @@ for part; do
         tools/hosts.sh down
     elif [[ $part == downgrade ]]; then
         downgrade
+    elif [[ $part == hold ]]; then
+        held_upgrade
     elif [[ $part == cron ]]; then
         tools/hosts.sh init "$work"/new/*.deb cron exim4-daemon-light
         ok "Chronos replaces cron" tests/package/replace_cron.sh

@@ -11,6 +11,9 @@
 #include "chronos/v1/job_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"
 
+#define REMEDY                                                                                     \
+    ", or the upgrade is held; upgrade them first, and end a hold with chronos cluster finalize"
+
 int job_level_require(struct client *c, const char *what, uint32_t level, const char *feature) {
     struct client_error e;
     uint32_t reached = 0;
@@ -20,8 +23,8 @@ int job_level_require(struct client *c, const char *what, uint32_t level, const 
     if (reached >= level)
         return 0;
     e = (struct client_error){.code = RPC_FAILED_PRECONDITION};
-    (void) snprintf(e.message, sizeof(e.message),
-                    "some nodes are too old to support %s; upgrade them first", feature);
+    (void) snprintf(e.message, sizeof(e.message), "some nodes are too old to support %s" REMEDY,
+                    feature);
     return cli_fail(what, &e);
 }
 
@@ -74,8 +77,7 @@ static bool find_newer(const Chronos__V1__ScheduleSpec *schedule, const Chronos_
                                                  : &chronos__v1__submit_job_request__descriptor};
     (void) snprintf(reterr->field, sizeof(reterr->field), "spec.%s%.100s", owner, path.s);
     (void) snprintf(reterr->message, sizeof(reterr->message),
-                    "spec.%s%.100s: some nodes are too old to support this; upgrade them first",
-                    owner, path.s);
+                    "spec.%s%.100s: some nodes are too old to support this" REMEDY, owner, path.s);
     return true;
 }
 

@@ -182,6 +182,12 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
                         n->snapshot_percent);
         if (n->is_indexing)
             text_fieldf("Index", "node %" PRIu64 " is rebuilding its job index", n->id);
+        if (n->hold_level > 0)
+            text_fieldf("Hold",
+                        "node %" PRIu64
+                        " holds the feature level until \"chronos cluster finalize\"%s%s",
+                        n->id, n->newer_settings[0] ? "; before a downgrade, remove: " : "",
+                        n->newer_settings);
         if (r)
             text_fieldf("Repair",
                         "node %" PRIu64 " diverged at index %" PRIu64
@@ -373,6 +379,26 @@ static const struct arg_command cmd_log = {
     .run = run_log,
 };
 
+static void print_finalized(const void *m) {
+    const Chronos__V1__FinalizeUpgradeResponse *res = m;
+
+    printf("The feature level is %s %u.\n", res->changed ? "now" : "already", res->feature_level);
+}
+
+static int run_finalize(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
+    const Chronos__V1__FinalizeUpgradeRequest req = CHRONOS__V1__FINALIZE_UPGRADE_REQUEST__INIT;
+
+    return cli_query(values, "cluster finalize", &req.base, print_finalized);
+}
+
+static const struct arg_command cmd_finalize = {
+    .name = "finalize",
+    .summary = "end the hold of an upgrade, after which a downgrade is impossible",
+    .examples = "  chronos cluster finalize",
+    CLI_ONLY_COMMON_OPTIONS,
+    .run = run_finalize,
+};
+
 static const struct arg_command *const children[] = {&cmd_status,
                                                      &cmd_log,
                                                      &cmd_cluster_add,
@@ -387,6 +413,7 @@ static const struct arg_command *const children[] = {&cmd_status,
                                                      &cmd_cluster_resume,
                                                      &cmd_cluster_retention,
                                                      &cmd_cluster_join_token,
+                                                     &cmd_finalize,
                                                      NULL};
 
 static const struct arg_alias aliases[] = {{"close", &cmd_auth_enable},

@@ -58,6 +58,9 @@ const struct arg_option config_options[] = {
     {"cluster.name", 0, ARG_STRING, "NAME",
      "cluster name; part of the cluster's identity at --bootstrap", "chronos", NULL,
      AT(cluster.name), 0, 0},
+    {"cluster.hold_level", 0, ARG_UINT, "N",
+     "do not rise above this feature level until \"chronos cluster finalize\"; 0 for no hold", "0",
+     NULL, AT(cluster.hold_level), 0, 1000},
     {"cluster.raft.profile", 0, ARG_CHOICE, NULL,
      "heartbeat and election timeouts: lan 50ms and 150ms, wan 500ms and 1s", "lan", profile_names,
      AT(cluster.profile), 0, 0},
@@ -511,6 +514,17 @@ bool config_is_given(const struct config *c, const char *name) {
     const size_t i = config_find(name);
 
     return config_file_sets(c, name) || c->origins[i].variable || c->origins[i].flag;
+}
+
+const char *config_newer_settings(struct config *c) {
+    static const char *const names[] = {"node.bootstrap_once", "cluster.hold_level",
+                                        "worker.no_cron_guards"};
+    const char *list = "";
+
+    for (size_t i = 0; list && i < ARRAY_LEN(names); i++)
+        if (config_file_sets(c, names[i]) || c->origins[config_find(names[i])].flag)
+            list = arena_printf(&c->arena, "%s%s%s", list, list[0] ? " " : "", names[i]);
+    return list;
 }
 
 static int load(struct config *c, int argc, char **argv, struct errtext *why) {

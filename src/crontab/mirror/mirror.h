@@ -91,7 +91,7 @@ struct schedule_list mirror_removed(struct mirror *x);
 int mirror_check(struct mirror *x, int64_t *ret_ms, struct errtext *reterr) _must_check_;
 /* Returns true if a node might store @spec without its day_match, and run it on other days. */
 bool mirror_lacks_level(const struct mirror *x, const Chronos__V1__ScheduleSpec *spec);
-#define MIRROR_LACKS_LEVEL "these days need feature level 7; upgrade all nodes"
+#define MIRROR_LACKS_LEVEL "these days need feature level 7; upgrade all nodes and finalize"
 /* Applies the differences. An entry that the cluster rejects is added to x->problems. Migrated
  * lines are skipped unless @with_migrated is true. */
 int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) _must_check_;

@@ -1,0 +1,102 @@
+#!/usr/bin/env tools/python
+"""Goal: a hold keeps the feature level until `chronos cluster finalize`, and without one a backup precedes the rise.
+
+Method: a cluster that is formed with a hold has the level of the previous release, so it stands for an upgraded one.
+"""
+import json
+import pathlib
+import shutil
+import signal
+
+from tests.system.lib import checks
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
+from tests.system.lib.task_worker import post
+
+HELD = FEATURE_LEVEL - 1
+HOLD = ["--cluster.hold_level", str(HELD)]
+
+
+def held_cluster(size):
+    cluster = Cluster(size, start=False, workers=False)
+    for node in cluster.nodes:
+        node.flags = HOLD
+    cluster.start()
+    return cluster
+
+
+def restart(node, *flags):
+    node.kill(signal.SIGTERM)
+    node.flags = list(flags)
+    node.start()
+    node.cluster.await_ready()
+
+
+def level(cluster):
+    return json.loads(cluster.must("status", "-o", "json"))["feature_level"]
+
+
+def test_finalize(c):
+    cluster = held_cluster(3)
+    first, second, holder = cluster.nodes
+    restart(first)
+    restart(second)
+    job = cluster.must("run", "true").strip()
+    c.equal("the hold of one member is enough", level(cluster), HELD)
+    wait_for(lambda: "node 3 holds" in cluster.must("status"), 10, 0.1)
+    c.check("the status names a setting that the old release rejects", "remove: cluster.hold_level" in cluster.must("status"))
+    wait_for(lambda: not first.status().feature_level_pending, 10)
+    for args in ("queue", "pause", "q", "--task", "t"), ("run", "--retry", "1", "--retry-jitter", "0.5", "true"):
+        code, _, err = cli(*args, address=first.address)
+        c.check(f"{' '.join(args)} names the remedy", code == 1 and "chronos cluster finalize" in err, err)
+    status, body = post(first.address, "queues/q/pause-task", {"task": "t"})
+    c.check("so does the API", status == 409 and "chronos cluster finalize" in str(body), (status, body))
+
+    holder.kill()
+    cluster.await_ready()
+    restart(first)
+    cluster.must("job", "get", job)
+    code, _, err = cli("cluster", "finalize", address=first.address)
+    c.check("an absent member prevents the finalization", code == 1 and "is unreachable" in err, err)
+    c.equal("and its hold remains", level(cluster), HELD)
+
+    holder.start()
+    cluster.await_ready()
+    follower = next(n for n in cluster.nodes if n is not cluster.leader())
+    wait_for(lambda: cli("cluster", "finalize", address=follower.address)[0] == 0, 20, 0.2)
+    cluster.must("queue", "pause", "q", "--task", "t")
+    c.check("a repetition changes nothing", f"already {FEATURE_LEVEL}" in cli("cluster", "finalize", address=follower.address)[1])
+    c.check("the status no longer shows the hold", "holds" not in cluster.must("status"))
+    c.check("the audit trail has the call", "FinalizeUpgrade" in cluster.must("audit"))
+    cluster.await_agreement()
+    cluster.stop()
+
+
+def rise(*flags):
+    """Removes the hold of a single node that has one job. Returns the node, and the backups in its directory."""
+    cluster = held_cluster(1)
+    node = cluster.nodes[0]
+    cluster.must("run", "true")
+    restart(node, *flags)
+    wait_for(lambda: level(cluster) == FEATURE_LEVEL, 20, 0.1)
+    node.kill(signal.SIGTERM)
+    return node, list(pathlib.Path(node.data_dir).glob("*.backup*"))
+
+
+def test_backup(c):
+    node, files = rise()
+    c.require("one backup precedes the rise", len(files) == 1, files)
+    c.check("the log names it", str(files[0]) in node.log().partition(f"level={FEATURE_LEVEL}")[0], node.log())
+    c.equal("it is valid", cli("backup", "verify", files[0])[0], 0)
+    c.check("and has the old level", f"feature level {HELD}" in cli("backup", "inspect", files[0])[1])
+
+
+def test_no_room(c):
+    reserve = min(shutil.disk_usage(Cluster(1, start=False).directory).free * 3 // 4, 1 << 40)
+    node, files = rise("--storage.reserve_bytes", f"{reserve >> 20}MiB")
+    c.equal("without room, no file remains", files, [])
+    c.check("and the log reports that", "ERROR raising the feature level without a backup" in node.log(), node.log())
+
+
+if __name__ == "__main__":
+    checks.run(test_finalize, test_backup, test_no_room)

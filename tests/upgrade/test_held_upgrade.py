@@ -1,0 +1,178 @@
+#!/usr/bin/env tools/python
+"""Goal: a held upgrade can be undone and repeated, and no task, crontab entry or command is lost or runs twice.
+
+Method: the nodes and a host that replaces cron go from the previous release to this one, back, and forward again. In each
+stage, a task and a command start and keep running over the next change, and a minute passes on a fake clock. Every run
+is recorded in a ledger. With three nodes, each program also leads nodes of the other, and the states are compared.
+Usage: [NODES=3] test_held_upgrade.py NEW_PROGRAM OLD_PROGRAM
+"""
+import json
+import os
+import re
+import signal
+import sys
+
+from tests.system.lib import checks, cron_host, processes, rpc
+from tests.system.lib.checks import wait_for
+from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL, Cluster, cli
+from tests.system.lib.cron_host import OUT, write
+from tests.system.lib.task_worker import TaskWorker
+
+OLD = os.path.abspath(sys.argv[2])
+HELD = FEATURE_LEVEL - 1
+HOST_DIR = "/run/worker"
+LEDGER = OUT / "ledger"
+ENTRIES = f"""# chronos: minutely
+* * * * * root echo entry $CHRONOS_SCHEDULED_AT >>{LEDGER}
+# chronos: slow
+* * * * * ann echo slow $CHRONOS_SCHEDULED_AT >>{LEDGER}; sh /var/spool/await $(cat /var/spool/stage)
+"""
+AWAIT = f"until test -e {OUT}/end-$1; do sleep 0.2; done; echo finished $1 >>{LEDGER}\n"
+
+
+class World(cron_host.Host):
+    def __init__(self):
+        super().__init__()
+        write("/etc/crontab", "")
+        write("/etc/cron.d/app", ENTRIES)
+        write("/var/spool/await", AWAIT)
+        write("/var/spool/stage", "0")
+        write(LEDGER, "", 0o666)
+        os.environ.update(self.clock.environment, CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=str(HELD))
+        self.cluster = Cluster(int(os.environ.get("NODES", "1")), ["--worker.lease", "10m", "--worker.lost_after", "20m"],
+                               start=False, workers=False)
+        self.program, self.worker, self.tasks = OLD, None, None
+        self.stage, self.jobs, self.assignments = 0, [], []
+
+    def must(self, *args):
+        return self.cluster.must(*args, program=self.program, seconds=90, stdin=b"").strip()
+
+    def start_worker(self):
+        with open(f"{self.cluster.directory}/web1.log", "ab") as log:
+            self.worker = processes.start([self.program, "worker", "--node", self.cluster.addresses, "--id", "web1",
+                                           "--keep-jobs", "--data-dir", HOST_DIR], stdout=log, stderr=log)
+
+    def status(self):
+        return wait_for(lambda: (leader := self.cluster.leader()) and leader.status(), 20)
+
+    def runs(self, name):
+        """Returns the states of the schedule's runs, or the reasons of the ticks that have none."""
+        ticks = json.loads(self.must("schedule", "history", name, "-o", "json"))["ticks"]
+        return [t["run"]["state"] if t.get("run") else t["reason"] for t in ticks]
+
+    def print_logs(self):
+        self.cluster.print_logs()
+        print(processes.run(["tail", "-n", "40", f"{self.cluster.directory}/web1.log", LEDGER])[1])
+
+
+def ledger(kind):
+    return re.findall(f"^{kind} (.*)$", LEDGER.read_text("ascii"), re.M)
+
+
+def start(c, w):
+    w.set_second(0)
+    for node in w.cluster.nodes:
+        node.program = OLD
+        node.start()
+    w.cluster.await_ready(20)
+    wait_for(lambda: w.status().feature_level == HELD, 20)
+    w.start_worker()
+    wait_for(lambda: any(x.is_alive for x in w.status().workers), 20)
+    w.set_second(1)
+    w.must("cron", "enable", "--yes", "--data-dir", HOST_DIR)
+    w.tasks = TaskWorker(w.cluster.nodes[0].address, ["note"], slots=4)
+    w.tasks.poll(no_wait=True)
+    work(c, w)
+
+
+def finish_running(w):
+    (OUT / f"end-{w.stage}").touch()
+    if w.stage > 0:
+        w.tasks.report(w.assignments[-1:], "COMPLETED")
+        wait_for(lambda: all(w.cluster.nodes[0].client.get(job).state == rpc.COMPLETED for job in w.jobs), 30, 0.1)
+
+
+def work(c, w):
+    """Finishes the work that the previous program has started, and starts more."""
+    finish_running(w)
+    w.stage += 1
+    write("/var/spool/stage", str(w.stage))
+    w.jobs += [w.must("job", "submit", "--task", "note"),
+               w.must("job", "submit", "--no-timeout", "--shell",
+                      f"echo command {w.stage} >>{LEDGER}; sh /var/spool/await {w.stage}")]
+    w.assignments.append(w.tasks.take())
+    wait_for(lambda: str(w.stage) in ledger("command"), 20)
+    wait_for(lambda: json.loads(w.must("schedule", "get", "slow", "-o", "json")).get("cron_start", {}).get("by_host"), 30, 0.2)
+    before = len(ledger("slow"))
+    w.set_second(59.5)
+    wait_for(lambda: len(ledger("slow")) > before, 30)
+    c.equal(f"stage {w.stage} has the old feature level", w.status().feature_level, HELD)
+
+
+def install(c, w, program):
+    for node in w.cluster.nodes:
+        c.equal(f"node {node.id} stops cleanly", node.kill(signal.SIGTERM), 0)
+        node.program = program
+        node.start()
+        w.cluster.await_ready(20)
+        wait_for(lambda n=node: w.cluster.cli("cluster", "transfer-leader", "--to", str(n.id)) and
+                 w.cluster.leader() is n, 20, 0.1)
+        w.must("run", "--wait", "--", "true")
+        w.cluster.await_agreement()
+    w.worker.terminate()
+    c.equal("the worker stops cleanly", w.worker.wait(60), 0)
+    w.program = program
+    w.start_worker()
+    w.must("run", "--wait", "--", "true")
+    work(c, w)
+
+
+def go_and_return(c, w):
+    for program in NEW, OLD, NEW:
+        install(c, w, program)
+        if program == NEW:
+            code, _, err = w.cluster.cli("queue", "pause", "default", "--task", "other")
+            c.check("a new feature is rejected", code == 1 and "chronos cluster finalize" in err, err)
+    w.must("cluster", "finalize")
+    w.must("queue", "pause", "default", "--task", "other")
+
+
+def check_ledger(c, w):
+    finish_running(w)
+    stages = [str(n + 1) for n in range(w.stage)]
+    c.equal("each command has started once", ledger("command"), stages)
+    c.equal("each task was assigned once", [a["attempt"]["job_id"] for a in w.assignments + w.tasks.received], w.jobs[::2])
+    c.equal("no job has a second attempt", {w.cluster.nodes[0].client.get(job).attempt for job in w.jobs}, {1})
+    w.must("schedule", "pause", "minutely")
+    w.must("schedule", "pause", "slow")
+    for name, kind in ("minutely", "entry"), ("slow", "slow"):
+        def recorded(name=name):
+            return [state for state in w.runs(name) if "PAUSED" not in state]
+        c.check(f"every tick of {name} has one run, which has completed", checks.poll_for(
+            lambda kind=kind: recorded() == ["JOB_STATE_COMPLETED"] * len(ledger(kind)), 30, 0.2), w.runs(name))
+        c.check("and no tick is in the ledger twice", len(set(ledger(kind))) == len(ledger(kind)) >= w.stage, ledger(kind))
+    c.equal("every command and entry has run to its end", len(ledger("finished")), w.stage + len(ledger("slow")))
+    c.equal("no node has diverged", [n.id for n in w.cluster.nodes if "diverged" in n.log()], [])
+    w.cluster.await_agreement()
+    print(LEDGER.read_text("ascii"), end="")
+
+
+def check_newer_settings(c, w):
+    """The status must name exactly the settings that the old program lacks."""
+    old, new = (set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1])) for p in (OLD, NEW))
+    path = f"{w.cluster.directory}/all.yaml"
+    cluster = Cluster(1, ["--config", path], start=False, workers=False)
+    write(path, processes.run([*(x for x in cluster.nodes[0].argv() if x not in ("--config", path)), "--print-config"])[1])
+    cluster.start()
+    c.equal("the status lists the settings", set(cluster.nodes[0].status().nodes[0].newer_settings.split()), new - old)
+
+
+if __name__ == "__main__":
+    cron_host.enter()
+    world = World()
+
+    def trip(c):
+        for stage in start, go_and_return, check_ledger:
+            stage(c, world)
+
+    checks.run(trip, *checks.bind(world, check_newer_settings), on_failure=world.print_logs)
