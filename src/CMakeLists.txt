@@ -38,7 +38,7 @@ file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
 add_library(keeper_objects OBJECT ${keeper_sources} platform/os/clock.c platform/os/files.c
   platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
   base/array.c base/buf.c base/defs.c base/err.c base/words.c lib/codec/json_valid.c lib/codec/mail_body.c
-  lib/job/lease.c)
+  lib/job/lease.c platform/os/crash.c base/hex.c base/log.c)
 target_link_libraries(keeper_objects PUBLIC chronos_warnings chronos_options)
 target_include_directories(keeper_objects SYSTEM PUBLIC ${CMAKE_BINARY_DIR}/proto) # generated constants only
 add_dependencies(keeper_objects chronos_proto)
@@ -51,10 +51,7 @@ add_executable(chronos-keeper-pam main/chronos_keeper_pam.c platform/pam/pam_ses
   platform/process/service_settings.c base/units.c)
 target_link_libraries(chronos-keeper-pam PRIVATE keeper_objects PkgConfig::PAM)
 set_target_properties(chronos-keeper chronos-keeper-pam PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
-if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)
-  target_link_options(chronos-keeper PRIVATE -static -s)
-  target_link_options(chronos-keeper-pam PRIVATE -s)
-endif()
+include(../cmake/crash.cmake)
 set_source_files_properties(worker/process/keeper_image.c PROPERTIES
   COMPILE_DEFINITIONS KEEPER_IMAGE_FILE="$<TARGET_FILE:chronos-keeper>"
   OBJECT_DEPENDS "${CMAKE_BINARY_DIR}/chronos-keeper;${CMAKE_BINARY_DIR}/chronos-keeper-pam")
@@ -62,7 +59,7 @@ add_dependencies(chronos_worker chronos-keeper chronos-keeper-pam)
 
 # Only those that tell it: another version compiles nothing else anew.
 set_source_files_properties(core/node/replica.c worker/worker_session.c cli/help/cmd_version.c cli/help/manual.c
-  server/cmd_server.c server/server_start.c worker/http/http_message.c PROPERTIES
+  server/cmd_server.c server/server_start.c worker/http/http_message.c platform/os/crash.c PROPERTIES
   COMPILE_DEFINITIONS CHRONOS_VERSION="${PROJECT_VERSION}")
 
 # The dashboard is made by node, while the compiler works; without node or its packages its files are empty.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Packs an existing build as a tarball, a Debian package and an RPM, and builds the packages of the SDKs.
+"""Packs an existing build as a tarball, a Debian package and an RPM, with its symbols and the packages of the SDKs.
 
 The same build gives the same files, because their dates are those of the commit. The paths are printed.
 """
@@ -184,8 +184,21 @@ def sdks(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
     return [pathlib.Path(shutil.copy(path, r.out)) for path in build_sdks(r, work, work / "out")]
 
 
+def symbols(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
+    """Packs the debug symbols that resolve the stack of a crash. Their sections are compressed, so the archive is not."""
+    top = work / "symbols"
+    top.mkdir()
+    objcopy = re.findall(r"^CMAKE_OBJCOPY:\w+=(.*)$", (r.build / "CMakeCache.txt").read_text(encoding="utf-8"), re.M)[0]
+    for name in ("chronos", "chronos-keeper.debug", "chronos-keeper-pam.debug"):
+        run(objcopy, "--only-keep-debug", "--compress-debug-sections", r.build / name, (top / name).with_suffix(".debug"))
+    r.normalize(top)
+    archive = r.out / f"chronos-{r.version}-linux-{r.arch}.symbols.tar"
+    run("tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cf", archive, top.name, cwd=work)
+    return [archive]
+
+
 PARTS: dict[str, Callable[[Release, pathlib.Path], list[pathlib.Path]]] = {
-    "tar": tarball, "deb": deb, "rpm": rpm, "sdk": sdks}
+    "tar": tarball, "deb": deb, "rpm": rpm, "sdk": sdks, "symbols": symbols}
 
 
 def examine(build: pathlib.Path, out: pathlib.Path, version: str | None, xz_level: int) -> Release:

@@ -11,6 +11,7 @@
 #include "cli/help/manual.h"
 #include "server/cmd_server.h"
 #include "platform/crypto/join_token.h"
+#include "platform/os/crash.h"
 #include "platform/os/standard_files.h"
 #include "worker/http/http.h"
 #include "worker/worker_main.h"
@@ -142,13 +143,15 @@ static int dispatch(int argc, char **argv) {
     int code = EXIT_CODE_OK;
     const struct arg_command server = server_command(), worker = worker_group();
     const struct arg_command *const children[] = {
-        &cmd_dev,        &cmd_status,       &cmd_why,     &cmd_job,       &cmd_schedule,
-        &cmd_workflow,   &cmd_calendar,     &cmd_queue,   &cmd_secret,    &cmd_notify,
-        &cmd_cron,       &cmd_migrate_cron, &cmd_setup,   &server,        &worker,
-        &cmd_cluster,    &cmd_check,        &cmd_backup,  &cmd_restore,   &cmd_recover,
-        &cmd_login,      &cmd_logout,       &cmd_auth,    &cmd_token,     &cmd_login_rule,
-        &cmd_audit,      &cmd_credentials,  &cmd_inspect, &bench_command, &cmd_version,
-        &cmd_completion, &cmd_manual,       NULL};
+        &cmd_dev,        &cmd_status,   &cmd_why,         &cmd_job,
+        &cmd_schedule,   &cmd_workflow, &cmd_calendar,    &cmd_queue,
+        &cmd_secret,     &cmd_notify,   &cmd_cron,        &cmd_migrate_cron,
+        &cmd_setup,      &server,       &worker,          &cmd_cluster,
+        &cmd_check,      &cmd_backup,   &cmd_restore,     &cmd_recover,
+        &cmd_login,      &cmd_logout,   &cmd_auth,        &cmd_token,
+        &cmd_login_rule, &cmd_audit,    &cmd_credentials, &cmd_inspect,
+        &bench_command,  &cmd_version,  &cmd_completion,  &cmd_manual,
+        NULL};
     const struct arg_command root = {
         .name = "chronos",
         .summary = "a distributed job scheduler",
@@ -223,6 +226,9 @@ static void hide_tokens(int argc, char **argv) {
 }
 
 int main(int argc, char **argv) {
+    static char signal_stack[CRASH_STACK_BYTES];
+
+    crash_install(NULL, signal_stack);
     /* A closed pipe is an error of write(2), not the end of the process. */
     (void) signal(SIGPIPE, SIG_IGN);
     if (argc < 1)

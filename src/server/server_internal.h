@@ -19,6 +19,7 @@
 #include "server/supervise.h"
 #include "core/node/replica.h"
 #include "platform/os/clock_watch.h"
+#include "platform/os/crash.h"
 #include "platform/os/disk_posix.h"
 #include "platform/os/disk_queue.h"
 #include "platform/os/log_sink.h"

@@ -657,6 +657,7 @@ int server_start(struct server *s) {
         rc = server_backup_start(s);
     if (rc < 0)
         return rc;
+    crash_track(s->config.node.data_dir, /* is_start= */ true, &s->log);
     write_pid_file(s);
     write_address_file(s);
     server_watch_waiting(s);

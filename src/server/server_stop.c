@@ -49,6 +49,7 @@ static void finish(struct server *s) {
     s->peers_out = tls_context_free(s->peers_out);
     s->kv->ops->close(s->kv);
     s->kv = NULL;
+    crash_track(s->config.node.data_dir, /* is_start= */ false, &s->log);
     s->disk = disk_posix_close(s->disk);
     log_info(&s->log, "stopped", "node=%llu", (unsigned long long) s->config.node.id);
     uv_walk(&s->loop, close_handle, NULL);

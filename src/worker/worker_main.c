@@ -3,6 +3,7 @@
 
 #include "base/exit_code.h"
 #include "base/units.h"
+#include "platform/os/crash.h"
 #include "platform/os/log_sink.h"
 #include "common/client/node_dir.h"
 #include "common/client/worker_dir.h"
@@ -355,8 +356,10 @@ static int run(struct main_loop *m, struct worker_options *o, const struct join_
         errtext_set(e, "cannot install signal handlers");
         return EXIT_CODE_FAILED;
     }
+    crash_track(o->data_dir, /* is_start= */ true, o->log);
     notify_send(&m->notify, "READY=1\nSTATUS=%s is connecting", o->id);
     (void) uv_run(&m->loop, UV_RUN_DEFAULT);
+    crash_track(o->data_dir, /* is_start= */ false, o->log);
     errtext_set(e, "%s", m->failure ? m->failure : "");
     return m->failure ? EXIT_CODE_FAILED : EXIT_CODE_OK;
 }

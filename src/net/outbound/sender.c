@@ -14,7 +14,6 @@
 #include "base/arena.h"
 
 #include <errno.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -83,18 +82,6 @@ static void *thread_main(void *arg) {
     return NULL;
 }
 
-/* Starts the thread with all signals blocked, because the loop handles them. */
-static int start_thread(struct delivery *d) {
-    sigset_t all, old;
-    int r;
-
-    (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &old);
-    r = pthread_create(&d->thread, NULL, thread_main, d);
-    (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
-    return -r;
-}
-
 static void on_wake(struct wake *w) {
     struct sender *s = CONTAINER_OF(w, struct sender, wake);
 
@@ -124,7 +111,7 @@ static int env_send(void *ctx, const struct env_message *m, env_sent_fn done, vo
         return -ENOMEM;
     d->done = done;
     d->arg = arg;
-    r = start_thread(d);
+    r = -pthread_create(&d->thread, NULL, thread_main, d);
     if (r < 0) {
         delivery_free(d);
         return r;

@@ -11,7 +11,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 
 struct job_list {
@@ -136,21 +135,6 @@ static void env_submit(void *ctx, struct disk_job *job) {
         (void) pthread_cond_signal(&q->work);
 }
 
-/* With all signals blocked: they are the loop's business. */
-static int start_thread(struct disk_queue *q) {
-    sigset_t all, old;
-    int r;
-
-    (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &old);
-    r = pthread_create(&q->thread, NULL, thread_main, q);
-    (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
-    if (r != 0)
-        return -r;
-    disk_queue_set_name(q, "chronos-disk");
-    return 0;
-}
-
 static void on_closed(struct wake *w) {
     struct disk_queue *q = CONTAINER_OF(w, struct disk_queue, wake);
 
@@ -179,11 +163,12 @@ int disk_queue_new(uv_loop_t *loop, struct disk_queue **ret) {
     (void) pthread_cond_init(&q->finished, NULL);
     list_init(&q->queued);
     list_init(&q->done);
-    r = start_thread(q);
+    r = -pthread_create(&q->thread, NULL, thread_main, q);
     if (r < 0) {
         wake_close(&q->wake, on_closed);
         return r;
     }
+    disk_queue_set_name(q, "chronos-disk");
     *ret = q;
     return 0;
 }

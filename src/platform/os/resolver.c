@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <netdb.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -115,17 +114,13 @@ static void *call_main(void *arg) {
 }
 
 static int start_call(struct resolver *r) {
-    sigset_t all, old;
     pthread_t thread;
     int error;
 
-    (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &old); /* only the loop handles signals */
     (void) pthread_mutex_lock(&r->lock);
     error = pthread_create(&thread, NULL, call_main, r);
     r->refs += error == 0;
     (void) pthread_mutex_unlock(&r->lock);
-    (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
     if (error == 0)
         (void) pthread_detach(thread);
     return -error;

@@ -3,7 +3,6 @@
 #include "base/key_hash.h"
 
 #include <pthread.h>
-#include <signal.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
@@ -122,13 +121,8 @@ static void *writer_main(void *arg) {
 /* Starts a writer thread for this batch, and returns false on failure. Creating a thread per batch
  * costs about 1% of the time to write the batch, and needs no locks. */
 static bool start_writer(struct kv_behind *b) {
-    sigset_t all, old;
-
-    (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &old); /* only the loop handles signals */
     atomic_store(&b->busy, true);
     b->writing = pthread_create(&b->writer, NULL, writer_main, b) == 0;
-    (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
     return b->writing;
 }
 

@@ -15,7 +15,6 @@
 
 #include <errno.h>
 #include <pthread.h>
-#include <signal.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
@@ -548,14 +547,9 @@ static void reaper_join(struct kv_rocks *k) {
 /* Closing a store waits for its compactions, and deletes its files: not on the caller's thread,
  * which may be the loop. */
 static void retire(struct kv_rocks *k, struct store *s) {
-    sigset_t all, old;
-
     reaper_join(k); /* of the one before: over long ago */
     k->dead = s;
-    (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &old);
     k->reaping = pthread_create(&k->reaper, NULL, reaper_main, k) == 0;
-    (void) pthread_sigmask(SIG_SETMASK, &old, NULL);
     if (!k->reaping)
         store_unref(k, s);
 }

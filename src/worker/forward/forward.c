@@ -14,7 +14,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/uio.h>
@@ -340,7 +339,6 @@ static void release(struct forward *f) {
 }
 
 static int set_up(struct forward *f) {
-    sigset_t all, before;
     int r = sink_init(&f->sink, f->o.setting);
 
     if (r < 0)
@@ -352,11 +350,7 @@ static int set_up(struct forward *f) {
     r = load(f);
     if (r < 0)
         return r;
-    (void) sigfillset(&all);
-    (void) pthread_sigmask(SIG_SETMASK, &all, &before);
-    r = -pthread_create(&f->thread, NULL, forward_thread, f);
-    (void) pthread_sigmask(SIG_SETMASK, &before, NULL);
-    return r;
+    return -pthread_create(&f->thread, NULL, forward_thread, f);
 }
 
 int forward_new(const struct forward_options *o, struct forward **ret, struct errtext *reterr) {

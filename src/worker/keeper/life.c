@@ -6,7 +6,10 @@
  * run, even if the worker has died since. */
 #include "worker/keeper/keeper_impl.h"
 
+#include "platform/os/crash.h"
+
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -109,13 +112,20 @@ static int open_signals(void) {
     return signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
 }
 
+static void on_fatal_signal(_unused_ int sig, siginfo_t *info, _unused_ void *context) {
+    crash_report(
+        openat(KEEPER_DATA_FD, "keeper-crashes", O_WRONLY | O_CREAT | O_APPEND | O_NOFOLLOW, 0600),
+        info);
+}
+
 int keeper_run(int argc, char **argv, const struct pam_session_ops *pam) {
-    char *mark = getenv(KEEPER_ENV);
+    char *mark = getenv(KEEPER_ENV), signal_stack[CRASH_STACK_BYTES];
     struct life l;
 
     if (argc != 2 || strlen(argv[1]) != KEEPER_KEY_ROOM || !mark || strlen(mark) < KEEPER_KEY_ROOM)
         return 2; /* not started by a worker */
     (void) umask(077);
+    crash_install(on_fatal_signal, signal_stack);
     if (spawn_close_from(KEEPER_DATA_FD + 1) < 0)
         return 1;
     (void) prctl(PR_SET_NAME, KEEPER_NAME);

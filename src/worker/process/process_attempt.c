@@ -164,8 +164,9 @@ static void look_again(struct process_attempt *a) {
 
 static void lose_keeper(struct process_attempt *a) {
     log_warn(a->env->log, "a job's keeper process was killed; killing the job's processes",
-             "job=%s attempt=%" PRIu32 " pid=%d", a->base.ref.job_id, a->base.ref.attempt,
-             (int) a->keeper.pid);
+             "job=%s attempt=%" PRIu32
+             " pid=%d note=\"after a crash, see keeper-crashes in the data directory\"",
+             a->base.ref.job_id, a->base.ref.attempt, (int) a->keeper.pid);
     close_channel(a);
     move(a, ATTEMPT_KEEPER_LOST);
     a->look_ms = LOOK_MS_MIN;
