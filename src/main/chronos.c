@@ -151,7 +151,7 @@ static int dispatch(int argc, char **argv) {
         &cmd_login,      &cmd_logout,   &cmd_auth,        &cmd_token,
         &cmd_login_rule, &cmd_audit,    &cmd_credentials, &cmd_inspect,
         &bench_command,  &cmd_version,  &cmd_completion,  &cmd_manual,
-        NULL};
+        &cmd_support,    NULL};
     const struct arg_command root = {
         .name = "chronos",
         .summary = "a distributed job scheduler",

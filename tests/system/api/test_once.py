@@ -404,6 +404,7 @@ OTHERS = {
     "setup node", "setup worker", "setup restore", "credentials",
     "cron enable", "cron disable", "cron status",  # each pass lists the schedules before it changes any
     "cron acknowledge", "cron hold", "cron release",  # these change only files of the host
+    "support-bundle", "cluster finalize",  # a repetition changes nothing: test_hold.py
     "migrate-cron",  # the same calls as "schedule import"
     "cluster join-token",  # this cluster signs nothing, and refuses
     "worker hosts", "worker limit", "worker revoke",  # they need authentication, and a repetition changes nothing
@@ -422,7 +423,7 @@ NO_ROW = {
     "SwitchSession", "EndSession",  # they need authentication: test_sign_on.py
     "TestNotifier", "ChangeNotifierSecret", "RotateSecretKey",  # as their commands
     "CloseCluster", "OpenCluster", "CreateJoinToken",  # as their commands
-    "LimitHost", "RevokeHost",  # as their commands
+    "LimitHost", "RevokeHost", "FinalizeUpgrade",  # as their commands
     "ChangeCronEntry",  # never repeated; the next pass lists the schedules first
     "Join", "Session", "PollTasks", "ReportTasks", "OpenLifeline"}  # nodes and workers repeat them until they succeed
 

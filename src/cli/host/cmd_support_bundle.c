@@ -1,0 +1,90 @@
+/* `chronos support-bundle` collects the output of other commands. Free text can quote a secret, an
+ * input or the output of a job, so each line is cut to the part that an allow-list matches. */
+#include "cli/call/common.h"
+#include "cli/commands.h"
+
+#include <errno.h>
+#include <regex.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define CHRONOS "/proc/$PPID/exe "
+#define STATUS_KEYS "(cluster_id|digest|membership|name|newer_settings|role|severity|state|version)"
+#define LOG_KEYS "(node|peer|term|index|level|job|attempt|pid|signal|version|bytes)"
+#define WORD "[[:alnum:]_.-]+"
+
+static const struct section {
+    const char *name, *command, *allowed;
+} sections[] = {
+    {"version", CHRONOS "version; uname -srm", "^.*"},
+    {"status",
+     CHRONOS "status -o json | sed '/\"labels\": {$/,/^ *}/d'", /* users choose these keys */
+     "^ *(\"" STATUS_KEYS "\": .*|(\"[a-z_0-9]+\": )?([][{}]+|-?[0-9]+|true|false),?$)"},
+    /* Strings are quoted, so only the key of such a setting remains. */
+    {"settings", CHRONOS "server --config \"$BUNDLE_CONFIG\" --print-config",
+     "^ *[a-z_]+:( [^\"]+$| \"\")?"},
+    /* The fixed message of a line remains, and its fields up to the first that is not listed. */
+    {"log",
+     "if [ \"$BUNDLE_LOG\" ]; then tail -n 10000 -- \"$BUNDLE_LOG\"; "
+     "else journalctl -q -o cat -n 10000 -u chronos -u chronos-worker _TRANSPORT=stdout; fi",
+     "^([0-9T:.-]+Z [A-Z]+ ( *[^ =\"]+)*( " LOG_KEYS "=" WORD ")*( |$)|"
+     "\\{\"time\":\"[^\"]*\",\"level\":\"[a-z]*\",\"msg\":\"[^\"]*\"(,\"" LOG_KEYS "\":\"?" WORD
+     "\"?)*|"
+     "chronos: (fatal signal|stack|assertion failed): .*)"},
+};
+
+struct bundle_values {
+    struct cli_common common;
+    const char *config, *log;
+};
+
+/* Prints one section. If it is incomplete, both the file and standard error get a note. */
+static void print_section(const struct section *s) {
+    FILE *in = popen(s->command, "re"); /* NOLINT(cert-env33-c): the command is a constant */
+    _cleanup_(freep) char *line = NULL;
+    size_t size = 0, count = 0;
+    regex_t allowed;
+    regmatch_t m;
+
+    printf("==== %s\n", s->name);
+    if (in && regcomp(&allowed, s->allowed, REG_EXTENDED | REG_NEWLINE) == 0) {
+        while (getline(&line, &size, in) > 0)
+            if (regexec(&allowed, line, 1, &m, 0) == 0 && m.rm_so == 0)
+                count += printf("%.*s\n", (int) m.rm_eo, line) > 0;
+        regfree(&allowed);
+    }
+    if (!in || pclose(in) != 0 || count == 0) {
+        puts("(unavailable)");
+        (void) cli_error("support-bundle: the section \"%s\" is unavailable", s->name);
+    }
+}
+
+static int run(void *values, char **rest, _unused_ size_t rest_count) {
+    const struct bundle_values *v = values;
+
+    if (setenv("BUNDLE_CONFIG", v->config, 1) < 0 ||
+        setenv("BUNDLE_LOG", v->log ? v->log : "", 1) < 0 ||
+        (v->common.address && setenv("CHRONOS_ADDRESS", v->common.address, 1) < 0) ||
+        !freopen(rest[0], "wx", stdout))
+        return cli_error("support-bundle: cannot create %s: %s", rest[0], strerror(errno));
+    for (size_t i = 0; i < ARRAY_LEN(sections); i++)
+        print_section(&sections[i]);
+    return EXIT_CODE_OK;
+}
+
+static const struct arg_option options[] = {
+    {"config", 'c', ARG_STRING, "FILE", "the node's settings", "/etc/chronos/chronos.yaml", NULL,
+     offsetof(struct bundle_values, config), 0, 0},
+    STRING_OPTION("log", 0, "FILE", offsetof(struct bundle_values, log),
+                  "read this log instead of the journal"),
+    CLI_ADDRESS_OPTION,
+};
+
+const struct arg_command cmd_support = {
+    .name = "support-bundle",
+    .summary = "write the status, settings and log to a file for a bug report",
+    .positional = "FILE",
+    .examples = "  chronos support-bundle report.txt",
+    ARG_OPTIONS(options, struct bundle_values),
+    .run = run,
+};
