@@ -185,12 +185,13 @@ def sdks(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
 
 
 def symbols(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
-    """Packs the debug symbols that resolve the stack of a crash. Their sections are compressed, so the archive is not."""
+    """Packs the debug symbols for crash reports. Their sections are compressed, so the archive is not."""
     top = work / "symbols"
     top.mkdir()
     objcopy = re.findall(r"^CMAKE_OBJCOPY:\w+=(.*)$", (r.build / "CMakeCache.txt").read_text(encoding="utf-8"), re.M)[0]
     for name in ("chronos", "chronos-keeper.debug", "chronos-keeper-pam.debug"):
-        run(objcopy, "--only-keep-debug", "--compress-debug-sections", r.build / name, (top / name).with_suffix(".debug"))
+        run(objcopy, "--only-keep-debug", "--compress-debug-sections", r.build / name,
+            (top / name).with_suffix(".debug"))
     r.normalize(top)
     archive = r.out / f"chronos-{r.version}-linux-{r.arch}.symbols.tar"
     run("tar", "--sort=name", "--owner=0", "--group=0", "--numeric-owner", "-cf", archive, top.name, cwd=work)

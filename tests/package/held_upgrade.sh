@@ -29,7 +29,7 @@ open(sys.argv[2] + "/cursor", "w").write(response["cursor"])
 for a in response["assignments"]:
     print("task", a["attempt"]["job_id"], json.dumps(a["attempt"]), file=open(sys.argv[2] + "/ledger", "a"))' "$response" "$shared"
 }
-receives() { poll && has_lines "task $1 " 1; }
+receives() { poll "" && has_lines "task $1 " 1; }
 
 work() { # STAGE
     local n ticks

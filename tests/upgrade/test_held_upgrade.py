@@ -1,9 +1,9 @@
 #!/usr/bin/env tools/python
 """Goal: a held upgrade can be undone and repeated, and no task, crontab entry or command is lost or runs twice.
 
-Method: the nodes and a host that replaces cron go from the previous release to this one, back, and forward again. In each
-stage, a task and a command start and keep running over the next change, and a minute passes on a fake clock. Every run
-is recorded in a ledger. With three nodes, each program also leads nodes of the other, and the states are compared.
+Method: the nodes and a host that replaces cron go from the previous release to this one, back, and forward again.
+In each stage, a task and a command start and keep running over the next change, and a minute passes on a fake clock.
+A ledger records every run. With three nodes, each program also leads nodes of the other, and the states are compared.
 Usage: [NODES=3] test_held_upgrade.py NEW_PROGRAM OLD_PROGRAM
 """
 import json
@@ -39,8 +39,8 @@ class World(cron_host.Host):
         write("/var/spool/stage", "0")
         write(LEDGER, "", 0o666)
         os.environ.update(self.clock.environment, CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=str(HELD))
-        self.cluster = Cluster(int(os.environ.get("NODES", "1")), ["--worker.lease", "10m", "--worker.lost_after", "20m"],
-                               start=False, workers=False)
+        self.cluster = Cluster(int(os.environ.get("NODES", "1")),
+                               ["--worker.lease", "10m", "--worker.lost_after", "20m"], start=False, workers=False)
         self.program, self.worker, self.tasks = OLD, None, None
         self.stage, self.jobs, self.assignments = 0, [], []
 
@@ -102,7 +102,8 @@ def work(c, w):
                       f"echo command {w.stage} >>{LEDGER}; sh /var/spool/await {w.stage}")]
     w.assignments.append(w.tasks.take())
     wait_for(lambda: str(w.stage) in ledger("command"), 20)
-    wait_for(lambda: json.loads(w.must("schedule", "get", "slow", "-o", "json")).get("cron_start", {}).get("by_host"), 30, 0.2)
+    wait_for(lambda: json.loads(w.must("schedule", "get", "slow", "-o", "json")).get("cron_start", {}).get("by_host"),
+             30, 0.2)
     before = len(ledger("slow"))
     w.set_second(59.5)
     wait_for(lambda: len(ledger("slow")) > before, 30)
@@ -141,7 +142,8 @@ def check_ledger(c, w):
     finish_running(w)
     stages = [str(n + 1) for n in range(w.stage)]
     c.equal("each command has started once", ledger("command"), stages)
-    c.equal("each task was assigned once", [a["attempt"]["job_id"] for a in w.assignments + w.tasks.received], w.jobs[::2])
+    c.equal("each task was assigned once",
+            [a["attempt"]["job_id"] for a in w.assignments + w.tasks.received], w.jobs[::2])
     c.equal("no job has a second attempt", {w.cluster.nodes[0].client.get(job).attempt for job in w.jobs}, {1})
     w.must("schedule", "pause", "minutely")
     w.must("schedule", "pause", "slow")
@@ -150,7 +152,8 @@ def check_ledger(c, w):
             return [state for state in w.runs(name) if "PAUSED" not in state]
         c.check(f"every tick of {name} has one run, which has completed", checks.poll_for(
             lambda kind=kind: recorded() == ["JOB_STATE_COMPLETED"] * len(ledger(kind)), 30, 0.2), w.runs(name))
-        c.check("and no tick is in the ledger twice", len(set(ledger(kind))) == len(ledger(kind)) >= w.stage, ledger(kind))
+        c.check("and no tick is in the ledger twice",
+                len(set(ledger(kind))) == len(ledger(kind)) >= w.stage, ledger(kind))
     c.equal("every command and entry has run to its end", len(ledger("finished")), w.stage + len(ledger("slow")))
     c.equal("no node has diverged", [n.id for n in w.cluster.nodes if "diverged" in n.log()], [])
     w.cluster.await_agreement()
@@ -159,10 +162,12 @@ def check_ledger(c, w):
 
 def check_newer_settings(c, w):
     """The status must name exactly the settings that the old program lacks."""
-    old, new = (set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1])) for p in (OLD, NEW))
+    old, new = (set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1]))
+                for p in (OLD, NEW))
     path = f"{w.cluster.directory}/all.yaml"
     cluster = Cluster(1, ["--config", path], start=False, workers=False)
-    write(path, processes.run([*(x for x in cluster.nodes[0].argv() if x not in ("--config", path)), "--print-config"])[1])
+    argv = [word for word in cluster.nodes[0].argv() if word not in ("--config", path)]
+    write(path, processes.run([*argv, "--print-config"])[1])
     cluster.start()
     c.equal("the status lists the settings", set(cluster.nodes[0].status().nodes[0].newer_settings.split()), new - old)
 

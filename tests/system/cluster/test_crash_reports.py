@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """Goal: a fatal signal in a node, a worker or a keeper leaves a stack that the debug symbols resolve to source lines.
 
-Method: each process gets a signal while it waits. CHRONOS_SYMBOLS can name the unpacked symbols of `make dist`. By default
-they are taken from the build directory.
+Method: each process gets a signal while it waits. CHRONOS_SYMBOLS can name the unpacked symbols of `make dist`.
+By default, they are taken from the build directory.
 """
 import json
 import os
@@ -16,7 +16,8 @@ from tests.system.lib.cluster import BIN, Cluster, cli
 
 SYMBOLS = pathlib.Path(os.environ.get("CHRONOS_SYMBOLS") or pathlib.Path(BIN).parent)
 VERSION = json.loads(cli("version", "-o", "json")[1])
-REPORT = re.compile(r"^chronos: fatal signal: version=(\S+) build_id=(\w{40}) signal=(\d+)\nchronos: stack: (.*)\n", re.M)
+REPORT = re.compile(
+    r"^chronos: fatal signal: version=(\S+) build_id=(\w{40}) signal=(\d+)\nchronos: stack: (.*)\n", re.M)
 PREVIOUS = "the previous process crashed"
 
 
@@ -32,8 +33,10 @@ def check_report(c, text, number, program, source):
 
 
 def test_version(c):
-    c.equal("the second word is the version", cli("version")[1], f"chronos {VERSION['version']} (commit {VERSION['commit']})\n")
-    c.check("the commit is a hash, if it is known", re.fullmatch("[0-9a-f]{12}(-modified)?|unknown", VERSION["commit"]), VERSION)
+    c.equal("the second word is the version", cli("version")[1],
+            f"chronos {VERSION['version']} (commit {VERSION['commit']})\n")
+    c.check("the commit is a hash, if it is known",
+            re.fullmatch("[0-9a-f]{12}(-modified)?|unknown", VERSION["commit"]), VERSION)
 
 
 def test_node(c):
@@ -51,12 +54,14 @@ def test_worker_and_keeper(c):
     cluster = Cluster(1, workers=False)
     directory, log = pathlib.Path(cluster.directory), pathlib.Path(cluster.directory, "w.log")
     worker = cluster.start_worker("w")
-    cluster.must("run", "--shell", f"echo $PPID >{directory}/new; mv {directory}/new {directory}/keeper; exec sleep 600")
+    cluster.must("run", "--shell",
+                 f"echo $PPID >{directory}/new; mv {directory}/new {directory}/keeper; exec sleep 600")
     wait_for((directory / "keeper").exists, 20)
     keeper = int((directory / "keeper").read_text("ascii"))
     os.kill(keeper, signal.SIGBUS)
     wait_for(lambda: "keeper-crashes" in log.read_text("utf-8"), 20)
-    check_report(c, (directory / "w/keeper-crashes").read_text("ascii"), signal.SIGBUS, "chronos-keeper", "life.c")
+    check_report(c, (directory / "w/keeper-crashes").read_text("ascii"), signal.SIGBUS,
+                 "chronos-keeper", "life.c")
     cluster.must("job", "cancel", "--queue", "default")
     worker.send_signal(signal.SIGABRT)
     c.equal("the worker's exit status shows the signal", worker.wait(60), -signal.SIGABRT)

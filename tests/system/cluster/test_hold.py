@@ -44,7 +44,8 @@ def test_finalize(c):
     job = cluster.must("run", "true").strip()
     c.equal("the hold of one member is enough", level(cluster), HELD)
     wait_for(lambda: "node 3 holds" in cluster.must("status"), 10, 0.1)
-    c.check("the status names a setting that the old release rejects", "remove: cluster.hold_level" in cluster.must("status"))
+    c.check("the status names a setting that the old release rejects",
+            "remove: cluster.hold_level" in cluster.must("status"))
     wait_for(lambda: not first.status().feature_level_pending, 10)
     for args in ("queue", "pause", "q", "--task", "t"), ("run", "--retry", "1", "--retry-jitter", "0.5", "true"):
         code, _, err = cli(*args, address=first.address)
@@ -65,7 +66,8 @@ def test_finalize(c):
     follower = next(n for n in cluster.nodes if n is not cluster.leader())
     wait_for(lambda: cli("cluster", "finalize", address=follower.address)[0] == 0, 20, 0.2)
     cluster.must("queue", "pause", "q", "--task", "t")
-    c.check("a repetition changes nothing", f"already {FEATURE_LEVEL}" in cli("cluster", "finalize", address=follower.address)[1])
+    c.check("a repetition changes nothing",
+            f"already {FEATURE_LEVEL}" in cli("cluster", "finalize", address=follower.address)[1])
     c.check("the status no longer shows the hold", "holds" not in cluster.must("status"))
     c.check("the audit trail has the call", "FinalizeUpgrade" in cluster.must("audit"))
     cluster.await_agreement()

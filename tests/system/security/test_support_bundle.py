@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """Goal: `chronos support-bundle` works with and without a quorum, and includes no secret, token, input or job output.
 
-Method: a marker is planted in each of these, and in the free text of the status, the settings and the log. The test first
-checks that the unfiltered sources contain it.
+Method: a marker is planted in each of these, and in the free text of the status, the settings and the log. The test
+first checks that the unfiltered sources contain it.
 """
 import pathlib
 
@@ -28,12 +28,14 @@ chronos: stack: 0x1234 0x0
 
 
 def test_bundle(c):
-    cluster = Cluster(2, ["--worker.forward_output", "stdout", "--log.level", "debug", "--worker.labels", f"name={MARK}-label"])
+    cluster = Cluster(2, ["--worker.forward_output", "stdout", "--log.level", "debug",
+                          "--worker.labels", f"name={MARK}-label"])
     directory, node = pathlib.Path(cluster.directory), cluster.nodes[0]
     (directory / "chronos.yaml").write_text(SETTINGS, "ascii")
     cluster.must("secret", "set", "password", stdin=f"{MARK}-secret".encode())
     cluster.must("run", "--task", "t", "--input", f'"{MARK}-input"')
-    cluster.cli("run", "--wait", "--host", node.worker_id, "--secret", "P=password", "--shell", f"echo {MARK}-output; exit 1")
+    cluster.cli("run", "--wait", "--host", node.worker_id, "--secret", "P=password",
+                "--shell", f"echo {MARK}-output; exit 1")
     cluster.must("cluster", "pause", "--reason", f"{MARK}-reason")
     token = cluster.must("token", "create", "ci", "--role", "admin").strip()
     wait_for(lambda: f"{MARK}-output" in node.log(), 20)
@@ -41,8 +43,9 @@ def test_bundle(c):
 
     def bundle(name):
         (directory / "log").write_text(node.log() + LOG, "utf-8")
-        code, _, err = cli("support-bundle", directory / name, "--config", directory / "chronos.yaml", "--log", directory / "log",
-                           "-a", node.address, env={"CHRONOS_TOKEN": token}, seconds=90)
+        code, _, err = cli("support-bundle", directory / name, "--config", directory / "chronos.yaml",
+                           "--log", directory / "log", "-a", node.address,
+                           env={"CHRONOS_TOKEN": token}, seconds=90)
         text = (directory / name).read_text("utf-8")
         c.equal(f"{name}: the command succeeds", code, 0)
         c.equal("no line has a planted value", [x for x in text.splitlines() if MARK in x or token[-16:] in x], [])
@@ -59,7 +62,8 @@ def test_bundle(c):
     c.check("it shows that there is no leader", '"leader_id": 0,' in text and "no_leader" in text, text)
     node.lose_host()
     text, err = bundle("no-node")
-    c.check("a missing section is reported", "==== status\n(unavailable)" in text and '"status" is unavailable' in err, err)
+    c.check("a missing section is reported",
+            "==== status\n(unavailable)" in text and '"status" is unavailable' in err, err)
 
 
 if __name__ == "__main__":
