@@ -14,7 +14,7 @@ from typescript import comment, member
 SDK = "sdk/typescript"
 ROOTS = ("GetJobResponse", "CancelJobResponse", "ListJobsRequest", "ListJobsResponse", "ScheduleResponse",
          "TriggerScheduleRequest", "TriggerScheduleResponse", "RerunWorkflowRequest", "RunResponse",
-         "UpstreamFailure", "ListMembersResponse", "RetryJobsResponse")
+         "UpstreamFailure", "ListMembersResponse", "RetryJobsResponse", "CancelJobListResponse")
 OPTIONS = ("ScheduleSpec", "ListJobsRequest")
 WITH_DEFAULTS = ("JobSpec", "ScheduleSpec", "Retry")
 PRELUDE = """/** The plain name of an enum value, such as 'all_done' for 'DEPENDENCY_RULE_ALL_DONE'. */

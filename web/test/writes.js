@@ -164,7 +164,10 @@ async function ofJobs() {
     await page.getByLabel(`Select ${id}`).check();
     await twice(site, press(verb, `${verb} 1 job`), result);
   };
+  await bulk('jobs CancelJobList', 'Cancel', await submit({ ...later, queue: 'Cancel' }), '1 job cancelled');
+  await page.route('**/v1/CancelJobList', (route) => route.fulfill({ status: 404, json: { code: 'NOT_FOUND' } })); // an older node
   await bulk('jobs CancelJob', 'Cancel', await submit({ ...later, queue: 'Cancel' }), '1 job cancelled');
+  await page.unroute('**/v1/CancelJobList');
   for (const [verb, method, done] of [
     ['Retry', 'RetryJobs', 'retried'],
     ['Dismiss', 'DismissJobs', 'dismissed'],

@@ -89,6 +89,10 @@ def _program_name(module: Mapping[str, Any]) -> str:
     return pathlib.Path(module.get("__file__", "")).stem if name == "__main__" else name.partition(".")[0]
 
 
+_CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)", "s": "request(...)",
+                   "si": "request(...)"}
+
+
 class Task(Generic[P, R, C]):
     """A registered function. Calling it runs the function directly, and submit() runs it on a worker."""
 
@@ -137,6 +141,11 @@ class Task(Generic[P, R, C]):
         self._plain = _convert_options(options) if self.app._prefix else None
         if self._spec.get("queue") is None and self.app._queue:
             self._spec["queue"] = self.app._queue
+
+    if not TYPE_CHECKING:  # Type checkers must keep reporting unknown attributes.
+        def __getattr__(self, name: str) -> Any:
+            hint = f"; use task.{_CELERY_METHODS[name]}" if name in _CELERY_METHODS else ""
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{hint}")
 
     def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> C:
         return self.function(*args, **kwargs)

@@ -50,6 +50,7 @@ BULK_JOBS = 1000
 INPUT_BYTES = 256 << 10
 # A database can store JSON with a lone surrogate or with deep nesting, and encoding it again raises these errors.
 STORED_JSON_ERRORS = (UnicodeEncodeError, RecursionError)
+CANCEL_LIST_MAX = 1000  # The limit of CancelJobListRequest.job_ids.
 _CODES = ("OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
           "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
           "UNAUTHENTICATED").split()
@@ -398,6 +399,33 @@ class Calls:
 
     def cancel(self, job_id: str) -> Call[JobInfo]:
         return parse_job((yield from self._send("POST", "/v1/CancelJob", to_json({"job_id": job_id})))["job"])
+
+    def cancel_many(self, job_ids: Iterable[str]) -> Call[list[str]]:
+        if isinstance(job_ids, str):
+            raise TypeError("job_ids must be a list of ids, not one string")
+        ids = sorted(set(job_ids), reverse=True)  # A job waits only for jobs with smaller ids.
+        cancelled: set[str] = set()
+        for start in range(0, len(ids), CANCEL_LIST_MAX):
+            part = ids[start:start + CANCEL_LIST_MAX]
+            done = yield from self._cancel_list(part)
+            cancelled.update(done)
+            for job_id in part:  # This also finds the jobs that were cancelled before.
+                if job_id not in done and (yield from self._try_cancel("/v1/CancelJob", {"job_id": job_id})):
+                    cancelled.add(job_id)
+        return sorted(cancelled)
+
+    def _cancel_list(self, job_ids: list[str]) -> Call[set[str]]:
+        """Returns the jobs that one call has cancelled, which are none if the node lacks the method."""
+        done = (yield from self._try_cancel("/v1/CancelJobList", {"job_ids": job_ids})) or {}
+        return {*done.get("pending_job_ids", ()), *done.get("running_job_ids", ())}
+
+    def _try_cancel(self, path: str, request: object) -> Call[dict[str, Any] | None]:
+        try:
+            return (yield from self._send("POST", path, to_json(request)))
+        except ApiError as error:
+            if error.code not in ("NOT_FOUND", "UNIMPLEMENTED", "FAILED_PRECONDITION"):
+                raise
+        return None
 
     def run_now(self, job_id: str) -> Call[None]:
         yield from self._send("POST", "/v1/RunJobsNow", to_json({"job_id": job_id, "idempotency_key": _new_key()}))

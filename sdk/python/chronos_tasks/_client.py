@@ -133,6 +133,13 @@ class Client:
             if not token:
                 return
 
+    def cancel_many(self, job_ids: Iterable[str]) -> list[str]:
+        """Cancels the jobs together, so that none of them starts because another one is gone.
+
+        Returns the sorted ids, without those of jobs that have completed, failed, been replaced or do not exist.
+        """
+        return self._run(self._calls.cancel_many(job_ids))
+
     def demand(self, queue: str) -> int:
         """Returns the number of running jobs in a queue, plus the ready ones that its limits would allow to start."""
         return self._run(self._calls.demand(queue))
@@ -394,6 +401,10 @@ class AsyncClient:
                 yield job
             if not token:
                 return
+
+    async def cancel_many(self, job_ids: Iterable[str]) -> list[str]:
+        """See Client.cancel_many."""
+        return await self._run(self._calls.cancel_many(job_ids))
 
     async def demand(self, queue: str) -> int:
         """See Client.demand."""

@@ -119,6 +119,13 @@ class Runner(Recorder):
                        for job in self._members[self._job(request["job_id"])["id"]]
                        if job["state"] in (request["states"] or [job["state"]])]
             return {"members": json.loads(to_json(members)), "next_page_token": ""}
+        if path == "/v1/CancelJobList":
+            pending = [job_id for job_id in request["job_ids"]
+                       if job_id in self._jobs and _state(self._jobs[job_id]) == "pending"]
+            for job_id in pending:
+                self._request_cancel(self._job(job_id))
+            yield from self._settle()
+            return {"pending_job_ids": pending}
         if path == "/v1/CancelJob":
             self._request_cancel(self._job(request["job_id"]))
             yield from self._settle()

@@ -23,6 +23,9 @@ import { TaskSchemas } from './task-schemas';
 import { resolveSettings, type Settings, Transient } from './transport';
 import { awaited, deadlineOf, isFinished, jobPath, type RawJob, resultOf, Waits } from './waits';
 
+/** The limit of `CancelJobListRequest.jobIds`. */
+const CANCEL_LIST_MAX = 1000;
+
 export interface ClientOptions extends ConnectionOptions {
   /** A call fails if the cluster has not responded this long after it was made. The default is 30 seconds. */
   callTimeoutMs?: number | undefined;
@@ -199,6 +202,30 @@ export class Client {
   /** @internal */
   async cancel(id: string): Promise<JobInfo> {
     return (await this.json<api.CancelJobResponse>('POST', `${jobPath(id)}/cancel`, {})).job;
+  }
+
+  /**
+   * Cancels the jobs together, so that none of them starts because another one is gone. Returns the sorted ids, without those of
+   * jobs that have completed, failed, been replaced or do not exist.
+   */
+  async cancelMany(jobIds: readonly string[]): Promise<string[]> {
+    if (typeof jobIds === 'string') throw new ChronosError('INVALID_ARGUMENT', 'jobIds must be an array of ids, not one string');
+    const ids = [...new Set(jobIds)].sort().reverse(); // A job waits only for jobs with smaller ids.
+    const cancelled = new Set<string>();
+    const tolerate = (error: unknown): undefined => {
+      if (hasCode(error, 'NOT_FOUND') || hasCode(error, 'FAILED_PRECONDITION')) return undefined;
+      throw error;
+    };
+    for (let start = 0; start < ids.length; start += CANCEL_LIST_MAX) {
+      const part = ids.slice(start, start + CANCEL_LIST_MAX);
+      const done = await this.json<api.CancelJobListResponse>('POST', '/v1/CancelJobList', { jobIds: part }).catch((error: unknown) =>
+        hasCode(error, 'UNIMPLEMENTED') ? undefined : tolerate(error),
+      );
+      for (const id of [...(done?.pendingJobIds ?? []), ...(done?.runningJobIds ?? [])]) cancelled.add(id);
+      // The rest had finished, unless the node lacks the method.
+      for (const id of part) if (!cancelled.has(id) && (await this.cancel(id).catch(tolerate))) cancelled.add(id);
+    }
+    return [...cancelled].sort();
   }
 
   /** @internal */

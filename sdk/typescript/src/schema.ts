@@ -1126,6 +1126,16 @@ export interface RetryJobsResponse {
   index: number;
 }
 
+/** CancelJobListResponse lists the jobs that were unfinished, newest first. It omits the jobs that had already finished, do not exist or are outside the token's scope. For such a job, CancelJob reports the reason. */
+export interface CancelJobListResponse {
+  /** These jobs were pending and are now cancelled. */
+  pendingJobIds: string[];
+  /** These jobs become cancelled when their processes have exited or, for a batch, when its members have finished. */
+  runningJobIds: string[];
+  /** The response reflects the log up to this index. */
+  index: number;
+}
+
 /** @internal The keys within these fields are the user's data. */
 export const OPAQUE_FIELDS = new Set(["env", "headers", "input", "item", "labels", "params", "result", "secret_files", "secret_headers", "secrets"]);
 

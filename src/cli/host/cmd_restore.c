@@ -10,6 +10,10 @@
 #include "cli/host/fresh.h"
 #include "cli/must.h"
 #include "core/fsm/access/logins.h"
+#include "core/fsm/fsm.h"
+#include "core/fsm/record.h"
+#include "lib/cron/cron.h"
+#include "lib/job/job_id.h"
 
 #include "platform/os/disk_posix.h"
 #include "platform/os/files.h"
@@ -23,6 +27,8 @@
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
+
+#define NAMES_SHOWN 20
 
 static int fail(const char *what, int rc, const struct errtext *why) {
     return cli_error("restore: %s: %s", what, why->s[0] ? why->s : err_name(rc));
@@ -66,6 +72,14 @@ static int check_empty(const char *dir) {
             "Choose an empty directory\n",
             dir, name);
     return EXIT_CODE_FAILED;
+}
+
+static int check_level(const struct backup_reader *backup) {
+    if (backup->state->feature_level <= FSM_FEATURE_LEVEL_MAX)
+        return EXIT_CODE_OK;
+    return cli_error("restore: nothing was changed: the backup has feature level %" PRIu32
+                     ", but this release supports only %d; restore it with a newer release",
+                     backup->state->feature_level, (int) FSM_FEATURE_LEVEL_MAX);
 }
 
 /* The writer's clock has seen more than the state's last command. */
@@ -150,18 +164,49 @@ static int write_directory(const struct restore_values *v, const char *path, str
 
 /* ---- telling --------------------------------------------------------------------------------- */
 
-/* The names of the tokens that were not revoked, and of the login rules. */
-struct access_names {
-    struct buf tokens, rules;
+/* The objects that a restore may bring back: tokens that were not revoked, login rules, and the
+ * first unfinished jobs and schedules that catch up. */
+struct old_names {
+    struct buf tokens, rules, jobs, schedules;
+    size_t job_count, schedule_count;
 };
 
-static void access_names_done(struct access_names *names) {
+static void old_names_done(struct old_names *names) {
     buf_done(&names->tokens);
     buf_done(&names->rules);
+    buf_done(&names->jobs);
+    buf_done(&names->schedules);
 }
 
-static int find_access_names(void *arg, const struct kv_op *ops, size_t count) {
-    struct access_names *names = arg;
+static void add_name(struct buf *list, size_t *count, struct slice name) {
+    if (++*count <= NAMES_SHOWN)
+        must_print(list, "%s%.*s", *count > 1 ? ", " : ": ", (int) name.len,
+                   (const char *) name.data);
+}
+
+static void find_work(struct old_names *names, const struct kv_op *op) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleSpec *spec = NULL;
+    char id[JOB_ID_BYTES_MAX];
+    struct record_schedule s;
+    struct record_job job;
+
+    if (op->key.len == RECORD_JOB_KEY_BYTES && op->key.data[0] == 'j' &&
+        record_decode(&record_shape_job, op->value, &job, NULL) == 0 &&
+        !job_state_is_terminal((Chronos__V1__JobState) job.state) && !job.cancel_requested) {
+        job_id_format(get_be64(op->key.data + 1), id);
+        add_name(&names->jobs, &names->job_count, slice_of_text(id));
+    }
+    if (op->key.len == RECORD_SCHEDULE_KEY_BYTES && op->key.data[0] == 's' &&
+        record_decode(&record_shape_schedule, op->value, &s, NULL) == 0 &&
+        (!s.paused || s.paused_until_ms != 0))
+        spec = chronos__v1__schedule_spec__unpack(NULL, s.spec.len, s.spec.data);
+    if (spec && spec->missed != CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP &&
+        (spec->n_cron == 0 || !cron_is_timeless(spec->cron[0])))
+        add_name(&names->schedules, &names->schedule_count, s.name);
+}
+
+static int find_names(void *arg, const struct kv_op *ops, size_t count) {
+    struct old_names *names = arg;
 
     for (const struct kv_op *op = ops; op < ops + count; op++) {
         _cleanup_(cli_reply_freep) Chronos__Internal__V1__TokenRecord *rec =
@@ -169,6 +214,7 @@ static int find_access_names(void *arg, const struct kv_op *ops, size_t count) {
                 ? chronos__internal__v1__token_record__unpack(NULL, op->value.len, op->value.data)
                 : NULL;
 
+        find_work(names, op);
         if (rec && rec->revoked_ms == 0)
             must_print(&names->tokens, "%s%s", names->tokens.len > 0 ? ", " : "", rec->name);
         if (op->key.len > 2 && op->key.data[0] == LOGINS_KEY && op->key.data[1] == LOGINS_RULE)
@@ -178,11 +224,20 @@ static int find_access_names(void *arg, const struct kv_op *ops, size_t count) {
     return 0;
 }
 
-static void warn_about_access(const struct restore_values *v, const struct access_names *names,
-                              const struct backup_reader *backup) {
+static void warn_about_old_state(const struct restore_values *v, const struct old_names *names,
+                                 const struct backup_reader *backup) {
     char buffer[32];
     const char *when = text_time_zoned(backup->header->created_at_ms, buffer);
 
+    fprintf(stderr,
+            "The restored cluster has the state of %s. Later jobs, changes, pauses, cancellations "
+            "and revocations are gone.\n"
+            "Unfinished jobs, which may run again (%zu)%.*s\n"
+            "Schedules that may repeat the ticks in their catch-up window (%zu)%.*s\n",
+            when, names->job_count, (int) names->jobs.len,
+            names->jobs.len ? (const char *) names->jobs.data : "", names->schedule_count,
+            (int) names->schedules.len,
+            names->schedules.len ? (const char *) names->schedules.data : "");
     if (names->tokens.len > 0)
         fprintf(stderr,
                 "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "
@@ -248,33 +303,36 @@ int restore_backup(const struct restore_values *v, const char *path) {
                             .client_address = v->client_address ? v->client_address : "",
                             .sure = v->clock_is_right,
                             .paused = v->paused ? "restored with --paused" : NULL};
-    _cleanup_(access_names_done) struct access_names names = {0};
-    struct backup_reader backup = {.on_records = find_access_names, .arg = &names};
+    _cleanup_(old_names_done) struct old_names names = {0};
+    struct backup_reader backup = {.on_records = find_names, .arg = &names};
     struct backup_counts now = {0};
     struct errtext why = {""};
-    int rc, code = check_values(v);
+    int rc, code = v->dry_run ? EXIT_CODE_OK : check_values(v);
 
     buf_init(&names.tokens, (size_t) FSM_TOKENS_MAX * 1024);
     buf_init(&names.rules, (size_t) FSM_LOGIN_RULES_MAX * 1024);
-    if (code == EXIT_CODE_OK && !v->clear)
+    names.jobs.max = names.schedules.max = (size_t) NAMES_SHOWN * 1024;
+    if (code == EXIT_CODE_OK && !v->clear && !v->dry_run)
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)
         code = cmd_backup_check("restore", path, &backup);
+    if (code == EXIT_CODE_OK)
+        code = check_level(&backup);
     if (code == EXIT_CODE_OK) {
         rc = fresh_cluster(&n);
         code = rc < 0 ? cli_fail_errno(rc) : check_clock(&n, &backup);
     }
+    if (code == EXIT_CODE_OK)
+        warn_about_old_state(v, &names, &backup);
     if (code == EXIT_CODE_OK && v->clear)
         code = v->clear(v->arg);
-    if (code == EXIT_CODE_OK) {
+    if (code == EXIT_CODE_OK && !v->dry_run) {
         rc = write_directory(v, path, &n, &now, &why);
         if (rc < 0)
             code = fail(v->data_dir, rc, &why);
         else
             tell(v, &n, &backup, &now);
     }
-    if (code == EXIT_CODE_OK)
-        warn_about_access(v, &names, &backup);
     backup_reader_end(&backup);
     return code;
 }
@@ -294,6 +352,8 @@ static const struct arg_option restore_options[] = {
                   "address at which clients will reach this node (default: the one it advertises)"),
     FLAG_OPTION("paused", 0, offsetof(struct restore_values, paused),
                 "start no jobs and fire no schedules until \"chronos cluster resume\""),
+    FLAG_OPTION("dry-run", 0, offsetof(struct restore_values, dry_run),
+                "only report what may run again; no other option is required"),
     FLAG_OPTION("certificates", 0, offsetof(struct restore_values, certificates),
                 "create a CA, so that the new cluster issues its own TLS certificates"),
     FLAG_OPTION("clock-is-right", 0, offsetof(struct restore_values, clock_is_right),

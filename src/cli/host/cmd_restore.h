@@ -13,6 +13,7 @@ struct restore_values {
     uint32_t output;            /* enum cli_output */
     bool clock_is_right;
     bool paused;
+    bool dry_run;
     bool certificates;
     /* If set, this is called to empty data_dir once the backup and the clock have been checked. It
      * returns 0 or the exit code. The command to start the node is then not printed. */

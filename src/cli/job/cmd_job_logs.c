@@ -266,6 +266,8 @@ static int find_run(struct client *c, const char *name, char id[JOB_ID_BYTES_MAX
     const char *run = "";
     int r = schedule_try_get(c, name, &res, &e);
 
+    if (r == RPC_NOT_FOUND && name[0] == 'j' && name[1] >= '0' && name[1] <= '9')
+        text_warn("%s is not a job id such as j11; \"chronos job list\" shows the ids", name);
     if (r != 0)
         return cli_job_fail(name, &e);
     s = res->schedule;

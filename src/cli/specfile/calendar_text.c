@@ -111,6 +111,9 @@ static int take_date(const struct reader *r, struct date_text *d, int32_t *ret) 
     const int len = (int) (d->end - d->start);
     char *time = d->end + (*d->end == 'T' || *d->end == ' ');
 
+    if (!d->year_first && (d->numbers[0] > 12 || d->numbers[1] > 12))
+        return CALENDAR_FAIL(r->err, "%.*s does not start with the year; write dates as YYYY-MM-DD",
+                             len, d->start);
     if (!d->year_first)
         return CALENDAR_FAIL(
             r->err, "the order of day and month in %.*s is ambiguous; write dates as YYYY-MM-DD",

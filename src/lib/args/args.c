@@ -235,6 +235,8 @@ static bool suggest(const struct arg_command *root, const struct arg_command *cm
 
         if (!words_have(s[0], ',', key, strlen(key)))
             continue;
+        if (strncmp(s[1], "the ", 4) == 0) /* a description instead of a command */
+            return snprintf(out, PATH_BYTES_MAX, "%s", s[1]) > 0;
         if (key != word)
             return snprintf(out, PATH_BYTES_MAX, "\"%s %s\"", root->name, s[1]) > 0;
         if (is_option ? args_option_words(cmd, s[1], &o) > 0 : args_child(cmd, s[1]) != NULL)

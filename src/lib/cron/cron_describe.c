@@ -68,7 +68,7 @@ static void put_set(struct out *o, enum cron_field f, uint64_t bits) {
     }
 }
 
-/* The step of a set that is lo, lo+step, ... up to the field's end; 0 when it is none. */
+/* Returns the step of a set whose values are evenly spaced, also across the field's end, or 0. */
 static uint32_t step_of(uint64_t bits, uint32_t field_end) {
     uint32_t lo, step;
 
@@ -76,7 +76,7 @@ static uint32_t step_of(uint64_t bits, uint32_t field_end) {
         return 0;
     lo = (uint32_t) __builtin_ctzll(bits);
     step = (uint32_t) __builtin_ctzll(bits & (bits - 1)) - lo;
-    if (lo >= step)
+    if (lo >= step || (field_end + 1) % step != 0)
         return 0;
     for (uint32_t v = 0; v <= field_end; v++)
         if ((bits >> v & 1) != (v >= lo && (v - lo) % step == 0))

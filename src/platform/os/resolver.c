@@ -43,9 +43,8 @@ bool resolver_parse_numeric(const struct address *a, union resolver_address *ret
            uv_ip6_addr(a->host, a->port, &ret->in6) == 0;
 }
 
-/* Caches @io if @is_final. Otherwise, adds the cached addresses to it. */
-static void remember_or_recall(const struct resolver *r, bool is_final,
-                               struct resolver_result *io) {
+/* Caches @io if it has addresses. Otherwise, adds the cached addresses to it. */
+static void remember_or_recall(const struct resolver *r, struct resolver_result *io) {
     struct resolver_cache *c = r->cache;
     const char *error = io->error;
     size_t i = 0;
@@ -57,7 +56,7 @@ static void remember_or_recall(const struct resolver *r, bool is_final,
         i = c->next++ % NAMES_MAX;
         c->names[i] = r->name;
     }
-    if (i < NAMES_MAX && is_final)
+    if (i < NAMES_MAX && io->count > 0)
         c->results[i] = *io;
     else if (i < NAMES_MAX)
         *io = c->results[i];
@@ -107,7 +106,7 @@ static void *call_main(void *arg) {
     if (list)
         freeaddrinfo(list);
     /* A late result is remembered too, so that a slow DNS server can still change an address. */
-    remember_or_recall(r, status == 0 || status == EAI_NONAME || status == EAI_NODATA, &found);
+    remember_or_recall(r, &found);
     settle(r, &found);
     unref(r);
     return NULL;
@@ -130,7 +129,7 @@ static void on_timer(uv_timer_t *timer) {
     struct resolver *r = timer->data;
     struct resolver_result found = {.error = RESOLVER_TIMED_OUT};
 
-    remember_or_recall(r, /* is_final= */ false, &found);
+    remember_or_recall(r, &found);
     if (found.count > 0)
         settle(r, &found);
     else if (r->calls < CALLS_MAX)

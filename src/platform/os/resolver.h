@@ -4,8 +4,9 @@
  * In libuv's thread pool, such a call would delay other lookups, the closing of the loop and the
  * exit of the process. Here, each call has a detached thread, and nothing waits for it.
  *
- * A cache holds the last addresses of each name, which are used if DNS fails or is slow. They are
- * dropped if DNS reports that the name does not exist. Thread: the event loop. */
+ * A cache holds the last addresses of each name, which are used if DNS fails or is slow. Only a
+ * successful lookup replaces them, because getaddrinfo() can report an outage as an unknown name.
+ * Thread: the event loop. */
 #pragma once
 
 #include "base/address.h"

@@ -28,7 +28,8 @@ int api_job_id(struct api_call *call, const char *id, uint64_t *ret_seq) {
         return 1;
     }
     if (strlen(id) >= JOB_ID_BYTES_MAX || job_id_parse(id, ret_seq) != 0) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "job_id: is not a job id such as j11");
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "job_id: is not a job id such as j11; \"chronos job list\" shows the ids");
         return 1;
     }
     return 0;

@@ -611,6 +611,15 @@ static void test_seen(void **state) {
     assert_false(seen_has(&s, &r));
     r = make_ref(2);
     assert_true(seen_has(&s, &r));
+    /* The attempts of another cluster are removed, and the bound still holds afterwards. */
+    assert_int_equal(seen_forget_after(&s, r.token), SEEN_COUNT_MAX - 1);
+    assert_true(seen_has(&s, &r));
+    for (unsigned i = 3; i < 2 * SEEN_COUNT_MAX; i++) {
+        r = make_ref(i);
+        assert_false(seen_has(&s, &r));
+        assert_int_equal(seen_add(&s, &r), 0);
+    }
+    assert_int_equal(s.map.count, SEEN_COUNT_MAX);
     seen_done(&s);
 }
 

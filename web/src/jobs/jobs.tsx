@@ -208,6 +208,24 @@ function Kinds({ filter: { state, queue, task, ...others } }: { filter: Filter }
 }
 
 /* Each action has the method that it calls, and the states of the jobs to which it can apply. */
+/* Cancels the jobs with the sorted @ids, newest first, so that none of them starts because another one is gone. */
+async function cancelAll(ids: string[]): Promise<string[]> {
+  const failures: string[] = [];
+  for (let end = ids.length; end > 0; end -= 1000) {
+    const job_ids = ids.slice(Math.max(end - 1000, 0), end).reverse();
+    const res = await call('CancelJobList', { job_ids }).catch((e: unknown) => {
+      if (!(e instanceof ApiError && e.status === 404)) throw e; // An older node lacks the method.
+    });
+    const done = new Set(res ? [...res.pending_job_ids, ...res.running_job_ids] : []);
+    for (const job_id of job_ids.filter((id) => !done.has(id)))
+      await call('CancelJob', { job_id }).catch((e: unknown) => {
+        if (!(e instanceof ApiError)) throw e;
+        failures.push(`${job_id}: ${e.message}`);
+      });
+  }
+  return failures;
+}
+
 const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })[] = [
   {
     verb: 'Run now',
@@ -253,8 +271,8 @@ const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })
     effect: 'Pending jobs do not start, and running jobs are stopped.',
     isDanger: true,
     applies: (job) => !hasEnded(job.state) && !job.cancel_requested,
-    batch: 1,
-    run: ([job_id]) => call('CancelJob', { job_id }).then(() => []),
+    batch: 10000,
+    run: cancelAll,
   },
 ];
 

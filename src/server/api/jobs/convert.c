@@ -364,7 +364,8 @@ bool convert_removed(const struct fsm *f, uint64_t seq, struct errtext *ret) {
     fsm_retention(f, &t);
     errtext_set(ret,
                 "job %s was removed by retention: finished jobs are kept for %s, failed jobs for "
-                "%s and runs of schedules for %s%s, unless their queue or schedule overrides this",
+                "%s and runs of schedules for %s%s, unless their queue or schedule overrides this; "
+                "replaced jobs are kept for at most an hour",
                 id, stay_text(t.ended_ms, ended), stay_text(t.failed_ms, failed),
                 stay_text(t.runs_ms, runs),
                 t.max_jobs > 0 || t.max_bytes > 0 ? " (less if a count or size limit is reached)"

@@ -12,6 +12,7 @@
 #include "server/api/http/web.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/jobs/placement_warning.h"
+#include "server/api/validate/unused_options.h"
 #include "server/api/jobs/submit_encode.h"
 #include "server/api/jobs/unique_warning.h"
 #include "server/api/secrets/secret_check.h"
@@ -269,6 +270,8 @@ void handle_submit_job(struct api_call *call, void *request) {
 
     if (r == LOOKS_AGAIN)
         return;
+    if (r == 0 && !warning)
+        warning = unused_option_of_job(req->spec);
     if (r == 0 && (warning || req->spec->unique) && !call->data) {
         const size_t len = warning ? strlen(warning) : 0;
         struct single *s = calloc(1, sizeof(*s) + len + 1);

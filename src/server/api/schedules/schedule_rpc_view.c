@@ -3,6 +3,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
+#include "server/api/validate/unused_options.h"
 #include "lib/cron/civil.h"
 #include "lib/job/job_id.h"
 
@@ -393,7 +394,7 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     const struct fsm_schedule *s = fsm_schedule_by_seq(f, seq);
     Chronos__Internal__V1__ScheduleRecord *rec;
     int r = s ? 0 : FSM_READ_NOT_FOUND;
-    char *warning, *warnings[3];
+    char *warning, *warnings[4];
 
     arena_clear(&a->scratch);
     if (r == 0)
@@ -421,6 +422,9 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     if (warning)
         warnings[resp.n_warnings++] = warning;
     warning = cron_rpc_warning(resp.schedule, &a->scratch);
+    if (warning)
+        warnings[resp.n_warnings++] = warning;
+    warning = (char *) (uintptr_t) unused_option_of_schedule(resp.schedule->spec); /* only read */
     if (warning)
         warnings[resp.n_warnings++] = warning;
     resp.index = index;

@@ -29,7 +29,8 @@ static int check_program(const char *program, struct errtext *reterr) {
             return bad(reterr, "command.argv[0]", "must not contain control characters");
     if (program[0] != '/' && strchr(program, '/'))
         return bad(reterr, "command.argv[0]",
-                   "must be an absolute path or a name that is searched in PATH");
+                   "must be an absolute path or a name that is searched in PATH; the job runs in a "
+                   "new directory on a worker, so write \"$PWD/script.sh\" for a local script");
     if (strlen(program) > PROGRAM_BYTES_MAX)
         return bad(reterr, "command.argv[0]", "must be at most 4,095 bytes");
     return 0;
@@ -150,7 +151,8 @@ static int check_member(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     if (s->in_batch[0] == '\0')
         return 0;
     if (job_id_parse(s->in_batch, &seq) != 0)
-        return bad(reterr, "in_batch", "must be the id of a batch, such as j1h");
+        return bad(reterr, "in_batch",
+                   "must be the id of a batch, such as j1h; to start a job later, use --delay");
     return other ? bad(reterr, other, "cannot be set for a member of a batch") : 0;
 }
 

@@ -1,0 +1,116 @@
+#!/usr/bin/env tools/python
+"""The report of a restore, and workers that meet a restored or rebuilt cluster.
+
+Goal: a restore names the work that may run again and rejects a newer backup before it writes. Afterwards, `--on each`
+covers the awaited workers. A worker runs the jobs of a rebuilt cluster although their ids repeat. Method: one real node
+and two workers. The newer backup is a real one whose level and checksums are rewritten.
+"""
+import ctypes
+import pathlib
+import shutil
+import struct
+
+from tests.system.lib import checks
+from tests.system.lib.checks import Checks
+from tests.system.lib.fixture import Fixture
+
+WORKERS = "a", "b"
+
+
+class Hash128(ctypes.Structure):
+    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
+
+
+def xxh128(data: bytes) -> bytes:
+    function = ctypes.CDLL("libxxhash.so.0").XXH3_128bits
+    function.restype, function.argtypes = Hash128, [ctypes.c_char_p, ctypes.c_size_t]
+    return bytes(function(data, len(data)))
+
+
+def crc32c(data: bytes) -> bytes:
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return struct.pack("<I", crc ^ 0xFFFFFFFF)
+
+
+def with_level(backup: bytes, old: int, new: int) -> bytes:
+    """Changes StateMeta.feature_level in a backup that consists of a header and one chunk."""
+    start = 32 + struct.unpack_from("<I", backup, 16)[0]
+    records, count = backup[start + 32:-24], backup[-24:-16]
+    at = 0
+    while records[at + 8:at + 8 + struct.unpack_from("<I", records, at)[0]] != b"m":
+        at += 8 + sum(struct.unpack_from("<II", records, at))
+    end = at + 8 + sum(struct.unpack_from("<II", records, at))
+    assert bytes([13 << 3, old]) in records[at:end]
+    # Protobuf uses the last occurrence of a field.
+    value = records[at + 9:end] + bytes([13 << 3, new])
+    records = records[:at] + struct.pack("<II", 1, len(value)) + b"m" + value + records[end:]
+    payload = records + count + xxh128(bytes(16) + xxh128(records))
+    head = backup[start:start + 16] + struct.pack("<I", len(payload))
+    return backup[:start] + head + crc32c(head) + crc32c(payload) + bytes(4) + payload
+
+
+def replace_node(w: Fixture, *restore: str) -> None:
+    w.node.kill()
+    shutil.rmtree(w.node.data_dir)
+    if restore:
+        w.cli("restore", *restore, "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address",
+              w.node.peer_address)
+    w.cluster.start()
+
+
+def test_rebuilt_cluster(c: Checks, w: Fixture) -> None:
+    ids = []
+    for text in "old", "new":
+        worker = w.cluster.start_worker("host")
+        checks.wait_for(lambda: " live " in w.cli("worker", "list"), 30)
+        ids.append(w.cli("job", "submit", "--", "echo", text).strip())
+        job = w.wait(ids[-1], seconds=60)
+        c.equal(f"the job of the {text} cluster runs once",
+                (job.attempt, w.cli("job", "logs", job.id)), (1, text + "\n"))
+        worker.terminate()
+        worker.wait()
+        replace_node(w)
+    c.equal("both jobs had one id", ids[0], ids[1])
+
+
+def test_restore(c: Checks, w: Fixture) -> None:
+    backup, newer, ledger = (w.dir / name for name in ("good.backup", "newer.backup", "ledger"))
+    workers = [w.cluster.start_worker(name) for name in WORKERS]
+    checks.wait_for(lambda: w.cli("worker", "list").count(" live ") == len(WORKERS), 30)
+    waiting = w.cli("job", "submit", "--delay", "1h", "--", "true").strip()
+    w.cli("job", "submit", "--wait", "--", "true")
+    for name, *options in ("catches-up",), ("skips", "--missed", "skip"), ("paused", "--paused"):
+        w.cli("schedule", "create", name, "--cron", "0 0 29 2 *", *options, "--", "true")
+    w.cli("schedule", "create", "each", "--cron", "@manual", "--on", "each", "--shell", f"echo ran >>{ledger}")
+    w.cli("backup", "create", str(backup))
+
+    code, _, err = w.cluster.cli("restore", str(backup), "--dry-run")
+    c.check("a dry run names the jobs, the schedules and the losses", code == 0 and all(text in err for text in (
+        f"may run again (1): {waiting}\n", "catch-up window (1): catches-up\n", "pauses", "revocations")), err)
+    level = w.json("backup", "inspect", str(backup))["feature_level"]
+    newer.write_bytes(with_level(backup.read_bytes(), level, level + 1))
+    target = w.dir / "target"
+    code, _, err = w.cluster.cli("restore", str(newer), "--data-dir", str(target), "--node-id", "1", "--peer-address",
+                                 w.node.peer_address)
+    c.check("a newer backup is rejected", code == 1 and f"feature level {level + 1}" in err, err)
+    c.check("nothing is written", not pathlib.Path(target).exists())
+
+    w.node.kill()
+    for worker in workers:
+        worker.kill()
+        worker.wait()
+    replace_node(w, str(backup))
+    w.cli("schedule", "trigger", "each")
+    for name in WORKERS:
+        w.cluster.start_worker(name)
+    c.check("the run covers the awaited workers",
+            checks.poll_for(lambda: ledger.exists() and ledger.read_text() == "ran\n" * len(WORKERS), 60))
+
+
+if __name__ == "__main__":
+    world = Fixture(1, workers=False, flags=("--worker.lease", "10m", "--worker.lost_after", "10m"))
+    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore), on_failure=world.cluster.print_logs)
