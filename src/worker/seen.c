@@ -48,8 +48,11 @@ int seen_add(struct seen *s, const struct ref *r) {
 size_t seen_forget_after(struct seen *s, uint64_t token) {
     const size_t before = s->map.count;
 
-    for (size_t i = 0; s->ring && i < SEEN_COUNT_MAX && s->ring[i] != 0; i++)
-        if ((uintptr_t) u64map_get(&s->map, s->ring[i]) > token)
+    for (size_t i = 0; s->ring && i < SEEN_COUNT_MAX; i++) {
+        if ((uintptr_t) u64map_get(&s->map, s->ring[i]) > token) {
             (void) u64map_del(&s->map, s->ring[i]);
+            s->ring[i] = 0; /* it must not evict a new attempt with the same reference */
+        }
+    }
     return before - s->map.count;
 }

@@ -74,19 +74,15 @@ static int check_empty(const char *dir) {
     return EXIT_CODE_FAILED;
 }
 
-static int check_level(const struct backup_reader *backup) {
-    if (backup->state->feature_level <= FSM_FEATURE_LEVEL_MAX)
-        return EXIT_CODE_OK;
-    return cli_error("restore: nothing was changed: the backup has feature level %" PRIu32
-                     ", but this release supports only %d; restore it with a newer release",
-                     backup->state->feature_level, (int) FSM_FEATURE_LEVEL_MAX);
-}
-
-/* The writer's clock has seen more than the state's last command. */
-static int check_clock(const struct new_cluster *n, const struct backup_reader *backup) {
+/* Checks the level and the clock. The writer's clock has seen more than the last command. */
+static int check_state(const struct new_cluster *n, const struct backup_reader *backup) {
     struct numbers_known known = new_cluster_known(backup->state);
     struct errtext why;
 
+    if (backup->state->feature_level > FSM_FEATURE_LEVEL_MAX)
+        return cli_error("restore: nothing was written: the backup has feature level %" PRIu32
+                         ", but this release supports only %d; restore it with a newer release",
+                         backup->state->feature_level, (int) FSM_FEATURE_LEVEL_MAX);
     known.stamp_ms = MAX(known.stamp_ms, backup->header->created_at_ms);
     if (fresh_clock_check(n, &known, "the backup", &why) == 0)
         return EXIT_CODE_OK;
@@ -316,11 +312,9 @@ int restore_backup(const struct restore_values *v, const char *path) {
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)
         code = cmd_backup_check("restore", path, &backup);
-    if (code == EXIT_CODE_OK)
-        code = check_level(&backup);
     if (code == EXIT_CODE_OK) {
         rc = fresh_cluster(&n);
-        code = rc < 0 ? cli_fail_errno(rc) : check_clock(&n, &backup);
+        code = rc < 0 ? cli_fail_errno(rc) : check_state(&n, &backup);
     }
     if (code == EXIT_CODE_OK)
         warn_about_old_state(v, &names, &backup);
