@@ -218,9 +218,7 @@ export class Client {
     };
     for (let start = 0; start < ids.length; start += CANCEL_LIST_MAX) {
       const part = ids.slice(start, start + CANCEL_LIST_MAX);
-      const done = await this.json<api.CancelJobListResponse>('POST', '/v1/CancelJobList', { jobIds: part }).catch((error: unknown) =>
-        hasCode(error, 'UNIMPLEMENTED') ? undefined : tolerate(error),
-      );
+      const done = await this.json<api.CancelJobListResponse>('POST', '/v1/CancelJobList', { jobIds: part }).catch(tolerate);
       for (const id of [...(done?.pendingJobIds ?? []), ...(done?.runningJobIds ?? [])]) cancelled.add(id);
       // The rest had finished, unless the node lacks the method.
       for (const id of part) if (!cancelled.has(id) && (await this.cancel(id).catch(tolerate))) cancelled.add(id);
