@@ -62,7 +62,7 @@ storage:
 
 # The cluster writes backups automatically if schedule and dir are both set. The schedule uses UTC.
 backup:
-  # schedule: '@every 6h'
+  # schedule: '47 17 */6 * * *'  # second 47, so that the runs of that minute have finished
   # dir: /mnt/backups/chronos
   keep: 7
 

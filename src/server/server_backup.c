@@ -372,6 +372,9 @@ int server_backup_start(struct server *s) {
         server_fail(s, "backup.schedule", rc, &why);
         return rc;
     }
+    if (cron_next(&s->backup->times.cron, s->backup->times.utc, CRON_DST_ONCE, 0, NULL) % 60 == 0)
+        log_warn(&s->log, "backups start together with ticks, so a restore repeats those runs",
+                 "remedy=\"give backup.schedule a seconds field, such as 47 17 */6 * * *\"");
     look_into_directory(s->backup);
     server_add_check(s, check_due, LOOK_MS);
     return 0;

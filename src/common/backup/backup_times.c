@@ -1,9 +1,6 @@
 #include "common/backup/backup_times.h"
 
 #define AHEAD_S 60
-/* Schedules tick at round times. A backup of that instant would have their runs unfinished, and a
- * restore would repeat them. */
-#define OFFSET_S 47
 
 static int64_t next(const struct backup_times *t, int64_t after) {
     return cron_next(&t->cron, t->utc, CRON_DST_ONCE, after, NULL);
@@ -36,7 +33,7 @@ void backup_times_done(struct backup_times *t) {
 }
 
 bool backup_times_due(const struct backup_times *t, int64_t last_s, int64_t now_s) {
-    return last_s > now_s + AHEAD_S || next(t, last_s - OFFSET_S) <= now_s - OFFSET_S;
+    return last_s > now_s + AHEAD_S || next(t, last_s) <= now_s;
 }
 
 int64_t backup_times_overdue(const struct backup_times *t, int64_t last_s) {

@@ -138,7 +138,7 @@ const struct arg_option config_options[] = {
      AT(storage.scrub_interval_ms), 0, 365 * DAY},
 
     STRING_OPTION("backup.schedule", 0, "CRON", AT(backup.schedule),
-                  "cron expression (UTC) for automatic backups, such as @every 6h"),
+                  "cron expression (UTC) for automatic backups, such as 47 17 */6 * * *"),
     STRING_OPTION("backup.dir", 0, "DIR", AT(backup.dir),
                   "directory for automatic backups; may be shared or local to each node"),
     {"backup.keep", 0, ARG_UINT, "N", "number of automatic backups to keep in backup.dir", "7",

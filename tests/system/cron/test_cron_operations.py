@@ -43,7 +43,9 @@ def test_restore(c: checks.Checks, w: World) -> None:
     cli("restore", backup, "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address", w.node.peer_address)
     w.node.start()
     w.must("schedule", "trigger", "all")
-    c.equal("--on each names the awaited worker", w.history("all")[-1]["lost_worker_ids"], ["web1"])
+    hosts = [job.spec.host for job in w.node.client.list(schedule="all")]
+    c.check("--on each includes the awaited worker, or names it if its lease has already ended",
+            hosts == ["web1"] or w.history("all")[-1]["lost_worker_ids"] == ["web1"], hosts)
     w.start_worker()
     w.expect(c, "one", since, ["UNRECORDED", "COMPLETED"])
     c.check("an unrecorded tick is not missed", "no record" not in w.must("schedule", "missed", "one"))

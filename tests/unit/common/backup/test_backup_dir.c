@@ -37,10 +37,8 @@ static void test_due(void **state) {
 
     (void) state;
     assert_false(backup_times_due(&t, NOON, NOON));
-    assert_false(backup_times_due(&t, NOON, NOON + 46));
-    assert_true(backup_times_due(&t, NOON, NOON + 47));
-    assert_false(backup_times_due(&t, NOON + 47, NOON + 6 * HOUR + 46));
-    assert_true(backup_times_due(&t, NOON + 47, NOON + 6 * HOUR + 47));
+    assert_false(backup_times_due(&t, NOON, NOON + 6 * HOUR - 1));
+    assert_true(backup_times_due(&t, NOON, NOON + 6 * HOUR));
     assert_true(backup_times_due(&t, NOON, NOON + 400 * 24 * HOUR));
     assert_true(backup_times_due(&t, NOON + 72 * HOUR, NOON));
     assert_false(backup_times_due(&t, NOON + 30, NOON)); /* clocks differ a little */
