@@ -60,8 +60,8 @@ struct server_backup {
     uint64_t keep;
     enum backup_phase phase;
     bool stopping;
-    bool for_upgrade; /* it precedes a rise of the feature level, and is not retried */
-    bool has_result;  /* a backup has been written or has failed */
+    bool for_upgrade;         /* it precedes a rise of the feature level, and is not retried */
+    struct mono result_until; /* the last success or failure permits a rise until this time */
     /* When this node started. If no backup exists, the overdue alarm counts from this time. */
     struct mono since;
     struct mono leads;    /* when this node became leader; MONO_NEVER if it is not */
@@ -118,7 +118,7 @@ static void drop(struct server_backup *b) {
     b->view = replica_view_close(b->view);
     buf_clear(&b->piece);
     set_phase(b, PHASE_DROPPING);
-    b->has_result = true;
+    b->result_until = mono_add_ms(clock_mono(), PAUSE_MS);
     if (!b->stopping && b->for_upgrade) {
         log_error(&s->log, NO_UPGRADE_BACKUP, "dir=\"%s\" error=\"%s\"", b->dir,
                   b->why.s[0] ? b->why.s : err_name(b->rc));
@@ -168,7 +168,7 @@ static void on_finished(struct disk_job *job) {
     set_phase(b, PHASE_IDLE);
     b->failure[0] = '\0';
     b->pause_ms = PAUSE_MS;
-    b->has_result = true;
+    b->result_until = mono_add_ms(clock_mono(), PAUSE_MS);
     if (!b->for_upgrade) /* a backup in the data directory does not replace a scheduled one */
         note(b, &b->name, b->bytes);
     backup_name_print(&b->name, name);
@@ -383,20 +383,18 @@ int server_backup_start(struct server *s) {
 bool server_backup_before_rise(void *server) {
     struct server *s = server;
     struct server_backup *b;
-    int rc;
 
     if (s->state != SERVER_SERVING)
         return false;
-    rc = s->upgrade_backup ? 0 : create(s, s->config.node.data_dir, 1, &s->upgrade_backup);
-    if (rc < 0) {
-        log_error(&s->log, NO_UPGRADE_BACKUP, "error=\"%s\"", err_name(rc));
+    if (!s->upgrade_backup && create(s, s->config.node.data_dir, 1, &s->upgrade_backup) < 0) {
+        log_error(&s->log, NO_UPGRADE_BACKUP, "error=\"cannot start its thread\"");
         return true;
     }
     b = s->upgrade_backup;
     b->for_upgrade = true;
-    if (b->phase == PHASE_IDLE && !b->has_result)
+    if (b->phase == PHASE_IDLE && mono_reached(clock_mono(), b->result_until))
         begin(b, replica_wall(s->replica).ms / 1000);
-    return b->has_result;
+    return !mono_reached(clock_mono(), b->result_until);
 }
 
 void server_backup_stop(struct server_backup *b) {

@@ -71,7 +71,8 @@ for n; do
     ok "and replaces cron" within 60 on "$n" "echo '* * * * * root echo entry $n \$((\$(date +\\%s) / 60)) >>/shared/ledger' \
         >/etc/cron.d/app && chronos cron enable --yes"
     setup="node $(first 'chronos cluster join-token 2>/dev/null' | grep -o 'chronos-join:[^ ]*' | head -n 1)"
-    on "$n" 'echo CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=6 >>/etc/chronos/server.env'
+    on "$n" 'cd /etc/systemd/system && mkdir -p chronos.service.d &&
+        printf "[Service]\nEnvironment=CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=6\n" >chronos.service.d/hold.conf'
 done
 first 'cp /var/lib/chronos/pki/ca.crt /shared/ca.crt; echo "oauth2-bearer $(chronos token create app --role worker)" >/shared/curl'
 echo "cacert $shared/ca.crt" >>"$shared/curl"

@@ -184,8 +184,7 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
             text_fieldf("Index", "node %" PRIu64 " is rebuilding its job index", n->id);
         if (n->hold_level > 0)
             text_fieldf("Hold",
-                        "node %" PRIu64
-                        " holds the feature level until \"chronos cluster finalize\"%s%s",
+                        "node %" PRIu64 " holds the level until \"chronos cluster finalize\"%s%s",
                         n->id, n->newer_settings[0] ? "; before a downgrade, remove: " : "",
                         n->newer_settings);
         if (r)

@@ -21,12 +21,12 @@ static const struct section {
      CHRONOS "status -o json | sed '/\"labels\": {$/,/^ *}/d'", /* users choose these keys */
      "^ *(\"" STATUS_KEYS "\": .*|(\"[a-z_0-9]+\": )?([][{}]+|-?[0-9]+|true|false),?$)"},
     /* Strings are quoted, so only the key of such a setting remains. */
-    {"settings", CHRONOS "server --config \"$BUNDLE_CONFIG\" --print-config",
+    {"settings file", CHRONOS "server --config \"$BUNDLE_CONFIG\" --print-config",
      "^ *[a-z_]+:( [^\"]+$| \"\")?"},
     /* The fixed message of a line remains, and its fields up to the first that is not listed. */
     {"log",
      "if [ \"$BUNDLE_LOG\" ]; then tail -n 10000 -- \"$BUNDLE_LOG\"; "
-     "else journalctl -q -o cat -n 10000 -u chronos -u chronos-worker _TRANSPORT=stdout; fi",
+     "else journalctl -q -o cat -n 10000 -u chronos -u chronos-worker -t chronos; fi",
      "^([0-9T:.-]+Z [A-Z]+ ( *[^ =\"]+)*( " LOG_KEYS "=" WORD ")*( |$)|"
      "\\{\"time\":\"[^\"]*\",\"level\":\"[a-z]*\",\"msg\":\"[^\"]*\"(,\"" LOG_KEYS "\":\"?" WORD
      "\"?)*|"

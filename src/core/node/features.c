@@ -30,13 +30,19 @@ uint32_t features_hold_of(const struct replica *r, uint64_t id) {
     return p && fsm_feature_level(r->fsm) < p->feature_max ? p->hold_level : 0;
 }
 
-/* Returns this node's newest level, or the lowest hold of a member if that is lower. */
+/* Returns the highest level that the members' holds and latest reports allow. */
 static uint32_t level_allowed(const struct replica *r) {
     uint32_t level = features_max(r);
 
-    for (const struct fsm_node *n = fsm_node_first(r->fsm); n; n = n->next)
+    for (const struct fsm_node *n = fsm_node_first(r->fsm); n; n = n->next) {
+        const struct peer *p = peer_find(r, n->id);
+
         if (!n->removed && features_hold_of(r, n->id) > 0)
             level = MIN(level, features_hold_of(r, n->id));
+        /* The member's record shows neither a hold nor a downgrade that has just happened. */
+        if (!n->removed && n->id != r->o.id && fsm_feature_level(r->fsm) > 1)
+            level = MIN(level, p ? p->feature_max : 0);
+    }
     return level;
 }
 
@@ -119,7 +125,6 @@ static bool may_found(struct replica *r) {
 
 void features_run(struct replica *r) {
     const struct raft_config *c = raft_config_latest(r->raft);
-    const bool is_upgrade = fsm_feature_level(r->fsm) > 1;
     uint32_t level = level_allowed(r);
     size_t missing = 0;
 
@@ -131,9 +136,6 @@ void features_run(struct replica *r) {
         const struct fsm_node *n = fsm_node_find(r->fsm, c->members[i].id);
         const struct peer *p = peer_find(r, c->members[i].id);
 
-        /* The member's record shows neither a hold nor a downgrade that has just happened. */
-        if (is_upgrade && c->members[i].id != r->o.id)
-            level = MIN(level, p ? p->feature_max : 0);
         missing += !n || n->feature_max == 0;
         if (n && n->feature_max > 0)
             level = MIN(level, n->feature_max);
@@ -141,6 +143,7 @@ void features_run(struct replica *r) {
             return; /* an older member is about to be recorded */
     }
     if (level > fsm_feature_level(r->fsm) && (missing == 0 || may_found(r)) &&
-        (!is_upgrade || !r->o.prepare_rise || r->o.prepare_rise(r->o.prepare_rise_ctx)))
+        (fsm_feature_level(r->fsm) == 1 || !r->o.prepare_rise ||
+         r->o.prepare_rise(r->o.prepare_rise_ctx)))
         level_propose(r, level, /* is_first= */ missing > 0);
 }

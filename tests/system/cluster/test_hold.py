@@ -4,11 +4,11 @@
 Method: a cluster that is formed with a hold has the level of the previous release, so it stands for an upgraded one.
 """
 import json
+import os
 import pathlib
-import shutil
 import signal
 
-from tests.system.lib import checks
+from tests.system.lib import checks, mounts
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.task_worker import post
@@ -17,17 +17,19 @@ HELD = FEATURE_LEVEL - 1
 HOLD = ["--cluster.hold_level", str(HELD)]
 
 
-def held_cluster(size):
+def held_cluster(size, disk_mib=0):
     cluster = Cluster(size, start=False, workers=False)
     for node in cluster.nodes:
         node.flags = HOLD
+        if disk_mib:
+            mounts.tmpfs(node.data_dir, disk_mib)
     cluster.start()
     return cluster
 
 
-def restart(node, *flags):
+def restart(node):
     node.kill(signal.SIGTERM)
-    node.flags = list(flags)
+    node.flags = []
     node.start()
     node.cluster.await_ready()
 
@@ -60,6 +62,8 @@ def test_finalize(c):
     code, _, err = cli("cluster", "finalize", address=first.address)
     c.check("an absent member prevents the finalization", code == 1 and "is unreachable" in err, err)
     c.equal("and its hold remains", level(cluster), HELD)
+    status, body = post(first.address, "queues/q/pause-task", {"task": "t"})
+    c.check("a new feature still gets a definite error", status == 409, (status, body))
 
     holder.start()
     cluster.await_ready()
@@ -74,12 +78,12 @@ def test_finalize(c):
     cluster.stop()
 
 
-def rise(*flags):
+def rise(disk_mib=0):
     """Removes the hold of a single node that has one job. Returns the node, and the backups in its directory."""
-    cluster = held_cluster(1)
+    cluster = held_cluster(1, disk_mib)
     node = cluster.nodes[0]
     cluster.must("run", "true")
-    restart(node, *flags)
+    restart(node)
     wait_for(lambda: level(cluster) == FEATURE_LEVEL, 20, 0.1)
     node.kill(signal.SIGTERM)
     return node, list(pathlib.Path(node.data_dir).glob("*.backup*"))
@@ -94,11 +98,13 @@ def test_backup(c):
 
 
 def test_no_room(c):
-    reserve = min(shutil.disk_usage(Cluster(1, start=False).directory).free * 3 // 4, 1 << 40)
-    node, files = rise("--storage.reserve_bytes", f"{reserve >> 20}MiB")
+    node, files = rise(disk_mib=400)  # The default reserve is 256 MiB.
     c.equal("without room, no file remains", files, [])
     c.check("and the log reports that", "ERROR raising the feature level without a backup" in node.log(), node.log())
 
 
 if __name__ == "__main__":
+    if not os.environ.get("CHRONOS_TEST_MOUNTS"):
+        os.environ["CHRONOS_TEST_MOUNTS"] = "private"
+        checks.restart_in_namespaces("--mount")
     checks.run(test_finalize, test_backup, test_no_room)
