@@ -31,12 +31,11 @@ struct comparison {
 
 /* ---- waiting for jobs ------------------------------------------------------------------------ */
 
-static void on_events(void *arg, struct rpc_stream *s, struct slice message) {
+static void on_events(void *arg, _unused_ struct rpc_stream *s, struct slice message) {
     Chronos__V1__WatchJobsResponse *m =
         chronos__v1__watch_jobs_response__unpack(NULL, message.len, message.data);
     struct comparison *c = arg;
 
-    (void) s;
     c->watching = true;
     c->failed = c->failed || !m;
     for (size_t i = 0; m && i < m->n_events; i++) {
@@ -50,11 +49,10 @@ static void on_events(void *arg, struct rpc_stream *s, struct slice message) {
     chronos__v1__watch_jobs_response__free_unpacked(m, NULL);
 }
 
-static void on_end(void *arg, struct rpc_stream *s, const struct rpc_result *res) {
+static void on_end(void *arg, _unused_ struct rpc_stream *s,
+                   _unused_ const struct rpc_result *res) {
     struct comparison *c = arg;
 
-    (void) s;
-    (void) res;
     c->watch = NULL;
 }
 

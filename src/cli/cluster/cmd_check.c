@@ -63,10 +63,8 @@ static char *plain(const char *text) {
     return line;
 }
 
-static void add(struct check *c, enum status status, const char *about, const char *fmt, ...)
-    _printf_(4, 5);
-
-static void add(struct check *c, enum status status, const char *about, const char *fmt, ...) {
+_printf_(4, 5) static void add(struct check *c, enum status status, const char *about,
+                               const char *fmt, ...) {
     char text[2048];
     va_list ap;
 
@@ -207,10 +205,9 @@ static void look_at_all(struct check *c) {
 static void look_at_verdict(struct check *c,
                             const Chronos__V1__GetClusterStatusResponse *received) {
     Chronos__V1__GetClusterStatusResponse s = *received;
-    _cleanup_(arena_done) struct arena a = {0};
+    _cleanup_(arena_done) struct arena a = {.max_bytes = SIZE_MAX};
     struct verdict storage;
 
-    arena_init(&a, SIZE_MAX);
     must_do(alarms_upgrade(&s, cli_now_ms(), &a) ? 0 : -ENOMEM);
     if (!s.verdict) /* the node is older */
         verdict_attach(&storage, &s);

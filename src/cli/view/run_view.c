@@ -19,10 +19,8 @@
 #define FRAME_COLUMNS_MIN 72 /* at this width, the table never continues a row on another line */
 #define FRAME_OTHER_ROWS 4   /* the summary, the titles, the note on omitted steps and the cursor */
 
-static void print_line(FILE *out, const char *fmt, ...) _printf_(2, 3);
-
 /* Prints one line with its control characters escaped. */
-static void print_line(FILE *out, const char *fmt, ...) {
+_printf_(2, 3) static void print_line(FILE *out, const char *fmt, ...) {
     _cleanup_(freep) char *line = NULL;
     char raw[2 * DETAILS_BYTES];
     va_list ap;

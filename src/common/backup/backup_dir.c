@@ -224,11 +224,10 @@ struct rotation {
     unsigned removed;
 };
 
-static void collect(void *arg, int fd, const char *file, const struct backup_name *n) {
+static void collect(void *arg, _unused_ int fd, _unused_ const char *file,
+                    const struct backup_name *n) {
     struct rotation *t = arg;
 
-    (void) fd;
-    (void) file;
     if (n->number == t->newest->number)
         return;
     if (ARRAY_RESERVE(t->numbers, t->cap, t->count + 1) < 0)

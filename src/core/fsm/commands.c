@@ -77,14 +77,13 @@ static void summarize_set_notifier(const union record_item *o, char *out, size_t
 /* ---- checks of nested fields ----------------------------------------------------------------- */
 
 /* Checks that the attempts listed in a worker's registration can be decoded. */
-static int check_register_worker(const union record_item *o, struct slice item,
+static int check_register_worker(_unused_ const union record_item *o, struct slice item,
                                  struct command_check *c) {
     struct wire_reader r = wire_reader_of(item);
     struct item_held held;
     struct wire_field f;
     int res;
 
-    (void) o;
     while ((res = wire_next(&r, &f)) == 0) {
         c->offset = wire_offset(&r);
         if ((f.number == FIELD_REGISTER_WORKER_ITEM_HELD ||
@@ -95,22 +94,20 @@ static int check_register_worker(const union record_item *o, struct slice item,
     return res < 0 ? res : 0;
 }
 
-static int check_put_schedule(const union record_item *o, struct slice item,
+static int check_put_schedule(const union record_item *o, _unused_ struct slice item,
                               struct command_check *c) {
     struct item_handover h;
 
-    (void) item;
     return record_decode(&record_shape_handover, o->put_schedule.handover, &h, &c->offset);
 }
 
-static int check_process_ticks(const union record_item *o, struct slice item,
+static int check_process_ticks(_unused_ const union record_item *o, struct slice item,
                                struct command_check *c) {
     struct wire_reader r = wire_reader_of(item);
     struct item_tick tick;
     struct wire_field f;
     int res;
 
-    (void) o;
     while ((res = wire_next(&r, &f)) == 0) {
         c->offset = wire_offset(&r);
         if (f.number != FIELD_SCHEDULE_TICKS_TICKS)
@@ -130,14 +127,13 @@ static int check_process_ticks(const union record_item *o, struct slice item,
 
 /* Checks the encoding of the tick times of a manual run. Protobuf allows a repeated number to be
  * either packed or unpacked, so both forms are accepted. */
-static int check_run_schedule(const union record_item *o, struct slice item,
+static int check_run_schedule(_unused_ const union record_item *o, struct slice item,
                               struct command_check *c) {
     struct wire_reader r = wire_reader_of(item);
     struct wire_field f;
     uint64_t v;
     int res;
 
-    (void) o;
     while ((res = wire_next(&r, &f)) == 0) {
         struct wire_reader numbers;
 
@@ -155,34 +151,30 @@ static int check_run_schedule(const union record_item *o, struct slice item,
     return res < 0 ? res : 0;
 }
 
-static int check_record_host_ticks(const union record_item *o, struct slice item,
+static int check_record_host_ticks(const union record_item *o, _unused_ struct slice item,
                                    struct command_check *c) {
     struct item_update result;
 
-    (void) item;
     return record_decode(&record_shape_update, o->record_host_ticks.result, &result, &c->offset);
 }
 
-static int check_set_access(const union record_item *o, struct slice item,
+static int check_set_access(const union record_item *o, _unused_ struct slice item,
                             struct command_check *c) {
     struct record_token t;
 
-    (void) item;
     return record_decode(&record_shape_token, o->set_access.token, &t, &c->offset);
 }
 
-static int check_set_notifier(const union record_item *o, struct slice item,
+static int check_set_notifier(const union record_item *o, _unused_ struct slice item,
                               struct command_check *c) {
     struct record_notifier n;
 
-    (void) item;
     return record_decode(&record_shape_notifier, o->set_notifier.notifier, &n, &c->offset);
 }
 
 #define check_set_first_level check_set_feature_level
-static int check_set_feature_level(const union record_item *o, struct slice item,
+static int check_set_feature_level(const union record_item *o, _unused_ struct slice item,
                                    struct command_check *c) {
-    (void) item;
     if (o->set_feature_level.level <= FSM_FEATURE_LEVEL_MAX)
         return 0;
     errtext_set(c->err, "SetFeatureLevel %" PRIu32 ": this program supports levels up to %d",

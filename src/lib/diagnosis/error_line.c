@@ -32,10 +32,6 @@ __extension__ static const uint8_t classes[256] = {
     [0x80 ... 0xff] = NOT_ASCII | NOT_HEX,
 };
 
-static bool starts_with(struct slice s, const char *text) {
-    return s.len >= strlen(text) && memcmp(s.data, text, strlen(text)) == 0;
-}
-
 static bool ends_with(struct slice s, const char *text) {
     return s.len >= strlen(text) && memcmp(s.data + s.len - strlen(text), text, strlen(text)) == 0;
 }
@@ -144,7 +140,7 @@ static struct slice message_line(struct slice message, char *out, size_t bytes) 
 static bool precedes_validation_detail(struct slice output, size_t end) {
     struct slice next = slice_of(output.data + end, output.len - end);
 
-    return starts_with(next, "\n  ") && (find(next, " [type=") || find(next, " (type="));
+    return slice_starts_with(next, "\n  ") && (find(next, " [type=") || find(next, " (type="));
 }
 
 /* Returns @line without its indentation and @marker, if it starts with both. Otherwise returns
@@ -152,9 +148,9 @@ static bool precedes_validation_detail(struct slice output, size_t end) {
 static struct slice without_margin(struct slice line, const char *marker) {
     struct slice rest = line;
 
-    while (starts_with(rest, " "))
+    while (slice_starts_with(rest, " "))
         rest = slice_of(rest.data + 1, rest.len - 1);
-    if (rest.len == line.len || !starts_with(rest, marker))
+    if (rest.len == line.len || !slice_starts_with(rest, marker))
         return line;
     return slice_of(rest.data + strlen(marker), rest.len - strlen(marker));
 }
@@ -269,11 +265,12 @@ static bool is_code(struct slice previous, const struct word *w, struct slice re
     const struct slice after = slice_of(rest.data + w->text.len, rest.len - w->text.len);
 
     /* botocore: "An error occurred (NoSuchKey) when calling the ListObjectsV2 operation" */
-    if (starts_with(after, ") when calling ") ||
-        (starts_with(after, " operation") && is_word(previous, "the")))
+    if (slice_starts_with(after, ") when calling ") ||
+        (slice_starts_with(after, " operation") && is_word(previous, "the")))
         return true;
-    if (w->text.len == 9 && (starts_with(w->text, "ORA-") || starts_with(w->text, "PLS-") ||
-                             starts_with(w->text, "TNS-")))
+    if (w->text.len == 9 &&
+        (slice_starts_with(w->text, "ORA-") || slice_starts_with(w->text, "PLS-") ||
+         slice_starts_with(w->text, "TNS-")))
         return true;
     if (w->text.len == 5 && is_word(previous, "sqlstate"))
         return true;
@@ -293,9 +290,9 @@ static size_t path_bytes(struct slice rest) {
     static const char retries[] = "(reached max retries";
     size_t n = 0;
 
-    if (starts_with(rest, retries))
+    if (slice_starts_with(rest, retries))
         return strlen(retries);
-    if (rest.data[0] == '?' || starts_with(rest, "/tmp/") || starts_with(rest, ":aws:"))
+    if (rest.data[0] == '?' || slice_starts_with(rest, "/tmp/") || slice_starts_with(rest, ":aws:"))
         while (n < rest.len && rest.data[n] > ' ' && rest.data[n] != '\'' && rest.data[n] != '"')
             n++;
     return n;

@@ -42,10 +42,6 @@ static int refuse(const struct composer *c, const char *what, const char *why) {
     return yaml_tree_refuse(c->tree, &at, what, why);
 }
 
-static struct slice key_of(const char *text) {
-    return slice_of(text, strlen(text));
-}
-
 /* ---- merge keys ------------------------------------------------------------------------------ */
 
 static bool is_merge_key(const yaml_node_t *n) {
@@ -60,7 +56,7 @@ static int note_keys(struct yaml_tree *t, const yaml_node_t *n, struct bytesmap 
          p++) {
         const char *key = yaml_tree_text(yaml_tree_node(t, p->key));
 
-        if (key && bytesmap_put(keys, key_of(key), t) < 0)
+        if (key && bytesmap_put(keys, slice_of_text(key), t) < 0)
             return -ENOMEM;
     }
     return 0;
@@ -75,7 +71,7 @@ static int inherit(struct yaml_tree *t, int to, const yaml_node_t *from, struct 
          p < from->data.mapping.pairs.top; p++) {
         const char *key = yaml_tree_text(yaml_tree_node(t, p->key));
 
-        if (key && bytesmap_get(keys, key_of(key)))
+        if (key && bytesmap_get(keys, slice_of_text(key)))
             continue;
         if (!yaml_document_append_mapping_pair(&t->document, to, p->key, p->value))
             return -ENOMEM;
@@ -162,9 +158,9 @@ static int begin_node(struct composer *c, int id, const yaml_char_t *anchor,
     l->anchor = arena_zalloc(&c->arena, sizeof(*l->anchor));
     if (!name || !l->anchor)
         return -ENOMEM;
-    if (bytesmap_get(&c->anchors, key_of(name)))
+    if (bytesmap_get(&c->anchors, slice_of_text(name)))
         return refuse(c, name, "this anchor (&) is defined twice; anchor names must be unique");
-    return bytesmap_put(&c->anchors, key_of(name), l->anchor);
+    return bytesmap_put(&c->anchors, slice_of_text(name), l->anchor);
 }
 
 static int end_node(struct composer *c, size_t text_bytes) {
@@ -182,7 +178,7 @@ static int end_node(struct composer *c, size_t text_bytes) {
 }
 
 static int take_alias(struct composer *c, const char *name) {
-    const struct anchor *a = bytesmap_get(&c->anchors, key_of(name));
+    const struct anchor *a = bytesmap_get(&c->anchors, slice_of_text(name));
 
     if (c->plain)
         return refuse(c, "the file", "anchors, aliases and tags are not allowed here");

@@ -1,5 +1,6 @@
 #include "lib/yaml/yaml_tree.h"
 
+#include "base/words.h"
 #include "lib/codec/json_valid.h"
 
 #include "lib/yaml/yaml_compose.h"
@@ -163,14 +164,10 @@ const char *yaml_tree_text(const yaml_node_t *n) {
 }
 
 bool yaml_tree_is_null(const yaml_node_t *n) {
-    static const char *const words[] = {"~", "null", "Null", "NULL"};
     const char *text = yaml_tree_text(n);
 
-    for (size_t i = 0;
-         text && n->data.scalar.style == YAML_PLAIN_SCALAR_STYLE && i < ARRAY_LEN(words); i++)
-        if (strcmp(text, words[i]) == 0)
-            return true;
-    return false;
+    return text && n->data.scalar.style == YAML_PLAIN_SCALAR_STYLE &&
+           words_have("~ null Null NULL", ' ', text, strlen(text));
 }
 
 bool yaml_tree_is_repeated(const struct yaml_tree *t, const yaml_node_t *mapping,

@@ -54,10 +54,7 @@ static int bio_write(BIO *b, const char *data, int len) {
     return t->out && buf_append(t->out, data, (size_t) len) == 0 ? len : -1;
 }
 
-static long bio_ctrl(BIO *b, int what, long number, void *arg) {
-    (void) b;
-    (void) number;
-    (void) arg;
+static long bio_ctrl(_unused_ BIO *b, int what, _unused_ long number, _unused_ void *arg) {
     return what == BIO_CTRL_FLUSH;
 }
 
@@ -111,13 +108,11 @@ static int load_ca(SSL_CTX *ssl, const struct tls_context *c, struct errtext *e)
 
 /* Selects HTTP/2 by ALPN if the client offers it, and otherwise HTTP/1.1. Fails the handshake if
  * the client offers neither. */
-static int on_protocols(SSL *ssl, const unsigned char **out, unsigned char *out_len,
-                        const unsigned char *in, unsigned in_len, void *arg) {
+static int on_protocols(_unused_ SSL *ssl, const unsigned char **out, unsigned char *out_len,
+                        const unsigned char *in, unsigned in_len, _unused_ void *arg) {
     static const unsigned char ours[] = "\x02h2\x08http/1.1";
     unsigned char *chosen = NULL;
 
-    (void) ssl;
-    (void) arg;
     if (SSL_select_next_proto(&chosen, out_len, ours, sizeof(ours) - 1, in, in_len) !=
         OPENSSL_NPN_NEGOTIATED)
         return SSL_TLSEXT_ERR_ALERT_FATAL;

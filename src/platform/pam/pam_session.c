@@ -23,8 +23,7 @@ struct pam_session {
 
 /* There is no user to answer a prompt. */
 static int converse(int count, const struct pam_message **messages, struct pam_response **ret,
-                    void *arg) {
-    (void) arg;
+                    _unused_ void *arg) {
     for (int i = 0; i < count; i++)
         if (messages[i]->msg_style != PAM_TEXT_INFO && messages[i]->msg_style != PAM_ERROR_MSG)
             return PAM_CONV_ERR;

@@ -96,10 +96,9 @@ static void refuse_memory(struct rpc_call *rpc, struct api_served *served) {
 
 static api_handler start;
 
-static void on_fresh(void *arg, enum replica_status status, uint64_t index) {
+static void on_fresh(void *arg, enum replica_status status, _unused_ uint64_t index) {
     struct api_call *call = arg;
 
-    (void) index;
     if (!api_resume(call))
         return;
     if (status != REPLICA_OK) {
@@ -316,26 +315,23 @@ static void on_call(void *ctx, struct rpc_call *rpc, struct slice request) {
         refuse_memory(rpc, served);
 }
 
-static void on_message(void *ctx, struct rpc_call *rpc, struct slice message, bool end) {
+static void on_message(_unused_ void *ctx, struct rpc_call *rpc, struct slice message, bool end) {
     struct api_call *call = rpc_call_user(rpc);
 
-    (void) ctx;
     if (call && !call->ended)
         call->on_message(call, message, end);
 }
 
-static void on_writable(void *ctx, struct rpc_call *rpc) {
+static void on_writable(_unused_ void *ctx, struct rpc_call *rpc) {
     struct api_call *call = rpc_call_user(rpc);
 
-    (void) ctx;
     if (call)
         api_call_writable(call);
 }
 
-static void on_gone(void *ctx, struct rpc_call *rpc) {
+static void on_gone(_unused_ void *ctx, struct rpc_call *rpc) {
     struct api_call *call = rpc_call_user(rpc);
 
-    (void) ctx;
     if (call)
         api_call_gone(call);
 }

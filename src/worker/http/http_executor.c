@@ -305,8 +305,7 @@ static void kill_attempt(struct attempt *base, enum keeper_cause cause) {
         a->deadline = mono_add_ms(a->deadline, CANCEL_MS);
 }
 
-static void stop(struct attempt *a, enum keeper_cause cause, uint64_t grace_ms_max) {
-    (void) grace_ms_max;
+static void stop(struct attempt *a, enum keeper_cause cause, _unused_ uint64_t grace_ms_max) {
     kill_attempt(a, cause);
 }
 

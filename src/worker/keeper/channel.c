@@ -170,10 +170,8 @@ static int open_listener(struct keeper *k) {
         return -errno;
     (void) unlinkat(KEEPER_DATA_FD, name, 0);
     if (bind(fd, (struct sockaddr *) &a, sizeof(a)) < 0 || listen(fd, 1) < 0) {
-        int r = -errno;
-
-        (void) close(fd);
-        return r;
+        files_close(&fd);
+        return -errno;
     }
     k->listener = fd;
     return 0;

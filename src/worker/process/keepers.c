@@ -10,7 +10,6 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
-#include <string.h>
 #include <sys/mman.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -220,10 +219,8 @@ int keepers_connect(const struct keepers *k, const char *key, int *ret_channel) 
     if (fd < 0)
         return -errno;
     if (connect(fd, (struct sockaddr *) &a, sizeof(a)) < 0) {
-        int r = -errno;
-
-        (void) close(fd);
-        return r;
+        files_close(&fd);
+        return -errno;
     }
     *ret_channel = fd;
     return 0;

@@ -83,10 +83,9 @@ static struct tracked *find(struct look *k, const char *name, const char *subjec
 }
 
 bool alarms_is_notified(struct replica *r, enum alarm_kind kind) {
-    _cleanup_(arena_done) struct arena arena = {0};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_ARENA_BYTES_MAX};
     Chronos__Internal__V1__AlarmsRecord *notified;
 
-    arena_init(&arena, LOOK_ARENA_BYTES_MAX);
     if (fsm_read_alarms(replica_fsm(r), &arena, &notified) != 0)
         return false;
     for (size_t i = 0; i < notified->n_alarms; i++)

@@ -31,16 +31,14 @@ static void iterate(struct replica *r) {
     for (const struct fsm_notifier *n = fsm_notifier_first(f); n && !replica_is_leader(r);
          n = n->following) {
         Chronos__Internal__V1__NotifierRecord *rec;
-        struct arena a;
+        _cleanup_(arena_done) struct arena a = {.max_bytes = ARENA_BYTES_MAX};
 
-        arena_init(&a, ARENA_BYTES_MAX);
         if (fsm_read_notifier(f, n->number, &a, &rec) == 0 &&
             rec->format == CHRONOS__V1__NOTIFIER_FORMAT__NOTIFIER_FORMAT_EMAIL)
             alarm_set(&m->alarm, ALARM_MAIL_SERVER, n->name,
                       "this node has no mail server, so notifier %s fails if the node becomes the "
                       "leader",
                       n->name);
-        arena_done(&a);
     }
 }
 

@@ -68,12 +68,11 @@ static void answer(struct replica *r, const struct beat *x) {
     replica_tell_peer(r, x->node, FIELD_BEAT_ACK, &ack.base);
 }
 
-static void on_confirmed(void *arg, enum replica_status status, uint64_t index) {
+static void on_confirmed(void *arg, enum replica_status status, _unused_ uint64_t index) {
     struct replica *r = arg;
     struct beats *b = beats_of(r);
     size_t asked = b->asked;
 
-    (void) index;
     b->asked = 0;
     /* The leadership check is a linearizable read. If the term has changed, another leader may have
      * confirmed that read, so it proves nothing about this node. */

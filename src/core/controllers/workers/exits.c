@@ -92,9 +92,8 @@ static struct mono deadline(const struct replica *r) {
     return exits_of(r)->count > 0 ? exits_of(r)->repeat_at : MONO_NEVER;
 }
 
-static void on_message(struct replica *r, uint64_t from,
+static void on_message(struct replica *r, _unused_ uint64_t from,
                        const Chronos__Internal__V1__PeerMessage *m) {
-    (void) from;
     for (size_t i = 0; i < m->n_worker_beats; i++)
         if (m->worker_beats[i]->exited && replica_is_leader(r))
             exits_add(r, m->worker_beats[i]->worker_id, m->worker_beats[i]->incarnation);

@@ -73,9 +73,8 @@ void progress_report(struct replica *r, const char *worker_id,
     }
 }
 
-static void on_message(struct replica *r, uint64_t from,
+static void on_message(struct replica *r, _unused_ uint64_t from,
                        const Chronos__Internal__V1__PeerMessage *m) {
-    (void) from;
     for (size_t i = 0; i < m->n_progress; i++)
         (void) store(r, m->progress[i], NULL);
 }

@@ -433,10 +433,9 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
         worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
 }
 
-static void formed(void *arg, enum replica_status status, uint64_t index) {
+static void formed(void *arg, enum replica_status status, _unused_ uint64_t index) {
     struct worker_session *s = arg;
 
-    (void) index;
     s->proposals_in_flight--;
     if (s->detached || s->state != SESSION_REGISTERING)
         worker_session_unref(s);

@@ -27,8 +27,7 @@ static bool makes_admin(const struct item_set_access *s) {
 
 static bool name_taken(const struct fsm *f, const struct apply *a, struct slice name) {
     for (const struct fsm_token *t = f->tokens.first; t; t = t->next)
-        if (strlen(t->name) == name.len && memcmp(t->name, name.data, name.len) == 0 &&
-            fsm_token_good(f, t, a->now_ms))
+        if (slice_is(name, t->name) && fsm_token_good(f, t, a->now_ms))
             return true;
     return false;
 }

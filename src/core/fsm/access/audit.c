@@ -127,8 +127,7 @@ static void of_set_queue(const union record_item *i, struct object *ret) {
     ret->detail = text_cut(i->set_queue.task, FSM_AUDIT_OBJECT_BYTES_MAX);
 }
 
-static void of_retention(const union record_item *i, struct object *ret) {
-    (void) i;
+static void of_retention(_unused_ const union record_item *i, struct object *ret) {
     ret->kind = "retention";
 }
 

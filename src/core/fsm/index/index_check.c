@@ -71,10 +71,9 @@ static uint64_t count_failures(struct kv_iter *it) {
     return n;
 }
 
-static int count_unfinished(void *ctx, struct slice key, struct slice value) {
+static int count_unfinished(void *ctx, _unused_ struct slice key, struct slice value) {
     struct index_terms t;
 
-    (void) key;
     index_terms(value, &t);
     ASSERT(t.unfinished);
     ++*(uint64_t *) ctx;

@@ -7,11 +7,11 @@ static void take(int64_t *rule, int64_t value, struct fsm_result *res) {
     *rule = value != 0 ? value : *rule;
 }
 
-int apply_set_retention(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
+int apply_set_retention(struct fsm *f, _unused_ struct apply *a, const void *item,
+                        struct fsm_result *res) {
     struct record_retention *t = &f->retention.rules;
     const struct record_retention *s = item;
 
-    (void) a;
     if (!retention_rules_ok(s))
         return refuse(res, "a rule is below -1");
     take(&t->ended_ms, s->ended_ms, res);

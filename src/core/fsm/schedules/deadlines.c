@@ -331,9 +331,7 @@ static int change_all(struct change *c, int (*each)(struct change *c, struct run
     return stays < 0 ? stays : rc < 0 ? ERR_CORRUPT : 0;
 }
 
-static int stay(struct change *c, struct run_deadlines *x) {
-    (void) c;
-    (void) x;
+static int stay(_unused_ struct change *c, _unused_ struct run_deadlines *x) {
     return 1;
 }
 

@@ -333,15 +333,13 @@ int notices_unreported(struct fsm *f, struct apply *a) {
     return notices_health(f, a, &c);
 }
 
-static bool is_unreported(const struct fsm_schedule *s, const void *arg) {
-    (void) arg;
+static bool is_unreported(const struct fsm_schedule *s, _unused_ const void *arg) {
     return s->unreported;
 }
 
-static int report(struct fsm *f, struct apply *a, const void *arg) {
+static int report(struct fsm *f, struct apply *a, _unused_ const void *arg) {
     int r = notices_unreported(f, a);
 
-    (void) arg;
     return r == 0 && f->work->rec.report == REPORT_SENT ? schedule_store(f, a, FSM_SCHEDULE_STATE)
                                                         : r;
 }

@@ -288,8 +288,7 @@ static bool is_rate_limited(const struct fsm *f, const struct apply *a) {
     return false;
 }
 
-static bool has_concurrency_limit(const struct fsm_queue *q, int64_t now_ms) {
-    (void) now_ms;
+static bool has_concurrency_limit(const struct fsm_queue *q, _unused_ int64_t now_ms) {
     return q->limits.max_running > 0 || q->limits.max_running_per_key > 0;
 }
 

@@ -522,10 +522,9 @@ enum access_verdict access_check_page(struct page_call *p, const struct page *pa
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-static void on_confirmed(void *arg, enum replica_status status, uint64_t index) {
+static void on_confirmed(void *arg, enum replica_status status, _unused_ uint64_t index) {
     struct api *a = arg;
 
-    (void) index;
     a->access->asking = false;
     if (status == REPLICA_OK)
         access_confirm(a, a->access->asked);

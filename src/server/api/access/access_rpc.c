@@ -259,13 +259,12 @@ Chronos__V1__Token *access_view_of(const struct api *a, const struct fsm_token *
                : NULL;
 }
 
-static void list(struct api_call *call, void *request) {
+static void list(struct api_call *call, _unused_ void *request) {
     Chronos__V1__ListTokensResponse resp = CHRONOS__V1__LIST_TOKENS_RESPONSE__INIT;
     const struct api *a = call->api;
     const struct fsm *f = replica_fsm(a->replica);
     struct arena *arena = &call->api->scratch;
 
-    (void) request;
     resp.tokens = arena_alloc(arena, FSM_TOKENS_MAX * sizeof(*resp.tokens));
     for (const struct fsm_token *t = fsm_token_first(f); resp.tokens && t; t = t->next) {
         ASSERT(resp.n_tokens < FSM_TOKENS_MAX);
@@ -282,12 +281,11 @@ static void list(struct api_call *call, void *request) {
     api_answer(call, &resp.base);
 }
 
-void handle_list_tokens(struct api_call *call, void *request) {
-    (void) request;
+void handle_list_tokens(struct api_call *call, _unused_ void *request) {
     api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, list);
 }
 
-void handle_get_caller(struct api_call *call, void *request) {
+void handle_get_caller(struct api_call *call, _unused_ void *request) {
     Chronos__V1__GetCallerResponse resp = CHRONOS__V1__GET_CALLER_RESPONSE__INIT;
     const struct fsm *f = replica_fsm(call->api->replica);
     const struct fsm_session *session = fsm_session_find(f, slice_of_text(call->token_id));
@@ -296,7 +294,6 @@ void handle_get_caller(struct api_call *call, void *request) {
     const size_t count = session ? fsm_login_rules(f, rules) : 0;
     char *names[FSM_LOGIN_RULES_MAX];
 
-    (void) request;
     resp.closed = fsm_access(f) == FSM_ACCESS_TOKENS;
     resp.login_rules = names;
     for (size_t i = 0; i < count; i++)
@@ -397,7 +394,7 @@ static void on_closed(struct api_call *call, const struct replica_proposed *res)
     explicit_bzero(text, sizeof(text));
 }
 
-static void close_cluster(struct api_call *call, void *request) {
+static void close_cluster(struct api_call *call, _unused_ void *request) {
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
     Chronos__Internal__V1__TokenRecord rec = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
     struct fsm *f = replica_fsm(call->api->replica);
@@ -405,7 +402,6 @@ static void close_cluster(struct api_call *call, void *request) {
     bool has_admin = false, name_is_free = true;
     struct new_token *t;
 
-    (void) request;
     for (const struct fsm_token *x = fsm_token_first(f); x; x = x->next) {
         if (!fsm_token_good(f, x, now_ms))
             continue;
@@ -427,8 +423,7 @@ static void close_cluster(struct api_call *call, void *request) {
     propose_token(call, t, &body, on_closed);
 }
 
-void handle_close_cluster(struct api_call *call, void *request) {
-    (void) request;
+void handle_close_cluster(struct api_call *call, _unused_ void *request) {
     api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, close_cluster);
 }
 
@@ -443,10 +438,9 @@ static void on_opened(struct api_call *call, const struct replica_proposed *res)
     api_answer(call, &resp.base);
 }
 
-void handle_open_cluster(struct api_call *call, void *request) {
+void handle_open_cluster(struct api_call *call, _unused_ void *request) {
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
 
-    (void) request;
     body.access = FSM_ACCESS_OPEN;
     propose(call, &body, on_opened);
 }

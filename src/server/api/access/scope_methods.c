@@ -4,7 +4,6 @@
 
 #include "server/api/api_impl.h"
 #include "server/api/jobs/convert.h"
-#include "server/api/workflows/run_view.h"
 #include "server/api/validate/validate_schedule.h"
 #include "base/patterns.h"
 
@@ -24,9 +23,8 @@ static const char *text_of(const ProtobufCMessage *m, const char *name) {
     return *(const char *const *) member(m, name);
 }
 
-enum access_verdict scope_none(struct api_call *call, const ProtobufCMessage *request) {
-    (void) call;
-    (void) request;
+enum access_verdict scope_none(_unused_ struct api_call *call,
+                               _unused_ const ProtobufCMessage *request) {
     return ACCESS_YES;
 }
 
@@ -278,10 +276,9 @@ enum access_verdict scope_calendar(struct api_call *call, const ProtobufCMessage
 }
 
 /* The handler and the state machine check the secret's queues. */
-enum access_verdict scope_secret(struct api_call *call, const ProtobufCMessage *request) {
+enum access_verdict scope_secret(struct api_call *call, _unused_ const ProtobufCMessage *request) {
     const struct fsm_token *t = access_token(call);
 
-    (void) request;
     if (!access_is_scoped(t) || t->queues[0] != '\0')
         return ACCESS_YES;
     api_fail(call, RPC_PERMISSION_DENIED,

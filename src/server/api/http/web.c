@@ -137,11 +137,10 @@ static void call_method(struct api *a, struct rpc_call *rpc, const struct http_r
         run(w, m->route->service, m->route->method, w->parsed ? slice_of("", 0) : body);
 }
 
-static void on_page_fresh(void *arg, enum replica_status status, uint64_t index) {
+static void on_page_fresh(void *arg, enum replica_status status, _unused_ uint64_t index) {
     struct web_call *w = arg;
     const struct page *page = TAKE_PTR(w->page);
 
-    (void) index;
     if (w->rpc)
         (void) pages_answer(w->api, page, w->rpc,
                             status == REPLICA_OK ? PAGE_STATE_FRESH : PAGE_STATE_CUT_OFF);
@@ -194,10 +193,9 @@ void web_on_call(void *ctx, struct rpc_call *rpc, struct slice body) {
 
 /* ---- transport callbacks --------------------------------------------------------------------- */
 
-void web_on_writable(void *ctx, struct rpc_call *rpc) {
+void web_on_writable(_unused_ void *ctx, struct rpc_call *rpc) {
     struct web_call *w = rpc_call_user(rpc);
 
-    (void) ctx;
     if (!w)
         return;
     if (w->next == WEB_NOTHING) {
@@ -211,10 +209,9 @@ void web_on_writable(void *ctx, struct rpc_call *rpc) {
     web_wait_go_on(w);
 }
 
-void web_on_gone(void *ctx, struct rpc_call *rpc) {
+void web_on_gone(_unused_ void *ctx, struct rpc_call *rpc) {
     struct web_call *w = rpc_call_user(rpc);
 
-    (void) ctx;
     if (!w)
         return;
     if (w->call)

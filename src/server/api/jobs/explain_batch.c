@@ -16,10 +16,9 @@ static struct fsm *fsm_of(const struct explanation *x) {
 /* Reads the counts and flags of the batch @seq. Returns false if that fails. */
 static bool read_batch(struct explanation *x, uint64_t seq, struct record_batch *ret,
                        bool *ret_can_reopen) {
-    _cleanup_(arena_done) struct arena own = {0};
+    _cleanup_(arena_done) struct arena own = {.max_bytes = RECORD_ARENA_BYTES};
     struct record_job rec;
 
-    arena_init(&own, RECORD_ARENA_BYTES);
     if (fsm_read_job_flat(fsm_of(x), seq, &own, &rec) != 0)
         return false;
     *ret = fsm_batch_of(&rec);

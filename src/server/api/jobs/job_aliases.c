@@ -134,18 +134,14 @@ static void resolve_fields(struct resolver *x, ProtobufCMessage *m) {
     }
 }
 
-static bool mentions(struct slice request, const char *text) {
-    return request.len > 0 && memmem(request.data, request.len, text, strlen(text));
-}
-
 enum access_verdict job_aliases_resolve(struct api_call *call, ProtobufCMessage *request) {
     const Chronos__V1__SubmitJobsRequest *many = (const void *) request;
     const Chronos__V1__SubmitJobRequest *one = (const void *) request;
     struct resolver x = {.call = call, .verdict = ACCESS_YES};
     struct bytes *encoded;
 
-    if (!mentions(call->request, JOB_WEBHOOK_ID_PREFIX "j") &&
-        !mentions(call->request, CRON_RUN_PREFIX))
+    if (!slice_contains(call->request, JOB_WEBHOOK_ID_PREFIX "j") &&
+        !slice_contains(call->request, CRON_RUN_PREFIX))
         return ACCESS_YES;
     if (request->descriptor == &chronos__v1__submit_jobs_request__descriptor) {
         for (size_t i = 0; i < many->n_jobs; i++)

@@ -23,18 +23,16 @@ static void each(const struct api *a, struct metrics_text *t, put_row *put) {
 
 /* ---- event counters, on all nodes ------------------------------------------------------------ */
 
-static void put_submitted(const struct api *a, const struct fsm_tally *row, const char *queue,
-                          struct metrics_text *t) {
-    (void) a;
+static void put_submitted(_unused_ const struct api *a, const struct fsm_tally *row,
+                          const char *queue, struct metrics_text *t) {
     metrics_value(t, METRICS_LABELS("queue", queue), row->submitted);
 }
 
-static void put_finished(const struct api *a, const struct fsm_tally *row, const char *queue,
-                         struct metrics_text *t) {
+static void put_finished(_unused_ const struct api *a, const struct fsm_tally *row,
+                         const char *queue, struct metrics_text *t) {
     const ProtobufCEnumDescriptor *reasons = &chronos__v1__failure_reason__descriptor;
     char word[METRICS_WORD_BYTES];
 
-    (void) a;
     metrics_value(t, METRICS_LABELS("queue", queue, "outcome", "completed", "reason", ""),
                   row->completed);
     metrics_value(t, METRICS_LABELS("queue", queue, "outcome", "cancelled", "reason", ""),
@@ -47,8 +45,8 @@ static void put_finished(const struct api *a, const struct fsm_tally *row, const
                           row->failed[i]);
 }
 
-static void put_repeated(const struct api *a, const struct fsm_tally *row, const char *queue,
-                         struct metrics_text *t) {
+static void put_repeated(_unused_ const struct api *a, const struct fsm_tally *row,
+                         const char *queue, struct metrics_text *t) {
     static const char *const reasons[] = {
         [FSM_AGAIN_FAILED] = "failed",
         [FSM_AGAIN_LOST] = "worker_lost",
@@ -56,20 +54,17 @@ static void put_repeated(const struct api *a, const struct fsm_tally *row, const
         [FSM_AGAIN_SNOOZED] = "snoozed",
     };
 
-    (void) a;
     for (size_t i = 0; i < FSM_AGAIN_COUNT; i++)
         metrics_value(t, METRICS_LABELS("queue", queue, "reason", reasons[i]), row->again[i]);
 }
 
-static void put_wait(const struct api *a, const struct fsm_tally *row, const char *queue,
+static void put_wait(_unused_ const struct api *a, const struct fsm_tally *row, const char *queue,
                      struct metrics_text *t) {
-    (void) a;
     metrics_buckets(t, METRICS_LABELS("queue", queue), &row->wait, &buckets_long);
 }
 
-static void put_run(const struct api *a, const struct fsm_tally *row, const char *queue,
+static void put_run(_unused_ const struct api *a, const struct fsm_tally *row, const char *queue,
                     struct metrics_text *t) {
-    (void) a;
     metrics_buckets(t, METRICS_LABELS("queue", queue), &row->run, &buckets_long);
 }
 
@@ -155,9 +150,8 @@ static void put_demand(const struct api *a, const struct metrics_schedules *all,
 
 /* ---- gauges, on the leader only -------------------------------------------------------------- */
 
-static void put_states(const struct api *a, const struct fsm_tally *row, const char *queue,
+static void put_states(_unused_ const struct api *a, const struct fsm_tally *row, const char *queue,
                        struct metrics_text *t) {
-    (void) a;
     metrics_value(t, METRICS_LABELS("queue", queue, "state", "pending"), row->ready);
     metrics_value(t, METRICS_LABELS("queue", queue, "state", "held"), row->pending - row->ready);
     metrics_value(t, METRICS_LABELS("queue", queue, "state", "running"), row->running);

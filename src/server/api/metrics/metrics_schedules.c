@@ -67,10 +67,9 @@ static void add_queues_of(const struct fsm *f, struct metrics_schedules *all,
 
 void metrics_schedules_read(struct api *a, struct metrics_schedules *all) {
     struct fsm *f = replica_fsm(a->replica);
-    struct arena arena;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_BYTES_MAX};
 
     add_queue(f, all, SCHEMA_JOB_SPEC_QUEUE_DEFAULT);
-    arena_init(&arena, RECORD_BYTES_MAX);
     for (const struct fsm_schedule *s = fsm_schedule_first(f);
          s && all->count < a->o.metric_schedules_max; s = s->next) {
         struct metrics_schedule *out = &all->items[all->count];
@@ -87,7 +86,6 @@ void metrics_schedules_read(struct api *a, struct metrics_schedules *all) {
         add_queues_of(f, all, rec, &arena);
         all->count++;
     }
-    arena_done(&arena);
 }
 
 void metrics_schedules_write(struct api *a, const struct metrics_schedules *all,

@@ -357,7 +357,7 @@ static bool add_queue_rules(struct api_call *call, Chronos__V1__ListNotifiersRes
     return all;
 }
 
-void handle_list_notifiers(struct api_call *call, void *request) {
+void handle_list_notifiers(struct api_call *call, _unused_ void *request) {
     Chronos__V1__ListNotifiersResponse resp = CHRONOS__V1__LIST_NOTIFIERS_RESPONSE__INIT;
     Chronos__V1__Notifier *all[FSM_NOTIFIERS_MAX];
     struct api *a = call->api;
@@ -365,7 +365,6 @@ void handle_list_notifiers(struct api_call *call, void *request) {
     struct slice rule = fsm_notify_rule(f);
     int r = 0;
 
-    (void) request;
     resp.notifiers = all;
     resp.has_mail_server = replica_env(a->replica)->sender.has_mail_server;
     for (const struct fsm_notifier *n = fsm_notifier_first(f); r == 0 && n; n = n->following) {

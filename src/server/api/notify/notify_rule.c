@@ -1,5 +1,6 @@
 #include "server/api/notify/notify_rule.h"
 
+#include "base/words.h"
 #include "server/api/api_impl.h"
 #include "server/api/validate/validate_job.h"
 
@@ -9,13 +10,8 @@
 STATIC_ASSERT(FSM_ALARMS_LEVEL == FSM_CRON_LEVEL, "one level has the events alarm and output");
 
 static bool is_event(const char *word) {
-    static const char *const words[] = {"broken",   "fixed", "missed", "late", "long",
-                                        "finished", "alarm", "output", "none"};
-
-    for (size_t i = 0; i < ARRAY_LEN(words); i++)
-        if (strcmp(words[i], word) == 0)
-            return true;
-    return false;
+    return words_have("broken fixed missed late long finished alarm output none", ' ', word,
+                      strlen(word));
 }
 
 /* Returns true if the rule in the request's @field may have the event @word at index @i. Otherwise

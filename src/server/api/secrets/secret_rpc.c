@@ -326,7 +326,7 @@ void handle_delete_secret(struct api_call *call, void *request) {
 
 /* ---- ListSecrets ----------------------------------------------------------------------------- */
 
-void handle_list_secrets(struct api_call *call, void *request) {
+void handle_list_secrets(struct api_call *call, _unused_ void *request) {
     Chronos__V1__ListSecretsResponse resp = CHRONOS__V1__LIST_SECRETS_RESPONSE__INIT;
     Chronos__V1__SecretKey *keys[FSM_SECRET_KEYS_MAX];
     uint64_t ids[FSM_SECRET_KEYS_MAX];
@@ -335,7 +335,6 @@ void handle_list_secrets(struct api_call *call, void *request) {
     const bool has_queues = !access_is_scoped(t) || t->queues[0];
     bool ok;
 
-    (void) request;
     resp.keys = keys;
     resp.secrets = arena_alloc(&call->api->scratch, FSM_SECRETS_MAX * sizeof(*resp.secrets));
     ok = resp.secrets;

@@ -307,14 +307,13 @@ static void on_cancelled(struct api_call *call, const struct replica_proposed *r
 
 /* One command cancels all steps, so none of them can start in between. Downstream steps come first,
  * so that they are cancelled and not skipped. */
-static void cancel(struct api_call *call, void *request) {
+static void cancel(struct api_call *call, _unused_ void *request) {
     Chronos__Internal__V1__CancelJob body = CHRONOS__INTERNAL__V1__CANCEL_JOB__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(CANCEL_JOB, cancel_job, &body);
     Chronos__Internal__V1__CancelJobItem items[STEP_GRAPH_MAX], *pointers[STEP_GRAPH_MAX];
     struct run_record record;
     Chronos__V1__Run *run = read_run(call, &record);
 
-    (void) request;
     if (!run)
         return;
     for (size_t i = record.count; i > 0; i--) {
