@@ -12,9 +12,8 @@ static int run_enable(void *values, _unused_ char **rest, _unused_ size_t rest_c
     const Chronos__V1__CloseClusterRequest req = CHRONOS__V1__CLOSE_CLUSTER_REQUEST__INIT;
     const struct cli_common *common = values;
     _cleanup_(cli_reply_freep) Chronos__V1__CloseClusterResponse *res = NULL;
-    int r;
+    int r = cli_request(common, "auth enable", &req.base, &res);
 
-    r = cli_request(common, "auth enable", &req.base, &res);
     if (r != 0)
         return r;
     if (common->output == CLI_TABLE) {
@@ -37,9 +36,8 @@ static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_
     const Chronos__V1__OpenClusterRequest req = CHRONOS__V1__OPEN_CLUSTER_REQUEST__INIT;
     const struct cli_common *common = values;
     _cleanup_(cli_reply_freep) Chronos__V1__OpenClusterResponse *res = NULL;
-    int r;
+    int r = cli_request(common, "auth disable", &req.base, &res);
 
-    r = cli_request(common, "auth disable", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE)
         puts(res->changed
                  ? "Authentication is disabled. Any client that can connect has full access."

@@ -64,9 +64,8 @@ static int ensure_token(const char *path) {
 
 static int run(_unused_ void *values, char **rest, _unused_ size_t rest_count) {
     char path[PATH_MAX];
-    int r;
+    int r = ensure_ca(rest[0]);
 
-    r = ensure_ca(rest[0]);
     for (size_t i = 0; r == 0 && i < ARRAY_LEN(token_files); i++)
         r = ensure_token(path_of(rest[0], token_files[i], path));
     return r;

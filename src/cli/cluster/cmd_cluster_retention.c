@@ -51,9 +51,8 @@ static int run_retention(void *values, _unused_ char **rest, _unused_ size_t res
     Chronos__V1__SetRetentionRequest req = CHRONOS__V1__SET_RETENTION_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__SetRetentionResponse *res = NULL;
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
-    int r;
+    int r = field_options_set(&retention_table, o, &req.base, &arena);
 
-    r = field_options_set(&retention_table, o, &req.base, &arena);
     if (r != 0)
         return r;
     if (!req.retention)

@@ -260,9 +260,8 @@ static int cancel_by_filter(const struct cancel_values *v) {
     Chronos__V1__ListJobsRequest list = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(arena_done) struct arena arena = {.max_bytes = LABELS_BYTES_MAX};
-    int r;
+    int r = field_options_check_labels(&v->filter.labels);
 
-    r = field_options_check_labels(&v->filter.labels);
     if (r == 0)
         r = job_filter_fill(&v->filter, &list, &arena);
     for (size_t i = 0; r == 0 && i < list.n_states; i++)

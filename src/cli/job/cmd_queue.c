@@ -8,7 +8,6 @@
 #include "cli/must.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "chronos/generated/schema_limits.h"

@@ -9,7 +9,6 @@
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/calendar_service.pb-c.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #define FILES_MAX 100

@@ -19,9 +19,8 @@ const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena) {
 
 static void warn(const Chronos__V1__Schedule *s, const char *effect) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
-    const char *owner;
+    const char *owner = owner_text(s, &arena);
 
-    owner = owner_text(s, &arena);
     if (owner)
         fprintf(stderr, "warning: %s belongs to %s; %sits next %s will %s there\n", s->spec->name,
                 owner, schedule_spec_label(s->spec, LEFT_BY_LABEL)[0] ? "if that is in use, " : "",

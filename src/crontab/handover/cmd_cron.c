@@ -33,9 +33,7 @@
 static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
     const int r = worker_dir_set_cron_mode(x->dir, mode);
 
-    if (r < 0)
-        errtext_set(reterr, "cannot write to %.256s: %s", x->dir, err_name(r));
-    return r < 0;
+    return r < 0 ? errtext_fail(reterr, 1, "cannot write to %.256s: %s", x->dir, err_name(r)) : 0;
 }
 
 /* Starts a pass of `cron enable` that survives a restart of the worker, and compares the files with
@@ -71,7 +69,8 @@ struct progress {
 static struct progress read_progress(const char *dir) {
     const int64_t handover_s = worker_dir_handover_s(dir);
     char path[PATH_MAX];
-    const int fd = open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
+    _cleanup_(files_close) int fd =
+        open(worker_dir_cron_path(dir, "claim", path), O_RDONLY | O_CLOEXEC);
     struct progress p = {.minute_ms = INT64_MAX};
     struct flock lock = {.l_type = F_RDLCK};
     struct host_claim c;
@@ -81,7 +80,6 @@ static struct progress read_progress(const char *dir) {
     if (worker_dir_read_claim(fd, &c) && !c.is_idle)
         p.minute_ms = MAX(MIN(c.fixed_s, c.wild_s), handover_s) * 1000;
     p.is_worker_running = fcntl(fd, F_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    (void) close(fd);
     return p;
 }
 
@@ -117,9 +115,8 @@ static int64_t begin_handover(void) {
 static int restore_lines(void) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     struct crontab_files files;
-    int worst;
+    int worst = crontab_files_of_host(&arena, &files);
 
-    worst = crontab_files_of_host(&arena, &files);
     for (const struct crontab_file *f = files.items; f < files.items + files.count; f++) {
         _cleanup_(freep) char *text = NULL;
         struct errtext why;
@@ -163,9 +160,7 @@ static int record_handover(const char *dir, int64_t minute_ms, struct errtext *r
     (void) snprintf(text, sizeof(text), "%lld\n", (long long) (minute_ms / 1000));
     if (worker_dir_cron_mode(dir) != CRON_MODE_MIRROR || cron_daemon_runs())
         r = files_replace(worker_dir_cron_path(dir, "handover", path), text);
-    if (r < 0)
-        errtext_set(reterr, "cannot write to %.256s: %s", dir, err_name(r));
-    return r < 0;
+    return r < 0 ? errtext_fail(reterr, 1, "cannot write to %.256s: %s", dir, err_name(r)) : 0;
 }
 
 /* Until cron is stopped, a failure can be reverted. Migrated entries are not touched before that.

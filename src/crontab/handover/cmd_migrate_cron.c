@@ -10,7 +10,6 @@
 #include "crontab/syntax/crontab.h"
 
 #include <inttypes.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

@@ -156,7 +156,5 @@ int crontab_replace(const char *path, const char *before, const char *after,
                             path);
     if (r == 0)
         r = replace(target, after);
-    if (r < 0)
-        errtext_set(reterr, "cannot write %.256s: %s", path, strerror(-r));
-    return r < 0;
+    return r < 0 ? errtext_fail(reterr, 1, "cannot write %.256s: %s", path, strerror(-r)) : 0;
 }

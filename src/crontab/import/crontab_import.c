@@ -163,14 +163,12 @@ static int read_text(struct import *m, const struct crontab_file *f, size_t len)
     struct errtext why = {""};
     struct schedule_list list;
     const char *text = crontab_without_repeats(f->text, /* keeps_numbers= */ true, &m->arena);
-    struct buf notes, faults;
+    struct buf notes = {.max = NOTES_BYTES_MAX}, faults = {.max = NOTES_BYTES_MAX};
     const char *fault;
     int r = crontab_files_column(f, m->o->user_column, &m->arena, &o.user_column, &why);
 
     if (r != 0)
         return cli_usage("%s", why.s);
-    buf_init(&notes, NOTES_BYTES_MAX);
-    buf_init(&faults, NOTES_BYTES_MAX);
     o.faults = &faults;
     if (strlen(f->text) != len) /* the reader reports the NUL */
         text = f->text;

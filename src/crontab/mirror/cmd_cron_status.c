@@ -4,7 +4,6 @@
 #include "crontab/host/cron_daemon.h"
 #include "cli/must.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 

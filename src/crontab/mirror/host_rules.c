@@ -61,9 +61,8 @@ void host_rules_detect(struct mirror *x) {
 
 int host_rules_start_daemon(const char *dir, struct errtext *reterr) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
-    struct cron_detection daemon;
+    struct cron_detection daemon = cron_detect(load(dir, "daemon", &arena), &arena);
 
-    daemon = cron_detect(load(dir, "daemon", &arena), &arena);
     return cron_daemon_start(&daemon.dialect, &arena, reterr);
 }
 

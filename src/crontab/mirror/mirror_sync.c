@@ -182,9 +182,7 @@ int mirror_save(struct mirror *x, struct errtext *reterr) {
     r = mirror_write_cache(x->dir, &packed);
     if (r == 0)
         r = files_sync_path(x->dir); /* cron/ may be new */
-    if (r < 0)
-        errtext_set(reterr, "cannot write to %.256s: %s", x->dir, err_name(r));
-    return r < 0;
+    return r < 0 ? errtext_fail(reterr, 1, "cannot write to %.256s: %s", x->dir, err_name(r)) : 0;
 }
 
 static bool may_run_as(const struct mirror *x, const char *user) {

@@ -25,13 +25,12 @@ static int open_file(const char *path, const char *file, int flags) {
 }
 
 int cgroup_read(const char *path, const char *file, char *out, size_t bytes) {
-    int fd = open_file(path, file, O_RDONLY);
+    _cleanup_(files_close) int fd = open_file(path, file, O_RDONLY);
     ssize_t n;
 
     if (fd < 0)
         return fd;
     n = files_read_all(fd, out, bytes - 1);
-    (void) close(fd);
     while (n > 0 && out[n - 1] == '\n')
         n--;
     out[MAX(n, 0)] = '\0';

@@ -99,9 +99,8 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     struct env_message m;
     struct errtext why;
     _cleanup_(arena_done) struct arena a = {.max_bytes = NOTICE_ARENA_BYTES_MAX};
-    int rc;
+    int rc = fsm_read_notifier(f, n->number, &a, &to);
 
-    rc = fsm_read_notifier(f, n->number, &a, &to);
     if (rc == 0 && (rc = sealing_open_notifier(r, to, &a, &why)) == SEALING_FAILED) {
         /* Record a failed delivery, so that the notifier shows the reason and backs off. */
         *l = (struct lane){.replica = r,

@@ -9,7 +9,6 @@
 #include "lib/job/job_id.h"
 
 #include <errno.h>
-#include <stdlib.h>
 
 #define RULE(x) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x
 

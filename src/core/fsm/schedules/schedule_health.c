@@ -227,9 +227,8 @@ int fsm_schedule_trouble(struct fsm *f, const struct fsm_schedule *s, struct fsm
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct record_schedule rec;
     struct slice value;
-    int r;
+    int r = store_read(f, record_schedule_key(s->seq, key), &value);
 
-    r = store_read(f, record_schedule_key(s->seq, key), &value);
     if (r != 0 || record_decode(&record_shape_schedule, value, &rec, NULL) < 0 ||
         rec.name.len >= sizeof(ret->name) || rec.queue.len >= sizeof(ret->queue))
         return r < 0 ? r : ERR_CORRUPT;

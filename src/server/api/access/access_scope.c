@@ -120,9 +120,8 @@ int access_look_job(struct api *a, const struct fsm_token *t, uint64_t seq) {
     struct record_job rec;
     /* This arena is separate, because the scratch arena holds the request. */
     _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
-    int r;
+    int r = fsm_read_job_flat(replica_fsm(a->replica), seq, &arena, &rec);
 
-    r = fsm_read_job_flat(replica_fsm(a->replica), seq, &arena, &rec);
     if (r == 0 && !access_sees_job(t, &rec))
         r = FSM_READ_NOT_FOUND;
     return r;

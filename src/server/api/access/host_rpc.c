@@ -6,7 +6,6 @@
 #include "core/fsm/access/hosts.h"
 #include "lib/schedule/cron_entry.h"
 #include "server/api/access/access_rpc.h"
-#include "server/api/access/access_scope.h"
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "chronos/v1/join_service.pb-c.h"

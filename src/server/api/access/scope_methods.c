@@ -9,8 +9,6 @@
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
-#include <string.h>
-
 static const void *member(const ProtobufCMessage *m, const char *name) {
     const ProtobufCFieldDescriptor *f =
         protobuf_c_message_descriptor_get_field_by_name(m->descriptor, name);
@@ -79,7 +77,7 @@ enum access_verdict scope_job(struct api_call *call, const ProtobufCMessage *req
 static enum access_verdict check_own_run(struct api_call *call, const char *id, bool whole) {
     const struct fsm_token *t = access_token(call);
     struct record_job rec;
-    struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_BYTES_MAX};
     uint64_t seq;
     bool is_own, is_part;
     int r;
@@ -91,7 +89,6 @@ static enum access_verdict check_own_run(struct api_call *call, const char *id, 
              rec.tick_reason == CHRONOS__V1__TICK_REASON__TICK_REASON_TRIGGER &&
              slice_is(rec.submitted_by, api_caller(call).name);
     is_part = r == 0 && !whole && record_job_run(&rec) > 0;
-    arena_done(&arena);
     if (is_own && !is_part)
         return ACCESS_YES;
     if (access_is_too_early(call, r))

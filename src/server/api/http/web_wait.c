@@ -15,7 +15,6 @@
  * applied an entry that was committed during the request, so its state is recent enough.
  * See web.h. Thread: the event loop. */
 #include "server/api/api_impl.h"
-#include "server/api/jobs/convert.h"
 #include "server/api/http/web.h"
 
 #include <stdio.h>

@@ -42,6 +42,10 @@ struct explanation {
     bool out_of_memory;
 };
 
+static inline struct fsm *explain_fsm(const struct explanation *x) {
+    return replica_fsm(x->call->api->replica);
+}
+
 /* States a fact about the subject, given as a predicate such as "is paused". The first call sets
  * the headline and the situation. Each later call adds a detail that starts with "It". */
 void explain_state(struct explanation *x, Chronos__V1__Situation situation, const char *fmt, ...)

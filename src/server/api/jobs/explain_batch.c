@@ -9,17 +9,13 @@
 #define STATE(x) ((int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_##x)
 #define RECORD_ARENA_BYTES ((size_t) 16 * 1024 * 1024)
 
-static struct fsm *fsm_of(const struct explanation *x) {
-    return replica_fsm(x->call->api->replica);
-}
-
 /* Reads the counts and flags of the batch @seq. Returns false if that fails. */
 static bool read_batch(struct explanation *x, uint64_t seq, struct record_batch *ret,
                        bool *ret_can_reopen) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = RECORD_ARENA_BYTES};
     struct record_job rec;
 
-    if (fsm_read_job_flat(fsm_of(x), seq, &own, &rec) != 0)
+    if (fsm_read_job_flat(explain_fsm(x), seq, &own, &rec) != 0)
         return false;
     *ret = fsm_batch_of(&rec);
     ret->queues = ret->cancelled_dependents = (struct slice){0};
@@ -34,7 +30,7 @@ static uint64_t first_member(struct explanation *x, uint64_t seq, uint32_t total
     struct fsm_slots slots = {.batch = seq};
     struct fsm_slot slot;
 
-    for (uint32_t i = 0; i < total && fsm_batch_slot(fsm_of(x), &slots, i, &slot) == 0; i++)
+    for (uint32_t i = 0; i < total && fsm_batch_slot(explain_fsm(x), &slots, i, &slot) == 0; i++)
         if (slot.state == state && slot.seq > 0)
             return slot.seq;
     return 0;
@@ -54,10 +50,10 @@ static void add_counts(struct explanation *x, const struct record_batch *b) {
 static void add_first_unfinished(struct explanation *x, uint64_t seq,
                                  const struct record_batch *b) {
     const uint64_t first = first_member(x, seq, b->total, 0);
-    const struct fsm_job *j = first > 0 ? fsm_job_find(fsm_of(x), first) : NULL;
+    const struct fsm_job *j = first > 0 ? fsm_job_find(explain_fsm(x), first) : NULL;
     Chronos__Internal__V1__JobRecord *rec;
 
-    if (!j || fsm_read_job(fsm_of(x), first, &x->call->api->scratch, &rec) != 0)
+    if (!j || fsm_read_job(explain_fsm(x), first, &x->call->api->scratch, &rec) != 0)
         return;
     explain_detail(x, "The first unfinished %s, %s, %s", member_noun(b), explain_id(x, first),
                    explain_is_running(j) ? "is running" : explain_delay(x, j, rec));
@@ -75,7 +71,7 @@ void explain_batch_wait(struct explanation *x, uint64_t seq) {
     if (fsm_batch_is_open(&b)) {
         explain_state(x, SITUATION(BATCH_OPEN), "is a batch that has not been closed");
         explain_detail(x, "It fails unless it is closed before %s",
-                       explain_time(x, b.close_by_ms + fsm_clock_steps_ms(fsm_of(x))));
+                       explain_time(x, b.close_by_ms + fsm_clock_steps_ms(explain_fsm(x))));
         explain_suggest(x, "If all members have been added", ACTION(CLOSE_BATCH),
                         explain_id(x, seq));
     } else {
@@ -103,7 +99,8 @@ void explain_batch_end(struct explanation *x, uint64_t seq) {
     if (b.total > 0 || b.closed)
         add_counts(x, &b);
     failed = b.failed > 0 ? first_member(x, seq, b.total, STATE(FAILED)) : 0;
-    if (failed > 0 && fsm_read_job_flat(fsm_of(x), failed, &x->call->api->scratch, &rec) == 0) {
+    if (failed > 0 &&
+        fsm_read_job_flat(explain_fsm(x), failed, &x->call->api->scratch, &rec) == 0) {
         explain_cause(x, "The first failed %s is %s: %s", member_noun(&b), explain_id(x, failed),
                       explain_failure(x, (Chronos__V1__FailureReason) rec.failure_reason,
                                       rec.exit_code, rec.term_signal));

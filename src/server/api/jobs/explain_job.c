@@ -66,8 +66,7 @@ static void explain_pending(struct explanation *x, const struct fsm_job *j,
     if (rec->replaces != 0)
         explain_detail(x, "It replaced %s, and the first of the replaced jobs was submitted at %s",
                        explain_id(x, rec->replaces),
-                       explain_time(x, rec->first_submit_ms +
-                                           fsm_clock_steps_ms(replica_fsm(x->call->api->replica))));
+                       explain_time(x, rec->first_submit_ms + fsm_clock_steps_ms(explain_fsm(x))));
     if (rec->attempt > 0)
         explain_detail(x, "It has had %s, most recently on worker %s",
                        explain_count(x, rec->attempt, "attempt"), rec->worker_id);
@@ -130,7 +129,7 @@ static void add_unreachable(struct explanation *x, const struct fsm_job *j,
 
 static void explain_running(struct explanation *x, const struct fsm_job *j,
                             const Chronos__Internal__V1__JobRecord *rec) {
-    int64_t unreachable_ms = fsm_job_silent_since_ms(replica_fsm(x->call->api->replica), j->seq);
+    int64_t unreachable_ms = fsm_job_silent_since_ms(explain_fsm(x), j->seq);
 
     if (unreachable_ms != 0)
         explain_state(x, SITUATION(WORKER_UNREACHABLE),
@@ -220,8 +219,7 @@ static bool has_default_path(const Chronos__Internal__V1__JobRecord *rec,
 /* Adds the differences from a user's shell that may have made a command fail. */
 static void add_environment(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec,
                             const Chronos__V1__JobSpec *spec) {
-    const struct fsm_worker *w =
-        fsm_worker_find(replica_fsm(x->call->api->replica), rec->worker_id);
+    const struct fsm_worker *w = fsm_worker_find(explain_fsm(x), rec->worker_id);
     const bool lacks_file = mentions(rec, "No such file or directory");
     /* Only workers of release 0.5.0 and earlier report a missing program in these words. Later
      * ones add the hint themselves. */
@@ -283,13 +281,12 @@ static void suggest_for_finished(struct explanation *x,
         explain_suggest(x, "To see its output", ACTION(SHOW_OUTPUT), x->subject);
     }
     if (rec->retried_as == 0 && rec->state == STATE(FAILED) && rec->step[0] == '\0' &&
-        !rec->batch &&
-        (rec->member_of == 0 || fsm_job_find(replica_fsm(x->call->api->replica), rec->member_of)))
+        !rec->batch && (rec->member_of == 0 || fsm_job_find(explain_fsm(x), rec->member_of)))
         explain_suggest(x, "To retry it", ACTION(RETRY_JOB), x->subject);
 }
 
 static void add_omitted_inputs(struct explanation *x, uint64_t seq) {
-    struct fsm *f = replica_fsm(x->call->api->replica);
+    struct fsm *f = explain_fsm(x);
     struct omitted_inputs omitted;
     struct record_job rec;
 
@@ -302,7 +299,7 @@ static void add_omitted_inputs(struct explanation *x, uint64_t seq) {
 
 /* Lists the dependents of the unfinished job @j, and then the later jobs with its unique key. */
 static void add_waiting_jobs(struct explanation *x, const struct fsm_job *j) {
-    const struct fsm *f = replica_fsm(x->call->api->replica);
+    const struct fsm *f = explain_fsm(x);
     const uint64_t *seqs;
     const size_t dependents = fsm_after_dependents(f, j->seq, &seqs);
     const char *names = "";

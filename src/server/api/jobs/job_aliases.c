@@ -30,9 +30,8 @@ static int verify(struct replica *replica, uint64_t seq, const char *text) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = API_SCRATCH_BYTES_MAX};
     char expected[JOB_WEBHOOK_ID_BYTES_MAX];
     struct record_job rec;
-    int r;
+    int r = fsm_read_job_flat(replica_fsm(replica), seq, &arena, &rec);
 
-    r = fsm_read_job_flat(replica_fsm(replica), seq, &arena, &rec);
     if (r != 0)
         return r;
     webhook_id_format(replica, seq, &rec, expected);

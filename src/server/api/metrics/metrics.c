@@ -200,11 +200,9 @@ int metrics_write(struct api *a, struct buf *out) {
 
 void metrics_on_get(const struct page_call *p, struct http_answer *ret) {
     struct bytes *body;
-    struct buf text;
-    int r;
+    struct buf text = {.max = PAGE_BYTES_MAX};
+    int r = metrics_write(p->api, &text);
 
-    buf_init(&text, PAGE_BYTES_MAX);
-    r = metrics_write(p->api, &text);
     body = r == 0 ? bytes_copy(text.data, text.len) : NULL;
     buf_done(&text);
     if (!body) {

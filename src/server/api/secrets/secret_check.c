@@ -149,9 +149,8 @@ static bool check_stored(struct api_call *call, uint64_t seq, struct check c, bo
     Chronos__Internal__V1__ScheduleRecord *rec;
     const Chronos__V1__ScheduleSpec *spec = NULL;
     bool named;
-    int r;
+    int r = fsm_read_schedule(replica_fsm(c.replica), seq, &arena, &rec);
 
-    r = fsm_read_schedule(replica_fsm(c.replica), seq, &arena, &rec);
     if (r == 0)
         spec = validate_schedule_stored(rec, &arena);
     for (size_t i = 0; spec && r == 0 && (c.job = job_at(spec, i)) != NULL; i++)

@@ -12,10 +12,6 @@
 
 #define STATE(x) ((int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_##x)
 
-static struct fsm *fsm_of(const struct explanation *x) {
-    return replica_fsm(x->call->api->replica);
-}
-
 static bool succeeded(struct explanation *x, int r) {
     x->out_of_memory = x->out_of_memory || r == -ENOMEM;
     return r == 0;
@@ -30,7 +26,7 @@ const char *explain_step(struct explanation *x, uint64_t seq) {
     struct record_job job;
     _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
 
-    if (succeeded(x, fsm_read_job_flat(fsm_of(x), seq, &own, &job)) &&
+    if (succeeded(x, fsm_read_job_flat(explain_fsm(x), seq, &own, &job)) &&
         access_sees_job(access_token(x->call), &job))
         text = explain_text(x, "step %.*s (%s)", (int) job.step.len, job.step.data,
                             explain_id(x, seq));
@@ -67,17 +63,18 @@ static uint64_t find_holder(const struct fsm *f, const struct run_record *run, u
 uint64_t explain_run_holder(struct explanation *x, uint64_t first) {
     struct run_record run;
 
-    return succeeded(x, run_view_read(x->call->api, first, &run)) ? find_holder(fsm_of(x), &run, 0)
-                                                                  : 0;
+    return succeeded(x, run_view_read(x->call->api, first, &run))
+               ? find_holder(explain_fsm(x), &run, 0)
+               : 0;
 }
 
 void explain_held_by(struct explanation *x, uint64_t seq) {
     struct explanation own = {.call = x->call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
-    const struct fsm_job *j = fsm_job_find(fsm_of(x), seq);
+    const struct fsm_job *j = fsm_job_find(explain_fsm(x), seq);
     Chronos__Internal__V1__JobRecord *rec;
 
     if (!j || !is_visible(x, seq) ||
-        !succeeded(x, fsm_read_job(fsm_of(x), seq, &x->call->api->scratch, &rec)))
+        !succeeded(x, fsm_read_job(explain_fsm(x), seq, &x->call->api->scratch, &rec)))
         return;
     own.subject = explain_id(x, seq);
     explain_unfinished(&own, j, rec);
@@ -119,7 +116,7 @@ static void add_failed_step(struct explanation *x, const struct run_record *run,
 
     for (size_t i = 0; failed == 0 && i < run->count; i++) {
         arena_clear(&own);
-        if (succeeded(x, fsm_read_job_flat(fsm_of(x), run->steps[i]->job_seq, &own, &job)) &&
+        if (succeeded(x, fsm_read_job_flat(explain_fsm(x), run->steps[i]->job_seq, &own, &job)) &&
             job.state == STATE(FAILED))
             failed = run->steps[i]->job_seq;
     }
@@ -136,7 +133,7 @@ static void add_failed_step(struct explanation *x, const struct run_record *run,
 
 void explain_run_of(struct explanation *x, uint64_t seq,
                     const Chronos__Internal__V1__JobRecord *rec) {
-    const bool unfinished = fsm_job_find(fsm_of(x), seq) != NULL;
+    const bool unfinished = fsm_job_find(explain_fsm(x), seq) != NULL;
     struct record_run_summary summary;
     struct run_record run;
     uint64_t holder;
@@ -146,7 +143,7 @@ void explain_run_of(struct explanation *x, uint64_t seq,
                    explain_time(x, rec->tick_s * 1000));
     if (!succeeded(x, run_view_read(x->call->api, rec->run_first, &run)))
         return;
-    holder = find_holder(fsm_of(x), &run, unfinished ? seq : 0);
+    holder = find_holder(explain_fsm(x), &run, unfinished ? seq : 0);
     if (holder != 0 && holder != seq) {
         explain_detail(x, "%s is held up by %s", unfinished ? "It" : "The run",
                        explain_step(x, holder));

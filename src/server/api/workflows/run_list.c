@@ -29,9 +29,8 @@ static int add_run(struct job_listing *jobs, uint64_t seq, const struct record_j
 void handle_list_runs(struct api_call *call, void *request) {
     const Chronos__V1__ListRunsRequest *req = request;
     Chronos__V1__ListJobsRequest jobs = CHRONOS__V1__LIST_JOBS_REQUEST__INIT;
-    struct run_list *l;
+    struct run_list *l = job_listing_new(call, &job_listing_kind, sizeof(*l));
 
-    l = job_listing_new(call, &job_listing_kind, sizeof(*l));
     if (!l)
         return;
     l->jobs.base.page_size = req->page_size;
