@@ -33,6 +33,7 @@ static void count_ended(struct fsm *f, const struct apply *a, struct fsm_queue *
 static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
                   const struct item_set_queue *s, struct fsm_result *res) {
     const int64_t key_period_ms = q->limits.key_rate_period_ms;
+    const bool was_fair = q->limits.fair;
     struct fsm_queue_limits to;
     struct overlay_entry *e;
     struct record_queue rec;
@@ -76,6 +77,10 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     f->queues_kept_count += (size_t) queue_limits_any(&to) - (size_t) q->kept;
     q->kept = queue_limits_any(&to);
     ready_queues_refresh_queue(f, q);
+    /* Waitlists are served by age, so the groups of a fair queue must not stay on them. */
+    for (size_t i = 0; to.fair && !was_fair && i < FSM_WAITLISTS; i++)
+        while (fsm_waitlist_first(f, i))
+            fsm_waitlist_unpark(f, fsm_waitlist_first(f, i));
     f->output.jobs_released = true; /* jobs may now be able to start, so wake the scheduler */
     f->output.retention_changed =
         (s->fields &

@@ -155,6 +155,31 @@ static void test_more_pools_than_waitlists(void **state) {
     }
 }
 
+/* Goal: if a queue becomes fair, a key on a waitlist does not wait for the older jobs of another.
+ */
+static void test_queue_becomes_fair(void **state) {
+    Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    uint64_t running, newest;
+
+    (void) state;
+    add_worker(0, 0, 0);
+    add_worker(1, 1, 1);
+    for (int i = 0; i < 10; i++)
+        (void) submit(0, 0, "a");
+    newest = submit(0, 0, "b");
+    running = start(500);
+    assert_non_null(fsm_waitlist_first(x.f, 0));
+    body.name = fsm_job_find(x.f, newest)->lane->queue->name;
+    body.fields = 1U << 5;
+    body.fair = true;
+    assert_int_equal(fixture_do(&x, COMMAND(SET_QUEUE, body, x.now_ms)), FSM_OK);
+    for (int i = 0; i < 2 && running != newest; i++) {
+        finish(running);
+        running = start(500);
+    }
+    assert_int_equal(running, newest);
+}
+
 /* Returns the oldest pending job that its queue and some free worker allow, or 0. */
 static uint64_t oldest_startable(void) {
     for (uint64_t seq = 1; seq < fsm_next_seq(x.f); seq++) {
@@ -233,6 +258,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_work_is_independent_of_kinds),
         cmocka_unit_test_setup_teardown(test_more_pools_than_waitlists, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_queue_becomes_fair, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_matches_plain_search, set_up, tear_down),
     };
 
