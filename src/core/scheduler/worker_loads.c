@@ -174,6 +174,7 @@ static int connect_all(struct worker_loads *s) {
     drop_pools(s);
     s->generation = s->connected_count = s->free_at = 0;
     s->blocked = NULL;
+    s->queues_matter = false;
     for (struct worker_load *t = s->first; t; t = t->next) {
         t->worker = NULL;
         t->blocked = false;
@@ -191,6 +192,7 @@ static int connect_all(struct worker_loads *s) {
         if (!t->adopted)
             separation_adopt(s, t);
         t->adopted = true;
+        s->queues_matter = s->queues_matter || w->queues;
         t->position = (uint32_t) s->connected_count;
         s->connected[s->connected_count++] = t;
     }
@@ -301,6 +303,8 @@ static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
             rng_mix(p->hash + 2 * (entries[i]->position + 1UL) + p->members[p->count++].preferred);
     }
     s->work += n;
+    if (u64map_get(&s->shared, p->hash))
+        p->count = 0; /* a duplicate only refers to the shared pool */
     smaller = realloc(p, sizeof(*p) + p->count * sizeof(p->members[0]) + x->key.len);
     if (!smaller) {
         free(p);
@@ -445,8 +449,10 @@ static int choose(struct worker_loads *s, const struct wanted *x, bool with_limi
 
 int worker_loads_choose(struct worker_loads *s, const struct fsm_job *j, bool with_limits,
                         struct worker_loads_choice *ret) {
-    const struct wanted x = {.key = fsm_requirement_key(j), .job = j};
+    struct wanted x = {.key = fsm_requirement_key(j), .job = j};
 
+    if (!s->queues_matter && !j->requirements && !j->refusals)
+        x.key = slice_of("", 1); /* the plain commands of all queues share a pool */
     return choose(s, &x, with_limits, ret);
 }
 

@@ -47,6 +47,7 @@ struct worker_loads {
     struct pool *waitlists[FSM_WAITLISTS];
     uint64_t generation; /* fsm_workers_generation() of `connected` and `pools`; 0 if none */
     uint64_t assigned;
+    bool queues_matter; /* a connected worker is limited to some queues */
     int64_t wake_ms; /* when the next wait for a separated attempt expires, or 0; a steady time */
     /* The current round. */
     int64_t now_ms; /* a steady time: without the clock steps */
