@@ -2,7 +2,7 @@
 """Queries that skip most records of a large cluster.
 
 Goal: their results equal those of a plain listing, `check` counts every failing schedule, and `status` summarizes a
-large fleet. Method: one real node with 2,000 schedules, 60 workers and 9,000 jobs.
+large fleet. Method: one real node with 2,150 schedules, 70 workers and 9,000 jobs.
 """
 import json
 import random
@@ -59,6 +59,15 @@ def test_next_runs(c, w):
                 [name for _, name, own in everything if labels in ({}, own)][:size])
 
 
+def test_simultaneous_runs(c, w):
+    names = [f"midnight{k:03}" for k in range(150)]
+    for name in reversed(names):
+        w.post("schedules", {"spec": {"name": name, "cron": ["0 0 * * *"], "time_zone": "UTC",
+                                      "start_ms": FUTURE_MS - 2 * DAY_MS, "job": {"task": {"name": "tick"}}}})
+    page = w.post("ListSchedules", {"soonest_first": True, "page_size": 5})
+    c.equal("the names decide among many simultaneous runs", [s["spec"]["name"] for s in page["schedules"]], names[:5])
+
+
 def test_failing_schedules(c, w):
     names = sorted(f"s{k}" for k in random.Random(2).sample(range(SCHEDULES), FAILING))
     w.post_all([(f"schedules/{name}/trigger", {}) for name in names])
@@ -87,6 +96,24 @@ def test_fleet(c, w):
             [listed("status", "--verbose"), listed("status", "-o", "json"), listed("worker", "list")], [WORKERS] * 3)
 
 
+def test_workers_of_queues(c, w):
+    for queue in ("east", "west"):
+        w.post("jobs/batch", {"jobs": [{"spec": {"task": {"name": task}, "queue": queue, "delay_ms": DAY_MS}}
+                                       for task in "ab"]})
+    offers = [(["a"], [])] * 3 + [(["a", "b"], [])] * 2 + [(["a"], ["east"])] * 4 + [(["c"], [])]
+    workers = [TaskWorker(w.node.address, tasks, queues=queues) for tasks, queues in offers]
+    for worker in workers * 2:
+        worker.poll(no_wait=True)
+    workers[0].poll(leaving=True, no_wait=True)
+
+    def counts():
+        return {q["name"]: (q["activity"]["workers"], [t["workers"] for t in q["tasks"]])
+                for q in w.listing("ListQueues", "queues", period="ACTIVITY_PERIOD_HOUR") if q["name"] != "default"}
+    expected = {"east": (8, [8, 2]), "west": (4, [4, 2])}
+    c.equal("each queue and task counts its own workers",
+            checks.poll_for(lambda: counts() == expected and expected, 20) or counts(), expected)
+
+
 def test_queued_jobs(c, w):
     jobs = {"QUEUED": [], "SCHEDULED": [], "BLOCKED": []}
     for k in range(9):  # The jobs span three pieces of the index, and only the last has blocked ones.
@@ -103,8 +130,8 @@ def test_queued_jobs(c, w):
 
 def main():
     w = World(1, workers=False, flags=["--worker.lease", "10m"])
-    checks.run(*checks.bind(w, test_next_runs, test_failing_schedules, test_fleet, test_queued_jobs),
-               on_failure=w.cluster.print_logs)
+    checks.run(*checks.bind(w, test_next_runs, test_simultaneous_runs, test_failing_schedules, test_fleet,
+                            test_queued_jobs, test_workers_of_queues), on_failure=w.cluster.print_logs)
 
 
 if __name__ == "__main__":

@@ -11,10 +11,19 @@
 
 #define UNRECORDED_TASKS_MAX 100
 #define WORK_MAX 100000
-#define WORK_PER_MESSAGE 10 /* looking at a worker or at one of its tasks costs 1 */
+#define WORK_PER_MESSAGE 10 /* looking at a worker group or at one of its tasks costs 1 */
+
+/* The workers that have the same tasks and queues as @worker. */
+struct worker_group {
+    const struct fsm_worker *worker;
+    uint32_t available; /* those that are connected and not draining */
+    struct worker_group *next;
+};
 
 struct activity_reader *queue_activity_begin(struct api *a, Chronos__V1__ActivityPeriod period) {
     struct activity_reader *x = arena_zalloc(&a->scratch, sizeof(*x));
+    const struct fsm *f = replica_fsm(a->replica);
+    _cleanup_(u64map_done) struct u64map groups = {0};
 
     ASSERT(period >= 1 && period <= HISTORY_PERIODS);
     if (!x)
@@ -23,6 +32,20 @@ struct activity_reader *queue_activity_begin(struct api *a, Chronos__V1__Activit
     x->period = &history_periods[period - 1];
     x->now_ms = history_now_ms(a->replica);
     x->count = history_sorted(history_of(a->replica), x->rows);
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next) {
+        const uint64_t key =
+            fsm_backlog_hash(w->queues ? w->queues : "", slice_of_text(w->tasks ? w->tasks : ""));
+        struct worker_group *g = u64map_get(&groups, key);
+
+        if (!g) {
+            g = arena_alloc(&a->scratch, sizeof(*g));
+            if (!g || u64map_put(&groups, key, g) < 0)
+                return NULL;
+            *g = (struct worker_group){.worker = w, .next = x->groups};
+            x->groups = g;
+        }
+        g->available += fsm_worker_is_connected(f, w) && !w->draining;
+    }
     return x;
 }
 
@@ -189,12 +212,11 @@ static int add_tasks(struct activity_reader *x, const struct fsm_queue *q,
 /* An application worker counts for the queue if it has one of the queue's tasks. A command worker
  * counts if @has_commands. */
 static void add_workers(struct activity_reader *x, Chronos__V1__Queue *queue, bool has_commands) {
-    const struct fsm *f = replica_fsm(x->api->replica);
-
-    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next, x->work++) {
+    for (const struct worker_group *g = x->groups; g; g = g->next, x->work++) {
+        const struct fsm_worker *w = g->worker;
         bool counts = !w->tasks && has_commands;
 
-        if (!fsm_worker_is_connected(f, w) || w->draining ||
+        if (g->available == 0 ||
             (w->queues && !patterns_have(w->queues, slice_of_text(queue->name))))
             continue;
         for (const char *word = queue->n_tasks > 0 ? w->tasks : NULL; word; x->work++) {
@@ -202,12 +224,12 @@ static void add_workers(struct activity_reader *x, Chronos__V1__Queue *queue, bo
                                                    sizeof(Chronos__V1__Activity *), word_by_task);
 
             if (task)
-                (*task)->workers++;
+                (*task)->workers += g->available;
             counts = counts || task;
             word = strchr(word, ' ');
             word = word ? word + 1 : NULL;
         }
-        queue->activity->workers += counts;
+        queue->activity->workers += counts ? g->available : 0;
     }
 }
 

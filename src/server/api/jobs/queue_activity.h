@@ -16,6 +16,7 @@ struct activity_reader {
     int64_t now_ms;
     const struct history_row *rows[2 * HISTORY_ROWS_MAX]; /* ordered by queue and task */
     size_t count;
+    struct worker_group *groups;
     size_t work; /* a measure of the time and the memory that were used so far */
 };
 

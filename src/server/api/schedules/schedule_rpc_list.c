@@ -13,9 +13,6 @@
 
 #define CLOCK_EVERY 8 /* each may be decoded and searched */
 #define SOONEST_MAX 100UL
-/* Schedules that run at the same time are ordered by name. After this many comparisons of their
- * names, the older schedules keep their places. */
-#define TIES_MAX 100
 #define SKIPS_PER_RECORD 64 /* skipping this many schedules costs as much as reading one */
 
 struct schedule_rpc_list {
@@ -32,7 +29,7 @@ struct schedule_rpc_list {
         uint64_t seq;
         char name[FSM_SCHEDULE_NAME_BYTES_MAX + 1];
     } soonest[SOONEST_MAX + 1];
-    size_t soonest_count, ties;
+    size_t soonest_count;
     uint64_t rank_from; /* the number of the next schedule to rank */
 };
 
@@ -135,12 +132,14 @@ static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {
 
 /* ---- the scan -------------------------------------------------------------------------------- */
 
+static bool is_before(const struct soonest *x, int64_t at_ms, const char *name) {
+    return x->at_ms != at_ms ? x->at_ms < at_ms : strcmp(x->name, name) < 0;
+}
+
 static void rank(struct schedule_rpc_list *l, int64_t at_ms, uint64_t seq, const char *name) {
     struct soonest *x = l->soonest + l->soonest_count;
 
-    for (; x > l->soonest &&
-           (x[-1].at_ms != at_ms ? x[-1].at_ms > at_ms : strcmp(x[-1].name, name) > 0);
-         x--)
+    for (; x > l->soonest && !is_before(x - 1, at_ms, name); x--)
         *x = x[-1];
     *x = (struct soonest){.at_ms = at_ms, .seq = seq};
     (void) snprintf(x->name, sizeof(x->name), "%s", name);
@@ -206,15 +205,14 @@ static int list_scan(struct listing *base) {
                               &base->api->scratch, on_record, l);
 }
 
-/* Returns false if the state in memory proves that @s is not among the schedules that run next. */
-static bool may_rank(struct schedule_rpc_list *l, const struct fsm_schedule *s) {
+/* Returns false if @s cannot be among the schedules that run next. @name is "" if it is unknown. */
+static bool may_rank(struct schedule_rpc_list *l, const struct fsm_schedule *s, const char *name) {
     const struct replica *r = l->l.api->replica;
     const int64_t earliest_ms = ticks_earliest_ms(r, s), now_ms = l->overdue.now_ms;
-    const int64_t last_ms = l->soonest_count == MIN(l->l.page_size, SOONEST_MAX)
-                                ? l->soonest[l->soonest_count - 1].at_ms
-                                : INT64_MAX - 1;
+    const size_t size = MIN(l->l.page_size, SOONEST_MAX);
+    const struct soonest *last = l->soonest_count == size ? &l->soonest[size - 1] : NULL;
 
-    if (earliest_ms > last_ms || (earliest_ms == last_ms && ++l->ties > TIES_MAX))
+    if (earliest_ms == INT64_MAX || (last && is_before(last, earliest_ms, name)))
         return false;
     return !fsm_schedule_paused(replica_fsm(r), s, now_ms) ||
            schedule_rpc_pause_end_ms(replica_fsm(r), s, now_ms) != 0;
@@ -235,10 +233,10 @@ static int rank_all(struct schedule_rpc_list *l) {
             continue;
         l->rank_from = s->seq;
         arena_clear(&a->scratch);
-        if (!may_rank(l, s))
+        if (!may_rank(l, s, ""))
             r = ++skips % SKIPS_PER_RECORD == 0 && listing_pause(&l->l);
         else if ((r = fsm_read_schedule(f, s->seq, &a->scratch, &rec)) == 0)
-            r = on_record(l, s, rec);
+            r = may_rank(l, s, rec->name) ? on_record(l, s, rec) : listing_pause(&l->l);
     }
     return MIN(r, 0);
 }
