@@ -87,13 +87,16 @@ static bool is_leader_behind(const struct overdue_rule *x) {
 
 bool overdue_is_possible(const struct overdue_rule *x) {
     const struct fsm *f = replica_fsm(x->replica);
-    const struct fsm_schedule *s;
+    const struct fsm_schedule *s[2];
     const uint64_t *dependents;
 
-    for (size_t pos = 0; (s = fsm_schedule_next_unwell(f, &pos));)
-        if (s->health == HEALTH_REASON(NOT_REPORTED) &&
-            fsm_schedule_dependents(f, s->seq, &dependents) > 0)
-            return true;
+    /* An unreported schedule is in both sets, so the search can end with the smaller one. */
+    for (size_t i = 0, k = 0;
+         (s[0] = fsm_schedule_next_unwell(f, &i)) && (s[1] = fsm_schedule_next_by_host(f, &k));)
+        for (size_t n = 0; n < ARRAY_LEN(s); n++)
+            if (s[n]->health == HEALTH_REASON(NOT_REPORTED) &&
+                fsm_schedule_dependents(f, s[n]->seq, &dependents) > 0)
+                return true;
     return is_leader_behind(x);
 }
 
