@@ -22,8 +22,8 @@
 
 /* The causes of a verdict that count failing schedules. */
 #define FAILING_CAUSES                                                                             \
-    "schedule_failed schedule_waiting schedule_unreachable schedule_retrying "                     \
-    "schedule_no_progress schedule_not_run schedule_upstream schedule_no_shared_tick"
+    "schedule_failed schedule_waiting schedule_unreachable schedule_retrying schedule_upstream "   \
+    "schedule_no_progress schedule_not_run schedule_no_shared_tick schedule_cannot_fire"
 
 enum status { FINE, WARNING, CRITICAL, UNKNOWN, STATUSES };
 

@@ -243,7 +243,7 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
     for (size_t i = 0; i < MIN(s->n_active_alarms, alarms_max); i++)
         text_field("Alarm", must_have(alarm_line(s->active_alarms[i], &a)));
     if (s->n_active_alarms > alarms_max)
-        text_fieldf("", "%zu more alarms; to list them: chronos check",
+        text_fieldf("", "%zu more alarms; to list them: chronos status --verbose",
                     s->n_active_alarms - alarms_max);
     if (unhealthy)
         print_unhealthy(unhealthy);
