@@ -149,6 +149,8 @@ static struct mono flush_due(const struct replica *r) {
 
     if (s->flushing || snapshots_installing(s) || applied <= s->durable_index)
         return MONO_NEVER;
+    if (fsm_store_is_busy(r->fsm)) /* the write-back would block the loop, so check again later */
+        return mono_add_ms(r->now, 1);
     if (s->now)
         return r->now;
     if (applied - s->durable_index >= r->o.snapshot_entries || r->scrub.repair_index > 0)

@@ -1,7 +1,7 @@
 /* An ineligible node: one whose state machine is unusable, and which therefore must not lead.
  *
  * Its log and its votes are still valid, so it keeps voting and acknowledging entries. The rules
- * below only make it step down, stay silent or drop a message, none of which affects safety. */
+ * below only make it step down or stay silent, neither of which affects safety. */
 #include "core/raft/raft_internal.h"
 
 void raft_ineligible_set(struct raft *r, bool ineligible, uint64_t successor) {
@@ -21,14 +21,4 @@ void raft_ineligible_timeout(struct raft *r) {
     ASSERT(r->role == RAFT_LEADER);
     if (r->ineligible && r->transfer_to == 0)
         raft_become_follower(r, r->term, 0);
-}
-
-/* The caller applies nothing while the node is ineligible, and unapplied entries stay in memory.
- * The first entry of a term is always accepted: a leader that needs this node for its quorum could
- * otherwise never learn the commit index. */
-bool raft_ineligible_is_full(const struct raft *r) {
-    uint64_t applied = MAX(r->applied, r->log.prev_index);
-
-    return r->ineligible && raft_log_last_term(&r->log) == r->term &&
-           raft_log_bytes(&r->log, applied, r->commit) > r->options.unapplied_bytes_max;
 }

@@ -276,6 +276,8 @@ void raft_replication_append(struct raft *r, struct raft_entry e);
 void raft_replication_propose(struct raft *r, const struct raft_entry *entries, size_t count);
 void raft_replication_maybe_commit(struct raft *r);
 void raft_replication_set_commit(struct raft *r, uint64_t commit);
+/* Returns true if the log must not grow until more of its entries are applied. */
+bool raft_replication_is_backlogged(const struct raft *r);
 void raft_replication_timeout(struct raft *r);
 void raft_replication_loaded(struct raft *r, const struct raft_event *ev);
 void raft_replication_unreachable(struct raft *r, uint64_t id);
@@ -307,8 +309,6 @@ struct mono raft_disk_stall_deadline(const struct raft *r);
 void raft_ineligible_set(struct raft *r, bool ineligible, uint64_t successor);
 /* Makes an ineligible leader step down once its leadership transfer has failed. */
 void raft_ineligible_timeout(struct raft *r);
-/* Returns true if an ineligible follower must not accept more entries. */
-bool raft_ineligible_is_full(const struct raft *r);
 
 /* ---- lease.c -------------------------------------------------------------------------------- */
 

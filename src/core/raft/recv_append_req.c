@@ -123,7 +123,7 @@ void raft_recv_append_req(struct raft *r, const struct raft_message *m) {
         raft_fail(r, ERR_CORRUPT);
         return;
     }
-    if (match > raft_log_last_index(&r->log) && raft_ineligible_is_full(r))
+    if (match > raft_log_last_index(&r->log) && raft_replication_is_backlogged(r))
         return; /* as if the message had been lost */
     if (!store_entries(r, m))
         return;

@@ -39,12 +39,24 @@ void raft_replication_append(struct raft *r, struct raft_entry e) {
     }
 }
 
+/* Unapplied entries stay in memory. Only committed ones count, because applying them needs no
+ * further entry. The first entry of a term is always accepted: a leader that needs this node for
+ * its quorum could otherwise never learn the commit index. */
+bool raft_replication_is_backlogged(const struct raft *r) {
+    uint64_t applied = MAX(r->applied, r->log.prev_index);
+
+    return raft_log_last_term(&r->log) == r->term &&
+           raft_log_bytes(&r->log, applied, r->commit) > r->options.unapplied_bytes_max;
+}
+
 /* What the bounds say. Nothing uncommitted: one batch of any size goes, or it never could. */
 static bool propose_fits(const struct raft *r, const struct raft_entry *entries, size_t count) {
     uint64_t uncommitted = raft_replication_uncommitted(r);
     uint64_t bytes;
 
     ASSERT(count > 0);
+    if (raft_replication_is_backlogged(r))
+        return false;
     if (uncommitted == 0)
         return true;
     bytes = raft_log_bytes(&r->log, r->commit, raft_log_last_index(&r->log));

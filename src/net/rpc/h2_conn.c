@@ -403,7 +403,7 @@ void h2_conn_resume(struct h2_conn *c) {
 
     list_remove(&c->of_waiting);
     conn_watch(c);
-    if (!c->greeted) /* the wait does not count toward the timeout */
+    if (!c->heard) /* the wait for the first read does not count toward the timeout */
         c->since_ms = uv_now(c->hub->loop);
     /* Handshakes for clients that have given up would make the next clients give up too. */
     if (is_handshake(c) && poll(&end, 1, 0) > 0)
@@ -439,8 +439,8 @@ static void on_poll(uv_poll_t *p, int status, int events) {
         conn_connected(c);
     } else if (status < 0) {
         /* The connection has failed and libuv has stopped watching it. Read the remaining input;
-         * the last read returns the error. */
-        while (!c->closing && conn_read(c))
+         * the last read returns the error. A handshake would only waste time outside its share. */
+        while (!c->closing && !(h->shares && is_handshake(c)) && conn_read(c))
             continue;
         h2_conn_close(c, "socket error");
     } else {

@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <sys/resource.h>
-#include <unistd.h>
 
 /* The number of file descriptors that a node needs apart from client connections and table files:
  * about 60 for connections on the peer port, and the rest for files that the store is writing, log
@@ -12,8 +11,10 @@
 #define TABLES_MIN 128U
 #define TABLES_MAX 2048U /* each open table file keeps part of its index in memory */
 
+static uint32_t tables = TABLES_MIN;
+
 uint32_t open_files_tables(void) {
-    return (uint32_t) MIN(MAX(sysconf(_SC_OPEN_MAX) / 8, (long) TABLES_MIN), (long) TABLES_MAX);
+    return tables;
 }
 
 int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct errtext *reterr) {
@@ -35,7 +36,7 @@ int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct err
             "clients; raise it with ulimit -n or systemd's LimitNOFILE",
             (unsigned long long) files.rlim_cur, FILES_OWN + TABLES_MIN + CONNECTIONS_MIN,
             CONNECTIONS_MIN);
-    *ret_connections =
-        (uint32_t) MIN((rlim_t) connections, files.rlim_cur - FILES_OWN - open_files_tables());
+    *ret_connections = (uint32_t) MIN(files.rlim_cur - FILES_OWN - TABLES_MIN, connections);
+    tables = (uint32_t) MIN(files.rlim_cur - FILES_OWN - *ret_connections, TABLES_MAX);
     return 0;
 }

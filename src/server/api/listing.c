@@ -83,6 +83,11 @@ static void slice(struct api_scan *scan) {
     struct listing *l = CONTAINER_OF(scan, struct listing, scan);
     int r;
 
+    /* A scan starts with a write-back, which would block the loop until the store is free. */
+    if (fsm_store_is_busy(replica_fsm(l->api->replica))) {
+        scan_queue(l->api, scan);
+        return;
+    }
     l->api->lists_held_bytes -= l->page.len;
     if (api_reject_if_quarantined(l->call)) { /* the listing started before the quarantine */
         listing_free(l);

@@ -13,6 +13,7 @@
 #include <cmocka.h>
 
 #define CALLS 200
+#define UNAPPLIED_BYTES 1024
 
 static struct answer answers[CALLS];
 
@@ -109,9 +110,57 @@ static void test_busy_store(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: a node with a busy store holds a bounded number of unapplied entries, postpones its
+ * snapshot, and catches up later. Method: the calls go to another node, which can answer them. */
+static void check_backlog(bool is_leader) {
+    const struct kv_ops *real;
+    struct node_world w;
+    struct kv_ops busy;
+    struct replica *r;
+    unsigned leader, slow, other;
+    uint64_t taken;
+
+    node_world_init(&w, 3);
+    w.options.fsm.overlay_bytes_max = 4096;
+    w.options.raft.unapplied_bytes_max = UNAPPLIED_BYTES;
+    node_world_open(&w);
+    leader = node_world_lead(&w);
+    other = (leader + 1) % 3;
+    slow = is_leader ? leader : (leader + 2) % 3;
+    r = w.nodes[slow].replica;
+    node_world_run(&w, 100);
+    busy = *(real = w.nodes[slow].kv->ops);
+    busy.is_busy = always_busy;
+    w.nodes[slow].kv->ops = &busy;
+    submit_all(&w, other);
+    assert_in_range(raft_last_index(r->raft) - fsm_applied_index(r->fsm), 1, CALLS / 4);
+    assert_int_equal(raft_commit(r->raft), raft_last_index(r->raft));
+    assert_true(is_leader || answered() == CALLS);
+    taken = r->snapshots.taken;
+    replica_snapshot_now(r);
+    node_world_run(&w, 100);
+    assert_int_equal(r->snapshots.taken, taken);
+
+    w.nodes[slow].kv->ops = real;
+    node_world_run(&w, 1000);
+    assert_true(r->snapshots.taken > taken);
+    assert_int_equal(node_world_submit(&w, slow, "", 0, MONO_NEVER, &answers[0]), 0);
+    node_world_run(&w, 1000);
+    assert_int_equal(answers[0].status, REPLICA_OK);
+    assert_int_equal(fsm_applied_index(r->fsm), raft_last_index(w.nodes[leader].replica->raft));
+    node_world_close(&w);
+}
+
+static void test_busy_store_backlog(void **state) {
+    (void) state;
+    check_backlog(/* is_leader= */ false);
+    check_backlog(/* is_leader= */ true);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_apply), cmocka_unit_test(test_reads),
-                                       cmocka_unit_test(test_busy_store)};
+                                       cmocka_unit_test(test_busy_store),
+                                       cmocka_unit_test(test_busy_store_backlog)};
 
     return cmocka_run_group_tests_name("node_shares", tests, NULL, NULL);
 }

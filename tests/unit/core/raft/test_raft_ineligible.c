@@ -88,6 +88,7 @@ static void test_leader_without_successor_steps_down(void **state) {
 static void test_unapplied_entries_are_bounded(void **state) {
     static const uint64_t term_1[] = {1}, term_2[] = {2};
     struct solo s;
+    uint64_t seq;
 
     (void) state;
     start(&s, 0);
@@ -98,9 +99,14 @@ static void test_unapplied_entries_are_bounded(void **state) {
     assert_int_equal(s.fx->messages_count, 0);
     /* A new leader can still commit its first entry. */
     solo_append_req(&s, 2, 1, 1, term_2, 1, 1);
+    seq = s.fx->persist_seq;
     solo_append_req(&s, 2, 2, 2, term_2, 1, 1);
     assert_int_equal(raft_last_index(s.raft), 2);
     set_ineligible(&s, false, 0);
+    solo_append_req(&s, 2, 2, 2, term_2, 1, 1);
+    assert_int_equal(raft_last_index(s.raft), 2);
+    solo_persisted(&s, seq);
+    solo_step(&s, (struct raft_event){.type = RAFT_EV_APPLIED, .applied_index = 1});
     solo_append_req(&s, 2, 2, 2, term_2, 1, 1);
     assert_int_equal(raft_last_index(s.raft), 3);
     s.raft = raft_free(s.raft);

@@ -10,12 +10,9 @@
 
 #define FILES 100
 
+/* Lowers the hard limit too, so each call must pass at most the previous limit. */
 static void set_limit(rlim_t files) {
-    struct rlimit limit;
-
-    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
-    limit.rlim_cur = files;
-    assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &(struct rlimit){files, files}), 0);
 }
 
 static size_t count_open_tables(void) {
@@ -33,12 +30,24 @@ static size_t count_open_tables(void) {
     return count;
 }
 
+/* Goal: connections have priority, and the store gets the rest within its bounds. */
 static void test_limit(void **state) {
+    static const struct {
+        uint32_t limit, wanted, connections, tables;
+    } cases[] = {{4096, 100, 100, 2048},
+                 {4096, 3000, 3000, 1000},
+                 {4096, 4096, 3872, 128},
+                 {1024, 4096, 800, 128}};
+
     (void) state;
-    set_limit(256);
-    assert_int_equal(open_files_tables(), 128);
-    set_limit(2048);
-    assert_int_equal(open_files_tables(), 256);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        uint32_t connections = 0;
+
+        set_limit(cases[i].limit);
+        assert_int_equal(open_files_raise(cases[i].wanted, &connections, NULL), 0);
+        assert_int_equal(connections, cases[i].connections);
+        assert_int_equal(open_files_tables(), cases[i].tables);
+    }
 }
 
 /* Goal: no file is closed while fewer than the minimum are open. Method: each flush makes a file
