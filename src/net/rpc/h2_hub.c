@@ -95,6 +95,7 @@ static void on_prepare(uv_prepare_t *p) {
     list_move(&now, &h->dirty);
     if (!h->closed && h->unsent_bytes > h->role->unsent_bytes_max)
         close_worst(h);
+    share_enter(h->shares, SHARE_REQUESTS);
     h2_hub_deliver(h);
     share_enter(h->shares, SHARE_OTHER);
     if (!h->closed && list_is_empty(&h->dirty) && list_is_empty(&h->events) &&
