@@ -2,23 +2,25 @@
 
 #include <errno.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 /* The number of file descriptors that a node needs apart from client connections and table files:
  * about 60 for connections on the peer port, and the rest for files that the store is writing, log
  * files and libraries. */
 #define FILES_OWN 96U
 #define CONNECTIONS_MIN 32U
+#define CONNECTIONS_FIRST 16384U /* have priority over table files; the default limit */
 #define TABLES_MIN 128U
 #define TABLES_MAX 2048U /* each open table file keeps part of its index in memory */
 
-static uint32_t tables = TABLES_MIN;
-
 uint32_t open_files_tables(void) {
-    return tables;
+    const long rest = sysconf(_SC_OPEN_MAX) - (long) (FILES_OWN + CONNECTIONS_FIRST);
+
+    return (uint32_t) MIN(MAX(rest, (long) TABLES_MIN), (long) TABLES_MAX);
 }
 
 int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct errtext *reterr) {
-    const rlim_t want = (rlim_t) connections + FILES_OWN + TABLES_MAX;
+    const rlim_t want = (rlim_t) MAX(connections, CONNECTIONS_FIRST) + FILES_OWN + TABLES_MAX;
     struct rlimit files;
 
     if (getrlimit(RLIMIT_NOFILE, &files) < 0)
@@ -36,7 +38,7 @@ int open_files_raise(uint32_t connections, uint32_t *ret_connections, struct err
             "clients; raise it with ulimit -n or systemd's LimitNOFILE",
             (unsigned long long) files.rlim_cur, FILES_OWN + TABLES_MIN + CONNECTIONS_MIN,
             CONNECTIONS_MIN);
-    *ret_connections = (uint32_t) MIN(files.rlim_cur - FILES_OWN - TABLES_MIN, connections);
-    tables = (uint32_t) MIN(files.rlim_cur - FILES_OWN - *ret_connections, TABLES_MAX);
+    *ret_connections =
+        (uint32_t) MIN((rlim_t) connections, files.rlim_cur - FILES_OWN - open_files_tables());
     return 0;
 }

@@ -8,6 +8,5 @@
  * ERR_LIMIT with *reterr if the limit is too low to run a node. */
 int open_files_raise(uint32_t connections, uint32_t *ret_connections,
                      struct errtext *reterr) _must_check_;
-/* Returns the number of table files that the state store may keep open: what the connections of
- * open_files_raise() leave of the limit, or the minimum if that has not been called. */
+/* Returns the number of table files that the state store may keep open under the current limit. */
 uint32_t open_files_tables(void);

@@ -30,14 +30,11 @@ static size_t count_open_tables(void) {
     return count;
 }
 
-/* Goal: connections have priority, and the store gets the rest within its bounds. */
+/* Goal: under a low limit, the store leaves all but its minimum to connections. */
 static void test_limit(void **state) {
     static const struct {
         uint32_t limit, wanted, connections, tables;
-    } cases[] = {{4096, 100, 100, 2048},
-                 {4096, 3000, 3000, 1000},
-                 {4096, 4096, 3872, 128},
-                 {1024, 4096, 800, 128}};
+    } cases[] = {{4096, 3000, 3000, 128}, {4096, 16384, 3872, 128}, {1024, 16384, 800, 128}};
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
