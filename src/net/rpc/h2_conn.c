@@ -543,10 +543,11 @@ struct h2_conn *h2_conn_new(struct h2_hub *h, void *owner, const char *name, int
 }
 
 const char *h2_conn_peer(struct h2_conn *c) {
-    struct sockaddr_storage a = {0};
+    struct sockaddr_storage a;
     char host[INET6_ADDRSTRLEN] = "";
     socklen_t len = sizeof(a);
 
+    memset(&a, 0, sizeof(a)); /* clang-tidy does not follow an initializer through the casts */
     if (c->peer[0] || getpeername(c->fd, (struct sockaddr *) &a, &len) < 0)
         return c->peer;
     if (a.ss_family == AF_INET6) {
