@@ -29,6 +29,10 @@ class Runbooks(Servers):
         self.cluster_id = ""
         self.done = set()  # (page, heading)
 
+    def type(self, host, command):
+        """The hosts share the machine's /etc, so each gets a directory in place of /etc/systemd."""
+        return super().type(host, command.replace("/etc/systemd", f"{self.directory}/systemd{host}"))
+
     def status(self, host, prefix=""):
         code, out, _ = self.run(host, f"{prefix} chronos status -o json --timeout 2s")
         return json.loads(out) if code == 0 else {"nodes": [], "workers": []}
