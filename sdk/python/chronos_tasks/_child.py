@@ -61,8 +61,8 @@ from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_
                        execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
-from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
-                         was_asked_to_cancel)
+from ._leftovers import (CANCEL_MESSAGE, Leftovers, cancel_tasks, has_threads, kill_descendants, own_children,
+                         tie_group, wait_while, was_asked_to_cancel)
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -179,11 +179,15 @@ def _ending(error: BaseException, context: Context) -> tuple[Ending, bool]:
 
 
 def _may_repeat(context: Context, ending: Ending) -> bool:
-    """Returns True if the job of an attempt that was not stopped can run again after this ending."""
+    """Returns True if the job of an attempt that was not stopped can run again after this ending.
+
+    A circuit breaker can give a job with a retry policy another attempt after its last one.
+    """
     if isinstance(ending, bytes):
         return False
-    return bool(context._excuse) or ending["outcome"] == "ATTEMPT_OUTCOME_SNOOZED" or not (
-        "final" in ending or context._is_last(ending.get("retry_after_ms", 0)))
+    has_policy = context._assignment["retry_delay_ms"] >= 0 or context.failures > 0
+    return bool(context._excuse) or ending["outcome"] == "ATTEMPT_OUTCOME_SNOOZED" or (
+        has_policy and "final" not in ending)
 
 
 def _grace(context: Context, fraction: float) -> float:
@@ -259,9 +263,14 @@ class _Process:
         While other attempts run, they may be using a program of a failed one, so this function leaves it.
         """
         had_programs = bool(context.stop_reason) and self.leftovers.end_stopped(context, has_neighbours)
-        if has_neighbours:
-            return had_programs or self.leftovers.has_programs(context)
-        return self.leftovers.discard() or had_programs
+        if not has_neighbours:
+            return self.leftovers.discard() or had_programs
+        if had_programs or not self.leftovers.has_programs(context):
+            return had_programs
+        log.warning("kept the programs of job %s until the other jobs in its process have ended, so they may overlap a "
+                    "retry; if jobs share them, start them inside shared(), and otherwise end them in a finally block",
+                    context.job_id)
+        return True
 
     def must_linger(self) -> bool:
         """Returns True while the exit must wait for background work, and notifies the parent of each change."""
@@ -406,7 +415,7 @@ class _AsyncProcess(_Process):
     def _cancel(self, number: int) -> None:
         """Cancels a handler, and marks the others, because they may await a future that it then cancels."""
         if number in self._running and not (context := self._contexts[number])._is_failing:
-            self._running[number].cancel()
+            self._running[number].cancel(CANCEL_MESSAGE)
             if context in self._handling:
                 if not self._cancelled:  # Otherwise all of them are marked already.
                     for other in self._handling:
@@ -471,13 +480,6 @@ class _AsyncProcess(_Process):
                 self.spared.append(context)
         if context.stop_reason:
             await self._await_cleanup(context)
-        elif may_repeat:
-            await self.leftovers.await_records()
-            if len(self._running) > 1 and (self.leftovers.has_programs(context) or has_threads(context)):
-                self._spoil()
-                if self.leftovers.end_stopped(context, True):
-                    log.warning("killed the programs of the failed job %s before its retry; start the programs that "
-                                "jobs share inside shared()", context.job_id)
 
     async def _end_tasks(self, context: Context) -> None:
         """Cancels the tasks of a failed or stopped attempt, and marks the running handlers, which may need them."""

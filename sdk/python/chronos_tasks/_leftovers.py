@@ -37,7 +37,7 @@ KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to ex
 RECORD_WAITS_MAX = 100
 POLL_INTERVAL = 0.02
 ENV_POSITION = 10  # The index of `env` among the arguments of subprocess.Popen.
-LAUNCH_EVENTS = frozenset(("os.fork", "os.forkpty", "os.posix_spawn", "os.system"))
+CANCEL_MESSAGE = "cancelled by the Chronos worker"  # It distinguishes the worker's cancellations from a handler's.
 
 
 class Process(NamedTuple):
@@ -152,7 +152,7 @@ def was_asked_to_cancel(task: asyncio.Future[Any]) -> bool | None:
 
 async def cancel_tasks(tasks: Iterable[asyncio.Future[Any]], timeout: float) -> None:
     """Cancels the tasks, and gives them `timeout` seconds to end."""
-    if cancelled := [task for task in list(tasks) if task.cancel()]:
+    if cancelled := [task for task in list(tasks) if task.cancel(CANCEL_MESSAGE)]:
         with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
             await asyncio.wait(cancelled, timeout=timeout)
 
@@ -223,12 +223,12 @@ def _reject_abandoned(program: object) -> None:
     attempt._has_launched = True
     if attempt._is_abandoned:
         _warn_of_late_program(attempt, program)
-        raise Stopped(attempt.stop_reason or "failed")
+        raise Stopped(attempt.stop_reason)
 
 
-def _note_launch(event: str, _arguments: object) -> None:
-    """Notices the calls that bypass the wrappers, as after `from os import fork`. Their programs have no record."""
-    if event in LAUNCH_EVENTS and (attempt := thread_owner()):
+def _note_fork() -> None:
+    """Notices the forks that bypass the wrappers, as after `from os import fork`. Their programs have no record."""
+    if attempt := thread_owner():
         attempt._has_launched = True
 
 
@@ -409,7 +409,10 @@ class Leftovers:
         attempt = self._tasks.pop(task)
         attempt._tasks.discard(task)
         if (attempt._disturbed_by or attempt._saw_stop) and task.cancelled() and was_asked_to_cancel(task) is False:
-            attempt._has_lost_task = True
+            try:
+                task.result()
+            except asyncio.CancelledError as error:
+                attempt._has_lost_task |= error.args == (CANCEL_MESSAGE,)
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""
@@ -433,7 +436,7 @@ class Leftovers:
         for name, wrapper in wrappers.items():
             if original := getattr(os, name, None):
                 setattr(os, name, functools.wraps(original)(functools.partial(wrapper, original)))
-        sys.addaudithook(_note_launch)
+        os.register_at_fork(before=_note_fork)
 
     async def await_records(self) -> None:
         """Lets the event loop finish starting the programs of other attempts, so that their owners are known."""
@@ -500,8 +503,7 @@ class Leftovers:
     def interrupt(self, attempt: Context, table: dict[int, list[Process]] | None = None) -> set[int]:
         """Kills the running programs that may belong to a stopped attempt, and returns their ids."""
         table = self._table() if table is None else table
-        is_suspect = attempt._has_launched and attempt.stop_reason  # A failure ends only the attempt's known programs.
-        since = attempt._assignment.get("started", math.inf) if is_suspect else math.inf
+        since = attempt._assignment.get("started", math.inf) if attempt._has_launched else math.inf
         unrecorded = self._unrecorded(table, since) if attempt.is_async else self._unkept(table)
         owned = self._owned(table, lambda owner: owner is attempt)
         for program in owned:  # A killed program can become an orphan, and loses its environment before it has exited.

@@ -50,7 +50,7 @@ LINGERING_EXTRA = 8  # At most this many more processes than the pool's size can
 OVERSIZED_TIMEOUT = 5.0  # A process above its memory limit waits only this long. The pool's size limits their number.
 OVERSIZED_MAX = 3  # While this many async processes above their memory limit finish their jobs, a replacement waits.
 THROTTLE_TIMEOUT = 60.0  # It waits at most this long, because those jobs may depend on one that has not started.
-CRASH_HOOKS_TIMEOUT = 30.0
+CRASH_HOOKS_TIMEOUT = 30.0  # A process that calls crash or failure hooks has this long for each attempt.
 RESTART_DELAY_MAX = 5.0
 GROUPS = 4  # The attempts of a process that died are divided into this many groups.
 SUSPECTS_MAX = 10_000
@@ -136,7 +136,7 @@ class Child:
         self._kept: set[int] = set()
         self.born = time.monotonic()
         # The deadline limits the start hooks, and later the exit hooks.
-        self.deadline = self.born + (CRASH_HOOKS_TIMEOUT if crashes else START_TIMEOUT)
+        self.deadline = self.born + (CRASH_HOOKS_TIMEOUT * len(crashes) if crashes else START_TIMEOUT)
         self.blocker: Attempt | None = None  # After the exit, this is the attempt that last held the event loop.
         self.given = 0  # The process has received this many attempts.
         self._loop = asyncio.get_running_loop()

@@ -11,7 +11,7 @@ from os import posix_spawnp
 from chronos_tasks import App, Final, context, shared
 
 app = App()
-cache, pools, lookups = [], [], []
+cache, pools, lookups, programs = [], [], [], []
 
 
 def note(*words):
@@ -107,6 +107,40 @@ async def look_up():
     else:
         note("waiting", context().job_id)
     await asyncio.shield(lookups[0])
+
+
+@app.task
+async def cancel_own_task():
+    """Cancels a task, and thereby another one that awaits it."""
+    await await_gate.function()
+    inner = asyncio.create_task(asyncio.sleep(3600))
+    outer = asyncio.create_task(asyncio.wait_for(inner, None))
+    await asyncio.sleep(0)
+    inner.cancel()
+    await asyncio.wait([inner, outer])
+
+
+@app.task
+async def fail_last_attempt():
+    """Leaves a task only in its second attempt."""
+    if context().failures:
+        cache.append(asyncio.create_task(asyncio.sleep(3600)))
+        cache[-1].add_done_callback(lambda _: note("ended", "last"))
+        raise KeyError
+    raise ValueError
+
+
+@app.task
+async def use_program(fails):
+    """The failing job starts a program, and the other one uses it."""
+    if fails and not context().failures:
+        programs.append(await asyncio.create_subprocess_exec("cat", stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+        note("program", programs[0].pid)
+        raise KeyError
+    if fails:
+        return ""
+    await await_gate.function()
+    return (await programs[0].communicate(b"echo"))[0].decode()
 
 
 @app.task

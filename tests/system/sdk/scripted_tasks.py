@@ -119,17 +119,28 @@ def open_pool(name):
                 pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
 
 
+async def resolve():
+    try:
+        await asyncio.sleep(0.6)
+    except asyncio.CancelledError as error:
+        pools["lookup-error"] = error
+        raise
+
+
 def look_up():
     """Returns a call that concurrent jobs share, as a DNS cache does."""
     if "lookup" not in pools or pools["lookup"].done() and not pools["lookup"].cancelled():
-        pools["lookup"] = start_task("lookup", asyncio.sleep(0.6))
+        pools["lookup"] = start_task("lookup", resolve())
     return pools["lookup"]
 
 
 async def look_up_in_group():
     """Returns False if the call was cancelled, which a TaskGroup does not report."""
     async def call():
-        await asyncio.shield(look_up())
+        try:
+            await asyncio.shield(look_up())
+        except asyncio.CancelledError as error:  # Like aiohttp, this passes on the exception that shield() replaces.
+            raise pools.get("lookup-error", error) from None
 
     async with asyncio.TaskGroup() as group:
         task = group.create_task(call())

@@ -165,6 +165,41 @@ def test_neighbours_of_a_stop(c):
     worker.stop()
 
 
+def test_own_cancellation(c):
+    worker = Worker("python")
+    job, other = worker.started("cancel_own_task"), worker.started("hold", kill_grace=600)
+    other.cancel()
+    finished(other)
+    (worker.directory / "gate").touch()
+    info = finished(job)
+    c.equal("a job that cancels its own tasks after the stop of a neighbour runs once",
+            (info.state, info.attempt, "discarding the result" in worker.log()), ("completed", 1, False))
+    worker.stop()
+
+
+def test_last_attempt(c):
+    worker = Worker("python")
+    neighbour = worker.started("hold")
+    info = finished(worker.submit("fail_last_attempt", retry=sdk.Retry(1, delay=0.001)))
+    c.equal("the task of a last retry ends despite a neighbour, because a circuit breaker can add an attempt",
+            (info.state, worker.noted("ended")), ("failed", ["last"]))
+    neighbour.cancel()
+    worker.stop()
+
+
+def test_program_of_a_failure(c):
+    worker = Worker("python")
+    neighbour = worker.started("use_program", {"fails": False})
+    job = worker.submit("use_program", {"fails": True}, retry=sdk.Retry(1, delay=0.001))
+    finished(job)
+    c.check("the program of a failed attempt is kept for a neighbour, with a warning",
+            not is_killed(worker.noted("program")[0]) and f"kept the programs of job {job.id}" in worker.log())
+    (worker.directory / "gate").touch()
+    info = finished(neighbour)
+    c.equal("the neighbour can use that program", (info.result, info.attempt), ("echo", 1))
+    worker.stop()
+
+
 def test_orphans(c):
     worker = Worker("python")
     idle = worker.started("hold", kill_grace=600)
@@ -261,5 +296,5 @@ if __name__ == "__main__":
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     client = sdk.Client(cluster.addresses, token="")
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
-               test_neighbours_of_a_stop, test_orphans, test_oversized_processes, test_hidden_programs,
-               test_python_pools, test_python_options)
+               test_neighbours_of_a_stop, test_own_cancellation, test_last_attempt, test_program_of_a_failure,
+               test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options)

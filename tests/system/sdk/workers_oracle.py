@@ -179,7 +179,9 @@ def _programs(h, job, own, lost):
     # If a job runs again after a late attempt, that attempt has timed out, or was lost with its process.
     stopped = {e.attempt for e in own if e.word in ("stopped", "deaf", "late") and e.pid not in crashed}
     stopped -= {e.attempt for e in own if e.word == "late" and e.pid in lost}
-    failed = {e.attempt for e in own if e.word == "raise" and e.pid not in lost and h.has_asyncio}
+    # "Background work": the programs of a failed attempt are kept while other handlers run in its process.
+    failed = {e.attempt for e in own if e.word == "raise" and e.pid not in lost and h.has_asyncio
+              and not _had_neighbours(h, job, e.pid)}
     returned = {e.attempt for e in own if e.word == "return" and e.pid not in crashed}
     for entry in own:
         if entry.word == "broken":
