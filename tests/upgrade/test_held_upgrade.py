@@ -9,6 +9,7 @@ Usage: [NODES=3] test_held_upgrade.py NEW_PROGRAM OLD_PROGRAM
 import json
 import os
 import re
+import shutil
 import signal
 import sys
 
@@ -172,6 +173,26 @@ def check_newer_settings(c, w):
     c.equal("the status lists the settings", set(cluster.nodes[0].status().nodes[0].newer_settings.split()), new - old)
 
 
+def check_new_cluster(c, _):
+    """The old program must open what the new one has recovered or restored from a held cluster."""
+    cluster = Cluster(1, workers=False)
+    node, backup = cluster.nodes[0], f"{cluster.directory}/held.backup"
+    job = cluster.must("job", "submit", "true").strip()
+    cluster.must("backup", "create", backup)
+    restore = "restore", backup, "--node-id", "1", "--peer-address", node.peer_address
+    node.program = OLD
+    for args in ("recover", "--force-new-cluster", "--yes"), restore:
+        node.kill(signal.SIGTERM)
+        if args is restore:
+            shutil.rmtree(node.data_dir)
+        code, _, err = cli(*args, "--data-dir", node.data_dir)
+        c.require(f"{args[0]} succeeds", code == 0, err)
+        cluster.start()
+        cluster.must("job", "get", job)
+        c.equal("the old program serves the result", node.status().feature_level, HELD)
+    cluster.stop()
+
+
 if __name__ == "__main__":
     cron_host.enter()
     world = World()
@@ -180,4 +201,5 @@ if __name__ == "__main__":
         for stage in start, go_and_return, check_ledger:
             stage(c, world)
 
-    checks.run(trip, *checks.bind(world, check_newer_settings), on_failure=world.print_logs)
+    checks.run(trip, *checks.bind(world, check_newer_settings, check_new_cluster),
+               on_failure=world.print_logs)

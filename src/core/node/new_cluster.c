@@ -21,6 +21,7 @@
     (4U * 1024 * 1024) /* of the first; the server's setting counts from then on */
 #define FILES_MAX 4096
 #define NAME_BYTES_MAX 64
+#define FIRST_HELD_LEVEL 6 /* the lowest level to which a held upgrade can return */
 
 int new_cluster_mark(const struct disk *disk, struct errtext *reterr) {
     struct disk_file *file = NULL;
@@ -136,7 +137,7 @@ static uint32_t feature_max(const struct new_cluster *n) {
     return n->feature_max ? n->feature_max : FSM_FEATURE_LEVEL_MAX;
 }
 
-/* All members, this one, know its level. */
+/* A state that may be held keeps its level, because only the leader knows the hold. */
 static int begin_anew(struct rewrite *w) {
     Chronos__Internal__V1__StateMeta *m = w->meta;
 
@@ -149,7 +150,8 @@ static int begin_anew(struct rewrite *w) {
         chronos__internal__v1__retention_state__init(m->retention);
         m->retention->keyed_index = w->n->index;
     }
-    m->feature_level = MAX(m->feature_level, feature_max(w->n));
+    if (m->feature_level < FIRST_HELD_LEVEL)
+        m->feature_level = MAX(m->feature_level, feature_max(w->n));
     if (m->feature_level < 2)
         return 0;
     m->begun_index = w->n->index;

@@ -6,6 +6,7 @@ Method: a cluster that is formed with a hold has the level of the previous relea
 import json
 import os
 import pathlib
+import shutil
 import signal
 
 from tests.system.lib import checks, mounts
@@ -97,6 +98,24 @@ def test_backup(c):
     c.check("and has the old level", f"feature level {HELD}" in cli("backup", "inspect", files[0])[1])
 
 
+def test_new_cluster(c):
+    cluster = held_cluster(1)
+    node, backup = cluster.nodes[0], f"{cluster.directory}/held.backup"
+    cluster.must("backup", "create", backup)
+    restore = "restore", backup, "--node-id", "1", "--peer-address", node.peer_address
+    for args in ("recover", "--force-new-cluster", "--yes"), restore:
+        node.kill(signal.SIGTERM)
+        if args is restore:
+            shutil.rmtree(node.data_dir)
+        code, _, err = cli(*args, "--data-dir", node.data_dir)
+        c.require(f"{args[0]} succeeds", code == 0, err)
+        cluster.start()
+        c.equal("and keeps the held level", level(cluster), HELD)
+    restart(node)
+    c.check("the level rises without the hold", checks.poll_for(lambda: level(cluster) == FEATURE_LEVEL, 20, 0.1))
+    cluster.stop()
+
+
 def test_no_room(c):
     node, files = rise(disk_mib=400)  # The default reserve is 256 MiB.
     c.equal("without room, no file remains", files, [])
@@ -107,4 +126,4 @@ if __name__ == "__main__":
     if not os.environ.get("CHRONOS_TEST_MOUNTS"):
         os.environ["CHRONOS_TEST_MOUNTS"] = "private"
         checks.restart_in_namespaces("--mount")
-    checks.run(test_finalize, test_backup, test_no_room)
+    checks.run(test_finalize, test_backup, test_new_cluster, test_no_room)
