@@ -41,11 +41,13 @@ static int check_values(const struct restore_values *v) {
     const char *const addresses[] = {v->peer_address, v->client_address};
     const char *const names[] = {"--peer-address", "--client-address"};
 
-    if (!v->data_dir || !v->data_dir[0])
+    if (v->dry_run && v->output == CLI_JSON)
+        return cli_usage("restore --dry-run has no JSON output; use --output table");
+    if (v->data_dir ? !v->data_dir[0] : !v->dry_run)
         return cli_usage("restore requires --data-dir DIR, the data directory of the new node");
-    if (v->node_id == 0)
+    if (v->node_id == 0 && !v->dry_run)
         return cli_usage("restore requires --node-id N, the id of the new cluster's first node");
-    if (!v->peer_address)
+    if (!v->peer_address && !v->dry_run)
         return cli_usage(
             "restore requires --peer-address HOST:PORT, the address at which other nodes will "
             "reach this node");
@@ -222,10 +224,11 @@ static int find_names(void *arg, const struct kv_op *ops, size_t count) {
 
 static void warn_about_old_state(const struct restore_values *v, const struct old_names *names,
                                  const struct backup_reader *backup) {
+    FILE *out = v->dry_run ? stdout : stderr;
     char buffer[32];
     const char *when = text_time_zoned(backup->header->created_at_ms, buffer);
 
-    fprintf(stderr,
+    fprintf(out,
             "The restored cluster has the state of %s. Later jobs, changes, pauses, cancellations "
             "and revocations are gone.\n"
             "Unfinished jobs, which may run again (%zu)%.*s\n"
@@ -235,18 +238,18 @@ static void warn_about_old_state(const struct restore_values *v, const struct ol
             (int) names->schedules.len,
             names->schedules.len ? (const char *) names->schedules.data : "");
     if (names->tokens.len > 0)
-        fprintf(stderr,
+        fprintf(out,
                 "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "
                 "valid again; revoke it with \"chronos token revoke\" once the node runs.\n",
                 (int) names->tokens.len, (const char *) names->tokens.data, when);
     if (names->tokens.len > 0 && !v->certificates)
-        fprintf(stderr,
+        fprintf(out,
                 "warning: if the cluster keeps its CA, a host that was limited or revoked after %s "
                 "regains its access; see \"chronos worker hosts\", and limit or revoke it again.\n",
                 when);
     if (names->rules.len > 0)
         fprintf(
-            stderr,
+            out,
             "warning: the backup has these login rules: %.*s. A rule that was changed or deleted "
             "after %s applies again; check \"chronos login-rule list\" once the node runs. "
             "Sessions "
@@ -303,12 +306,12 @@ int restore_backup(const struct restore_values *v, const char *path) {
     struct backup_reader backup = {.on_records = find_names, .arg = &names};
     struct backup_counts now = {0};
     struct errtext why = {""};
-    int rc, code = v->dry_run ? EXIT_CODE_OK : check_values(v);
+    int rc, code = check_values(v);
 
     buf_init(&names.tokens, (size_t) FSM_TOKENS_MAX * 1024);
     buf_init(&names.rules, (size_t) FSM_LOGIN_RULES_MAX * 1024);
     names.jobs.max = names.schedules.max = (size_t) NAMES_SHOWN * 1024;
-    if (code == EXIT_CODE_OK && !v->clear && !v->dry_run)
+    if (code == EXIT_CODE_OK && !v->clear && v->data_dir)
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)
         code = cmd_backup_check("restore", path, &backup);

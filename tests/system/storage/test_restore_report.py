@@ -88,9 +88,13 @@ def test_restore(c: Checks, w: Fixture) -> None:
     w.cli("schedule", "create", "each", "--cron", "@manual", "--on", "each", "--shell", f"echo ran >>{ledger}")
     w.cli("backup", "create", str(backup))
 
-    code, _, err = w.cluster.cli("restore", str(backup), "--dry-run")
-    c.check("a dry run names the jobs, the schedules and the losses", code == 0 and all(text in err for text in (
-        f"may run again (1): {waiting}\n", "catch-up window (1): catches-up\n", "pauses", "revocations")), err)
+    code, out, _ = w.cluster.cli("restore", str(backup), "--dry-run")
+    c.check("a dry run names the jobs, the schedules and the losses", code == 0 and all(text in out for text in (
+        f"may run again (1): {waiting}\n", "catch-up window (1): catches-up\n", "pauses", "revocations")), out)
+    for options, expected, text in ((("--json",), 2, "no JSON output"), (("--data-dir", str(w.dir)), 1, "is not empty"),
+                                    (("--data-dir", str(w.dir / "target")), 0, "")):
+        code, _, err = w.cluster.cli("restore", str(backup), "--dry-run", *options)
+        c.check(f"a dry run with {options[0]} exits with {expected}", code == expected and text in err, err)
     level = w.json("backup", "inspect", str(backup))["feature_level"]
     newer.write_bytes(with_level(backup.read_bytes(), level, level + 1))
     target = w.dir / "target"
