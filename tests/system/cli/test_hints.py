@@ -26,6 +26,11 @@ GUESSES = [
     ("logs j1", "chronos job list"),
     ("dashboard", "http://127.0.0.1:7400/"),
     ("ls --failed", "did you mean --state?"),
+    ("upgrade", "chronos cluster finalize"),
+    ("cluster upgrade", "chronos cluster finalize"),
+    ("cluster hold", "cluster.hold_level"),
+    ("cluster downgrade", "the old package"),
+    ("backup restore x", '"chronos restore"'),
 ]
 
 
@@ -39,6 +44,11 @@ def test_job_options(c: Checks, w: Fixture) -> None:
         for kind in unused + used:
             check_warning(c, w, f"job submit {options} {kind}", kind in unused)
         check_warning(c, w, f"schedule create job-{i} --cron @daily {options} {unused[0]}", True)
+
+
+def test_two_warnings(c: Checks, w: Fixture) -> None:
+    _, _, err = w.cluster.cli(*shlex.split(f"job submit --host absent --kill-grace 1s {HTTP}"))
+    c.check("a placement warning does not hide the other", "absent" in err and "no effect" in err, err)
 
 
 def test_noop(c: Checks, w: Fixture) -> None:
@@ -71,4 +81,4 @@ def test_uneven_steps(c: Checks, w: Fixture) -> None:
 if __name__ == "__main__":
     world = Fixture(1, workers=False)
     checks.run(*checks.bind(world, test_job_options, test_noop, test_schedule_options, test_guesses,
-                            test_uneven_steps))
+                            test_uneven_steps, test_two_warnings))

@@ -153,7 +153,8 @@ static struct bytes *with_warning(struct bytes *reply, const char *warning) {
 /* The data of a call that may need a warning. Other calls have none. */
 struct single {
     struct unique_note note;
-    char placement[]; /* empty if there is no such warning */
+    const char *unused; /* static; the warning about an option without an effect, or NULL */
+    char placement[];   /* empty if there is no such warning */
 };
 
 static struct bytes *with_warnings(struct api_call *call, const struct fsm_result *res,
@@ -163,6 +164,7 @@ static struct bytes *with_warnings(struct api_call *call, const struct fsm_resul
     if (!s)
         return reply;
     reply = with_warning(reply, s->placement[0] ? s->placement : NULL);
+    reply = with_warning(reply, s->unused);
     return with_warning(reply, unique_warning(call, s->note, res));
 }
 
@@ -267,17 +269,17 @@ void handle_submit_job(struct api_call *call, void *request) {
     struct errtext e;
     int r = check_item(call, req, req->idempotency_key, &item, &e);
     const char *warning = r == 0 ? placement_warning(call, req->spec) : NULL;
+    const char *unused = r == 0 ? unused_option_of_job(req->spec) : NULL;
 
     if (r == LOOKS_AGAIN)
         return;
-    if (r == 0 && !warning)
-        warning = unused_option_of_job(req->spec);
-    if (r == 0 && (warning || req->spec->unique) && !call->data) {
+    if (r == 0 && (warning || unused || req->spec->unique) && !call->data) {
         const size_t len = warning ? strlen(warning) : 0;
         struct single *s = calloc(1, sizeof(*s) + len + 1);
 
         if (s) {
             s->note = unique_note_of(req->spec);
+            s->unused = unused;
             memcpy(s->placement, warning ? warning : "", len);
         }
         call->data = s;
