@@ -25,8 +25,8 @@
 #define PASSWORD_BYTES_MAX 256
 
 void server_fail(struct server *s, const char *what, int rc, const struct errtext *why) {
-    log_error(&s->log, what, "node=%llu error=\"%s\" reason=\"%s\"",
-              (unsigned long long) s->config.node.id, err_name(rc), why->s);
+    log_error(&s->log, what, "node=%llu failure=\"%s\" error=\"%s\" reason=\"%s\"",
+              (unsigned long long) s->config.node.id, err_name(rc), err_name(rc), why->s);
     s->exit_code = rc == ERR_CORRUPT || rc == ERR_FOREIGN || rc == ERR_VERSION || rc == ERR_CONFIG
                        ? EXIT_REFUSED
                        : EXIT_FAILURE;

@@ -172,8 +172,8 @@ void server_die(struct server *s, int rc, const struct errtext *why) {
     struct errtext said = {0};
 
     log_error(&s->log, "the node is stopping after a fatal error",
-              "node=%llu error=\"%s\" reason=\"%s\"", (unsigned long long) s->config.node.id,
-              err_name(rc), why->s);
+              "node=%llu failure=\"%s\" error=\"%s\" reason=\"%s\"",
+              (unsigned long long) s->config.node.id, err_name(rc), err_name(rc), why->s);
     if (s->kv)
         kv_rocks_last_error(s->kv, &said);
     if (said.s[0]) {

@@ -2,6 +2,9 @@
  * input or the output of a job, so each line is cut to the part that an allow-list matches. */
 #include "cli/call/common.h"
 #include "cli/commands.h"
+#include "cli/must.h"
+#include "common/client/login.h"
+#include "net/outbound/fetch.h"
 
 #include <errno.h>
 #include <regex.h>
@@ -11,6 +14,8 @@
 #define CHRONOS "/proc/$PPID/exe "
 #define STATUS_KEYS "(cluster_id|digest|membership|name|newer_settings|role|severity|state|version)"
 #define LOG_KEYS "(node|peer|term|index|level|job|attempt|pid|signal|version|bytes)"
+#define METRIC_KEYS "(cause|code|le|method|name|outcome|reason|severity|state|version|what)"
+#define METRICS_BYTES_MAX (64U << 20)
 #define WORD "[[:alnum:]_.-]+"
 
 static const struct section {
@@ -23,14 +28,17 @@ static const struct section {
     /* Strings are quoted, so only the key of such a setting remains. */
     {"settings file", CHRONOS "server --config \"$BUNDLE_CONFIG\" --print-config",
      "^ *[a-z_]+:( [^\"]+$| \"\")?"},
-    /* The fixed message of a line remains, and its fields up to the first that is not listed. */
+    /* The fixed message of a line remains, and its fields up to the first that is not listed. The
+     * value of "failure" must be an err_name(). */
     {"log",
      "if [ \"$BUNDLE_LOG\" ]; then tail -n 10000 -- \"$BUNDLE_LOG\"; "
      "else journalctl -q -o cat -n 10000 -u chronos -u chronos-worker -t chronos; fi",
-     "^([0-9T:.-]+Z [A-Z]+ ( *[^ =\"]+)*( " LOG_KEYS "=" WORD ")*( |$)|"
+     "^([0-9T:.-]+Z [A-Z]+ ( *[^ =\"]+)*( " LOG_KEYS "=" WORD "| failure=\"[^\"]*\")*( |$)|"
      "\\{\"time\":\"[^\"]*\",\"level\":\"[a-z]*\",\"msg\":\"[^\"]*\"(,\"" LOG_KEYS "\":\"?" WORD
-     "\"?)*|"
+     "\"?|,\"failure\":\"[^\"]*\")*|"
      "chronos: (fatal signal|stack|assertion failed): .*)"},
+    /* Users choose the values of other labels. This section has no command: see open_metrics(). */
+    {"metrics", NULL, "^chronos_[a-z_0-9]+(\\{(" METRIC_KEYS "=\"[^\"]*\",?)+\\})? [^ ]+$"},
 };
 
 struct bundle_values {
@@ -38,9 +46,38 @@ struct bundle_values {
     const char *config, *log;
 };
 
+/* Fetches /metrics from the first address into @body, and returns a stream over it, or NULL. */
+static FILE *open_metrics(struct buf *body) {
+    _cleanup_(fetch_done) struct fetcher f = {0};
+    _cleanup_(freep) char *url = NULL, *header = NULL;
+    const char *at = getenv("CHRONOS_ADDRESS"), *token, *ca;
+    struct fetch_request r = {.route.ca_advice = ""};
+    struct errtext why;
+    struct login kept;
+
+    at = login_apply(at && at[0] ? at : NULL, &kept);
+    at = at ? at : CLI_ADDRESS_DEFAULT;
+    token = getenv("CHRONOS_TOKEN");
+    ca = getenv("CHRONOS_TLS_CA");
+    r.route.ca_file = ca && ca[0] ? ca : NULL;
+    must_do(asprintf(&url, "http%s://%.*s/metrics", r.route.ca_file ? "s" : "",
+                     (int) strcspn(at, ","), at));
+    if (token && token[0])
+        must_do(asprintf(&header, "Authorization: Bearer %s", token));
+    r.cert = getenv("CHRONOS_TLS_CERT");
+    r.key = getenv("CHRONOS_TLS_KEY");
+    r.url = url;
+    r.authorization = header;
+    if (fetch_init(&f, &why) < 0 || fetch(&f, &r, body, &why) != 200)
+        return NULL;
+    return fmemopen(body->data, body->len, "r");
+}
+
 /* Prints one section. If it is incomplete, both the file and standard error get a note. */
 static void print_section(const struct section *s) {
-    FILE *in = popen(s->command, "re"); /* NOLINT(cert-env33-c): the command is a constant */
+    _cleanup_(buf_done) struct buf body = {.max = METRICS_BYTES_MAX};
+    /* NOLINTNEXTLINE(cert-env33-c): the command is a constant */
+    FILE *in = s->command ? popen(s->command, "re") : open_metrics(&body);
     _cleanup_(freep) char *line = NULL;
     size_t size = 0, count = 0;
     regex_t allowed;
@@ -53,7 +90,7 @@ static void print_section(const struct section *s) {
                 count += printf("%.*s\n", (int) m.rm_eo, line) > 0;
         regfree(&allowed);
     }
-    if (!in || pclose(in) != 0 || count == 0) {
+    if (!in || (s->command ? pclose(in) : fclose(in)) != 0 || count == 0) {
         puts("(unavailable)");
         (void) cli_error("support-bundle: the section \"%s\" is unavailable", s->name);
     }
@@ -82,7 +119,7 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_support = {
     .name = "support-bundle",
-    .summary = "write the status, settings and log to a file for a bug report",
+    .summary = "write the status, settings, log and metrics to a file for a bug report",
     .positional = "FILE",
     .examples = "  chronos support-bundle report.txt",
     ARG_OPTIONS(options, struct bundle_values),

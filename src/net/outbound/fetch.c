@@ -50,6 +50,10 @@ static bool configure(struct fetcher *f, CURL *easy, const struct fetch_request 
     SET(CURLOPT_NOPROGRESS, 0L);
     if (r->form)
         SET(CURLOPT_POSTFIELDS, r->form);
+    if (r->cert && r->key) {
+        SET(CURLOPT_SSLCERT, r->cert);
+        SET(CURLOPT_SSLKEY, r->key);
+    }
     if (r->route.ca_file) {
         SET(CURLOPT_CAINFO, r->route.ca_file);
         (void) f->curl->easy_setopt(easy, CURLOPT_CAPATH, (const char *) NULL);

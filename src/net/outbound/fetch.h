@@ -1,4 +1,4 @@
-/* Makes one blocking HTTP request to a service that the node's settings name, with libcurl.
+/* Makes one blocking HTTP request to a service that the operator names, with libcurl.
  *
  * Unlike a webhook, the service may have a private address. Redirects are not followed, and
  * certificates are verified. Thread: any but the event loop, except for fetch_init(). */
@@ -26,6 +26,7 @@ struct fetch_request {
     const char *url;
     const char *form;          /* the body of a POST, or NULL for a GET */
     const char *authorization; /* the whole header line, or NULL */
+    const char *cert, *key;    /* the PEM files of a client certificate, or NULL */
 };
 
 /* Loads libcurl into @f. Returns 0, -ENOMEM, or -ENOENT with the reason. */
