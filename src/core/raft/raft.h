@@ -330,8 +330,8 @@ struct raft_options {
     size_t uncommitted_bytes_max;
     size_t applied_entries_kept; /* in memory for slow followers (snapshot_threshold) ... */
     size_t applied_bytes_kept;   /* ... and never more than this; others are read from the disk */
-    /* An ineligible follower accepts no more entries while its committed but unapplied entries
-     * exceed this size. */
+    /* A follower accepts no more entries, and a leader appends no proposals, while the committed
+     * but unapplied entries exceed this size. */
     size_t unapplied_bytes_max;
     /* A commit that nobody waits for elsewhere travels with the next append or heartbeat instead of
      * a message of its own (and its answer): see RAFT_EV_SPREAD_COMMIT. */
