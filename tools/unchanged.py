@@ -18,8 +18,8 @@ import subprocess
 import suite
 from suite import ROOT
 
-HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "processes", "rpc")), "proto/",
-           "tools/generate/")
+HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "processes", "rpc", "task_worker")),
+           "proto/", "tools/generate/")
 HARNESS_SAMPLES = ("http", "clients", "first_contact")
 # Released tests use today's version of these paths (tests/released/tree.py), except for the guides of the SDKs.
 PRODUCT = re.compile(r"(src|web/src|sdk|packaging/systemd|packaging/container)/(?!\w+/README.md)")

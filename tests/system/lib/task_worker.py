@@ -36,8 +36,15 @@ class TaskWorker:
         self.poll(leaving=True, no_wait=True)
 
     def poll(self, **more):
-        status, response = post(self.address, "workers/poll", self.request | more, self.token)
-        if status != 200:
+        """As the protocol requires, repeats a poll that the node could not confirm within a heartbeat interval."""
+        status, response = 0, {}
+
+        def is_answered():
+            nonlocal status, response
+            status, response = post(self.address, "workers/poll", self.request | more, self.token)
+            return status not in (503, 504)
+
+        if not checks.poll_for(is_answered, 20) or status != 200:
             raise checks.Abort(f"poll: {response}")
         self.request["cursor"] = response["cursor"]
         self.id = response["worker_id"]
