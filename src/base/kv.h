@@ -19,6 +19,12 @@ struct kv_op {
     bool del;
 };
 
+/* The keys from first up to, but not including, end. An iterator passes over deleted keys one by
+ * one, and retention can leave millions; a range stops it. A seek must stay within the range. */
+struct kv_range {
+    struct slice first, end;
+};
+
 struct kv;
 struct kv_iter;
 
@@ -40,9 +46,9 @@ struct kv_ops {
     /* Verify the checksums of everything stored. Slow; may run on another thread. 0 or
      * ERR_CORRUPT. */
     int (*verify)(struct kv *kv, struct errtext *reterr);
-    /* A consistent view as of now. Owned by the caller; close with iter_close. It may be used on
-     * another thread than the kv's, by one thread at a time. */
-    int (*iter_open)(struct kv *kv, struct kv_iter **ret);
+    /* A consistent view of @range (NULL: all keys) as of now. Owned by the caller; close with
+     * iter_close. It may be used on another thread than the kv's, by one thread at a time. */
+    int (*iter_open)(struct kv *kv, const struct kv_range *range, struct kv_iter **ret);
     /* A second store, written beside the current one: how a snapshot arrives. stage_begin drops
      * what an earlier one left; stage_write is as write, into it. stage_commit makes it durable and
      * then, atomically, what the next open of this store finds; until then a crash leaves the old.

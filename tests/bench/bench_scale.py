@@ -7,10 +7,11 @@ Three nodes run with TLS, tokens and the default timeouts, and with loop_probe.c
 
   fill       The nodes run the labelled tasks, of which one in 50 fails.
   backup     `chronos backup create` writes to the nodes' disk, while tasks trickle in.
-  retention  Nine in ten jobs are removed, while tasks trickle in.
+  retention  Nine in ten jobs are removed, while tasks trickle in and the oldest jobs are listed. Halfway, the
+             leadership is transferred, so that the new leader must find the end of the removed jobs.
   reconnect  A follower is killed, and its polling workers all move to the other nodes at once.
 
-No phase may cause an election, or an iteration above 100 ms of CPU time. Each node's stall metric must agree with the
+No phase may cause another election, or an iteration above 100 ms of CPU time. Each node's stall metric must agree with the
 probe, and a stall must be in its log. Other load causes elections, so run this on a quiet machine. The data is below
 TMPDIR, and needs about 1 GiB for each million jobs.
 """
@@ -121,13 +122,13 @@ class World:
         return [ns / 1e6 for ns in struct.unpack("QQ", self.probes[node])]
 
     @contextlib.contextmanager
-    def phase(self, c, name):
+    def phase(self, c, name, transfers=0):
         for probe in self.probes.values():
             probe[:8] = bytes(8)
         term, started, own_cpu = self.status(self.leader).term, time.monotonic(), time.process_time()
         yield
         live = self.cluster.live()
-        elections = max(self.status(n).term for n in live) - term
+        elections = max(self.status(n).term for n in live) - term - transfers
         cpu_ms = [round(self.longest_ms(n)[0]) for n in live]
         print(f"#       {name}: {time.monotonic() - started:.0f} s, longest iterations {cpu_ms} ms of CPU time, "
               f"{elections} elections; the load took {time.process_time() - own_cpu:.0f} CPU s", flush=True)
@@ -204,11 +205,18 @@ def backup(c, w):
 
 def retention(c, w):
     keep = w.options.jobs // 10
-    with w.load(w.trickle) as has_failed, w.phase(c, "retention"):
+
+    def left():
+        w.must("job", "list", "--oldest-first", "--limit", "1")
+        w.must("job", "list", "--oldest-first", "--limit", "1", "--since", "24h")
+        return w.options.jobs - keep - min(w.status(n).jobs_removed for n in w.cluster.nodes)
+
+    with w.load(w.trickle) as has_failed, w.phase(c, "retention", transfers=1):
         request = rpc.cluster_pb.SetRetentionRequest(retention={"max_jobs": keep})
         w.call("ClusterService/SetRetention", request.SerializeToString(), w.token)
-        w.await_progress(lambda: w.options.jobs - keep - min(w.status(n).jobs_removed for n in w.cluster.nodes),
-                         has_failed)
+        w.await_progress(lambda: left() - w.options.jobs // 2, has_failed)
+        w.must("cluster", "transfer-leader")
+        w.await_progress(left, has_failed)
 
 
 class Link:

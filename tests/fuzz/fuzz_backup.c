@@ -79,7 +79,7 @@ static uint64_t put_records(struct kv *kv, struct slice in) {
         if (key.len > 0 && key.data[0] != 'l' && (key.len > 1 || key.data[0] != 'm'))
             put(kv, key, value);
     }
-    rc = kv->ops->iter_open(kv, &it);
+    rc = kv->ops->iter_open(kv, NULL, &it);
     ASSERT(rc == 0);
     for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it))
         backup_count(&c, it->ops->key(it), it->ops->value(it), +1);
@@ -110,7 +110,7 @@ static void write_header(struct buf *out) {
 static void write_blocks(struct kv *kv, size_t chunk_bytes, struct buf *out) {
     struct snapshot_writer w;
     struct kv_iter *it = NULL;
-    int rc = kv->ops->iter_open(kv, &it);
+    int rc = kv->ops->iter_open(kv, NULL, &it);
 
     ASSERT(rc == 0);
     snapshot_writer_begin(&w, it, 'l');

@@ -57,7 +57,7 @@ static void mend_head(struct kv *kv) {
     if (kv->ops->get(kv, slice_of("m", 1), &head) != 0)
         return;
     m = chronos__internal__v1__state_meta__unpack(NULL, head.len, head.data);
-    if (m && kv->ops->iter_open(kv, &it) == 0) {
+    if (m && kv->ops->iter_open(kv, NULL, &it) == 0) {
         for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it))
             count_one(&c, it->ops->key(it), it->ops->value(it));
         it->ops->close(it);

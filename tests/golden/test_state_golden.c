@@ -607,7 +607,7 @@ static void write_records(struct kv *kv) {
     FILE *f = open_file("records.bin", "wbx");
     struct kv_iter *it;
 
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it)) {
         struct slice key = it->ops->key(it), value = it->ops->value(it);
         uint8_t head[8];

@@ -569,7 +569,7 @@ static void write_snapshot(void) {
     records_load(x.kv, records_path);
     fixture_reopen(&x);
     encode_header(&x, &out);
-    assert_int_equal(x.kv->ops->iter_open(x.kv, &it), 0);
+    assert_int_equal(x.kv->ops->iter_open(x.kv, NULL, &it), 0);
     snapshot_writer_begin(&w, it, FSM_LOCAL_KEY);
     w.chunk_bytes = CHUNK_BYTES;
     while (!w.done)

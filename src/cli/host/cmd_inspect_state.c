@@ -29,7 +29,7 @@ struct state_view {
 
 int cmd_backup_count(struct kv *kv, struct backup_counts *ret) {
     struct kv_iter *it = NULL;
-    int rc = kv->ops->iter_open(kv, &it);
+    int rc = kv->ops->iter_open(kv, NULL, &it);
 
     *ret = (struct backup_counts){0};
     if (rc < 0)

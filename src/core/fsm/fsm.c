@@ -368,7 +368,7 @@ int fsm_scan_jobs(struct fsm *f, uint64_t from_seq, bool ascending, struct arena
     r = fsm_write_back(f);
     if (r < 0)
         return r;
-    r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, NULL, &it));
     if (r < 0)
         return r;
     r = scan(f, it, from_seq, ascending, arena, each, arg);

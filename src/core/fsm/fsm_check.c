@@ -164,7 +164,7 @@ static void count_record(const struct fsm *f, struct recount *c, struct slice ke
 
 static void recount_all(struct fsm *f, struct recount *c) {
     struct kv_iter *it;
-    int r = f->kv->ops->iter_open(f->kv, &it);
+    int r = f->kv->ops->iter_open(f->kv, NULL, &it);
 
     ASSERT(r == 0);
     for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it)) {
@@ -252,7 +252,7 @@ static void check_nodes(struct fsm *f) {
 static void check_keys(struct fsm *f) {
     uint8_t bytes[RECORD_JOB_KEY_BYTES];
     struct kv_iter *it;
-    int r = f->kv->ops->iter_open(f->kv, &it);
+    int r = f->kv->ops->iter_open(f->kv, NULL, &it);
 
     ASSERT(r == 0);
     for (it->ops->seek(it, slice_of("k", 1)); it->ops->valid(it); it->ops->next(it)) {

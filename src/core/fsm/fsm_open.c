@@ -603,7 +603,7 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
         reterr->s[0] = '\0';
     r = schedules_init(f);
     if (r == 0)
-        r = kv->ops->iter_open(kv, &l.it);
+        r = kv->ops->iter_open(kv, NULL, &l.it);
     if (r < 0)
         return r;
     r = load_all(&l);

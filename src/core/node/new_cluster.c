@@ -171,7 +171,7 @@ static int begin_anew(struct rewrite *w) {
 static int drop_records(struct rewrite *w, struct slice prefix, size_t max) {
     const size_t end = w->count + max;
     struct kv_iter *it = NULL;
-    int rc = w->kv->ops->iter_open(w->kv, &it);
+    int rc = w->kv->ops->iter_open(w->kv, NULL, &it);
 
     if (rc < 0)
         return rc;

@@ -90,7 +90,7 @@ int view_open(struct replica *r, struct replica_view **ret) {
     if (rc == 0)
         rc = header_write(r, v);
     if (rc == 0)
-        rc = r->kv->ops->iter_open(r->kv, &v->it);
+        rc = r->kv->ops->iter_open(r->kv, NULL, &v->it);
     if (rc < 0) {
         buf_done(&v->out);
         free(v);

@@ -55,7 +55,9 @@ struct kv_rocks_iter {
     struct kv_iter it;
     rocksdb_iterator_t *iter;
     struct kv_rocks *owner;
-    struct store *store; /* counted */
+    struct store *store;            /* counted */
+    rocksdb_readoptions_t *options; /* owned; RocksDB refers to them, and they to the bounds */
+    char bounds[];
 };
 
 static struct kv_rocks *rocks_of(struct kv *kv) {
@@ -335,17 +337,19 @@ static int op_flush(struct kv *kv) {
 static int op_verify(struct kv *kv, struct errtext *reterr) {
     struct kv_rocks *k = rocks_of(kv);
     struct store *s = store_ref(k);
+    rocksdb_readoptions_t *options = rocks_scan_options();
     rocksdb_iterator_t *it;
     char *err = NULL;
     int r = 0;
 
     rocks_config_empty_cache(&k->config);
-    it = rocksdb_create_iterator(s->db, k->config.scan);
+    it = rocksdb_create_iterator(s->db, options);
     rocksdb_iter_seek_to_first(it);
     while (rocksdb_iter_valid(it))
         rocksdb_iter_next(it);
     rocksdb_iter_get_error(it, &err);
     rocksdb_iter_destroy(it);
+    rocksdb_readoptions_destroy(options);
     if (err) {
         errtext_set(reterr, "state store %s/%06llu: %s", k->dir.path,
                     (unsigned long long) s->number, err);
@@ -421,6 +425,7 @@ static void it_close(struct kv_iter *it) {
         return;
     i = iter_of(it);
     rocksdb_iter_destroy(i->iter);
+    rocksdb_readoptions_destroy(i->options);
     store_unref(i->owner, i->store);
     free(i);
 }
@@ -437,7 +442,7 @@ static const struct kv_iter_ops iter_ops = {
     .close = it_close,
 };
 
-static int op_iter_open(struct kv *kv, struct kv_iter **ret) {
+static int op_iter_open(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     struct kv_rocks *k = rocks_of(kv);
     struct kv_rocks_iter *i;
     int r = kv_behind_settle(k->behind);
@@ -445,13 +450,21 @@ static int op_iter_open(struct kv *kv, struct kv_iter **ret) {
     ASSERT(ret);
     if (r < 0)
         return r;
-    i = malloc(sizeof(*i));
+    i = malloc(sizeof(*i) + (range ? range->first.len + range->end.len : 0));
     if (!i)
         return -ENOMEM;
     *i = (struct kv_rocks_iter){.it.ops = &iter_ops, .owner = k, .store = store_ref(k)};
+    i->options = rocks_scan_options();
+    if (range) {
+        const char *first = memcpy(i->bounds, range->first.data, range->first.len);
+        const char *end = memcpy(i->bounds + range->first.len, range->end.data, range->end.len);
+
+        rocksdb_readoptions_set_iterate_lower_bound(i->options, first, range->first.len);
+        rocksdb_readoptions_set_iterate_upper_bound(i->options, end, range->end.len);
+    }
     /* A consistent view by itself: it sees the sequence number of its creation, and keeps the
      * memtables and files that held it. */
-    i->iter = rocksdb_create_iterator(i->store->db, k->config.scan);
+    i->iter = rocksdb_create_iterator(i->store->db, i->options);
     *ret = &i->it;
     return 0;
 }

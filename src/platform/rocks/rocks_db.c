@@ -182,9 +182,6 @@ int rocks_config_init(struct rocks_config *c, struct errtext *reterr) {
     rocksdb_options_destroy(base);
     c->read = rocksdb_readoptions_create();
     rocksdb_readoptions_set_verify_checksums(c->read, 1);
-    c->scan = rocksdb_readoptions_create();
-    rocksdb_readoptions_set_verify_checksums(c->scan, 1);
-    rocksdb_readoptions_set_fill_cache(c->scan, 0); /* a long scan must not empty the cache */
     c->write = rocksdb_writeoptions_create();
     rocksdb_writeoptions_disable_WAL(c->write, 1);
     c->write_now = rocksdb_writeoptions_create();
@@ -195,6 +192,14 @@ int rocks_config_init(struct rocks_config *c, struct errtext *reterr) {
     return r;
 }
 
+rocksdb_readoptions_t *rocks_scan_options(void) {
+    rocksdb_readoptions_t *o = rocksdb_readoptions_create();
+
+    rocksdb_readoptions_set_verify_checksums(o, 1);
+    rocksdb_readoptions_set_fill_cache(o, 0); /* a long scan must not empty the cache */
+    return o;
+}
+
 void rocks_config_done(struct rocks_config *c) {
     if (c->flush)
         rocksdb_flushoptions_destroy(c->flush);
@@ -202,8 +207,6 @@ void rocks_config_done(struct rocks_config *c) {
         rocksdb_writeoptions_destroy(c->write);
     if (c->write_now)
         rocksdb_writeoptions_destroy(c->write_now);
-    if (c->scan)
-        rocksdb_readoptions_destroy(c->scan);
     if (c->read)
         rocksdb_readoptions_destroy(c->read);
     if (c->options)

@@ -14,7 +14,6 @@ struct rocks_config {
     rocksdb_cache_t *cache; /* shared by all databases opened with this */
     rocksdb_options_t *options;
     rocksdb_readoptions_t *read; /* single keys: fills the cache */
-    rocksdb_readoptions_t *scan; /* iterators: do not */
     rocksdb_writeoptions_t *write;
     rocksdb_writeoptions_t *write_now; /* fails instead of waiting; see rocks_is_stall() */
     rocksdb_flushoptions_t *flush;
@@ -29,6 +28,7 @@ enum rocks_open {
 
 /* 0, or -ENOTSUP with RocksDB's reason. rocks_config_done() afterwards in every case. */
 int rocks_config_init(struct rocks_config *c, struct errtext *reterr) _must_check_;
+rocksdb_readoptions_t *rocks_scan_options(void); /* for an iterator; the caller destroys them */
 void rocks_config_done(struct rocks_config *c);
 /* Take @bytes of room in @dir for a moment: what is free on the file system (statvfs) knows nothing
  * of a user's quota. 0; -ENOSPC; -EDQUOT. */

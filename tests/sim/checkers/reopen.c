@@ -33,7 +33,7 @@ static int copy_records(struct kv_iter *it, struct kv *to, struct arena *arena) 
 static int copy_store(struct kv *from, struct kv *to) {
     struct kv_iter *it;
     struct arena arena;
-    int r = from->ops->iter_open(from, &it);
+    int r = from->ops->iter_open(from, NULL, &it);
 
     if (r < 0)
         return r;

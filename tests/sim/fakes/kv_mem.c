@@ -44,6 +44,8 @@ struct kv_mem_iter {
     struct kv_table *table; /* owned reference */
     const struct kv_node *at;
     int status;
+    struct slice first, end; /* in bounds; end.data is NULL without a range */
+    uint8_t bounds[];
 };
 
 static struct kv_mem *kv_mem_of(const struct kv *kv) {
@@ -283,14 +285,19 @@ static struct kv_mem_iter *iter_of(const struct kv_iter *it) {
     return CONTAINER_OF(it, struct kv_mem_iter, it);
 }
 
+static bool is_in_range(const struct kv_mem_iter *i, struct slice key) {
+    return !i->end.data || (kv_key_compare(key, i->first) >= 0 && kv_key_compare(key, i->end) < 0);
+}
+
 static void place(struct kv_mem_iter *i, const struct kv_node *n) {
     i->status = n && !kv_node_intact(n) ? ERR_CORRUPT : 0;
-    i->at = i->status < 0 ? NULL : n;
+    i->at = n && i->status == 0 && is_in_range(i, bytes_slice(n->key)) ? n : NULL;
 }
 
 static void iter_seek(struct kv_iter *it, struct slice key) {
     struct kv_mem_iter *i = iter_of(it);
 
+    ASSERT(is_in_range(i, key));
     place(i, kv_table_find(i->table, key, NULL));
 }
 
@@ -305,6 +312,7 @@ static void iter_seek_for_prev(struct kv_iter *it, struct slice key) {
     struct kv_mem_iter *i = iter_of(it);
     const struct kv_node *n = kv_table_get(i->table, key, NULL);
 
+    ASSERT(is_in_range(i, key));
     if (n)
         place(i, n);
     else
@@ -352,7 +360,7 @@ static void iter_close(struct kv_iter *it) {
     free(i);
 }
 
-static int kv_mem_iter_open(struct kv *kv, struct kv_iter **ret) {
+static int kv_mem_iter_open(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     static const struct kv_iter_ops ops = {
         .seek = iter_seek,
         .seek_for_prev = iter_seek_for_prev,
@@ -364,10 +372,17 @@ static int kv_mem_iter_open(struct kv *kv, struct kv_iter **ret) {
         .status = iter_status,
         .close = iter_close,
     };
-    struct kv_mem_iter *i = (struct kv_mem_iter *) calloc(1, sizeof(*i));
+    struct kv_mem_iter *i = (struct kv_mem_iter *) calloc(
+        1, sizeof(*i) + (range ? range->first.len + range->end.len : 0));
 
     if (!i)
         return -ENOMEM;
+    if (range) {
+        const size_t len = range->first.len;
+
+        i->first = slice_of(memcpy(i->bounds, range->first.data, len), len);
+        i->end = slice_of(memcpy(i->bounds + len, range->end.data, range->end.len), range->end.len);
+    }
     i->it.ops = &ops;
     i->m = kv_mem_of(kv);
     i->m->iters_open++;

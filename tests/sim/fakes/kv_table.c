@@ -5,7 +5,7 @@
 
 #include "base/crc32c.h"
 
-static int compare(struct slice a, struct slice b) {
+int kv_key_compare(struct slice a, struct slice b) {
     size_t n = MIN(a.len, b.len);
     int c = n > 0 ? memcmp(a.data, b.data, n) : 0;
 
@@ -124,7 +124,7 @@ struct kv_node *kv_table_find(const struct kv_table *t, struct slice key,
     struct kv_node *n = t->head;
 
     for (uint32_t level = KV_TABLE_LEVELS_MAX; level-- > 0;) {
-        while (n->next[level] && compare(bytes_slice(n->next[level]->key), key) < 0)
+        while (n->next[level] && kv_key_compare(bytes_slice(n->next[level]->key), key) < 0)
             n = n->next[level];
         if (ret_before)
             ret_before[level] = n;
@@ -136,7 +136,7 @@ struct kv_node *kv_table_get(const struct kv_table *t, struct slice key,
                              struct kv_node *ret_before[KV_TABLE_LEVELS_MAX]) {
     struct kv_node *n = kv_table_find(t, key, ret_before);
 
-    return n && compare(bytes_slice(n->key), key) == 0 ? n : NULL;
+    return n && kv_key_compare(bytes_slice(n->key), key) == 0 ? n : NULL;
 }
 
 void kv_table_link(struct kv_table *t, struct kv_node *n,
@@ -175,7 +175,7 @@ bool kv_table_check(const struct kv_table *t, uint64_t *ret_nth) {
 
     for (const struct kv_node *n = t->head->next[0]; n; n = n->next[0], nth++) {
         const struct kv_node *next = n->next[0];
-        bool ordered = !next || compare(bytes_slice(n->key), bytes_slice(next->key)) < 0;
+        bool ordered = !next || kv_key_compare(bytes_slice(n->key), bytes_slice(next->key)) < 0;
 
         if (ordered && kv_node_intact(n))
             continue;

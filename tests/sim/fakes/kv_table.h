@@ -28,6 +28,8 @@ struct kv_table {
     uint64_t bytes; /* of all keys and values */
 };
 
+int kv_key_compare(struct slice a, struct slice b); /* like memcmp() */
+
 struct kv_table *kv_table_new(void) _must_check_; /* one reference; NULL: no memory */
 struct kv_table *kv_table_ref(struct kv_table *t);
 struct kv_table *kv_table_unref(struct kv_table *t); /* NULL allowed; returns NULL */

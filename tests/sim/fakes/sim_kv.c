@@ -67,10 +67,10 @@ static int op_verify(struct kv *kv, struct errtext *reterr) {
     return k->dead ? ERR_CRASHED : k->inner->ops->verify(k->inner, reterr);
 }
 
-static int op_iter_open(struct kv *kv, struct kv_iter **ret) {
+static int op_iter_open(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     struct sim_kv *k = sim_kv_of(kv);
 
-    return k->dead ? ERR_CRASHED : k->inner->ops->iter_open(k->inner, ret);
+    return k->dead ? ERR_CRASHED : k->inner->ops->iter_open(k->inner, range, ret);
 }
 
 static int op_stage_begin(struct kv *kv) {

@@ -24,7 +24,7 @@ static struct sim_kv *copy_records(struct world *w, struct kv *from) {
     int rc = sim_kv_new(0, &to);
 
     if (rc == 0)
-        rc = from->ops->iter_open(from, &it);
+        rc = from->ops->iter_open(from, NULL, &it);
     if (rc == 0)
         it->ops->seek(it, slice_of("", 0));
     for (; rc == 0 && it->ops->valid(it); it->ops->next(it), count++) {

@@ -59,12 +59,14 @@ static int scan(struct kv_iter *it, uint64_t *io_seq, uint64_t least, fsm_failur
 
 int fsm_scan_failures(struct fsm *f, uint64_t *io_seq, uint64_t least, fsm_failure_visitor *each,
                       bool (*is_over)(void *arg), void *arg) {
+    uint8_t first[FAILURES_KEY_BYTES], end[FAILURES_KEY_BYTES];
+    const struct kv_range all = {failures_key(0, first), failures_key(UINT64_MAX, end)};
     struct kv_iter *it;
     int r = fsm_write_back(f);
 
     ASSERT(fsm_index_complete(f));
     if (r == 0)
-        r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
+        r = store_seen(f, f->kv->ops->iter_open(f->kv, &all, &it));
     if (r != 0)
         return r;
     r = scan(it, io_seq, least, each, is_over, arg);

@@ -247,7 +247,7 @@ static int read_job(struct search *s, uint64_t seq, struct arena *arena, struct 
     s->run = gap <= STEPS_MAX ? s->run + 1 : 0;
     s->last_seq = seq;
     if (s->run >= RUN_MIN && !s->records)
-        r = store_seen(s->f, s->f->kv->ops->iter_open(s->f->kv, &s->records));
+        r = store_seen(s->f, s->f->kv->ops->iter_open(s->f->kv, NULL, &s->records));
     if (r < 0)
         return r;
     if (!s->records)
@@ -340,7 +340,11 @@ static int search(struct search *s, uint64_t *io_seq, const struct visit *v) {
 
 static int open_cursors(struct search *s) {
     for (size_t i = 0; i < s->count; i++) {
-        int r = store_seen(s->f, s->f->kv->ops->iter_open(s->f->kv, &s->cursors[i].it));
+        struct cursor *c = &s->cursors[i];
+        uint8_t first[INDEX_KEY_BYTES], end[INDEX_KEY_BYTES];
+        const struct kv_range set = {index_key(c->term, 0, first),
+                                     index_key(c->term, PIECE_NONE, end)};
+        int r = store_seen(s->f, s->f->kv->ops->iter_open(s->f->kv, &set, &c->it));
 
         if (r < 0)
             return r;
@@ -397,8 +401,10 @@ int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bo
 
     ASSERT(*io_seq > 0);
     add_query(&s, q);
-    if (s.clauses == 0)
-        return scan(f, *io_seq, ascending, UINT64_MAX, &v);
+    if (s.clauses == 0) { /* a scan of the records would pass over every removed job */
+        s.count = 0;
+        add_query(&s, &(struct fsm_query){.states = ~0U});
+    }
     r = fsm_write_back(f);
     if (r < 0)
         return r;
@@ -420,50 +426,42 @@ int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bo
     return scan(f, *io_seq, ascending, UINT64_MAX, &v);
 }
 
-/* ---- searching by creation time -------------------------------------------------------------- */
+/* ---- searching by number and by creation time ------------------------------------------------ */
 
-/* Does a binary search in [@first, @last) for the first job created at or after @ms. Job numbers
- * have gaps, so each probe reads the first job at or after the midpoint. */
-static int bisect(struct kv_iter *it, int64_t ms, uint64_t first, uint64_t last, uint64_t *ret) {
-    uint8_t key_bytes[RECORD_JOB_KEY_BYTES];
+static int take_first(void *arg, uint64_t seq, const struct record_job *rec) {
+    *(struct fsm_creation *) arg = (struct fsm_creation){seq, rec->created_at_ms};
+    return 1;
+}
 
+int fsm_next_job(struct fsm *f, uint64_t seq, struct fsm_creation *ret) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX / 2}; /* for one record */
+    int r = FSM_FIND_MORE;
+
+    *ret = (struct fsm_creation){.seq = f->next_seq, .ms = INT64_MAX};
+    while (r == FSM_FIND_MORE)
+        r = fsm_find_jobs(f, &(struct fsm_query){0}, &seq, /* ascending= */ true, &arena,
+                          take_first, ret);
+    return MIN(r, 0);
+}
+
+int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) {
+    uint64_t first = 1, last = f->next_seq;
+
+    if (f->clock_steps_ms != 0)
+        return FSM_TIMES_UNSURE;
+    /* Job numbers have gaps, so each probe of the binary search reads the next job. */
     while (first < last) {
-        uint64_t middle = first + (last - first) / 2, seq;
-        struct record_job rec;
-        struct slice key;
+        const uint64_t middle = first + (last - first) / 2;
+        struct fsm_creation next;
+        int r = fsm_next_job(f, middle, &next);
 
-        it->ops->seek(it, record_job_key(middle, key_bytes));
-        if (it->ops->status(it) < 0)
-            return it->ops->status(it);
-        key = it->ops->valid(it) ? it->ops->key(it) : slice_of("", 0);
-        if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j') {
-            last = middle; /* no job at or after the midpoint */
-            continue;
-        }
-        seq = get_be64(key.data + 1);
-        if (record_decode(&record_shape_job, it->ops->value(it), &rec, NULL) < 0)
-            return ERR_CORRUPT;
-        if (rec.created_at_ms < ms)
-            first = seq + 1;
+        if (r < 0)
+            return r;
+        if (next.ms < ms)
+            first = next.seq + 1;
         else
             last = middle;
     }
     *ret = first;
     return 0;
-}
-
-int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) {
-    struct kv_iter *it;
-    int r;
-
-    if (f->clock_steps_ms != 0)
-        return FSM_TIMES_UNSURE;
-    r = fsm_write_back(f);
-    if (r == 0)
-        r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
-    if (r != 0)
-        return r;
-    r = bisect(it, ms, 1, f->next_seq, ret);
-    it->ops->close(it);
-    return store_seen(f, r);
 }

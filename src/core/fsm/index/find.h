@@ -55,6 +55,15 @@ enum fsm_find {
 int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bool ascending,
                   struct arena *arena, fsm_job_visitor *each, void *arg) _must_check_;
 
+struct fsm_creation {
+    uint64_t seq;
+    int64_t ms;
+};
+
+/* Finds the first job from number @seq on. If there is none, *ret has the next job number and
+ * INT64_MAX. Returns 0 or a negative error as for fsm_scan_jobs(). */
+int fsm_next_job(struct fsm *f, uint64_t seq, struct fsm_creation *ret) _must_check_;
+
 enum { FSM_TIMES_UNSURE = 1 };
 /* Finds the first job that was created at or after @ms. If there is none, *ret is the next job
  * number. Returns 0 or a negative error as for fsm_scan_jobs(). Returns FSM_TIMES_UNSURE if the

@@ -87,7 +87,7 @@ static void check_unfinished(struct fsm *f) {
     int r = unfinished_read(f->kv, count_unfinished, &n);
 
     ASSERT(r == 0);
-    r = f->kv->ops->iter_open(f->kv, &it);
+    r = f->kv->ops->iter_open(f->kv, NULL, &it);
     ASSERT(r == 0);
     for (it->ops->seek(it, slice_of("j", 1)); it->ops->valid(it) && it->ops->key(it).data[0] == 'j';
          it->ops->next(it)) {
@@ -113,7 +113,7 @@ void index_check(struct fsm *f) {
         check_unfinished(f);
     if (f->index.from_seq == INDEX_NONE)
         return;
-    r = f->kv->ops->iter_open(f->kv, &it);
+    r = f->kv->ops->iter_open(f->kv, NULL, &it);
     ASSERT(r == 0);
     for (it->ops->seek(it, record_job_key(f->index.from_seq, key_bytes)); it->ops->valid(it);
          it->ops->next(it)) {

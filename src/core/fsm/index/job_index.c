@@ -453,7 +453,7 @@ int fsm_index_step(struct fsm *f) {
     ASSERT(!f->failed);
     if (fsm_index_complete(f))
         return 0;
-    r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, NULL, &it));
     if (r < 0)
         return r;
     r = step(f, it, &count);

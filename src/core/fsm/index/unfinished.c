@@ -123,11 +123,11 @@ int unfinished_read(struct kv *kv, int (*each)(void *ctx, struct slice key, stru
                     void *ctx) {
     struct reader x = {.each = each, .ctx = ctx};
     struct kv_iter *it;
-    int r = kv->ops->iter_open(kv, &it);
+    int r = kv->ops->iter_open(kv, NULL, &it);
 
     if (r < 0)
         return r;
-    r = kv->ops->iter_open(kv, &x.jobs);
+    r = kv->ops->iter_open(kv, NULL, &x.jobs);
     if (r == 0) {
         for (seek_first_piece(it); r == 0 && is_at_piece(it); it->ops->next(it))
             r = read_piece(&x, it->ops->key(it), it->ops->value(it));

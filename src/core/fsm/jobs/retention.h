@@ -76,7 +76,7 @@ static inline void fsm_removable_merge(struct fsm_removable *x, const struct fsm
     x->newer.bytes = MIN(x->newer.bytes, other->newer.bytes);
 }
 
-#define FSM_OLD_JOBS_MAX 1000
+#define FSM_OLD_JOBS_MAX 500
 
 /* The result of examining a range of jobs. Times are by the current clock. */
 struct fsm_old_jobs {

@@ -7,6 +7,7 @@
 #include "core/fsm/workflows/workflows_shared.h"
 
 #define LOOK_BYTES_MAX (1024UL * 1024) /* record bytes per call; the last record may exceed it */
+#define LOOK_NUMBERS_MAX 16384         /* job numbers per call, including those of removed jobs */
 
 /* The state of one call. */
 struct look {
@@ -78,7 +79,7 @@ static bool at_stored(const struct fsm *f, struct cursor *c, uint64_t *ret_seq,
         struct slice key = it->ops->key(it);
         const struct overlay_entry *e = overlay_find(&f->overlay, key);
 
-        if (key.len != RECORD_JOB_KEY_BYTES || key.data[0] != 'j')
+        if (key.len != RECORD_JOB_KEY_BYTES)
             return false;
         if (e && !e->exists)
             continue; /* removed in memory, but still in the key-value store */
@@ -121,7 +122,6 @@ static int look(struct fsm *f, struct cursor *c, uint64_t last, struct look *k) 
     struct slice value;
     size_t bytes = 0;
 
-    /* The cursor does not move past the last job, because many deleted records may follow it. */
     for (; at_job(f, c, &o->next_seq, &value); pass(c)) {
         int r;
 
@@ -150,18 +150,29 @@ int fsm_look_for_old(struct fsm *f, uint64_t first, uint64_t last, struct fsm_ex
                      int64_t now_ms, struct fsm_old_jobs *ret) {
     struct cursor c = {.new_seq = MAX(first, f->index.known_seq), .in_store = true};
     struct look k = {.excess = excess, .now_ms = now_ms, .o = ret};
-    uint8_t key[RECORD_JOB_KEY_BYTES];
+    const uint64_t end = first + MIN(last - first, (uint64_t) LOOK_NUMBERS_MAX - 1) + 1;
+    const bool is_cut = end <= last && end < f->next_seq;
+    uint8_t keys[2][RECORD_JOB_KEY_BYTES];
+    const struct kv_range range = {record_job_key(first, keys[0]), record_job_key(end, keys[1])};
     int r;
 
     ASSERT(first <= last);
     *ret = (struct fsm_old_jobs){.kept_due = FSM_REMOVABLE_NEVER, .next_due = FSM_REMOVABLE_NOW};
-    r = store_seen(f, f->kv->ops->iter_open(f->kv, &c.it));
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, &range, &c.it));
     if (r < 0)
         return r;
-    c.it->ops->seek(c.it, record_job_key(first, key));
-    r = look(f, &c, last, &k);
+    c.it->ops->seek(c.it, range.first);
+    r = look(f, &c, is_cut ? end - 1 : last, &k);
     (void) store_seen(f, c.it->ops->status(c.it));
     c.it->ops->close(c.it);
+    if (r == 0 && is_cut && ret->next_seq >= end) {
+        struct fsm_creation next = {.seq = end};
+
+        /* A gap can be of any size, for example after a restore. The job index has its end. */
+        r = ret->looked_at == 0 ? fsm_next_job(f, end, &next) : 0;
+        ret->next_seq = next.seq;
+        ret->next_due = FSM_REMOVABLE_NOW;
+    }
     ret->next_seq = MAX(ret->next_seq, k.removed_end);
     add_clock_steps(f, &ret->kept_due);
     add_clock_steps(f, &ret->next_due);

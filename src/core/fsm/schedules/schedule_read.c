@@ -129,7 +129,7 @@ static int scan(struct fsm *f, struct slice from, size_t *skips, struct arena *a
     r = fsm_write_back(f);
     if (r < 0)
         return r;
-    r = store_seen(f, f->kv->ops->iter_open(f->kv, &it));
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, NULL, &it));
     if (r < 0)
         return r;
     for (it->ops->seek(it, from); r == 0 && it->ops->valid(it); it->ops->next(it)) {

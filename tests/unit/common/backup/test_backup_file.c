@@ -65,7 +65,7 @@ static void make(struct buf *out, uint64_t state_index, uint64_t digest_off) {
     put_state(kv, state_index, &c);
     buf_init(out, FILE_BYTES_MAX);
     write_header(out);
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     snapshot_writer_begin(&w, it, 'l');
     w.chunk_bytes = 512; /* several blocks */
     while (!w.done)

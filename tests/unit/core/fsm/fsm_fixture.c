@@ -506,7 +506,7 @@ struct kv *fixture_copy_store(struct kv *from, uint64_t installed_index, uint64_
     struct kv_iter *it;
 
     assert_int_equal(kv_mem_new(0, &to), 0);
-    assert_int_equal(from->ops->iter_open(from, &it), 0);
+    assert_int_equal(from->ops->iter_open(from, NULL, &it), 0);
     for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it)) {
         struct kv_op op = {.key = it->ops->key(it), .value = it->ops->value(it)};
 

@@ -115,12 +115,12 @@ static int quiet_write(struct kv *kv, const struct kv_op *ops, size_t n) {
     return r;
 }
 
-static int quiet_iter_open(struct kv *kv, struct kv_iter **ret) {
+static int quiet_iter_open(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     bool before = counting;
     int r;
 
     counting = false;
-    r = quiet_of(kv)->inner->ops->iter_open(quiet_of(kv)->inner, ret);
+    r = quiet_of(kv)->inner->ops->iter_open(quiet_of(kv)->inner, range, ret);
     counting = before;
     return r;
 }

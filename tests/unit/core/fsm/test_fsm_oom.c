@@ -292,7 +292,7 @@ static int count_job(void *ctx, struct slice key, struct slice value) {
 static int rebuild_set(struct kv *kv) {
     struct unfinished_builder b = {0};
     struct kv_iter *it;
-    int count = 0, r = kv->ops->iter_open(kv, &it);
+    int count = 0, r = kv->ops->iter_open(kv, NULL, &it);
 
     if (r < 0)
         return r;

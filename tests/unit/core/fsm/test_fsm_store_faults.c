@@ -118,7 +118,7 @@ static void bad_close(struct kv_iter *it) {
     free(i);
 }
 
-static int bad_iter_open(struct kv *kv, struct kv_iter **ret) {
+static int bad_iter_open(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     static const struct kv_iter_ops ops = {.seek = bad_seek,
                                            .seek_for_prev = bad_seek_for_prev,
                                            .valid = bad_valid,
@@ -138,7 +138,7 @@ static int bad_iter_open(struct kv *kv, struct kv_iter **ret) {
     assert_non_null(i);
     i->it.ops = &ops;
     i->kv = b;
-    assert_int_equal(b->below->ops->iter_open(b->below, &i->below), 0);
+    assert_int_equal(b->below->ops->iter_open(b->below, range, &i->below), 0);
     *ret = &i->it;
     return 0;
 }
@@ -254,7 +254,7 @@ static bool spoil(struct kv *kv, unsigned nth, enum spoil how) {
     struct bytes *key = NULL, *value = NULL;
     struct kv_iter *it = NULL;
 
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     it->ops->seek(it, slice_of("", 0));
     for (unsigned i = 0; i < nth && it->ops->valid(it); i++)
         it->ops->next(it);

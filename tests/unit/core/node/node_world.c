@@ -344,8 +344,9 @@ static int dead_verify(struct kv *kv, struct errtext *reterr) {
     return ERR_CRASHED;
 }
 
-static int dead_iter(struct kv *kv, struct kv_iter **ret) {
+static int dead_iter(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     (void) kv;
+    (void) range;
     (void) ret;
     return ERR_CRASHED;
 }

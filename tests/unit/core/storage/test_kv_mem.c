@@ -60,7 +60,7 @@ static void check_iter(struct kv *kv, const struct model *m, uint32_t from) {
     uint32_t up = from;
     uint32_t down = from;
 
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     it->ops->seek(it, slice_of("", 0));
     for (uint32_t n = 0; n < KEYS; n++) {
         if (!m->value[n])
@@ -229,7 +229,7 @@ static void test_views(void **state) {
                 views[v]->ops->close(views[v]);
                 views[v] = NULL;
             } else {
-                assert_int_equal(kv->ops->iter_open(kv, &views[v]), 0);
+                assert_int_equal(kv->ops->iter_open(kv, NULL, &views[v]), 0);
                 seen[v] = now;
             }
             if (rng_chance(&g, 300))
@@ -331,7 +331,7 @@ static void test_damage(void **state) {
         assert_int_equal(kv->ops->get(kv, key_of((uint32_t) nth, k), &b), ERR_CORRUPT);
         assert_int_equal(b.len, 0);
         buf_done(&b);
-        assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+        assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
         for (it->ops->seek(it, slice_of("", 0)); it->ops->valid(it); it->ops->next(it))
             met++;
         assert_int_equal(met, nth);
@@ -360,7 +360,7 @@ static void test_out_of_memory_beside_a_view(void **state) {
             assert_int_equal(write_batch(kv, &m, &g, &stamp), 0);
         seen = m;
         nth_memory_begin(n);
-        r = kv->ops->iter_open(kv, &it);
+        r = kv->ops->iter_open(kv, NULL, &it);
         for (int i = 0; r == 0 && i < 5; i++)
             r = write_batch(kv, &m, &g, &stamp);
         if (r == 0)

@@ -54,7 +54,7 @@ static struct kv *make_store(size_t n, size_t value_max, uint64_t seed) {
 static int write_stream(struct kv *kv, struct buf *out) {
     struct snapshot_writer w;
     struct kv_iter *it = NULL;
-    int r = kv->ops->iter_open(kv, &it);
+    int r = kv->ops->iter_open(kv, NULL, &it);
 
     if (r < 0)
         return r;
@@ -121,8 +121,8 @@ static void assert_same(struct kv *a, struct kv *b) {
     struct kv_iter *x = NULL;
     struct kv_iter *y = NULL;
 
-    assert_int_equal(a->ops->iter_open(a, &x), 0);
-    assert_int_equal(b->ops->iter_open(b, &y), 0);
+    assert_int_equal(a->ops->iter_open(a, NULL, &x), 0);
+    assert_int_equal(b->ops->iter_open(b, NULL, &y), 0);
     y->ops->seek(y, slice_of("", 0));
     for (x->ops->seek(x, slice_of("", 0)); x->ops->valid(x); x->ops->next(x)) {
         if (x->ops->key(x).data[0] == HOME)
@@ -212,7 +212,7 @@ static void test_home(void **state) {
             put(kv, key, 2, "v", 1);
         }
         buf_init(&b, STREAM_BYTES_MAX);
-        assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+        assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
         snapshot_writer_begin(&w, it, homes[i]);
         assert_int_equal(snapshot_writer_next(&w, &b), 0);
         assert_true(w.done);

@@ -141,7 +141,7 @@ static void compare_scan(const struct model *m) {
     struct kv_iter *it = NULL;
     size_t want = 0, got = 0;
 
-    assert_int_equal(m->kv->ops->iter_open(m->kv, &it), 0);
+    assert_int_equal(m->kv->ops->iter_open(m->kv, NULL, &it), 0);
     for (it->ops->seek(it, str("")); it->ops->valid(it); it->ops->next(it))
         got += it->ops->value(it).len;
     it->ops->close(it);

@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <glob.h>
+#include <rocksdb/c.h>
 #include <signal.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -51,7 +52,7 @@ static void check_against(struct kv *kv, const struct model *m) {
     uint8_t key[12];
     uint64_t i = 0;
 
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     it->ops->seek(it, str("key/"));
     for (i = 0; i < KEYS; i++) {
         if (m->value[i] == 0)
@@ -137,7 +138,7 @@ static void test_contract(void **state) {
     assert_int_equal(kv->ops->get(kv, str("a"), &out), KV_NOT_FOUND);
     buf_done(&out);
     assert_true(has(kv, "d", ""));
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     put(kv, "c", "later");
     it->ops->seek_for_prev(it, str("c"));
     assert_true(it->ops->valid(it));
@@ -152,6 +153,49 @@ static void test_contract(void **state) {
     assert_non_null(strstr(err.s, dir));
     kv_rocks_last_error(kv, &err);
     assert_string_equal(err.s, "");
+    kv->ops->close(kv);
+    os_test_rmdir(dir);
+}
+
+static uint64_t deleted_keys_passed(rocksdb_perfcontext_t *counters) {
+    return rocksdb_perfcontext_metric(counters, rocksdb_internal_delete_skipped_count);
+}
+
+/* Goal: an iterator sees only its range, and does not pass over the deleted keys around it. */
+static void test_range(void **state) {
+    rocksdb_perfcontext_t *counters = rocksdb_perfcontext_create();
+    uint8_t first[12], end[12], key[12];
+    const struct kv_range range = {slice_of(first, 12), slice_of(end, 12)};
+    struct kv_iter *it = NULL;
+    struct kv *kv = NULL;
+    char dir[64];
+
+    (void) state;
+    os_test_dir(dir);
+    assert_int_equal(kv_rocks_open(dir, &kv, NULL), 0);
+    for (uint64_t i = 0; i <= KEYS; i++) {
+        const struct kv_op op = {.key = slice_of(key, 12), .value = str("v"), .del = i % 250 != 0};
+
+        make_key(key, i);
+        assert_int_equal(kv->ops->write(kv, &op, 1), 0);
+    }
+    make_key(first, 245);
+    make_key(end, 255);
+    make_key(key, 250);
+    assert_int_equal(kv->ops->iter_open(kv, &range, &it), 0);
+    memset(first, 0, sizeof(first)); /* the iterator has its own copy */
+    rocksdb_set_perf_level(rocksdb_enable_count);
+    rocksdb_perfcontext_reset(counters);
+    for (int is_ascending = 0; is_ascending < 2; is_ascending++) {
+        it->ops->seek(it, slice_of(key, 12));
+        assert_true(it->ops->valid(it));
+        (is_ascending ? it->ops->next : it->ops->prev)(it);
+        assert_false(it->ops->valid(it));
+        assert_int_equal(it->ops->status(it), 0);
+    }
+    assert_in_range(deleted_keys_passed(counters), 1, 10);
+    rocksdb_perfcontext_destroy(counters);
+    it->ops->close(it);
     kv->ops->close(kv);
     os_test_rmdir(dir);
 }
@@ -242,7 +286,7 @@ static void check_prefix(const char *dir, uint64_t batches) {
     print_message("%llu of %llu batches survived\n", (unsigned long long) applied,
                   (unsigned long long) batches);
     assert_true(applied >= 50 && applied <= batches);
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     for (it->ops->seek(it, str("key/")); it->ops->valid(it); it->ops->next(it))
         assert_true(get_le64(it->ops->value(it).data) == ++n);
     assert_int_equal(it->ops->status(it), 0);
@@ -471,13 +515,10 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_failed_flush), /* these two first: they fork, and RocksDB has */
         cmocka_unit_test(test_crash_prefix), /* threads that a fork would miss */
-        cmocka_unit_test(test_model),
-        cmocka_unit_test(test_contract),
-        cmocka_unit_test(test_close_does_not_flush),
-        cmocka_unit_test(test_corruption),
-        cmocka_unit_test(test_removed),
-        cmocka_unit_test(test_read_ahead),
-        cmocka_unit_test(test_no_temporary_files),
+        cmocka_unit_test(test_model),        cmocka_unit_test(test_contract),
+        cmocka_unit_test(test_range),        cmocka_unit_test(test_close_does_not_flush),
+        cmocka_unit_test(test_corruption),   cmocka_unit_test(test_removed),
+        cmocka_unit_test(test_read_ahead),   cmocka_unit_test(test_no_temporary_files),
         cmocka_unit_test(test_speed),
     };
 

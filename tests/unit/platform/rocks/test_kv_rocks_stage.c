@@ -47,7 +47,7 @@ static uint64_t generation(struct kv *kv) {
     struct kv_iter *it = NULL;
     uint64_t n = 0, g = 0;
 
-    assert_int_equal(kv->ops->iter_open(kv, &it), 0);
+    assert_int_equal(kv->ops->iter_open(kv, NULL, &it), 0);
     for (it->ops->seek(it, str("")); it->ops->valid(it); it->ops->next(it), n++) {
         uint64_t v = get_le64(it->ops->value(it).data);
 
@@ -379,7 +379,7 @@ static void test_threads(void **state) {
     os_test_dir(dir);
     make_store(dir, 1);
     b.kv = open_kv(dir);
-    assert_int_equal(b.kv->ops->iter_open(b.kv, &b.it), 0);
+    assert_int_equal(b.kv->ops->iter_open(b.kv, NULL, &b.it), 0);
     assert_int_equal(pthread_create(&thread, NULL, bulk_main, &b), 0);
     for (uint64_t g = 2; g < 20; g++) {
         assert_int_equal(write_generation(b.kv, b.kv->ops->write, g, 500), 0);
