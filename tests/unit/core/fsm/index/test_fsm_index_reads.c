@@ -90,7 +90,7 @@ static void test_removals(void **state) {
     x.now_ms += 60000;
     for (uint64_t seq = 1; !fsm_wants_write_back(x.f); seq++)
         apply(&x, cmd_remove(seq, x.now_ms));
-    assert_in_range(write_back(&x), 1000, INDEX_READS_MAX);
+    assert_in_range(write_back(&x), INDEX_READS_MAX / 4, INDEX_READS_MAX);
     assert_false(fsm_wants_write_back(x.f));
     fixture_end(&x);
 }
