@@ -209,6 +209,7 @@ def retention(c, w):
     def left():
         w.must("job", "list", "--oldest-first", "--limit", "1")
         w.must("job", "list", "--oldest-first", "--limit", "1", "--since", "24h")
+        w.must("schedule", "list")
         return w.options.jobs - keep - min(w.status(n).jobs_removed for n in w.cluster.nodes)
 
     with w.load(w.trickle) as has_failed, w.phase(c, "retention", transfers=1):

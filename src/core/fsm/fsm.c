@@ -324,12 +324,7 @@ int fsm_read_worker(struct fsm *f, const char *id, struct arena *arena,
 }
 
 static bool at_job(const struct kv_iter *it) {
-    struct slice key;
-
-    if (!it->ops->valid(it))
-        return false;
-    key = it->ops->key(it);
-    return key.len == RECORD_JOB_KEY_BYTES && key.data[0] == 'j';
+    return it->ops->valid(it) && it->ops->key(it).len == RECORD_JOB_KEY_BYTES;
 }
 
 static int scan(struct fsm *f, struct kv_iter *it, uint64_t from_seq, bool ascending,
@@ -360,6 +355,7 @@ static int scan(struct fsm *f, struct kv_iter *it, uint64_t from_seq, bool ascen
 
 int fsm_scan_jobs(struct fsm *f, uint64_t from_seq, bool ascending, struct arena *arena,
                   fsm_job_visitor *each, void *arg) {
+    const struct kv_range jobs = {slice_of("j", 1), slice_of("k", 1)};
     struct kv_iter *it;
     int r;
 
@@ -368,7 +364,7 @@ int fsm_scan_jobs(struct fsm *f, uint64_t from_seq, bool ascending, struct arena
     r = fsm_write_back(f);
     if (r < 0)
         return r;
-    r = store_seen(f, f->kv->ops->iter_open(f->kv, NULL, &it));
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, &jobs, &it));
     if (r < 0)
         return r;
     r = scan(f, it, from_seq, ascending, arena, each, arg);

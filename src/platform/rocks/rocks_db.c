@@ -201,18 +201,14 @@ rocksdb_readoptions_t *rocks_scan_options(void) {
 }
 
 void rocks_config_done(struct rocks_config *c) {
-    if (c->flush)
-        rocksdb_flushoptions_destroy(c->flush);
-    if (c->write)
-        rocksdb_writeoptions_destroy(c->write);
-    if (c->write_now)
-        rocksdb_writeoptions_destroy(c->write_now);
-    if (c->read)
-        rocksdb_readoptions_destroy(c->read);
-    if (c->options)
-        rocksdb_options_destroy(c->options);
-    if (c->cache)
-        rocksdb_cache_destroy(c->cache);
+    if (!c->cache)
+        return;
+    rocksdb_flushoptions_destroy(c->flush);
+    rocksdb_writeoptions_destroy(c->write);
+    rocksdb_writeoptions_destroy(c->write_now);
+    rocksdb_readoptions_destroy(c->read);
+    rocksdb_options_destroy(c->options);
+    rocksdb_cache_destroy(c->cache);
     *c = (struct rocks_config){0};
 }
 

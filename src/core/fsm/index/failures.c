@@ -31,7 +31,7 @@ static int scan(struct kv_iter *it, uint64_t *io_seq, uint64_t least, fsm_failur
         uint64_t first;
         int r = 0;
 
-        if (key.len != FAILURES_KEY_BYTES || memcmp(key.data, key_bytes, INDEX_PREFIX_BYTES) != 0)
+        if (key.len != FAILURES_KEY_BYTES)
             break;
         if (!failures_are_valid(piece))
             return ERR_CORRUPT;

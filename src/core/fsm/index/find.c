@@ -101,15 +101,9 @@ static bool is_before(const struct search *s, uint64_t a, uint64_t b) {
 }
 
 static void look(struct cursor *c) {
-    struct slice key;
-
     c->piece = PIECE_NONE;
-    if (!c->it->ops->valid(c->it))
-        return;
-    key = c->it->ops->key(c->it);
-    if (key.len == INDEX_KEY_BYTES && memcmp(key.data, INDEX_PREFIX, INDEX_PREFIX_BYTES) == 0 &&
-        get_be64(key.data + 2) == c->term)
-        c->piece = get_be64(key.data + 10);
+    if (c->it->ops->valid(c->it) && c->it->ops->key(c->it).len == INDEX_KEY_BYTES)
+        c->piece = get_be64(c->it->ops->key(c->it).data + 10);
 }
 
 /* Advances @c to @piece or, if it lacks that piece, to the next one in the search direction. */
@@ -365,17 +359,15 @@ static void close_cursors(struct search *s) {
 struct until {
     const struct visit *v;
     uint64_t end; /* in an ascending scan, the first job that the index covers */
-    bool stopped, reached;
+    bool stopped;
 };
 
 static int each_scanned(void *arg, uint64_t seq, const struct record_job *rec) {
     struct until *u = arg;
     int r;
 
-    if (seq >= u->end) {
-        u->reached = true;
+    if (seq >= u->end)
         return 1;
-    }
     r = u->v->each(u->v->arg, seq, rec);
     u->stopped = r != 0;
     return r;

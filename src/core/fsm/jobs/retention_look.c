@@ -6,6 +6,8 @@
 #include "core/fsm/store.h"
 #include "core/fsm/workflows/workflows_shared.h"
 
+#include <errno.h>
+
 #define LOOK_BYTES_MAX (1024UL * 1024) /* record bytes per call; the last record may exceed it */
 #define LOOK_NUMBERS_MAX 16384         /* job numbers per call, including those of removed jobs */
 
@@ -170,8 +172,10 @@ int fsm_look_for_old(struct fsm *f, uint64_t first, uint64_t last, struct fsm_ex
 
         /* A gap can be of any size, for example after a restore. The job index has its end. */
         r = ret->looked_at == 0 ? fsm_next_job(f, end, &next) : 0;
-        ret->next_seq = next.seq;
+        ret->next_seq = r == 0 ? next.seq : end;
         ret->next_due = FSM_REMOVABLE_NOW;
+        if (r == -ENOSPC || r == -EDQUOT) /* the index needs a write-back, but a scan does not */
+            r = 0;
     }
     ret->next_seq = MAX(ret->next_seq, k.removed_end);
     add_clock_steps(f, &ret->kept_due);

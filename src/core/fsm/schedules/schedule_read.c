@@ -123,23 +123,20 @@ static int visit_name(struct fsm *f, struct slice value, size_t *skips, struct a
 
 static int scan(struct fsm *f, struct slice from, size_t *skips, struct arena *arena, each_fn *each,
                 void *arg) {
+    const uint8_t next_prefix = (uint8_t) (from.data[0] + 1);
+    const struct kv_range range = {from, slice_of(&next_prefix, 1)};
     struct kv_iter *it;
     int r;
 
     r = fsm_write_back(f);
     if (r < 0)
         return r;
-    r = store_seen(f, f->kv->ops->iter_open(f->kv, NULL, &it));
+    r = store_seen(f, f->kv->ops->iter_open(f->kv, &range, &it));
     if (r < 0)
         return r;
-    for (it->ops->seek(it, from); r == 0 && it->ops->valid(it); it->ops->next(it)) {
-        struct slice key = it->ops->key(it);
-
-        if (key.len == 0 || key.data[0] != from.data[0])
-            break;
-        r = key.data[0] == 's' ? visit(f, it->ops->value(it), arena, each, arg)
-                               : visit_name(f, it->ops->value(it), skips, arena, each, arg);
-    }
+    for (it->ops->seek(it, from); r == 0 && it->ops->valid(it); it->ops->next(it))
+        r = from.data[0] == 's' ? visit(f, it->ops->value(it), arena, each, arg)
+                                : visit_name(f, it->ops->value(it), skips, arena, each, arg);
     if (r == 0)
         r = store_seen(f, it->ops->status(it));
     it->ops->close(it);

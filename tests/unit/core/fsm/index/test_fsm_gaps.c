@@ -3,6 +3,7 @@
 
 #include "core/fsm/index/find.h"
 #include "core/fsm/jobs/retention.h"
+#include "core/fsm/schedules/schedules.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -59,8 +60,16 @@ static int expect_kept(void *arg, uint64_t seq, const struct record_job *rec) {
     return 0;
 }
 
-/* Goal: retention, a list without a filter and a search by time find every job, and none of their
- * iterators can reach a long run of removed jobs. */
+static int expect_none(void *arg, const struct fsm_schedule *s,
+                       const Chronos__Internal__V1__ScheduleRecord *rec) {
+    (void) arg;
+    (void) s;
+    (void) rec;
+    return ERR_CORRUPT;
+}
+
+/* Goal: retention, a list without a filter and a search by time find every job. Neither their
+ * iterators nor that of the schedules' names, which precede the jobs, can reach a long gap. */
 static void test_gaps(void **state) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX / 2};
     struct fsm_old_jobs o = {.next_seq = 1, .next_due = FSM_REMOVABLE_NOW};
@@ -87,6 +96,7 @@ static void test_gaps(void **state) {
 
     assert_int_equal(fsm_first_created(x.f, start_ms + 30000, &seq), 0);
     assert_in_range(seq, kept[2] + 1, kept[3]);
+    assert_int_equal(fsm_scan_schedules(x.f, slice_of("", 0), &arena, expect_none, NULL), 0);
     x.kv->ops = real_ops;
     fixture_end(&x);
 }
