@@ -12,7 +12,16 @@ option(CHRONOS_TESTS "build the tests" ON)
 option(CHRONOS_WERROR "treat compiler warnings as errors; the presets turn it on" OFF)
 option(CHRONOS_CHECKS "assert whole-structure invariants after every public mutator" OFF)
 option(CHRONOS_FUZZ "build the libFuzzer targets (clang)" OFF)
+option(CHRONOS_FIXED_PATHS "keep the build's directories out of the debug information; `make dist` turns it on" OFF)
 set(CHRONOS_SANITIZE "" CACHE STRING "sanitizers, comma separated")
+
+# The build id is a hash that covers the debug information, so even a stripped program depends on these paths.
+if(CHRONOS_FIXED_PATHS)
+  add_compile_options(-fdebug-prefix-map=${CMAKE_SOURCE_DIR}=/usr/src/chronos)
+  if(CMAKE_SYSROOT)
+    add_compile_options(-ffile-prefix-map=${CMAKE_SYSROOT}=)
+  endif()
+endif()
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)

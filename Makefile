@@ -7,11 +7,13 @@
 #   make test       the tier quick of tests/tiers.txt, within 10 minutes (ONLY='unit.wal tokens')
 #   make test-all   the tier ci: adds sanitizers, the other system tests, the model and lint (ONLY=asan)
 #   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
-#   make dist       the downloads in build/dist (ONLY='tar deb rpm sdk'; ARCH=arm64: cross-compiles)
+#   make dist       a fresh, reproducible build of the downloads in build/dist (SIGNING_KEY=FILE: signs
+#                   the checksums; ONLY='tar deb rpm sdk symbols sbom'; ARCH=arm64: cross-compiles)
 #
 # Editing and installing:
 #   make format     rewrites the C files with clang-format and the dashboard with Prettier
 #   make docs       regenerates the pages in docs/reference and the types of the TypeScript SDK
+#   make site       the manual as a site with search, in build/site
 #   make packages   installs all packages of packages.txt (ONLY=build: only that group)
 #   make install    honours DESTDIR and PREFIX
 #   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
@@ -59,6 +61,7 @@ OLD ?=
 ENGINE ?=
 ROUNDS ?= 1
 PART ?= sim
+SIGNING_KEY ?=
 ARCH =
 BUILD = build/release
 CROSS = $(filter-out $(shell dpkg --print-architecture 2>/dev/null),$(ARCH))
@@ -67,9 +70,10 @@ WERROR ?= OFF
 CONFIGURE = test -f $(BUILD)/build.ninja || cmake --preset release -DCHRONOS_WERROR=$(WERROR)
 CONFIGURE_STRICT = cmake --preset release >/dev/null
 INSTALL = tools/packages.sh build
+DIST = tools/python tools/build_dist.py $(if $(SIGNING_KEY),--key '$(SIGNING_KEY)')
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-released test-upgrade test-portable image test-image test-kubernetes docs format lint install clean
+.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-released test-upgrade test-portable image test-image test-kubernetes docs site format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -109,7 +113,7 @@ test-all:
 	@tools/run_tests.py ci $(TESTS)
 
 release-check:
-	@$(INSTALL) test test-all dist lint release-check fuzz
+	@$(INSTALL) test test-all dist lint site release-check fuzz
 	@$(CONFIGURE_STRICT)
 	@tools/run_tests.py release $(TESTS)
 
@@ -163,20 +167,18 @@ limits:
 dist:
 	@$(INSTALL) dist $(if $(CROSS),arm64)
 ifeq ($(CROSS),)
-	@$(MAKE) --no-print-directory release
+	@$(DIST) $(ONLY)
 else ifeq ($(CROSS),arm64)
-	@sysroot=$$(tools/sysroot.sh) && CHRONOS_SYSROOT=$$sysroot cmake --preset arm64 >/dev/null
-	@cmake --build --preset arm64 --target chronos
+	@sysroot=$$(tools/sysroot.sh) && CHRONOS_SYSROOT=$$sysroot $(DIST) --preset arm64 $(ONLY)
 else
 	@echo "ARCH=$(ARCH) cannot be built on this machine. Omit ARCH, or use ARCH=arm64." >&2; exit 2
 endif
-	@tools/dist.py --build build/$(or $(CROSS),release) $(ONLY)
 
 deb:
 	@$(MAKE) --no-print-directory dist ONLY=deb
 
 test-package:
-	@$(INSTALL) test test-all dist release-check
+	@$(INSTALL) test test-all dist site release-check
 	@tools/run_tests.py release package
 
 test-released:
@@ -212,6 +214,10 @@ docs:
 	@$(MAKE) --no-print-directory release
 	@cmake --build --preset release --target print_tables
 	@tools/generate/reference.py $(BUILD)
+
+site:
+	@tools/packages.sh site
+	@tools/python tools/manual_site.py build/site
 
 format:
 	@tools/lint.sh format

@@ -1,17 +1,20 @@
 # Writes the C file OUTPUT, which defines the commit of the directory SOURCE. An unchanged file keeps its date.
-set(commit "$Format:%H$") # `git archive` replaces this text; see .gitattributes.
-set(suffix "")
+
+# `git archive` (see .gitattributes) and tools/source_archive.py replace these two values. Only the latter reads the date.
+set(commit "$Format:%H$")
+set(commit_date "$Format:%ct$")
 if(EXISTS ${SOURCE}/.git)
   set(git git --no-optional-locks -c safe.directory=${SOURCE} -C ${SOURCE})
   execute_process(COMMAND ${git} rev-parse HEAD OUTPUT_VARIABLE commit OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
   execute_process(COMMAND ${git} status --porcelain --untracked-files=no OUTPUT_VARIABLE changes ERROR_QUIET)
   if(changes)
-    set(suffix "-modified")
+    string(APPEND commit "-modified")
   endif()
 endif()
-if(commit MATCHES "^[0-9a-f]+$")
-  string(SUBSTRING ${commit} 0 12 commit)
+if(commit MATCHES "^([0-9a-f]+)(-modified)?$")
+  string(SUBSTRING ${CMAKE_MATCH_1} 0 12 commit)
+  string(APPEND commit "${CMAKE_MATCH_2}")
 else()
   set(commit unknown)
 endif()
-file(CONFIGURE OUTPUT ${OUTPUT} CONTENT "const char chronos_commit[] = \"${commit}${suffix}\";\n")
+file(CONFIGURE OUTPUT ${OUTPUT} CONTENT "const char chronos_commit[] = \"${commit}\";\n")

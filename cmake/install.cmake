@@ -11,7 +11,7 @@ install(FILES packaging/systemd/chronos-sendmail.socket packaging/systemd/chrono
         DESTINATION lib/systemd/system)
 install(FILES packaging/systemd/chronos.sysusers DESTINATION lib/sysusers.d RENAME chronos.conf)
 install(FILES packaging/systemd/chronos.tmpfiles DESTINATION lib/tmpfiles.d RENAME chronos.conf)
-install(FILES README.md CHANGELOG.md DESTINATION share/doc/chronos)
+install(FILES README.md CHANGELOG.md SECURITY.md packaging/publisher.conf DESTINATION share/doc/chronos)
 install(DIRECTORY examples DESTINATION share/doc/chronos PATTERN __pycache__ EXCLUDE
         PATTERN node_modules EXCLUDE PATTERN chronosv1 EXCLUDE PATTERN .npmrc EXCLUDE)
 install(DIRECTORY docs DESTINATION share/doc/chronos PATTERN internals EXCLUDE)

@@ -2,6 +2,7 @@
 """Packs an existing build as a tarball, a Debian package and an RPM, with its symbols and the packages of the SDKs.
 
 The same build gives the same files, because their dates are those of the commit. The paths are printed.
+`make dist` runs this script on a fresh build (tools/build_dist.py), and the tests run it on build/release.
 """
 import argparse
 import dataclasses
@@ -19,10 +20,13 @@ import tempfile
 from collections.abc import Callable
 
 import notices
+import sbom
+import source_archive
 
 ROOT = notices.ROOT
 PACKAGING = ROOT / "packaging"
-MAINTAINER = "Chronos developers <chronos@example.org>"
+SUMS, SIGNATURE = "SHA256SUMS", "SHA256SUMS.sig"
+NO_MAINTAINER = "No maintainer <unset@maintainer.invalid>"  # Debian requires the field. This domain cannot exist.
 GLIBC = "2.34"  # The oldest release that a build on Debian 12 supports.
 ARCHITECTURES = {"X86-64": ("amd64", "x86_64"), "AArch64": ("arm64", "aarch64")}  # readelf: (Debian, uname)
 HOST_LIBRARIES = re.compile(r"ld-linux.*|lib(c|m)\.so\.6|lib(ssl|crypto)\.so\.3|libpam\.so\.0")
@@ -59,7 +63,7 @@ class Release:
             lifecycle = lifecycle.replace("%", "%%")
         text = (PACKAGING / name).read_text(encoding="utf-8").replace(". packaging/lifecycle.sh\n", lifecycle)
         values = {"PREFIX": prefix, "VERSION": self.version, "ARCH": self.arch, "MACHINE": self.machine,
-                  "GLIBC": self.glibc, "MAINTAINER": MAINTAINER, **more}
+                  "GLIBC": self.glibc, "MAINTAINER": maintainer(), **more}
         return re.sub(r"@([A-Z_]+)@", lambda match: values[match[1]], text)
 
     def stage(self, root: pathlib.Path, prefix: str) -> list[notices.Library]:
@@ -86,6 +90,21 @@ def write(path: pathlib.Path, content: str | bytes, mode: int = 0o644) -> None:
 
 def files_in(root: pathlib.Path) -> list[pathlib.Path]:
     return sorted(path for path in root.rglob("*") if path.is_file())
+
+
+def maintainer() -> str:
+    """Returns the maintainer of the packages. The program exits if packaging/publisher.conf is invalid."""
+    settings = {}
+    for number, line in enumerate((PACKAGING / "publisher.conf").read_text(encoding="utf-8").splitlines(), 1):
+        if line.strip() and not line.startswith("#"):
+            name, equals, value = map(str.strip, line.partition("="))
+            if not equals or name not in ("maintainer", "security_contact") or name in settings:
+                sys.exit(f"packaging/publisher.conf:{number}: expected `maintainer = VALUE` or "
+                         "`security_contact = VALUE`, each at most once.")
+            if name == "maintainer" and value and not re.fullmatch(r"[^<>%]+ <[^<>%@\s]+@[^<>%@\s]+>", value):
+                sys.exit(f"packaging/publisher.conf:{number}: write the maintainer as `Name <address>`.")
+            settings[name] = value
+    return settings.get("maintainer") or NO_MAINTAINER
 
 
 def description() -> list[str]:
@@ -142,7 +161,7 @@ def deb(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
     write(share / "doc/chronos/copyright", r.fill("debian/copyright"))
     write(share / "lintian/overrides/chronos", r.fill("debian/lintian-overrides"))
     changes = (f"chronos ({r.version}) stable; urgency=medium\n\n  * See /usr/share/doc/chronos/CHANGELOG.md.\n\n"
-               f" -- {MAINTAINER}  {email.utils.formatdate(r.epoch).replace('-0000', '+0000')}\n")
+               f" -- {maintainer()}  {email.utils.formatdate(r.epoch).replace('-0000', '+0000')}\n")
     write(share / "doc/chronos/changelog.gz", gzip.compress(changes.encode(), mtime=0))
     files = files_in(work)
     write(work / "DEBIAN/md5sums",
@@ -175,7 +194,8 @@ def rpm(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
               "_binary_payload": f"w{r.xz_level}.xzdio", "_binary_filedigest_algorithm": 8,  # SHA-256
               "_buildhost": "localhost", "use_source_date_epoch_as_buildtime": 1,
               "clamp_mtime_to_source_date_epoch": 1}
-    run("rpmbuild", "-bb", "--nodeps", "--target", f"{r.machine}-linux",
+    # Another home directory hides the user's ~/.rpmmacros.
+    run("env", f"HOME={work}", "rpmbuild", "-bb", "--nodeps", "--target", f"{r.machine}-linux",
         *(f"--define={name} {value}" for name, value in macros.items()), work / "chronos.spec")
     return [package]
 
@@ -198,14 +218,20 @@ def symbols(r: Release, work: pathlib.Path) -> list[pathlib.Path]:
     return [archive]
 
 
+def components(r: Release, _work: pathlib.Path) -> list[pathlib.Path]:
+    path = r.out / f"chronos-{r.version}-linux-{r.arch}.cdx.json"
+    write(path, sbom.document(notices.bundled(r.sysroot), r.version, r.arch, r.machine, r.epoch))
+    return [path]
+
+
 PARTS: dict[str, Callable[[Release, pathlib.Path], list[pathlib.Path]]] = {
-    "tar": tarball, "deb": deb, "rpm": rpm, "sdk": sdks, "symbols": symbols}
+    "tar": tarball, "deb": deb, "rpm": rpm, "sdk": sdks, "symbols": symbols, "sbom": components}
 
 
 def examine(build: pathlib.Path, out: pathlib.Path, version: str | None, xz_level: int) -> Release:
     """Reads the properties of a build. The program exits if the build is not fit for release."""
     if not (build / "chronos").exists():
-        sys.exit(f"tools/dist.py: {build} has no program. Run `make dist`.")
+        sys.exit(f"tools/dist.py: {build} has no program. Run `make`.")
     if (build / "dashboard/app.js.gz").stat().st_size == 0:
         sys.exit("tools/dist.py: the program has no dashboard. Make npm's registry reachable, run "
                  "`touch web/build.sh`, and build again.")
@@ -220,10 +246,17 @@ def examine(build: pathlib.Path, out: pathlib.Path, version: str | None, xz_leve
               f"needs only glibc {GLIBC}.", file=sys.stderr)
     cache = dict(re.findall(r"^(\w+):\w+=(.*)$", (build / "CMakeCache.txt").read_text(encoding="utf-8"), re.M))
     arch, machine = ARCHITECTURES[re.findall(r"Machine:.* (\S+)", elf)[0]]
-    date = os.environ.get("SOURCE_DATE_EPOCH") or (
-        run("git", "log", "-1", "--format=%ct") if (ROOT / ".git").exists() else (ROOT / "LICENSE").stat().st_mtime)
     return Release(build, out, version or cache["CMAKE_PROJECT_VERSION"], arch, machine, glibc,
-                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), int(date), xz_level)
+                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), source_archive.epoch(), xz_level)
+
+
+def parse_with_parts(parser: argparse.ArgumentParser) -> argparse.Namespace:
+    """Parses a command line that ends with names of PARTS."""
+    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; the default is all of them")
+    args = parser.parse_args()
+    if unknown := [part for part in args.parts if part not in PARTS]:
+        parser.error(f"there is no part {unknown[0]!r}; choose from {', '.join(PARTS)}")
+    return args
 
 
 def main() -> None:
@@ -233,18 +266,16 @@ def main() -> None:
     parser.add_argument("--version", help="another version for the packages, for tests of upgrades")
     parser.add_argument("--xz-level", type=int, choices=range(10), default=6,
                         help="the compression level of the packages; tests use a fast one")
-    parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)}; the default is all of them")
-    args = parser.parse_args()
-    if unknown := [part for part in args.parts if part not in PARTS]:
-        parser.error(f"there is no part {unknown[0]!r}; choose from {', '.join(PARTS)}")
+    args = parse_with_parts(parser)
     release = examine(args.build.resolve(), args.out.resolve(), args.version, args.xz_level)
     os.environ["SOURCE_DATE_EPOCH"] = str(release.epoch)
     os.umask(0o022)
     release.out.mkdir(parents=True, exist_ok=True)
+    (release.out / SIGNATURE).unlink(missing_ok=True)  # It would not match the new checksums.
     for part in args.parts or PARTS:
         with tempfile.TemporaryDirectory() as work:
             print(*PARTS[part](release, pathlib.Path(work)), sep="\n", flush=True)
-    sums = release.out / "SHA256SUMS"
+    sums = release.out / SUMS
     write(sums, "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.name}\n"
                         for path in sorted(release.out.glob("chronos*")) if path.is_file()))
     print(sums)

@@ -26,45 +26,55 @@ glibc there, build Chronos from its source against that library.
 @dataclasses.dataclass
 class Library:
     name: str
+    licence: str  # An SPDX expression.
     registry: str  # "Debian" or "npm"
     package: str
     version: str
+    arch: str
     source: str  # Debian's source package, in the syntax of Built-Using.
     notice: pathlib.Path
 
 
-def from_debian(name: str, package: str, root: pathlib.Path) -> Library | None:
+def from_debian(name: str, licence: str, package: str, root: pathlib.Path) -> Library | None:
     found = subprocess.run(["dpkg-query", f"--admindir={root}/var/lib/dpkg", "--show", "--showformat",
-                            "${db:Status-Status} ${Version} ${source:Package} (= ${source:Version})\n", package],
-                           capture_output=True, text=True, check=False)
-    installed = re.search(r"^installed (\S+) (.+)$", found.stdout, re.M)
+                            "${db:Status-Status} ${Version} ${Architecture} ${source:Package} (= ${source:Version})\n",
+                            package], capture_output=True, text=True, check=False)
+    installed = re.search(r"^installed (\S+) (\S+) (.+)$", found.stdout, re.M)
     if not installed:
         return None
-    return Library(name, "Debian", package, installed[1], installed[2], root / f"usr/share/doc/{package}/copyright")
+    return Library(name, licence, "Debian", package, installed[1], installed[2], installed[3],
+                   root / f"usr/share/doc/{package}/copyright")
 
 
-def from_npm(name: str, package: str) -> Library | None:
+def from_npm(name: str, licence: str, package: str) -> Library | None:
     directory = ROOT / "web/node_modules" / package
     if not directory.is_dir():
         return None
     version = json.loads((directory / "package.json").read_bytes())["version"]
-    return Library(name, "npm", package, version, "", directory / "LICENSE")
+    return Library(name, licence, "npm", package, version, "all", "", directory / "LICENSE")
 
 
-def find(name: str, packages: list[str], sysroot: pathlib.Path) -> Library:
+def find(name: str, licence: str, packages: list[str], sysroot: pathlib.Path) -> Library:
     """Returns the first of the packages that is installed. A package of sources is on the host in a cross build."""
     for root in (sysroot, HOST):
         for kind, package in (word.split(":") for word in packages):
-            if library := from_npm(name, package) if kind == "npm" else from_debian(name, package, root):
+            library = from_npm(name, licence, package) if kind == "npm" else from_debian(name, licence, package, root)
+            if library:
                 return library
     sys.exit(f"packaging/bundled.txt: {' or '.join(packages)} is not installed. Run `make packages ONLY=build`, "
              "and build the program with its dashboard.")
 
 
+def bundled(sysroot: pathlib.Path) -> list[Library]:
+    """Returns the libraries of packaging/bundled.txt."""
+    lines = (ROOT / "packaging/bundled.txt").read_text(encoding="utf-8").splitlines()
+    rows = (re.split(r"  +", line) for line in lines if line and not line.startswith("#"))
+    return [find(name, licence, packages.split(), sysroot) for name, packages, licence in rows]
+
+
 def write(directory: pathlib.Path, sysroot: pathlib.Path = HOST) -> list[Library]:
     """Fills the directory, and returns the libraries."""
-    lines = (line.split() for line in (ROOT / "packaging/bundled.txt").read_text(encoding="utf-8").splitlines())
-    libraries = [find(words[0], words[1:], sysroot) for words in lines if words and words[0] != "#"]
+    libraries = bundled(sysroot)
     (directory / "common").mkdir(parents=True, exist_ok=True)
     shutil.copyfile(ROOT / "LICENSE", directory / "LICENSE")
     for library in libraries:
