@@ -141,11 +141,14 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
 }
 
 static void print_fleet(const Chronos__V1__GetClusterStatusResponse *s) {
-    size_t alive = 0;
+    size_t alive = 0, accepting = 0;
 
-    for (size_t i = 0; i < s->n_workers; i++)
+    for (size_t i = 0; i < s->n_workers; i++) {
         alive += s->workers[i]->is_alive != 0;
-    printf("%zu of %zu workers are alive; see \"chronos worker list\".\n", alive, s->n_workers);
+        accepting += s->workers[i]->is_alive && strcmp(s->workers[i]->state, "live") == 0;
+    }
+    printf("%zu of %zu workers are alive, and %zu accept jobs; see \"chronos worker list\".\n",
+           alive, s->n_workers, accepting);
 }
 
 static void print_raft(const Chronos__V1__GetClusterStatusResponse *s) {

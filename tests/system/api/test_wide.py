@@ -6,6 +6,7 @@ large fleet. Method: one real node with 2,150 schedules, 70 workers and 9,000 jo
 """
 import json
 import random
+import re
 from concurrent.futures import ThreadPoolExecutor
 
 from tests.system.lib import checks
@@ -94,6 +95,13 @@ def test_fleet(c, w):
             (listed("status"), f" of {count} workers are alive" in w.cli("status")), (0, True))
     c.equal("other views list them all",
             [listed("status", "--verbose"), listed("status", "-o", "json"), listed("worker", "list")], [WORKERS] * 3)
+    w.cli("worker", "drain", workers[0].id)
+
+    def not_accepting():
+        workers[0].poll(no_wait=True)
+        alive, accepting = re.search(r"(\d+) of \d+ workers are alive, and (\d+) accept", w.cli("status")).groups()
+        return int(alive) - int(accepting)
+    c.check("the summary shows a draining worker", checks.poll_for(not_accepting, 10))
 
 
 def test_workers_of_queues(c, w):
