@@ -325,6 +325,7 @@ static const char *const names[] = {
     [SIM_STAT_BOOT_RUNS_STOPPED] = "stopped runs of healthy @reboot entries",
     [SIM_STAT_BOOT_FAILURES_CLEARED] = "stopped runs that ended the failure of an @reboot entry",
     [SIM_STAT_BOOT_RUNS_LOST] = "assigned runs of @reboot entries that a crash cancelled",
+    [SIM_STAT_RECORDED_STARTS_LOST] = "jobs that failed because a recorded start was lost",
     [SIM_STAT_BOOT_RUNS_SHUT_DOWN] = "interrupted runs of @reboot entries that counted as stopped",
     [SIM_STAT_NOTICES_OUTPUT] = "notifications with output",
     [SIM_STAT_NOTICES_ROLLED_UP] = "events of tasks in rollups",

@@ -37,6 +37,7 @@
 #define FSM_STOPS_LEVEL 7       /* hosts learn when stops ended, and defer @reboot (ADR-0088) */
 #define FSM_VERDICT_LEVEL 7     /* queues can be failing, and notifications match the state */
 #define FSM_RESTORE_LEVEL 7     /* RUN_ON_EACH awaits restored workers; batches await callbacks */
+#define FSM_BROKER_LEVEL 7      /* the features that Celery's workers need (ADR-0106) */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 

@@ -353,6 +353,31 @@ static void poll_next(struct sim_poller *p) {
     call(p, m, polled, &p->poll);
 }
 
+/* Reports STARTED for a third of the running attempts. The reports may be repeated or late. */
+static void record_starts(struct sim_poller *p) {
+    struct world *w = p->world;
+    const struct poll_options o = {
+        .scope = "", .reports_only = true, .deadline = MONO_NEVER, .done = ignored};
+    Chronos__V1__PollTasksRequest *m = sim_new(w, &chronos__v1__poll_tasks_request__descriptor);
+    struct errtext why = {0};
+    struct poll *unused;
+    struct sim_node *n;
+
+    m->cursor = p->cursor;
+    m->reports = sim_alloc(w, p->tasks_count * sizeof(void *));
+    for (const struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++) {
+        if (t->outcome != 0 || t->seq % 3 != 0 || !has_fault(p, 500))
+            continue;
+        m->reports[m->n_reports] = report_of(w, t);
+        m->reports[m->n_reports++]->outcome = OUTCOME(STARTED);
+    }
+    if (m->n_reports == 0 || !(n = draw_node(w)) || sim_level(n) < FSM_BROKER_LEVEL)
+        return;
+    if (poll_start(n->replica, m, &o, &unused, &why) != 0)
+        sim_fail(w, "node %u rejects a start of worker %s: %s", n->slot + 1, p->id, why.s);
+    sim_node_turn(n);
+}
+
 /* ---- the process ----------------------------------------------------------------------------- */
 
 static void finish_handlers(struct sim_poller *p) {
@@ -411,6 +436,7 @@ void sim_poller_wake(struct sim_poller *p) {
     }
     if (w->now_ns >= p->cut_off_until && !draw_faults(p)) {
         finish_handlers(p);
+        record_starts(p);
         if (p->poll && w->now_ns > p->polled_at + 2 * w->beat_ns) { /* its node is frozen */
             poll_cancel(p->poll);
             p->poll = NULL;

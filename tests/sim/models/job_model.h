@@ -32,6 +32,7 @@
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
 #define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
+#define JM_BROKER_LEVEL 7   /* recorded starts, and jobs that cannot be retried */
 #define JM_STOPS_LEVEL 7    /* the rules for the stops of crontab entries */
 #define JM_CALLBACK_LEVEL 7 /* a batch is kept as long as its automatic key */
 #define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
@@ -307,6 +308,7 @@ struct jm_job {
     int failure_reason;
     int32_t exit_code, term_signal;
     bool command_skipped; /* a report of a skipped command has cancelled it */
+    bool start_recorded;  /* its current or last attempt has reported STARTED */
     bool host_stopped;    /* it is an @reboot entry that was cancelled while it ran */
     bool printed;         /* the attempt that finished it had output */
     uint64_t lost, released;

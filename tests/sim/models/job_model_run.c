@@ -338,6 +338,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     m->stats[SIM_STAT_PLACED] += j->spec.wants.require[0] || j->spec.wants.host[0];
     m->stats[SIM_STAT_EPHEMERAL_SPENT] += w->limited && --w->jobs_left == 0;
     j->attempt++;
+    j->start_recorded = false;
     j->token = m->index;
     j->worker = w;
     j->started_ms = m->now_ms;
@@ -442,6 +443,8 @@ static bool says_the_same(const struct job_model *m, const struct jm_job *j,
                           const Chronos__Internal__V1__UpdateJobStatus *x) {
     if (x->fencing_token == 0 || x->fencing_token != j->token)
         return false;
+    if (x->outcome == OUTCOME(STARTED))
+        return j->start_recorded && failed_by(j, REASON_IS(WORKER_LOST)) && j->retried_as == 0;
     if (x->outcome == OUTCOME(COMPLETED))
         return j->state == JM_STATE(COMPLETED);
     if (x->outcome == OUTCOME(FAILED))
@@ -543,6 +546,10 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
     if (j->state != JM_STATE(RUNNING) || j->token != x->fencing_token || j->by_host != from_host ||
         (x->incarnation != 0 && x->incarnation != j->worker->incarnation))
         return note_report(m, x, FSM_STALE);
+    if (x->outcome == OUTCOME(STARTED) && m->level >= JM_BROKER_LEVEL) { /* only pollers send it */
+        j->start_recorded = true;
+        return note_report(m, x, FSM_OK);
+    }
     if (is_interruption(m, x) && !x->host_continues && jm_is_boot_run(m, j)) {
         m->stats[SIM_STAT_BOOT_RUNS_SHUT_DOWN]++;
         stopped = as_stopped(*x);

@@ -53,7 +53,7 @@ static bool costs(const struct job_model *m, const struct jm_job *j, int64_t sil
 /* @held is the number of attempts that the worker had before this entry. */
 static void lose(struct job_model *m, struct jm_job *j, uint32_t held) {
     if (m->level >= JM_APPS_LEVEL && j->worker->tasks[0] && held > 1 && j->max_attempts > 1 &&
-        j->lost == 0 && !j->loss_excused) {
+        j->lost == 0 && !j->loss_excused && !j->start_recorded) {
         j->loss_excused = true;
         j->released++;
         m->stats[SIM_STAT_LOSSES_EXCUSED]++;
@@ -65,7 +65,8 @@ static void lose(struct job_model *m, struct jm_job *j, uint32_t held) {
         jm_move(m, j, JM_STATE(FAILED), false);
     } else if (j->cancel) {
         jm_move(m, j, JM_STATE(CANCELLED), false); /* J19 */
-    } else if (j->lost >= j->max_attempts) {
+    } else if (j->lost >= j->max_attempts || j->start_recorded) {
+        m->stats[SIM_STAT_RECORDED_STARTS_LOST] += j->start_recorded;
         j->failure_reason = (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
         jm_move(m, j, JM_STATE(FAILED), false);
     } else {

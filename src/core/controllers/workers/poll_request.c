@@ -96,13 +96,17 @@ static int copy_running(struct poll *p, const Chronos__V1__PollTasksRequest *m,
     return 0;
 }
 
-static int check_reports(const Chronos__V1__PollTasksRequest *m, struct errtext *reterr) {
+static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
+                         struct errtext *reterr) {
     for (size_t i = 0; i < m->n_reports; i++) {
         const Chronos__V1__AttemptReport *r = m->reports[i];
         const char *problem = report_problem(r);
 
-        if (!problem && r->outcome > CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED)
+        if (!problem && r->outcome > CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED)
             problem = "outcome: is unknown";
+        if (r->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED &&
+            level < FSM_BROKER_LEVEL)
+            problem = "outcome: STARTED requires feature level 7; finish the upgrade first";
         if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
             r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";
@@ -115,7 +119,7 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, struct errtext 
 
 int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char *scope,
               struct errtext *reterr) {
-    int r = check_reports(m, reterr);
+    int r = check_reports(m, fsm_feature_level(replica_fsm(p->replica)), reterr);
 
     if (r != 0)
         return r;

@@ -125,6 +125,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     rec.fencing_token = a->index;
     rec.worker_id = slice_of(w->id, s->worker_id.len);
     rec.started_at_ms = a->now_ms;
+    rec.start_recorded = false;
     jobs_began(f, &rec);
     unique_started(f, a, j, &rec);
     lost_timeout_set(f, a, s, w, &rec);

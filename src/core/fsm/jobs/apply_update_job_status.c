@@ -113,6 +113,7 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
             return JOB_EVENT_REPORT_CANCELLED;
         rec->released_attempts++;
         return JOB_EVENT_RELEASE;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED:
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
     case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
         break;
@@ -147,6 +148,10 @@ static bool ended_like(const struct fsm *f, const struct record_job *rec,
                 rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST);
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SNOOZED:
         return f->feature_level >= FSM_TASKS_LEVEL && (rec->state == S_CANCELLED || is_over(rec));
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED:
+        /* The worker missed the first response. No other worker runs the job, so this one may. */
+        return rec->start_recorded && rec->retried_as == 0 &&
+               rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
     case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
         break;
@@ -320,6 +325,12 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
     r = jobs_load(f, a, j, &rec, &e);
     if (r < 0)
         return r;
+    if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED &&
+        f->feature_level >= FSM_BROKER_LEVEL && j->worker->poll_hash != 0) {
+        rec.start_recorded = true;
+        res->code = FSM_OK;
+        return store_put_flat(f, e, &record_shape_job, &rec);
+    }
     /* A worker does not recognize the run if release 0.6.0 or a user has started it. */
     if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED &&
         is_interruption(f, s) && !s->host_continues && is_boot_run(f, &rec)) {

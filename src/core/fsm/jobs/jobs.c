@@ -587,7 +587,7 @@ int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared, co
     /* Another job may have killed the worker, even before this one started. A job that may start
      * only once cannot be excused, because it may have started. */
     if (shared && j->worker->tasks && f->feature_level >= FSM_APPS_LEVEL && rec.max_attempts > 1 &&
-        rec.lost_attempts == 0 && !rec.loss_excused) {
+        rec.lost_attempts == 0 && !rec.loss_excused && !rec.start_recorded) {
         rec.loss_excused = true;
         rec.released_attempts++;
     } else {
@@ -599,7 +599,7 @@ int jobs_lose(struct fsm *f, struct apply *a, struct fsm_job *j, bool shared, co
         due_over(f, &rec);
     } else if (rec.cancel_requested) {
         event = JOB_EVENT_LOSE_CANCELLED;
-    } else if (rec.lost_attempts >= rec.max_attempts) {
+    } else if (rec.lost_attempts >= rec.max_attempts || rec.start_recorded) {
         event = JOB_EVENT_LOSE_FINAL;
         rec.failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
         why = why ? why : lost_message;

@@ -104,7 +104,7 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
 static void add_unreachable(struct explanation *x, const struct fsm_job *j,
                             const Chronos__Internal__V1__JobRecord *rec, int64_t since_ms) {
     struct replica *r = x->call->api->replica;
-    const bool is_last = rec->lost_attempts + 1 >= rec->max_attempts;
+    const bool is_last = rec->lost_attempts + 1 >= rec->max_attempts || rec->start_recorded;
     const bool is_revoked = fsm_worker_is_revoked(replica_fsm(r), j->worker);
     int64_t now_ms = replica_wall(r).ms;
     int64_t left_ms =
