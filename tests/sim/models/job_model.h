@@ -309,6 +309,7 @@ struct jm_job {
     int32_t exit_code, term_signal;
     bool command_skipped; /* a report of a skipped command has cancelled it */
     bool start_recorded;  /* its current or last attempt has reported STARTED */
+    bool unrepeatable;    /* its last report has ruled out a manual retry */
     bool host_stopped;    /* it is an @reboot entry that was cancelled while it ran */
     bool printed;         /* the attempt that finished it had output */
     uint64_t lost, released;

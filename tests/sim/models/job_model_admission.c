@@ -317,7 +317,7 @@ static struct jm_result retry(struct job_model *m, const Chronos__Internal__V1__
     if (!old || old->removed)
         return result(FSM_NOT_FOUND, x->retry_of);
     m->stats[SIM_STAT_REJECTED_STEP_RETRIES] += old->run && needs_retry(old);
-    if (!needs_retry(old) || old->run || old->item_of || old->replaced_by != 0)
+    if (!needs_retry(old) || old->run || old->item_of || old->replaced_by != 0 || old->unrepeatable)
         return result(FSM_REFUSED, old->seq);
     if (m->level >= FSM_REPLACE_LEVEL && old->spec.unique_replaces && !old->has_last_input &&
         old->retried_as == 0)

@@ -588,6 +588,7 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
         (void) snprintf(j->result, sizeof(j->result), "%s", j->result_hash ? x->result : "");
         j->bad_response = x->result_error[0] != '\0';
         j->command_skipped = is_skip(m, j, x);
+        j->unrepeatable = x->unrepeatable && m->level >= JM_BROKER_LEVEL;
         j->host_stopped =
             m->level >= JM_STOPS_LEVEL && x->stopped && to == JM_STATE(CANCELLED) && !j->cancel;
         if (from_host && x->finished_at_ms > 0)

@@ -81,6 +81,7 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
     ret->host_continues = r->host_continues && from->level >= FSM_COMPAT_LEVEL;
     ret->skipped = r->skipped && !from->runs_tasks && from->level >= FSM_SKIP_LEVEL;
     ret->stopped = r->stopped && from->level >= FSM_STOPS_LEVEL;
+    ret->unrepeatable = r->unrepeatable && from->level >= FSM_BROKER_LEVEL;
     if (from->runs_tasks) {
         ret->output_bytes = MAX(r->output_bytes, r->output_tail.len);
         if (r->outcome == OUTCOME(FAILED) && r->reason == REASON(UNSPECIFIED))

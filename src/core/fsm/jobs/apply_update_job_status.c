@@ -244,6 +244,7 @@ static void keep_result(const struct fsm *f, const struct item_update *s, enum j
         rec->result_error = cut_message(s->result_error);
     if (rec->failure_message.len == 0)
         rec->failure_message = cut_message(s->message);
+    rec->unrepeatable = s->unrepeatable && f->feature_level >= FSM_BROKER_LEVEL;
     rec->exit_code = s->exit_code;
     rec->term_signal = s->term_signal;
     rec->output_tail = cut_tail(s->output_tail);

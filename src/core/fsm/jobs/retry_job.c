@@ -153,6 +153,8 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
                            "it has completed; only failed or cancelled jobs can be retried"));
     } else if (ret->replaced_by > 0) {
         refuse(res, "it was replaced by a newer job; retry that job, or submit a new one");
+    } else if (ret->unrepeatable) {
+        refuse(res, "its worker has ruled out a retry; the job's message gives the remedy");
     } else if (ret->retried_as > 0) {
         res->code = FSM_EXISTING;
         res->job_seq = ret->retried_as;

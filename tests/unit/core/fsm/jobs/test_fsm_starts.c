@@ -114,6 +114,27 @@ static void test_start_is_rejected_below_level_7(void **state) {
     assert_false(record(1)->start_recorded);
 }
 
+static void test_unrepeatable_job_is_not_retried(void **state) {
+    Chronos__Internal__V1__UpdateJobStatus item = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+    Chronos__Internal__V1__LogCommand cmd =
+        LOG_COMMAND(UPDATE_JOB_STATUS, update_job_status, &item);
+    struct bytes *encoded = NULL;
+
+    (void) state;
+    item.outcome = OUTCOME(CANCELLED);
+    item.reason = REASON(START);
+    for (item.job_seq = 1; item.job_seq <= 2; item.job_seq++) {
+        item.fencing_token = record(item.job_seq)->fencing_token;
+        item.unrepeatable = item.job_seq == 1;
+        assert_int_equal(command_encode(&cmd, &encoded), 0);
+        ok(encoded);
+        assert_int_equal(record(item.job_seq)->state, STATE(CANCELLED));
+    }
+    assert_int_equal(fixture_do(&x, cmd_retry(1, x.now_ms)),
+                     fsm_feature_level(x.f) < 7 ? FSM_OK : FSM_REFUSED);
+    ok(cmd_retry(2, x.now_ms));
+}
+
 #define TEST(name, setup) cmocka_unit_test_setup_teardown(name, setup, tear_down)
 
 int main(void) {
@@ -122,6 +143,8 @@ int main(void) {
         TEST(test_repeated_start_succeeds_until_a_retry, at_level_7),
         TEST(test_next_attempt_has_not_started, at_level_7),
         TEST(test_start_is_rejected_below_level_7, at_level_6),
+        TEST(test_unrepeatable_job_is_not_retried, at_level_6),
+        TEST(test_unrepeatable_job_is_not_retried, at_level_7),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
