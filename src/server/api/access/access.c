@@ -239,10 +239,17 @@ static bool would_outlast(const struct api *a, const struct fsm_token *t,
                       m->name, strlen(m->name));
 }
 
+/* Returns true if the right "work" lets @t call @m. It excludes the methods of command workers,
+ * which receive secrets and manage crontabs. */
+static bool may_poll(const struct fsm_token *t, const struct api_method *m) {
+    return (t->rights >> CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK & 1U) &&
+           words_have("PollTasks ReportTasks OpenLifeline", ' ', m->name, strlen(m->name));
+}
+
 static enum access_verdict check_role(struct api_call *call, const struct fsm_token *t) {
     const struct api_method *m = call->served->method;
     const struct fsm_host *h = find_host(call);
-    enum fsm_role wanted = role_of(m->right);
+    enum fsm_role wanted = may_poll(t, m) ? FSM_ROLE_SUBMITTER : role_of(m->right);
     bool is_worker = t->role == FSM_ROLE_WORKER;
 
     if (is_worker != (wanted == FSM_ROLE_WORKER) ||

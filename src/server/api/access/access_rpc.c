@@ -168,16 +168,29 @@ static bool check_scope(struct api_call *call, const Chronos__V1__CreateTokenReq
 
 bool access_read_grant(struct api_call *call, const Chronos__V1__CreateTokenRequest *req,
                        Chronos__Internal__V1__TokenRecord *rec) {
+    const bool may_submit = req->role == CHRONOS__V1__ROLE__ROLE_SUBMITTER ||
+                            req->role == CHRONOS__V1__ROLE__ROLE_OPERATOR;
+
     if (!check_scope(call, req))
         return false;
-    if (req->n_kinds > 0 && req->role != CHRONOS__V1__ROLE__ROLE_SUBMITTER &&
-        req->role != CHRONOS__V1__ROLE__ROLE_OPERATOR)
+    if (req->n_kinds > 0 && !may_submit)
         return api_fail(call, RPC_INVALID_ARGUMENT,
                         "kinds: only a submitter or operator token can be limited to kinds of job");
     for (size_t i = 0; i < req->n_kinds; i++)
         rec->kinds |= 1U << req->kinds[i];
     for (size_t i = 0; i < req->n_rights; i++)
         rec->rights |= 1U << req->rights[i];
+    if (rec->rights >> CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK & 1U) {
+        /* Only the queues of a token limit its polls. */
+        if (!may_submit || req->n_schedules > 0)
+            return api_fail(call, RPC_INVALID_ARGUMENT,
+                            "rights: the right to work needs the submitter or operator role, and "
+                            "can be limited to queues, but not to schedules");
+        if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_BROKER_LEVEL) {
+            api_fail_error(call, ERR_VERSION);
+            return false;
+        }
+    }
     rec->role = req->role;
     rec->queues = access_join(call, req->queues, req->n_queues, "queues");
     rec->schedules =
@@ -243,8 +256,8 @@ Chronos__V1__Token *access_view_of(const struct api *a, const struct fsm_token *
     if (t->expires_ms != 0)
         out->expires_at_ms = t->expires_ms + fsm_clock_steps_ms(replica_fsm(a->replica));
     out->rights =
-        arena_alloc(arena, (CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN + 1) * sizeof(*out->rights));
-    for (int i = 1; out->rights && i <= CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN; i++)
+        arena_alloc(arena, (CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK + 1) * sizeof(*out->rights));
+    for (int i = 1; out->rights && i <= CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK; i++)
         if (t->rights >> i & 1U)
             out->rights[out->n_rights++] = (Chronos__V1__ExtraRight) i;
     out->kinds =
