@@ -1,0 +1,160 @@
+"""An experimental Kombu transport that makes Chronos the broker of a Celery application.
+
+Only this subpackage imports Celery. Exchanges and bindings exist only in the sender's memory.
+"""
+from __future__ import annotations
+
+import math
+import re
+import select
+import socket
+import time
+from collections.abc import Callable
+from typing import Any
+
+import celery
+from celery.exceptions import ImproperlyConfigured
+from kombu.common import maybe_declare
+from kombu.transport import virtual
+
+from .._calls import WarnOnce, _new_key
+from .._errors import ApiError, ChronosError
+from . import _control, _worker
+from ._broker import URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
+from ._session import Inbox
+
+__all__ = ["Transport"]
+KEYS = "chronos_keys"  # This property holds the idempotency keys of a message that Kombu may publish again.
+warn_once = WarnOnce()
+
+
+class Channel(virtual.Channel):
+    do_restore = False  # The cluster requeues the attempts of a worker.
+
+    def exchange_declare(self, exchange: str | None = None, type: str = "direct", *args: Any, **kwargs: Any) -> None:
+        if type not in (None, "direct", "topic") and not str(exchange).endswith(_control.SUFFIX):
+            raise ImproperlyConfigured(f"the exchange {exchange} has the type {type}, but Chronos has only direct and "
+                                       "topic exchanges; instead of a broadcast, send the task to each worker's queue")
+        super().exchange_declare(exchange, type, *args, **kwargs)
+
+    def _size(self, queue: str) -> int:
+        if queue.endswith(_control.SUFFIX):
+            return 0
+        return int(self.connection.broker.call("GetQueue", name=safe_name(queue))["queue"]["pending"])
+
+    def _purge(self, queue: str) -> int:
+        if queue.endswith(_control.SUFFIX):
+            _control.awaited.pop(queue, None)
+            return 0
+        return sum(1 for _ in self.connection.broker.cancel_pending(queue=safe_name(queue)))
+
+    # Sending
+
+    def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
+        if exchange == celery.current_app.conf.event_exchange:
+            if not routing_key.startswith("worker."):  # Every worker sends heartbeats by default.
+                warn_once("", "events", "Chronos discards Celery's events; use its dashboard instead")
+            return
+        keys = message["properties"].setdefault(KEYS, {})
+        body = message["body"]
+        encoded, encoding = (body, None) if isinstance(body, str) else self.encode_body(body, "base64")
+        properties = {name: value for name, value in message["properties"].items() if name != KEYS}
+        properties.update(body_encoding=encoding, delivery_info={"exchange": exchange, "routing_key": routing_key})
+        message = {**message, "body": encoded, "properties": properties}
+        broker = self.connection.broker
+        if not exchange.endswith(_control.SUFFIX):
+            if not {"task", "id"} <= message["headers"].keys():
+                raise ImproperlyConfigured("Chronos carries only tasks, and only with task_protocol 2")
+            for queue in self._queues_for(exchange, routing_key):
+                broker.submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
+        elif not message["headers"].get("ticket"):  # Only a reply has this header.
+            _control.broadcast(broker, exchange, message, body)
+        elif _worker.current:
+            _worker.current.reply = message
+
+    def _queues_for(self, exchange: str, routing_key: str) -> list[str]:
+        """Returns the queues that receive a message. Raises ChronosError if there are none."""
+        if exchange:  # Celery declares only one queue for each message, and expects the broker to know the others.
+            for queue in celery.current_app.amqp.queues.values():
+                if exchange in [bound.exchange.name for bound in (queue, *queue.bindings) if bound.exchange]:
+                    maybe_declare(queue, self)
+        if queues := sorted(str(name) for name in self._lookup(exchange, routing_key) if name):
+            return queues
+        raise ChronosError(f"no queue is bound to the exchange {exchange!r} with the routing key {routing_key!r}; "
+                           "add one to task_queues in the sender's configuration")
+
+    # Receiving
+
+    def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], None], consumer_tag: str,
+                      **kwargs: Any) -> None:
+        if queue not in _control.awaited:
+            worker = _worker.attach(self.connection.broker)
+            self.connection.watch(worker.subscribe(queue, lambda raw: callback(self.Message(raw, channel=self))))
+        super().basic_consume(queue, True, callback, consumer_tag, **kwargs)
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        queue = self._tag_to_queue.get(consumer_tag)
+        if queue and _worker.current and queue not in _control.awaited:
+            _worker.current.unsubscribe(queue)
+        super().basic_cancel(consumer_tag)
+
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
+        if _worker.current:
+            _worker.current.tasks.settle(delivery_tag, rejected=False)
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        if _worker.current:
+            _worker.current.tasks.settle(delivery_tag, rejected=True, requeue=requeue)
+
+
+class Transport(virtual.Transport):
+    """The experimental transport for Celery. Kombu creates it for a broker URL that starts with its name."""
+
+    Channel = Channel
+    can_parse_url = True
+    driver_type = driver_name = "chronos"
+    connection_errors = (*virtual.Transport.connection_errors, Disconnected)
+    # Celery enables its control commands only if the transport declares fanout exchanges.
+    implements = virtual.Transport.implements.extend(asynchronous=True,
+                                                     exchange_type=frozenset(["direct", "topic", "fanout"]))
+
+    def __init__(self, client: Any, **kwargs: Any) -> None:
+        super().__init__(client, **kwargs)
+        if client.alt:
+            raise ImproperlyConfigured("broker_url has several URLs; list the nodes in one, separated by commas")
+        if client.ssl:
+            raise ImproperlyConfigured("Chronos does not use broker_use_ssl; use an https URL, and CHRONOS_TLS_CA")
+        self.broker: Broker = broker_of(client.hostname)
+        self._inboxes: dict[int, Inbox] = {}
+        self._hub: Any = None
+
+    def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
+        return URL_PREFIX + (uri if include_password else re.sub(r"//:[^@/]*@", lambda _: f"//:{mask}@", uri))
+
+    def establish_connection(self) -> Any:
+        try:
+            self.broker.call("ListQueues", page_size=1)
+        except ApiError as error:
+            raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; Celery needs a token with "
+                                       "--role submitter, and its workers also need --allow work") from None
+        return super().establish_connection()
+
+    def watch(self, inbox: Inbox) -> None:
+        """Makes this connection's loop run an inbox."""
+        self._inboxes[inbox.descriptor] = inbox
+        if self._hub:
+            self._hub.add_reader(inbox.descriptor, inbox.run)
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        self._hub = loop
+
+    def drain_events(self, connection: Any, timeout: float | None = None) -> None:
+        if queue := next((name for name in self._callbacks if name in _control.awaited), None):
+            reply = _control.next_reply(self.broker, queue, time.monotonic() + (timeout or math.inf))
+            reply["properties"]["delivery_tag"] = ""
+            self._callbacks[queue](reply)
+        elif ready := select.select(list(self._inboxes), [], [], timeout)[0]:
+            for descriptor in ready:
+                self._inboxes[descriptor].run()
+        else:
+            raise socket.timeout()

@@ -1,0 +1,135 @@
+"""The cluster as a broker: its URL, the calls to it, and the form in which it stores messages."""
+from __future__ import annotations
+
+import base64
+import functools
+import re
+import urllib.parse
+import zlib
+from collections.abc import Iterator
+from datetime import datetime
+from typing import Any, cast
+
+from celery.exceptions import ImproperlyConfigured
+from kombu.utils import json
+
+from .._calls import INPUT_BYTES, _new_key
+from .._client import Client
+from .._errors import ApiError, Unavailable
+from .._http import Endpoints
+from .._jobs import to_json
+
+Message = dict[str, Any]
+
+ID_LABEL = "celery.id"
+COMPRESS_BYTES = 8 << 10
+MAX_ATTEMPTS = 100  # A task with acks_late survives this many lost workers.
+PRIORITY_STEP_MS = 24 * 3600 * 1000
+PRIORITY_MAX = 255
+URL_PREFIX = "chronos_tasks.celery.Transport+"
+URL = re.compile(r"(https?)://(?::([^@/]*)@)?([^@/?]+)(/[^?]*)?(?:\?(.*))?")
+OPTIONS = {"timeout": r"[1-9]\d*", "lost_after": r"[1-9]\d*", "first_priority": "highest|lowest"}
+
+
+class Disconnected(ConnectionError):
+    """No node responded in time. Kombu and Celery handle this as the loss of a connection."""
+
+
+class Broker:
+    """The client of one cluster. Threads and forked processes can share it."""
+
+    def __init__(self, url: str) -> None:
+        if not (match := URL.fullmatch(url)):
+            raise ImproperlyConfigured(f"broker_url must have the form {URL_PREFIX}https://:TOKEN@HOST:PORT,HOST:PORT")
+        scheme, token, hosts, path, query = match.groups()
+        options = dict(urllib.parse.parse_qsl(query or "", keep_blank_values=True))
+        for name, value in options.items():
+            if name not in OPTIONS or not re.fullmatch(OPTIONS[name], value):
+                raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; use timeout=SECONDS, "
+                                           "lost_after=SECONDS or first_priority=lowest")
+        self.lost_after_ms = 1000 * int(options.get("lost_after", 0))
+        self.priority_sign = -1 if options.get("first_priority") == "lowest" else 1
+        addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]
+        token = urllib.parse.unquote(token) if token else None
+        self.new_endpoints = functools.partial(Endpoints, addresses, token, None, None)
+        self._client = Client(addresses, token=token, timeout=int(options.get("timeout", 10)))
+
+    def call(self, method: str, wait_ms: int = 0, **request: object) -> dict[str, Any]:
+        """Calls an API method that is safe to repeat. Raises ApiError or Disconnected."""
+        path = f"/v1/{method}?wait={wait_ms}ms" if wait_ms else f"/v1/{method}"
+        try:
+            return self._client._run(self._client._calls._send("POST", path, to_json(request), wait_ms / 1000))
+        except Unavailable as error:
+            raise Disconnected(error.message) from None
+
+    def submit(self, spec: dict[str, Any], key: str = "") -> str:
+        """Submits a job with an optional idempotency key, and returns its id. Raises ApiError or Disconnected."""
+        return str(self.call("SubmitJob", spec=spec, idempotency_key=key or _new_key())["job_id"])
+
+    def cancel_pending(self, **filters: object) -> Iterator[str]:
+        """Cancels the matching jobs that no worker has received, and yields their ids."""
+        token = ""
+        while True:
+            page = self.call("CancelJobs", 0, states=["JOB_STATE_PENDING"], page_token=token, **filters)
+            yield from page["pending_job_ids"]
+            if not (token := page["next_page_token"]):
+                return
+
+
+broker_of = functools.cache(Broker)  # Kombu creates many short-lived connections, which share one client.
+
+
+def safe_name(name: str, limit: int = 128, punctuation: str = "._-") -> str:
+    """Returns a valid name for a queue or worker. If the name must be changed, a checksum keeps it distinct."""
+    safe = re.sub(f"[^A-Za-z0-9{punctuation}]", "_", name)
+    return name if safe == name and len(name) <= limit else f"{safe[:limit - 9]}-{zlib.crc32(name.encode()):08x}"
+
+
+task_name = functools.partial(safe_name, punctuation=":/._-")
+
+
+def safe_text(text: object, limit: int) -> str:
+    """Returns at most `limit` characters of a value, without the characters that the API rejects."""
+    return str(text)[:limit].encode(errors="replace").decode().replace("\0", "?")
+
+
+def pack(message: Message) -> dict[str, Any]:
+    """Returns a message as a JSON object. It is nested as a string, because headers may have Kombu's extra types."""
+    text = json.dumps(message)
+    if len(text) < COMPRESS_BYTES:
+        return {"message": text}
+    return {"message_zlib": base64.b64encode(zlib.compress(text.encode())).decode()}
+
+
+def unpack(packed: dict[str, Any]) -> Message:
+    """Reverses pack(). Raises ValueError for any other value."""
+    try:
+        text = packed["message"] if "message" in packed else zlib.decompress(base64.b64decode(packed["message_zlib"]))
+        message = json.loads(text)
+        if all(isinstance(part, dict) for part in (message["headers"], message["properties"]["delivery_info"])):
+            return cast(Message, message)
+    except (KeyError, TypeError, ValueError, zlib.error):
+        pass
+    raise ValueError("the input is not a Celery message; send the task with Celery")
+
+
+def eta_of(message: Message) -> float:
+    """Returns the timestamp of a task's ETA, or 0."""
+    eta = message["headers"].get("eta")
+    return datetime.fromisoformat(eta).timestamp() if eta else 0.0
+
+
+def task_spec(broker: Broker, queue: str, message: Message) -> dict[str, Any]:
+    """Returns the JobSpec for a task message. Raises ApiError if the message is too large."""
+    headers = message["headers"]
+    shown = {name: safe_text(headers.get(f"{name}repr") or "", 1024) for name in ("args", "kwargs")}
+    value = {**shown, "queue": queue, **pack(message)}
+    if "message_zlib" in value and (size := len(to_json(value))) > INPUT_BYTES:
+        raise ApiError("INVALID_ARGUMENT", f"the message of task {headers['task']} has {size} bytes after compression, "
+                       "and the limit is 256 KiB; store its arguments elsewhere and pass a reference")
+    priority = min(max(int(message["properties"].get("priority") or 0), 0), PRIORITY_MAX)
+    eta = eta_of(message)
+    return {"task": {"name": task_name(headers["task"]), "input": value}, "queue": safe_name(queue),
+            "labels": {ID_LABEL: safe_name(str(headers["id"]))}, "run_timeout_ms": -1, "max_attempts": MAX_ATTEMPTS,
+            "lost_after_ms": broker.lost_after_ms, "run_at_ms": int(eta * 1000) + 1 if eta > 0 else 0,
+            "head_start_ms": broker.priority_sign * priority * PRIORITY_STEP_MS}

@@ -1,0 +1,64 @@
+"""Sends Celery's control commands as jobs, and collects the replies from their results."""
+from __future__ import annotations
+
+import collections
+import socket
+import time
+
+from kombu import serialization
+
+from .._calls import log
+from ._broker import ID_LABEL, MAX_ATTEMPTS, Broker, Message, pack, safe_name, unpack
+
+TASK = "chronos:celery-control"
+NODE_LABEL = "celery.node"
+SUFFIX = ".pidbox"  # The names of Kombu's exchanges and queues for commands and replies end with this.
+EXPIRY_MS = 60_000
+WAIT_MS = 50
+
+# The jobs whose replies are awaited, by reply queue. Kombu sends and collects on different connections.
+awaited: dict[str, collections.deque[str]] = {}
+
+
+def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes) -> None:
+    """Submits one job for each live worker that the command addresses. `body` is the message's serialized body."""
+    command = serialization.loads(body, message["content-type"], message["content-encoding"], force=True)
+    nodes = {safe_name(node) for node in command.get("destination") or ()}
+    jobs: collections.deque[str] = collections.deque()
+    for worker in broker.call("GetClusterStatus")["workers"]:
+        listens = worker["is_alive"] and TASK in worker["tasks"] and safe_name(exchange) in worker["queues"]
+        if listens and (not nodes or worker["labels"].get(NODE_LABEL) in nodes):
+            jobs.append(broker.submit({
+                "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
+                "queue": safe_name(exchange), "require": f"worker={worker['id']}", "max_attempts": 1,
+                "queue_timeout_ms": EXPIRY_MS}))
+    if reply_to := command.get("reply_to"):
+        awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs
+    if command["method"] == "revoke" and not (nodes or command.get("pattern")):
+        ids = command["arguments"]["task_id"]
+        for task_id in ids if isinstance(ids, (list, tuple)) else [ids]:
+            _revoke_waiting(broker, str(task_id))
+
+
+def _revoke_waiting(broker: Broker, task_id: str) -> None:
+    """Replaces each waiting job of a task with one that makes any worker record the task as revoked."""
+    for job_id in broker.cancel_pending(labels={ID_LABEL: safe_name(task_id)}):
+        spec = broker.call("GetJob", job_id=job_id)["job"]["spec"]
+        broker.submit({"task": {"name": spec["task"]["name"], "input": {**spec["task"]["input"], "revoked": True}},
+                       "queue": spec["queue"], "labels": spec["labels"], "max_attempts": MAX_ATTEMPTS})
+
+
+def next_reply(broker: Broker, queue: str, deadline: float) -> Message:
+    """Returns a reply. Raises socket.timeout at the deadline, or as soon as all workers have replied."""
+    jobs = awaited.get(queue)
+    while jobs and time.monotonic() < deadline:
+        job = broker.call("GetJob", WAIT_MS, job_id=jobs[0])["job"]
+        if not job["finished_at_ms"]:
+            jobs.rotate(-1)
+            continue
+        jobs.popleft()
+        if job.get("result"):
+            return unpack(job["result"])
+        if job["failure_message"]:
+            log.warning("worker %s did not reply to a command: %s", job["worker_id"], job["failure_message"])
+    raise socket.timeout()

@@ -1,0 +1,271 @@
+"""One registration of a Celery worker with the cluster.
+
+A session polls in a native thread of its own, so that neither a task nor a greenlet that blocks Celery's loop can
+interrupt its lease. The methods of Session that are not private may be called from any thread. The session passes work
+to Celery's loop through its inbox.
+"""
+from __future__ import annotations
+
+import _thread
+import asyncio
+import atexit
+import collections
+import contextlib
+import dataclasses
+import functools
+import os
+import sys
+import threading
+from collections.abc import Callable
+from typing import Any
+
+import celery
+from celery.exceptions import ImproperlyConfigured
+from celery.worker import state
+
+from .._calls import TRY_TIMEOUT, _parts, backoff, log
+from .._child import lease_time
+from .._errors import ApiError
+from .._http import AsyncTransport, Request, connection_error
+from .._jobs import to_json
+from .._lifeline import Lifelines
+from .._worker import FATAL, LEAVE_TIMEOUT, LOST_STOP
+from ._broker import Broker
+
+LEVEL = 7
+TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
+NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
+
+
+@dataclasses.dataclass(eq=False)
+class Attempt:
+    assignment: dict[str, Any]
+    tag: str  # Kombu's delivery tag.
+    request: Any = None  # Celery's Request, once the worker has accepted the message.
+    started: bool = False  # The task has been passed to the pool.
+    once: bool = False  # The task reports STARTED, so no other worker can repeat it.
+    cancelled: bool = False  # The cluster has asked to stop it.
+    abandoned: bool = False  # Another worker may run it, so Celery must not record its end.
+
+
+def tag_of(reference: dict[str, Any]) -> str:
+    return f"{reference['job_id']}.{reference['attempt']}"
+
+
+def _native(name: str) -> Any:
+    """Returns a function of the module _thread, even if gevent has replaced it."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey.get_original("_thread", name) if monkey else getattr(_thread, name)
+
+
+class Inbox:
+    """A queue of functions for Celery's loop. A pipe has one byte for each, so that the loop can wait for them."""
+
+    def __init__(self) -> None:
+        self._items: collections.deque[Callable[[], object]] = collections.deque()
+        self.descriptor, self._writer = os.pipe()
+
+    def post(self, function: Callable[..., object], *arguments: object) -> None:
+        self._items.append(functools.partial(function, *arguments))
+        os.write(self._writer, b".")
+
+    def run(self) -> None:
+        """Calls the functions that are queued now. Later ones wait, so that Celery's loop can do its other work."""
+        for _ in range(len(self._items)):
+            os.read(self.descriptor, 1)
+            self._items.popleft()()
+
+
+class Session:
+    """`receive` and `cancel` are called in Celery's loop. `kill` is called in the session's thread, and must end a
+    started task at once."""
+
+    def __init__(self, broker: Broker, name: str, labels: dict[str, str], *, receive: Callable[[Attempt], None],
+                 cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None]) -> None:
+        self.inbox = Inbox()
+        self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
+        self._broker = broker
+        self._endpoints = broker.new_endpoints()
+        self._transport = AsyncTransport(self._endpoints)
+        self._receive, self._cancel, self._kill = receive, cancel, kill
+        self._offer: dict[str, Any] = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
+        self._reports: collections.deque[tuple[bytes, Callable[[bool], None] | None]] = collections.deque()
+        self._cursor = ""
+        self._heartbeat = self._lease = 0.0
+        self._confirmed = lease_time()  # The last successful poll was sent at this time.
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._poll: asyncio.Task[dict[str, Any] | None] | None = None
+        self._failures = 0
+        self._leaving = False
+        self._ended = _native("allocate_lock")()  # It is held while the thread runs.
+
+    def attempts(self) -> list[Attempt]:
+        return list(self.held.values())  # Another thread may change the dictionary.
+
+    def offer(self, tasks: list[str], queues: list[str], slots: int) -> None:
+        """Sets the work that the worker accepts, and starts to poll. Raises an error if the cluster rejects it."""
+        work: dict[str, Any] = {"tasks": tasks, "queues": queues, "slots": slots} if queues else {"tasks": [NO_TASK]}
+        offer = {**self._offer, **work}
+        if set(queues) - set(self._offer.get("queues", ())):
+            self._check(offer)
+        if offer != self._offer:
+            self._offer = offer
+            self._call_soon(self._interrupt_poll)
+
+    def _check(self, offer: dict[str, Any]) -> None:
+        """Sends a poll without a cursor, which registers nothing. The first one supplies the session's cursor."""
+        try:
+            response = self._broker.call("PollTasks", **offer)
+        except ApiError as error:
+            advice = "; the token needs --role submitter --allow work, and these queues"
+            raise ImproperlyConfigured(f"Chronos rejects a worker for the queues {', '.join(offer['queues'])}: "
+                                       f"{error.message}{advice * (error.code == 'PERMISSION_DENIED')}") from None
+        if (level := response.get("level", 0)) < LEVEL:
+            raise ImproperlyConfigured(f"a Celery worker needs feature level {LEVEL}, but the cluster has {level}; "
+                                       "upgrade all nodes, and run `chronos cluster finalize` if the upgrade is held")
+        if not self._cursor:
+            self._offer = offer
+            self._accept(response, lease_time())
+            self._ended.acquire()
+            _native("start_new_thread")(asyncio.run, (self._serve(),))
+            atexit.register(self._leave, os.getpid())
+
+    def end(self, attempt: Attempt, outcome: str, **fields: object) -> None:
+        """Reports the outcome of an attempt, unless it has already ended."""
+        if self.held.pop(attempt.tag, None):
+            fields.setdefault("started", attempt.started)
+            self.report(attempt, outcome, None, **fields)
+
+    def report(self, attempt: Attempt, outcome: str, done: Callable[[bool], None] | None, /, **fields: object) -> None:
+        """Sends a report until it is committed. Celery's loop then calls `done`, with False if the report is stale."""
+        report = {"attempt": attempt.assignment["attempt"], "outcome": f"ATTEMPT_OUTCOME_{outcome}", **fields}
+        self._reports.append((to_json(report), done))
+        self._call_soon(lambda: self._has_reports.set())
+
+    def _leave(self, pid: int) -> None:
+        """Sends the remaining reports and removes the worker from the cluster, unless this is a forked process."""
+        if os.getpid() == pid:
+            self._leaving = True
+            self._call_soon(self._interrupt_poll)
+            if not self._ended.acquire(timeout=LEAVE_TIMEOUT):
+                log.warning("the cluster is unreachable; exiting with %d unacknowledged reports", len(self._reports))
+
+    def _call_soon(self, function: Callable[[], None]) -> None:
+        if loop := self._loop:
+            with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                loop.call_soon_threadsafe(function)
+
+    # The remaining methods run in the session's thread.
+
+    async def _serve(self) -> None:
+        # If Celery 5.2 sees no second named thread, its signal handlers raise an exception at an arbitrary point.
+        threading.current_thread().name = "chronos-session"
+        self._has_reports = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        lifelines = Lifelines(self._endpoints, lambda: self._cursor, lambda: None)
+        loops = [asyncio.ensure_future(loop) for loop in (self._poll_loop(), self._report_loop(), self._watch_loop())]
+        done, _ = await asyncio.wait(loops, return_when=asyncio.FIRST_COMPLETED)
+        if error := done.pop().exception():
+            log.critical("the worker cannot continue to poll, and shuts down", exc_info=error)
+            state.should_stop = 1  # This is the exit code of a warm shutdown.
+            for attempt in self.attempts():
+                self._abandon(attempt)
+        await lifelines.close()
+        await self._transport.close()
+        self._ended.release()
+
+    def _interrupt_poll(self) -> None:
+        if self._poll:
+            self._poll.cancel()
+
+    async def _poll_loop(self) -> None:
+        while not self._leaving:
+            sent = lease_time()
+            # A waiting poll renews the lease only from its start, so two in a row can be too long for a short lease.
+            is_urgent = bool(self.held) and sent + self._heartbeat - self._confirmed > 0.75 * self._lease
+            running = [{"attempt": a.assignment["attempt"]} for a in self.attempts() if not (a.once or a.cancelled)]
+            body = to_json({**self._offer, "cursor": self._cursor, "running": running,
+                            "no_wait": is_urgent or self._failures > 0})
+            timeout = self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
+            poll = self._poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout))
+            await asyncio.wait([poll])
+            if not poll.cancelled() and (response := poll.result()):
+                self._accept(response, sent)
+        self._poll = None
+        while self._reports:
+            await asyncio.sleep(0.01)
+        body = to_json({**self._offer, "cursor": self._cursor, "leaving": True})
+        while await self._send("/v1/workers/poll", body, TRY_TIMEOUT) is None:
+            pass
+
+    def _accept(self, response: dict[str, Any], sent: float) -> None:
+        for assignment in response["assignments"]:
+            new = Attempt(assignment, tag_of(assignment["attempt"]))
+            self.held[new.tag] = new
+            if assignment["task"] in self._offer["tasks"] and assignment["queue"] in self._offer["queues"]:
+                self.inbox.post(self._receive, new)
+            else:  # The offer has changed in the meantime, and Celery's loop may have stopped.
+                self.end(new, "RELEASED")
+        for kill in response["kill"]:
+            attempt = self.held.get(tag_of(kill["attempt"]))
+            if attempt and not kill["cancelled"]:
+                self._abandon(attempt)
+            elif attempt and not attempt.cancelled:
+                attempt.cancelled = True
+                self.inbox.post(self._cancel, attempt)
+        self._cursor, self._confirmed = response["cursor"], sent
+        self._heartbeat, self._lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
+
+    async def _report_loop(self) -> None:
+        while True:
+            self._has_reports.clear()
+            if not self._reports:
+                await self._has_reports.wait()
+                continue
+            reports = [report for report, _ in self._reports.copy()]
+            batch = b",".join(reports[:next(_parts(reports)).stop])
+            body = b'{"cursor":%b,"reports":[%b]}' % (to_json(self._cursor), batch)
+            if response := await self._send("/v1/workers/report", body, TRY_TIMEOUT):
+                for result in response["results"]:
+                    if done := self._reports.popleft()[1]:
+                        self.inbox.post(done, not result["stale"])
+
+    def is_overdue(self, attempt: Attempt) -> bool:
+        """Returns True if the cluster may soon give an attempt's job to another worker."""
+        limit: float = attempt.assignment["lost_after_ms"] / 1000
+        return 0 < LOST_STOP * limit < lease_time() - self._confirmed
+
+    async def _watch_loop(self) -> None:
+        while True:
+            await asyncio.sleep(TICK)
+            for attempt in filter(self.is_overdue, self.attempts()):
+                self._abandon(attempt)
+
+    def _abandon(self, attempt: Attempt) -> None:
+        """Stops and releases an attempt, unless no other worker can repeat it."""
+        if attempt.once or not self.held.pop(attempt.tag, None):
+            return
+        attempt.abandoned = True
+        if attempt.started:
+            log.warning("stopping job %s, because another worker may run it", attempt.assignment["attempt"]["job_id"])
+            self._kill(attempt)
+        self.report(attempt, "RELEASED", None, started=attempt.started,
+                    message="the worker lost contact with the cluster")
+
+    async def _send(self, path: str, body: bytes, timeout: float) -> dict[str, Any] | None:
+        """Sends a request once. Returns None after a temporary error and a pause, and raises ApiError after others."""
+        node = self._endpoints.current
+        try:
+            response = (await self._transport.send(Request(node, "POST", path, body, timeout))).value(node)
+        except (OSError, ApiError) as cause:
+            error = connection_error(node, cause) if isinstance(cause, OSError) else cause
+            if error.code in FATAL:
+                raise
+            self._endpoints.failed(node)
+            self._failures += 1
+            if self._failures & (self._failures - 1) == 0:
+                log.warning("cannot reach the cluster, retrying: %s%s", error, self._endpoints.advice(error))
+            await asyncio.sleep(backoff(self._failures, len(self._endpoints.nodes)))
+            return None
+        self._failures = 0
+        return response

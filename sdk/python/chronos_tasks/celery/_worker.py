@@ -1,0 +1,121 @@
+"""Attaches the transport to the Celery worker of this process, and receives that worker's control commands."""
+from __future__ import annotations
+
+from typing import Any
+
+import celery
+from celery import signals
+from celery.backends.rpc import RPCBackend
+from celery.exceptions import ImproperlyConfigured
+from kombu.utils.compat import detect_environment
+
+from .._calls import log
+from .._worker import SLOTS_MAX
+from . import _control
+from ._broker import Broker, Message, pack, safe_name, task_name
+from ._session import Attempt, Inbox, Session
+from ._tasks import Receiver, Tasks, message_of
+
+TESTED_VERSIONS = (5, 2), (5, 6)
+CONTROL_SLOTS = 4
+
+
+def _check(controller: Any, can_kill: bool) -> None:
+    """Raises ImproperlyConfigured for a setting that cannot work, and warns of those that work only in part."""
+    app = controller.app
+    if isinstance(app.backend, RPCBackend):
+        raise ImproperlyConfigured("Chronos cannot carry rpc:// results; set result_backend to a database or Redis")
+    if detect_environment() == "eventlet":
+        raise ImproperlyConfigured("Chronos does not support eventlet; use the pool gevent, threads or prefork")
+    if not TESTED_VERSIONS[0] <= tuple(celery.VERSION[:2]) <= TESTED_VERSIONS[1]:
+        log.warning("Celery %s is not tested with Chronos, so outcomes and guarantees may differ; use 5.2 to 5.6",
+                    celery.__version__)
+    if controller.task_events:
+        log.warning("Chronos discards Celery's events; use its dashboard instead of a monitor such as Flower")
+    if not can_kill and any(task.acks_late for task in app.tasks.values()):
+        log.warning("this pool cannot stop one task, so the worker kills itself if it is cut off from the cluster for "
+                    "lost_after while a task with acks_late runs; to avoid that, use the prefork pool")
+    for name, task in app.tasks.items():
+        if task.Strategy != celery.Task.Strategy:
+            log.warning("task %s has its own Strategy, so it may start twice, and its outcome is not recorded", name)
+
+
+class Worker:
+    """The two registrations of a worker. They outlast Kombu's connections, which Celery replaces after errors."""
+
+    def __init__(self, broker: Broker, controller: Any) -> None:
+        self._consumer = controller.consumer
+        self.tasks = Tasks(broker, self._consumer)
+        _check(controller, self.tasks.can_kill)
+        self._commands = Session(broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)},
+                                 receive=self._obey, cancel=lambda _: None, kill=lambda _: None)
+        self._command_receiver: Receiver | None = None
+        self.reply: Message | None = None  # The reply to the command in progress.
+
+    def subscribe(self, queue: str, receiver: Receiver) -> Inbox:
+        """Starts to consume a queue. Returns the inbox that the caller's loop must run."""
+        if queue.endswith(_control.SUFFIX):
+            exchange = self._consumer.app.control.mailbox.exchange.name
+            self._commands.offer([_control.TASK], [safe_name(exchange)], CONTROL_SLOTS)
+            self._command_receiver = receiver
+            return self._commands.inbox
+        self._offer(safe_name(queue))
+        self.tasks.receivers[safe_name(queue)] = receiver
+        return self.tasks.session.inbox
+
+    def unsubscribe(self, queue: str) -> None:
+        if queue.endswith(_control.SUFFIX):
+            self._command_receiver = None
+            self._commands.offer([], [], 0)
+        elif self.tasks.receivers.pop(safe_name(queue), None):
+            self._offer()
+            self.tasks.release(safe_name(queue))
+
+    def _offer(self, *new_queues: str) -> None:
+        tasks, queues = sorted(map(task_name, self._consumer.strategies)), sorted({*self.tasks.receivers, *new_queues})
+        self.tasks.session.offer(tasks, queues, min(self._consumer.initial_prefetch_count or SLOTS_MAX, SLOTS_MAX))
+
+    def _obey(self, attempt: Attempt) -> None:
+        if not (message := message_of(self._commands, attempt)):
+            return
+        try:
+            if self._command_receiver:
+                self._command_receiver(message)
+        finally:
+            reply, self.reply = self.reply, None
+            self._commands.end(attempt, "COMPLETED", result=reply and pack(reply))
+        self._offer()  # The command may have resized the pool.
+
+
+_controller: Any = None
+current: Worker | None = None
+
+
+def attach(broker: Broker) -> Worker:
+    """Returns the worker of this process. Raises ImproperlyConfigured if there is none."""
+    global current
+    if not (_controller and _controller.consumer):
+        raise ImproperlyConfigured("only a Celery worker can consume from Chronos, so rpc:// results and monitors of "
+                                   "events do not work; use another result backend, and the dashboard of Chronos")
+    current = current or Worker(broker, _controller)
+    return current
+
+
+# With gevent, Kombu imports the transport after worker_init. An embedded worker does not send celeryd_after_setup.
+@signals.worker_init.connect
+@signals.celeryd_after_setup.connect
+def _on_worker_init(sender: Any, instance: Any = None, **_: Any) -> None:
+    global _controller, current
+    _controller, current = instance or sender, None
+
+
+@signals.task_received.connect
+def _on_task_received(request: Any, **_: Any) -> None:
+    if current:
+        current.tasks.observe(request)
+
+
+@signals.task_revoked.connect
+def _on_task_revoked(request: Any, expired: bool = False, **_: Any) -> None:
+    if current:
+        current.tasks.revoked((request.properties or {}).get("delivery_tag", ""), expired)
