@@ -35,4 +35,6 @@ MUTANTS = [
      caught("keeps its tasks beyond its lease")),
     ("tasks-late-assignment-keeps-timer", RESPONSE, "p->is_late && p->registration.late_token == 0", "false",
      {"says": "test_late_assignment", "by": ["test_node_polls"]}),
+    ("tasks-recorded-start-is-repeated", "src/core/fsm/jobs/jobs.c",
+     "rec.max_attempts || rec.start_recorded", "rec.max_attempts", caught(MODEL)),
 ]

@@ -106,7 +106,7 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
             problem = "outcome: is unknown";
         if (r->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED &&
             level < FSM_BROKER_LEVEL)
-            problem = "outcome: STARTED requires feature level 7; finish the upgrade first";
+            return ERR_VERSION; /* this node may only lag, so the worker must try again */
         if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
             r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";

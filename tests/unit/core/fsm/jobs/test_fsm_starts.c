@@ -116,9 +116,6 @@ static void test_start_is_rejected_below_level_7(void **state) {
 
 static void test_unrepeatable_job_is_not_retried(void **state) {
     Chronos__Internal__V1__UpdateJobStatus item = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
-    Chronos__Internal__V1__LogCommand cmd =
-        LOG_COMMAND(UPDATE_JOB_STATUS, update_job_status, &item);
-    struct bytes *encoded = NULL;
 
     (void) state;
     item.outcome = OUTCOME(CANCELLED);
@@ -126,8 +123,7 @@ static void test_unrepeatable_job_is_not_retried(void **state) {
     for (item.job_seq = 1; item.job_seq <= 2; item.job_seq++) {
         item.fencing_token = record(item.job_seq)->fencing_token;
         item.unrepeatable = item.job_seq == 1;
-        assert_int_equal(command_encode(&cmd, &encoded), 0);
-        ok(encoded);
+        ok(COMMAND(UPDATE_JOB_STATUS, item, x.now_ms));
         assert_int_equal(record(item.job_seq)->state, STATE(CANCELLED));
     }
     assert_int_equal(fixture_do(&x, cmd_retry(1, x.now_ms)),

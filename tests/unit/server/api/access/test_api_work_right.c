@@ -4,6 +4,9 @@
 
 #define TOKEN "{'name': 'app', 'rights': ['EXTRA_RIGHT_WORK'], %s}"
 #define POLL "{'tasks': ['t'], 'queues': ['%s']}"
+#define START                                                                                      \
+    "{'cursor': '%s', 'reports': [{'outcome': 'ATTEMPT_OUTCOME_STARTED', "                         \
+    "'attempt': {'job_id': 'j1', 'attempt': 1, 'fencing_token': 1}}]}"
 
 static struct caller admin_of(struct api_client *c) {
     struct caller anybody = caller_with(c, "");
@@ -51,11 +54,23 @@ static void test_right_needs_level_7(void **state) {
     api_client_free(c);
 }
 
+static void test_start_needs_level_7(void **state) {
+    struct api_client *c = api_client_new(&(struct world_options){.feature_level_max = 6});
+    struct caller anybody = caller_with(c, "");
+    const char *cursor = text_at(rpc_do(&anybody, "PollTasks", POLL, "a"), "cursor");
+
+    (void) state;
+    assert_int_equal(code_of(rpc_try(&anybody, "ReportTasks", START, cursor)),
+                     RPC_FAILED_PRECONDITION);
+    api_client_free(c);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_token_polls_and_submits),
         cmocka_unit_test(test_invalid_grants),
         cmocka_unit_test(test_right_needs_level_7),
+        cmocka_unit_test(test_start_needs_level_7),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
