@@ -11,6 +11,8 @@ static bool may_respond(struct api_call *call, enum replica_status status, const
     call->data = NULL;
     if (call->ended || access_reject_if_outdated(call))
         return false;
+    /* A poll can give up before the call's deadline, and the error states the time it waited. */
+    call->deadline = mono_min(call->deadline, (struct mono){uv_hrtime()});
     if (status == REPLICA_REFUSED)
         api_fail(call, RPC_ABORTED, "%s", why);
     else if (status != REPLICA_OK) /* like a read, the call is always safe to repeat */
