@@ -5,7 +5,7 @@
  * its twin. Lower feature levels are simulated in the status. Usage: tests/system/api/test_pages.py. */
 import assert from 'node:assert/strict';
 import { api, chronos, runTasks, until } from './browser.js';
-import { base, create, heading, open, page, runSteps, see, step } from './page.js';
+import { base, button, create, heading, open, page, runSteps, see, step, text } from './page.js';
 
 const tokens = {
   viewer: { role: 'ROLE_VIEWER' },
@@ -112,6 +112,27 @@ async function byState() {
   assert.deepEqual(await offered('jobs?queue=once', labels), ['Cancel'], 'a list with a queued job');
 }
 
+async function celery() {
+  const labels = { 'celery.id': 'abc' };
+  const [completed] = await runTasks('add', 'celery', [1], () => '', { labels });
+  const [failed] = await runTasks('add', 'celery', [1], () => 'failed', { labels });
+  const waiting = await submit({ task: { name: 'add' }, queue: 'celery', labels });
+  for (const [path, label, remedy] of [
+    [`jobs/${waiting}`, 'Cancel', 'control revoke abc'],
+    ['jobs?queue=celery', 'Cancel', 'control revoke abc'],
+    [`jobs/${completed}`, 'Run again', 'Send the task again'],
+  ]) {
+    await page.reload(); // This removes the previous message.
+    assert.deepEqual(await offered(path, [label, 'Copy']), [label], path);
+    await button(new RegExp(`^${label}$`)).click();
+    await see(text(remedy));
+  }
+  await offered(`jobs/${failed}`, []);
+  await button('Run again').click();
+  await see(page.getByRole('dialog'));
+  await page.keyboard.press('Escape');
+}
+
 async function byLevel() {
   const later = await submit({ noop: {}, delay_ms: 3600000 });
   const status = await api('GetClusterStatus');
@@ -137,5 +158,6 @@ await runSteps(async () => {
   await page.setViewportSize({ width: 900, height: 300 });
   await step('each token is offered the actions that the node accepts', byToken);
   await step('no action is offered that the state of its object excludes', byState);
+  await step('an action that would confuse Celery gives the remedy', celery);
   await step('no action is offered below its feature level', byLevel);
 });

@@ -2,6 +2,7 @@
 import { useMemo, useRef } from 'preact/hooks';
 import { ApiError, call, mapLimited, may, supports } from '../api/api';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
+import { checkCancel, isSettled } from './celery';
 import { countOf, loadQueues, unfinished } from './counts';
 import { NextStart, resolutionText, titleOf } from './job';
 import { endWaits, RUN_NOW_EFFECT } from '../ui/acts';
@@ -207,7 +208,6 @@ function Kinds({ filter: { state, queue, task, ...others } }: { filter: Filter }
   );
 }
 
-/* Each action has the method that it calls, and the states of the jobs to which it can apply. */
 /* Cancels the jobs with the sorted @ids, newest first, so that none of them starts because another one is gone. */
 async function cancelAll(ids: string[]): Promise<string[]> {
   const failures: string[] = [];
@@ -226,6 +226,7 @@ async function cancelAll(ids: string[]): Promise<string[]> {
   return failures;
 }
 
+/* Each action has the method that it calls, and the states of the jobs to which it can apply. */
 const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })[] = [
   {
     verb: 'Run now',
@@ -247,8 +248,8 @@ const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })
     states: /FAILED|CANCELLED/,
     done: 'retried',
     effect:
-      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead.',
-    applies: (job) => mayRetry(job) && !job.dismissed,
+      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead. Nor are cancelled Celery tasks.',
+    applies: (job) => mayRetry(job) && !job.dismissed && !isSettled(job),
     batch: 500,
     run: async (job_ids) =>
       (await call('RetryJobs', { job_ids })).results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : [])),
@@ -271,6 +272,7 @@ const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })
     effect: 'Pending jobs do not start, and running jobs are stopped.',
     isDanger: true,
     applies: (job) => !hasEnded(job.state) && !job.cancel_requested,
+    check: checkCancel,
     batch: 10000,
     run: cancelAll,
   },

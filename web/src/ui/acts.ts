@@ -1,6 +1,7 @@
 /* What people do with schedules and jobs. Each throws what went wrong; the button tells it. */
 import { signal } from '@preact/signals';
 import { call, may } from '../api/api';
+import { checkCancel, isSettled } from '../jobs/celery';
 import { tickLink } from './bars';
 import { link } from './route';
 import { placesText, placeText } from './status';
@@ -109,6 +110,7 @@ function waitingText({ waiting_job_ids = [], waiting_job_count = 0, dependent_co
 }
 
 export async function cancel(job: Job): Promise<void> {
+  checkCancel(job);
   const warning = await call('Explain', { job_id: job.id }).then(
     waitingText,
     () => 'It is not known whether other jobs wait for this job.',
@@ -191,6 +193,7 @@ export async function submit(spec: JobSpec): Promise<string> {
 
 /* Retries a failed or cancelled job, or starts a completed one again. Returns the page of the new job or run, or ''. */
 export async function runAgain(job: Job): Promise<string> {
+  if (isSettled(job)) throw new Error('Only a failed job of Celery can run again. Send the task again from its application.');
   const isNewRun = job.state === 'JOB_STATE_COMPLETED';
   const title = `Run ${job.schedule || job.id} again?`;
   if (isNewRun && job.schedule) {

@@ -58,6 +58,7 @@ export interface BulkAction<T> {
   isDanger?: boolean;
   isPause?: boolean; // true if the confirmation asks for a reason and an end, which run then receives
   applies: (item: T) => boolean;
+  check?: (item: T) => void; // throws the remedy if an item rules out the whole action
   batch: number; // the number of items in one call of run
   run: (ids: string[], warnings: Set<string>, how?: Pause) => Promise<string[]>; // returns a message for each item that failed
 }
@@ -129,12 +130,17 @@ export function BulkBar<T>(props: {
   );
   if (actions.length + chosen.size === 0) return null;
   const targets = async (action: BulkAction<T>): Promise<string[]> => {
-    if (chosen.size > 0) return selected.filter(action.applies).map(idOf);
+    const idsOf = (items: T[]): string[] =>
+      items.filter(action.applies).map((item) => {
+        action.check?.(item);
+        return idOf(item);
+      });
+    if (chosen.size > 0) return idsOf(selected);
     const ids: string[] = [];
     let token = '';
     do {
       const found = await props.search(1000, token);
-      ids.push(...found.items.filter(action.applies).map(idOf));
+      ids.push(...idsOf(found.items));
       token = found.next;
       if (ids.length > ITEMS_MAX)
         throw new Error(`More than ${countText(ITEMS_MAX, props.noun)} match. Narrow the filter, or use the command line.`);

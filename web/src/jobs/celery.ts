@@ -1,0 +1,14 @@
+/* The actions that would confuse Celery. Its transport gives each job the label celery.id. */
+import type { Job } from '../api/types';
+
+export const celeryId = (job: Job): string | undefined => job.spec.labels['celery.id'];
+
+/* Throws if no worker has the task. Only a worker can record a revocation in Celery's result backend. */
+export function checkCancel(job: Job): void {
+  const id = celeryId(job);
+  if (id && job.state === 'JOB_STATE_PENDING')
+    throw new Error(`If job ${job.id} were cancelled, its Celery result would stay pending. Use: celery -A APP control revoke ${id}`);
+}
+
+/* Returns true if Celery has already acted on the end of the task, for example by continuing its chain. */
+export const isSettled = (job: Job): boolean => Boolean(celeryId(job)) && job.state !== 'JOB_STATE_FAILED';
