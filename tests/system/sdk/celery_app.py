@@ -1,19 +1,22 @@
-"""An ordinary Celery application for test_celery.py. Its settings come from the environment, and its tasks append
+"""An ordinary Celery application for the Celery tests. Its settings come from the environment, and its tasks append
 to a ledger."""
 import os
+import signal
+import subprocess
+import sys
 import time
 
-from celery import Celery
-from celery.exceptions import SoftTimeLimitExceeded
+from celery import Celery, signals
 
 DIRECTORY = os.environ["APP_DIRECTORY"]
 app = Celery("shop", broker=os.environ["APP_BROKER"], backend=f"file://{DIRECTORY}/results")
-app.conf.update(result_chord_retry_interval=0.1, worker_lost_wait=0.5)
+app.conf.update(result_chord_retry_interval=0.1, worker_lost_wait=0.5, worker_proc_alive_timeout=120,
+                beat_schedule={"often": {"task": "early", "args": ["beat"], "schedule": 1}})
 
 
 def note(word, key):
     with open(f"{DIRECTORY}/ledger", "a", encoding="ascii") as file:
-        file.write(f"{word} {key} {os.getpid()}\n")
+        file.write(f"{word} {key} {os.getpid()} {time.monotonic()}\n")
 
 
 def hold(key):
@@ -28,6 +31,20 @@ def hold(key):
 early = app.task(name="early")(hold)
 late = app.task(name="late", acks_late=True)(hold)
 limited = app.task(name="limited", rate_limit="1/h")(hold)
+
+
+def work(key, seconds):
+    """Writes to the ledger for as long as it runs, which is at most until the file `key` exists."""
+    note("start", key)
+    end = time.monotonic() + seconds
+    while time.monotonic() < end and not os.path.exists(f"{DIRECTORY}/{key}"):
+        time.sleep(0.1)
+        note("alive", key)
+    note("end", key)
+
+
+early_work = app.task(name="early_work", ignore_result=True)(work)
+late_work = app.task(name="late_work", ignore_result=True, acks_late=True)(work)
 
 
 @app.task(name="add")
@@ -59,10 +76,7 @@ def flaky(self):
 
 @app.task(name="soft", soft_time_limit=1)
 def soft():
-    try:
-        time.sleep(600)
-    except SoftTimeLimitExceeded:
-        return "handled"
+    time.sleep(600)
 
 
 @app.task(name="hard", time_limit=1)
@@ -75,3 +89,38 @@ def crash(self):
     if not self.request.delivery_info["redelivered"]:
         os._exit(1)
     return "second"
+
+
+def fail_connection(error):
+    raise error("the connection has failed")
+
+
+interrupting = app.task(name="interrupting")(hold)
+
+
+@signals.task_received.connect
+def interrupt(sender, request, **_):
+    """Makes the task `interrupting` end the worker's loop once, before the pool has sent it to a process."""
+    def execute(pool, original=request.execute_using_pool):
+        original(pool)
+        if request.args[0] == "shutdown":
+            os.kill(os.getpid(), signal.SIGTERM)
+        else:
+            sender.hub.call_soon(fail_connection, sender.connection_errors[0])
+
+    if request.name == "interrupting" and not request.delivery_info["redelivered"]:
+        request.execute_using_pool = execute
+
+
+@app.task(name="leave")
+def leave():
+    sys.exit(3)
+
+
+@app.task(name="program", acks_late=True)
+def program(key):
+    """Starts a program, and runs until the file `key` exists."""
+    with subprocess.Popen(["sleep", "600"]) as process:
+        hold(key)
+        process.kill()
+    return key

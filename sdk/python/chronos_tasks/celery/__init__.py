@@ -5,14 +5,14 @@ Only this subpackage imports Celery. Exchanges and bindings exist only in the se
 from __future__ import annotations
 
 import math
-import re
 import select
 import socket
 import time
+import urllib.parse
 from collections.abc import Callable
 from typing import Any
 
-import celery
+from celery._state import _get_active_apps
 from celery.exceptions import ImproperlyConfigured
 from kombu.common import maybe_declare
 from kombu.transport import virtual
@@ -20,7 +20,7 @@ from kombu.transport import virtual
 from .._calls import WarnOnce, _new_key
 from .._errors import ApiError, ChronosError
 from . import _control, _worker
-from ._broker import URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
+from ._broker import TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
 from ._session import Inbox
 
 __all__ = ["Transport"]
@@ -46,12 +46,12 @@ class Channel(virtual.Channel):
         if queue.endswith(_control.SUFFIX):
             _control.awaited.pop(queue, None)
             return 0
-        return sum(1 for _ in self.connection.broker.cancel_pending(queue=safe_name(queue)))
+        return len(self.connection.broker.pending("CancelJobs", "pending_job_ids", queue=safe_name(queue)))
 
     # Sending
 
     def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
-        if exchange == celery.current_app.conf.event_exchange:
+        if "task" not in message["headers"] and any(exchange == a.conf.event_exchange for a in self.connection.apps()):
             if not routing_key.startswith("worker."):  # Every worker sends heartbeats by default.
                 warn_once("", "events", "Chronos discards Celery's events; use its dashboard instead")
             return
@@ -75,7 +75,7 @@ class Channel(virtual.Channel):
     def _queues_for(self, exchange: str, routing_key: str) -> list[str]:
         """Returns the queues that receive a message. Raises ChronosError if there are none."""
         if exchange:  # Celery declares only one queue for each message, and expects the broker to know the others.
-            for queue in celery.current_app.amqp.queues.values():
+            for queue in [queue for app in self.connection.apps() for queue in app.amqp.queues.values()]:
                 if exchange in [bound.exchange.name for bound in (queue, *queue.bindings) if bound.exchange]:
                     maybe_declare(queue, self)
         if queues := sorted(str(name) for name in self._lookup(exchange, routing_key) if name):
@@ -124,12 +124,21 @@ class Transport(virtual.Transport):
             raise ImproperlyConfigured("broker_url has several URLs; list the nodes in one, separated by commas")
         if client.ssl:
             raise ImproperlyConfigured("Chronos does not use broker_use_ssl; use an https URL, and CHRONOS_TLS_CA")
-        self.broker: Broker = broker_of(client.hostname)
+        if match := TOKEN.search(client.hostname):  # Celery hides only the password, for example from `inspect stats`.
+            client.hostname, client.password = TOKEN.sub("", client.hostname), urllib.parse.unquote(match[1])
+        self._url, self._token = client.hostname, client.password or None
+        self.broker: Broker = broker_of(self._url, self._token)
         self._inboxes: dict[int, Inbox] = {}
         self._hub: Any = None
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
-        return URL_PREFIX + (uri if include_password else re.sub(r"//:[^@/]*@", lambda _: f"//:{mask}@", uri))
+        shown = self._token and (urllib.parse.quote(self._token, safe="") if include_password else mask)
+        return URL_PREFIX + str(self._url).replace("//", f"//:{shown}@" if shown else "//", 1)
+
+    def apps(self) -> list[Any]:
+        """Returns the applications that use this broker. In most threads, celery.current_app is not one of them."""
+        return [app for app in list(_get_active_apps())
+                if app.configured and TOKEN.sub("", str(app.conf.broker_write_url)) == URL_PREFIX + self._url]
 
     def establish_connection(self) -> Any:
         try:

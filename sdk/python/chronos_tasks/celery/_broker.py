@@ -6,11 +6,10 @@ import functools
 import re
 import urllib.parse
 import zlib
-from collections.abc import Iterator
-from datetime import datetime
 from typing import Any, cast
 
 from celery.exceptions import ImproperlyConfigured
+from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.utils import json
 
 from .._calls import INPUT_BYTES, _new_key
@@ -27,7 +26,8 @@ MAX_ATTEMPTS = 100  # A task with acks_late survives this many lost workers.
 PRIORITY_STEP_MS = 24 * 3600 * 1000
 PRIORITY_MAX = 255
 URL_PREFIX = "chronos_tasks.celery.Transport+"
-URL = re.compile(r"(https?)://(?::([^@/]*)@)?([^@/?]+)(/[^?]*)?(?:\?(.*))?")
+TOKEN = re.compile(r"(?<=//):([^@/]*)@")
+URL = re.compile(r"(https?)://([^@/?]+)(/[^?]*)?(?:\?(.*))?")
 OPTIONS = {"timeout": r"[1-9]\d*", "lost_after": r"[1-9]\d*", "first_priority": "highest|lowest"}
 
 
@@ -38,21 +38,21 @@ class Disconnected(ConnectionError):
 class Broker:
     """The client of one cluster. Threads and forked processes can share it."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, token: str | None) -> None:
         if not (match := URL.fullmatch(url)):
             raise ImproperlyConfigured(f"broker_url must have the form {URL_PREFIX}https://:TOKEN@HOST:PORT,HOST:PORT")
-        scheme, token, hosts, path, query = match.groups()
+        scheme, hosts, path, query = match.groups()
         options = dict(urllib.parse.parse_qsl(query or "", keep_blank_values=True))
         for name, value in options.items():
             if name not in OPTIONS or not re.fullmatch(OPTIONS[name], value):
                 raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; use timeout=SECONDS, "
                                            "lost_after=SECONDS or first_priority=lowest")
+        self.timeout = int(options.get("timeout", 10))
         self.lost_after_ms = 1000 * int(options.get("lost_after", 0))
         self.priority_sign = -1 if options.get("first_priority") == "lowest" else 1
         addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]
-        token = urllib.parse.unquote(token) if token else None
         self.new_endpoints = functools.partial(Endpoints, addresses, token, None, None)
-        self._client = Client(addresses, token=token, timeout=int(options.get("timeout", 10)))
+        self._client = Client(addresses, token=token, timeout=self.timeout)
 
     def call(self, method: str, wait_ms: int = 0, **request: object) -> dict[str, Any]:
         """Calls an API method that is safe to repeat. Raises ApiError or Disconnected."""
@@ -66,14 +66,14 @@ class Broker:
         """Submits a job with an optional idempotency key, and returns its id. Raises ApiError or Disconnected."""
         return str(self.call("SubmitJob", spec=spec, idempotency_key=key or _new_key())["job_id"])
 
-    def cancel_pending(self, **filters: object) -> Iterator[str]:
-        """Cancels the matching jobs that no worker has received, and yields their ids."""
-        token = ""
+    def pending(self, method: str, field: str, **filters: object) -> list[Any]:
+        """Calls ListJobs or CancelJobs for the matching jobs that no worker has. Returns a field of all pages."""
+        items, token = [], ""
         while True:
-            page = self.call("CancelJobs", 0, states=["JOB_STATE_PENDING"], page_token=token, **filters)
-            yield from page["pending_job_ids"]
+            page = self.call(method, 0, states=["JOB_STATE_PENDING"], page_token=token, **filters)
+            items += page[field]
             if not (token := page["next_page_token"]):
-                return
+                return items
 
 
 broker_of = functools.cache(Broker)  # Kombu creates many short-lived connections, which share one client.
@@ -114,9 +114,9 @@ def unpack(packed: dict[str, Any]) -> Message:
 
 
 def eta_of(message: Message) -> float:
-    """Returns the timestamp of a task's ETA, or 0."""
+    """Returns the timestamp of a task's ETA, or 0. As in Celery's worker, a time without a zone is in UTC."""
     eta = message["headers"].get("eta")
-    return datetime.fromisoformat(eta).timestamp() if eta else 0.0
+    return float(maybe_make_aware(maybe_iso8601(eta)).timestamp()) if eta else 0.0
 
 
 def task_spec(broker: Broker, queue: str, message: Message) -> dict[str, Any]:

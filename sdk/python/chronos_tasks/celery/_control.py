@@ -4,16 +4,17 @@ from __future__ import annotations
 import collections
 import socket
 import time
+from typing import Any
 
 from kombu import serialization
 
 from .._calls import log
 from ._broker import ID_LABEL, MAX_ATTEMPTS, Broker, Message, pack, safe_name, unpack
+from ._session import Session
 
 TASK = "chronos:celery-control"
 NODE_LABEL = "celery.node"
 SUFFIX = ".pidbox"  # The names of Kombu's exchanges and queues for commands and replies end with this.
-EXPIRY_MS = 60_000
 WAIT_MS = 50
 
 # The jobs whose replies are awaited, by reply queue. Kombu sends and collects on different connections.
@@ -30,8 +31,7 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
         if listens and (not nodes or worker["labels"].get(NODE_LABEL) in nodes):
             jobs.append(broker.submit({
                 "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
-                "queue": safe_name(exchange), "require": f"worker={worker['id']}", "max_attempts": 1,
-                "queue_timeout_ms": EXPIRY_MS}))
+                "queue": safe_name(exchange), "require": _selector(worker), "max_attempts": MAX_ATTEMPTS}))
     if reply_to := command.get("reply_to"):
         awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs
     if command["method"] == "revoke" and not (nodes or command.get("pattern")):
@@ -42,10 +42,27 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
 
 def _revoke_waiting(broker: Broker, task_id: str) -> None:
     """Replaces each waiting job of a task with one that makes any worker record the task as revoked."""
-    for job_id in broker.cancel_pending(labels={ID_LABEL: safe_name(task_id)}):
-        spec = broker.call("GetJob", job_id=job_id)["job"]["spec"]
-        broker.submit({"task": {"name": spec["task"]["name"], "input": {**spec["task"]["input"], "revoked": True}},
-                       "queue": spec["queue"], "labels": spec["labels"], "max_attempts": MAX_ATTEMPTS})
+    labels = {ID_LABEL: safe_name(task_id)}
+    # A repeated CancelJobs omits the jobs that its first call has cancelled, so they are listed beforehand.
+    for before in broker.pending("ListJobs", "jobs", labels=labels):
+        broker.pending("CancelJobs", "pending_job_ids", labels=labels, created_before_ms=before["created_at_ms"] + 1)
+        job = broker.call("GetJob", job_id=before["id"])["job"]
+        if job["state"] == "JOB_STATE_CANCELLED" and job["attempt"] == before["attempt"]:
+            task = {**job["spec"]["task"], "input": {**job["spec"]["task"]["input"], "revoked": True}}
+            broker.submit({"task": task, "queue": job["spec"]["queue"], "labels": labels,
+                           "max_attempts": MAX_ATTEMPTS}, f"celery-revoke-{job['id']}-{job['created_at_ms']}")
+
+
+async def cancel_orphans(session: Session, queue: str) -> None:
+    """Cancels the commands for workers that are no longer alive, so that they neither wait nor count as failures."""
+    if jobs := (await session.call("ListJobs", queue=queue, task=TASK, states=["JOB_STATE_PENDING"]))["jobs"]:
+        alive = {_selector(w) for w in (await session.call("GetClusterStatus"))["workers"] if w["is_alive"]}
+        if ids := [job["id"] for job in jobs if job["spec"]["require"] not in alive]:
+            await session.call("CancelJobList", job_ids=ids)
+
+
+def _selector(worker: dict[str, Any]) -> str:
+    return f"worker={worker['id']}"
 
 
 def next_reply(broker: Broker, queue: str, deadline: float) -> Message:

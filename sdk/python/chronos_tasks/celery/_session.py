@@ -16,7 +16,7 @@ import functools
 import os
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any
 
 import celery
@@ -26,14 +26,15 @@ from celery.worker import state
 from .._calls import TRY_TIMEOUT, _parts, backoff, log
 from .._child import lease_time
 from .._errors import ApiError
-from .._http import AsyncTransport, Request, connection_error
+from .._http import AsyncTransport, Node, Request, connection_error
 from .._jobs import to_json
 from .._lifeline import Lifelines
-from .._worker import FATAL, LEAVE_TIMEOUT, LOST_STOP
+from .._worker import FATAL, LOST_STOP
 from ._broker import Broker
 
 LEVEL = 7
 TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
+UPKEEP_INTERVAL = 5.0
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
@@ -45,6 +46,8 @@ class Attempt:
     started: bool = False  # The task has been passed to the pool.
     once: bool = False  # The task reports STARTED, so no other worker can repeat it.
     cancelled: bool = False  # The cluster has asked to stop it.
+    requeued: bool = False  # Celery has rejected the message, and wants it again.
+    revocation: str = ""  # This is the job's message if Celery has revoked the task.
     abandoned: bool = False  # Another worker may run it, so Celery must not record its end.
 
 
@@ -78,16 +81,17 @@ class Inbox:
 
 class Session:
     """`receive` and `cancel` are called in Celery's loop. `kill` is called in the session's thread, and must end a
-    started task at once."""
+    started task at once. That thread also calls `upkeep` periodically."""
 
     def __init__(self, broker: Broker, name: str, labels: dict[str, str], *, receive: Callable[[Attempt], None],
-                 cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None]) -> None:
+                 cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None],
+                 upkeep: Callable[[], Awaitable[None]]) -> None:
         self.inbox = Inbox()
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
         self._broker = broker
         self._endpoints = broker.new_endpoints()
         self._transport = AsyncTransport(self._endpoints)
-        self._receive, self._cancel, self._kill = receive, cancel, kill
+        self._receive, self._cancel, self._kill, self._upkeep = receive, cancel, kill, upkeep
         self._offer: dict[str, Any] = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
         self._reports: collections.deque[tuple[bytes, Callable[[bool], None] | None]] = collections.deque()
         self._cursor = ""
@@ -97,6 +101,7 @@ class Session:
         self._poll: asyncio.Task[dict[str, Any] | None] | None = None
         self._failures = 0
         self._leaving = False
+        self._pid = os.getpid()
         self._ended = _native("allocate_lock")()  # It is held while the thread runs.
 
     def attempts(self) -> list[Attempt]:
@@ -128,7 +133,7 @@ class Session:
             self._accept(response, lease_time())
             self._ended.acquire()
             _native("start_new_thread")(asyncio.run, (self._serve(),))
-            atexit.register(self._leave, os.getpid())
+            atexit.register(self.leave)  # Celery may exit without stopping its worker.
 
     def end(self, attempt: Attempt, outcome: str, **fields: object) -> None:
         """Reports the outcome of an attempt, unless it has already ended."""
@@ -142,12 +147,12 @@ class Session:
         self._reports.append((to_json(report), done))
         self._call_soon(lambda: self._has_reports.set())
 
-    def _leave(self, pid: int) -> None:
+    def leave(self) -> None:
         """Sends the remaining reports and removes the worker from the cluster, unless this is a forked process."""
-        if os.getpid() == pid:
+        if os.getpid() == self._pid and self._cursor and not self._leaving:
             self._leaving = True
             self._call_soon(self._interrupt_poll)
-            if not self._ended.acquire(timeout=LEAVE_TIMEOUT):
+            if not self._ended.acquire(timeout=self._broker.timeout):
                 log.warning("the cluster is unreachable; exiting with %d unacknowledged reports", len(self._reports))
 
     def _call_soon(self, function: Callable[[], None]) -> None:
@@ -163,7 +168,8 @@ class Session:
         self._has_reports = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         lifelines = Lifelines(self._endpoints, lambda: self._cursor, lambda: None)
-        loops = [asyncio.ensure_future(loop) for loop in (self._poll_loop(), self._report_loop(), self._watch_loop())]
+        loops = [asyncio.ensure_future(loop())
+                 for loop in (self._poll_loop, self._report_loop, self._watch_loop, self._upkeep_loop)]
         done, _ = await asyncio.wait(loops, return_when=asyncio.FIRST_COMPLETED)
         if error := done.pop().exception():
             log.critical("the worker cannot continue to poll, and shuts down", exc_info=error)
@@ -241,6 +247,21 @@ class Session:
             for attempt in filter(self.is_overdue, self.attempts()):
                 self._abandon(attempt)
 
+    async def _upkeep_loop(self) -> None:
+        while True:
+            try:
+                await self._upkeep()
+            except (OSError, ApiError) as error:  # The poll reports an outage, and the next round tries again.
+                log.debug("the periodic check of the queues failed: %s", error)
+            await asyncio.sleep(UPKEEP_INTERVAL)
+
+    async def call(self, method: str, **request: object) -> dict[str, Any]:
+        """Calls an API method once. Raises OSError or ApiError."""
+        return await self._exchange(self._endpoints.current, f"/v1/{method}", to_json(request), TRY_TIMEOUT)
+
+    async def _exchange(self, node: Node, path: str, body: bytes, timeout: float) -> dict[str, Any]:
+        return (await self._transport.send(Request(node, "POST", path, body, timeout))).value(node)
+
     def _abandon(self, attempt: Attempt) -> None:
         """Stops and releases an attempt, unless no other worker can repeat it."""
         if attempt.once or not self.held.pop(attempt.tag, None):
@@ -256,7 +277,7 @@ class Session:
         """Sends a request once. Returns None after a temporary error and a pause, and raises ApiError after others."""
         node = self._endpoints.current
         try:
-            response = (await self._transport.send(Request(node, "POST", path, body, timeout))).value(node)
+            response = await self._exchange(node, path, body, timeout)
         except (OSError, ApiError) as cause:
             error = connection_error(node, cause) if isinstance(cause, OSError) else cause
             if error.code in FATAL:

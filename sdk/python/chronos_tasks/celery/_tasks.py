@@ -23,10 +23,13 @@ from celery.worker import state
 
 from .._calls import log
 from .._handler import OUTPUT_BYTES
-from ._broker import Broker, Message, eta_of, safe_name, safe_text, unpack
+from .._leftovers import kill_descendants
+from .._worker import SLOTS_MAX
+from ._broker import ID_LABEL, Broker, Message, eta_of, safe_name, safe_text, task_name, unpack
 from ._session import Attempt, Session
 
 REQUEUE_DELAY_MS = 100
+NAMES_MAX, NAMES_BYTES = 1000, 32 << 10  # The limits of PollTasksRequest.tasks.
 Receiver = Callable[[Message], None]
 
 
@@ -55,12 +58,27 @@ def _forget(request: Any) -> None:
     state.active_requests.discard(request)
 
 
+def _pool_job(attempt: Attempt) -> Any:
+    """Returns the pool's object for an attempt, or None if the pool does not have it."""
+    reference = attempt.request._apply_result
+    return reference and reference()
+
+
+def _kill_tree(pid: int) -> None:
+    """Kills a process and the programs that it has started."""
+    with contextlib.suppress(ProcessLookupError):
+        if pid != os.getpid():
+            os.kill(pid, signal.SIGSTOP)  # Otherwise the task would react to the end of its programs.
+        kill_descendants(pid, ())
+        os.kill(pid, signal.SIGKILL)
+
+
 class Tasks:
     """The task attempts of one worker. `consumer` is Celery's Consumer."""
 
     def __init__(self, broker: Broker, consumer: Any) -> None:
         self.session = Session(broker, safe_name(consumer.hostname.replace("@", "."), 48), {},
-                               receive=self._receive, cancel=self._cancel, kill=self._kill)
+                               receive=self._receive, cancel=self._cancel, kill=self._kill, upkeep=self._find_unknown)
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
         self._consumer = consumer
@@ -70,12 +88,70 @@ class Tasks:
         self._run_request = consumer.on_task_request
         consumer.on_task_request = self._enqueue
         consumer.update_strategies()  # The strategies have copied the previous function.
+        self._unknown: set[str] = set()  # No live worker has registered these tasks.
+        if self.can_kill and hasattr(pool := consumer.pool._pool, "outbound_buffer"):
+            consumer.pool.flush = functools.partial(self._flush, pool)
+
+    def offer(self, *new_queues: str) -> None:
+        """Tells the cluster which work the worker accepts now."""
+        registered = set(map(task_name, self._consumer.strategies))
+        names = sorted(registered | self._unknown)
+        if len(names) > NAMES_MAX or len(" ".join(names)) > NAMES_BYTES:
+            names = sorted(registered)
+        slots = min(self._consumer.initial_prefetch_count or SLOTS_MAX, SLOTS_MAX)
+        self.session.offer(names, sorted({*self.receivers, *new_queues}), slots)
+
+    async def _find_unknown(self) -> None:
+        """Accepts the waiting tasks that no live worker has registered, so that Celery fails them as NotRegistered.
+
+        It runs in the session's thread.
+        """
+        unknown = set()
+        for queue in list(self.receivers):
+            response = await self.session.call("GetQueue", name=queue, period="ACTIVITY_PERIOD_HOUR")
+            for task in response["queue"]["tasks"]:
+                if task["ready"] and task["workers"] <= int(task["task"] in self._unknown):  # This worker may count.
+                    page = await self.session.call("ListJobs", queue=queue, task=task["task"], page_size=1)
+                    if any(ID_LABEL in job["spec"]["labels"] for job in page["jobs"]):  # Other SDKs may use the queue.
+                        unknown.add(task["task"])
+        if unknown != self._unknown:
+            self._unknown = unknown
+            self.session.inbox.post(self.offer)
 
     def release(self, queue: str) -> None:
         """Returns the unstarted attempts of a queue to the cluster."""
         for attempt in self.session.attempts():
             if not attempt.started and attempt.assignment["queue"] == queue:
                 self.session.end(attempt, "RELEASED")
+
+    def _flush(self, pool: Any) -> None:
+        """Flushes the prefork pool when Celery's consumer stops or restarts.
+
+        Celery would drop all tasks that no process has accepted yet. A task that has been sent to a process will run,
+        so the pool must keep it. The other tasks return to the cluster, even if their start is recorded.
+        """
+        sent = []
+        for attempt in [attempt for attempt in self._admitted if attempt.started]:
+            if attempt.request._apply_result is None or (job := _pool_job(attempt)) in pool.outbound_buffer:
+                self._release_unstarted(attempt)
+            elif job and not job._accepted:
+                sent.append(job)
+                job._accepted = True
+        pool.flush()
+        for job in sent:
+            job._accepted = False
+
+    def leave(self) -> None:
+        """Ends the session after the pool has stopped. The pool of threads may have dropped tasks."""
+        for attempt in list(self._admitted):
+            if not self.can_kill and attempt.request.time_start is None:
+                self._release_unstarted(attempt)
+        self.session.leave()
+
+    def _release_unstarted(self, attempt: Attempt) -> None:
+        self.session.end(attempt, "RELEASED", started=False)
+        _forget(attempt.request)
+        self._vacate(attempt)
 
     # From the assignment to the start
 
@@ -88,6 +164,9 @@ class Tasks:
                 state.revoked.add(message["headers"]["id"])
             if eta_of(message) > time.time():  # The cluster's clock decides, and an operator can start a job early.
                 message["headers"]["eta"] = None
+            if message["headers"]["task"] not in self._consumer.strategies:  # Celery stores the same failure.
+                self.session.end(attempt, "FAILED", message="NotRegistered: no worker of the queue has this task; "
+                                 "import its module in the workers, and retry the job")
             self.receivers[attempt.assignment["queue"]](message)
         except Exception as error:
             self._fail(attempt, error, traceback.format_exc())
@@ -133,9 +212,7 @@ class Tasks:
         # The session's thread ends an attempt before it reads this flag, so one of the two threads sees the other.
         attempt.started = permitted
         if not permitted or attempt.tag not in self.session.held:
-            self.session.end(attempt, "RELEASED")
-            _forget(attempt.request)
-            self._vacate(attempt)
+            self._release_unstarted(attempt)
             return
         try:
             self._run_request(attempt.request)
@@ -174,10 +251,16 @@ class Tasks:
             else:
                 original(outcome, *args, **kwargs)
         finally:
-            report(attempt, outcome)
             self._vacate(attempt)
+            if attempt.revocation:
+                self._withdraw(attempt, attempt.revocation)
+            else:
+                report(attempt, outcome)
 
-    def _succeeded(self, attempt: Attempt, outcome: tuple[Any, Any, Any]) -> None:
+    def _succeeded(self, attempt: Attempt, outcome: Any) -> None:
+        if not isinstance(outcome, tuple):  # The task has raised a BaseException, and Celery's callback has failed.
+            _forget(attempt.request)
+            outcome = True, outcome, None
         failed, value, _ = outcome
         if failed:
             self._failed(attempt, value)
@@ -206,14 +289,15 @@ class Tasks:
             self._vacate(attempt)
 
     def _rejected(self, attempt: Attempt, original: Callable[..., None], requeue: bool = False) -> None:
-        if requeue and not attempt.request.acknowledged:
-            self.session.end(attempt, "SNOOZED", retry_after_ms=REQUEUE_DELAY_MS)
+        attempt.requeued |= requeue and not attempt.request.acknowledged
         original(requeue=requeue)
 
     def revoked(self, tag: str, expired: bool) -> None:
         if attempt := self.session.held.get(tag):
-            self._withdraw(attempt, f"the task {'has expired' if expired else 'was revoked'}; to run it, send it again")
-            self._vacate(attempt)
+            attempt.revocation = f"the task {'has expired' if expired else 'was revoked'}; to run it, send it again"
+            if not (attempt.request and _pool_job(attempt)):  # Otherwise the task may outlive its signal.
+                self._withdraw(attempt, attempt.revocation)
+                self._vacate(attempt)
 
     def _withdraw(self, attempt: Attempt, message: str, output: str = "") -> None:
         """Cancels the job, which then counts neither as a success nor as a failure."""
@@ -221,7 +305,13 @@ class Tasks:
                          message=safe_text(message, 1024), **_output(output))
 
     def _fail(self, attempt: Attempt, error: BaseException, output: str) -> None:
-        in_chord = bool(attempt.request and attempt.request.chord)
+        if attempt.requeued:
+            requeue = functools.partial(self.session.end, attempt, "SNOOZED", retry_after_ms=REQUEUE_DELAY_MS)
+            # The pool reports a hard time limit before it kills the process.
+            return self.session.inbox.post(requeue) if isinstance(error, TimeLimitExceeded) else requeue()
+        embedded = attempt.request._payload[2] if attempt.request else {}
+        in_chord = any(options.get("chord") for options in
+                       [embedded, *(link.get("options", {}) for link in embedded.get("chain") or ())])
         advice = " (its chord has failed; to repeat the task, send the chord again)" if in_chord else ""
         self.session.end(attempt, "FAILED", message=safe_text(f"{type(error).__name__}: {error}", 200) + advice,
                          reason=f"FAILURE_REASON_{'TIMEOUT' if isinstance(error, TimeLimitExceeded) else 'ERROR'}",
@@ -243,7 +333,8 @@ class Tasks:
     def _kill(self, attempt: Attempt) -> None:
         if not self.can_kill:
             log.critical("killing the worker, because its pool cannot stop task %s", attempt.request.id)
-            os.kill(os.getpid(), signal.SIGKILL)
+            _kill_tree(os.getpid())
+        elif process := getattr(_pool_job(attempt), "_write_to", None):  # Celery's loop may not have read its id yet.
+            _kill_tree(process.pid)
         elif pid := attempt.request.worker_pid:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
+            _kill_tree(pid)

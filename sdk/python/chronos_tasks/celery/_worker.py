@@ -1,6 +1,8 @@
 """Attaches the transport to the Celery worker of this process, and receives that worker's control commands."""
 from __future__ import annotations
 
+import functools
+from collections.abc import Callable
 from typing import Any
 
 import celery
@@ -10,9 +12,8 @@ from celery.exceptions import ImproperlyConfigured
 from kombu.utils.compat import detect_environment
 
 from .._calls import log
-from .._worker import SLOTS_MAX
 from . import _control
-from ._broker import Broker, Message, pack, safe_name, task_name
+from ._broker import Broker, Message, pack, safe_name
 from ._session import Attempt, Inbox, Session
 from ._tasks import Receiver, Tasks, message_of
 
@@ -47,19 +48,28 @@ class Worker:
         self._consumer = controller.consumer
         self.tasks = Tasks(broker, self._consumer)
         _check(controller, self.tasks.can_kill)
-        self._commands = Session(broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)},
-                                 receive=self._obey, cancel=lambda _: None, kill=lambda _: None)
+        self._command_queue = safe_name(self._consumer.app.control.mailbox.exchange.name)
+        self._commands: Session = Session(
+            broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)}, receive=self._obey,
+            cancel=lambda _: None, kill=lambda _: None,
+            upkeep=lambda: _control.cancel_orphans(self._commands, self._command_queue))
         self._command_receiver: Receiver | None = None
         self.reply: Message | None = None  # The reply to the command in progress.
+        # Handlers of atexit are too late for this, because asyncio cannot resolve host names any more.
+        controller.blueprint.on_stopped = functools.partial(self._stopped, controller.blueprint.on_stopped)
+
+    def _stopped(self, original: Callable[[], None]) -> None:
+        original()
+        self.tasks.leave()
+        self._commands.leave()
 
     def subscribe(self, queue: str, receiver: Receiver) -> Inbox:
         """Starts to consume a queue. Returns the inbox that the caller's loop must run."""
         if queue.endswith(_control.SUFFIX):
-            exchange = self._consumer.app.control.mailbox.exchange.name
-            self._commands.offer([_control.TASK], [safe_name(exchange)], CONTROL_SLOTS)
+            self._commands.offer([_control.TASK], [self._command_queue], CONTROL_SLOTS)
             self._command_receiver = receiver
             return self._commands.inbox
-        self._offer(safe_name(queue))
+        self.tasks.offer(safe_name(queue))
         self.tasks.receivers[safe_name(queue)] = receiver
         return self.tasks.session.inbox
 
@@ -68,12 +78,8 @@ class Worker:
             self._command_receiver = None
             self._commands.offer([], [], 0)
         elif self.tasks.receivers.pop(safe_name(queue), None):
-            self._offer()
+            self.tasks.offer()
             self.tasks.release(safe_name(queue))
-
-    def _offer(self, *new_queues: str) -> None:
-        tasks, queues = sorted(map(task_name, self._consumer.strategies)), sorted({*self.tasks.receivers, *new_queues})
-        self.tasks.session.offer(tasks, queues, min(self._consumer.initial_prefetch_count or SLOTS_MAX, SLOTS_MAX))
 
     def _obey(self, attempt: Attempt) -> None:
         if not (message := message_of(self._commands, attempt)):
@@ -84,7 +90,7 @@ class Worker:
         finally:
             reply, self.reply = self.reply, None
             self._commands.end(attempt, "COMPLETED", result=reply and pack(reply))
-        self._offer()  # The command may have resized the pool.
+        self.tasks.offer()  # The command may have resized the pool.
 
 
 _controller: Any = None
