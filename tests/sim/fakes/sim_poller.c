@@ -374,6 +374,8 @@ static void record_starts(struct sim_poller *p) {
     }
     if (m->n_reports == 0 || !(n = draw_node(w)) || sim_level(n) < FSM_BROKER_LEVEL)
         return;
+    if (has_fault(p, 50)) /* other faults rarely hit an attempt between this report and its end */
+        p->cut_off_until = w->now_ns + 2 * w->lost_after_ns;
     if (poll_start(n->replica, m, &o, &unused, &why) != 0)
         sim_fail(w, "node %u rejects a start of worker %s: %s", n->slot + 1, p->id, why.s);
     sim_node_turn(n);
