@@ -256,7 +256,7 @@ def start_etcd(servers: Servers) -> Callable[[], str]:
     return leader
 
 
-def start_rabbitmq(servers: Servers) -> str:
+def start_rabbitmq(servers: Servers, programs: str = "/usr/lib/rabbitmq/bin") -> str:
     """Starts nodes that do not use /var/lib/rabbitmq, and returns the address of the first one."""
     directory, ports = servers.directory, free_ports(2 * NODES + 1)
     (directory / ".erlang.cookie").write_text("peers")
@@ -267,14 +267,14 @@ def start_rabbitmq(servers: Servers) -> str:
            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1}"}
 
     def control(name: str, *words: str) -> bool:
-        return subprocess.run(["/usr/lib/rabbitmq/bin/rabbitmqctl", "-n", name, *words], env=env, capture_output=True,
+        return subprocess.run([f"{programs}/rabbitmqctl", "-n", name, *words], env=env, capture_output=True,
                               check=False).returncode == 0
 
     # Otherwise Erlang would start this name server on all addresses, and leave it running.
     servers.start("epmd", ["epmd"], env=env)
     names = [f"peers{os.getpid()}n{i}@localhost" for i in range(NODES)]
     for i, name in enumerate(names):
-        servers.start(f"n{i}", ["/usr/lib/rabbitmq/bin/rabbitmq-server"], env={
+        servers.start(f"n{i}", [f"{programs}/rabbitmq-server"], env={
             **env, "RABBITMQ_NODENAME": name, "RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1",
             "RABBITMQ_NODE_PORT": str(ports[i]), "RABBITMQ_DIST_PORT": str(ports[NODES + i]),
             "RABBITMQ_MNESIA_BASE": str(directory / "data"), "RABBITMQ_LOG_BASE": str(directory / "log")})
