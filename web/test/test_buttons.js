@@ -112,11 +112,10 @@ async function byState() {
   assert.deepEqual(await offered('jobs?queue=once', labels), ['Cancel'], 'a list with a queued job');
 }
 
-async function celery() {
-  const labels = { 'celery.id': 'abc' };
-  const [completed] = await runTasks('add', 'celery', [1], () => '', { labels });
-  const [failed] = await runTasks('add', 'celery', [1], () => 'failed', { labels });
-  const waiting = await submit({ task: { name: 'add' }, queue: 'celery', labels });
+const fromCelery = { labels: { 'celery.id': 'abc' } };
+
+async function celery([completed, failed]) {
+  const waiting = await submit({ task: { name: 'add' }, queue: 'celery', ...fromCelery });
   for (const [path, label, remedy] of [
     [`jobs/${waiting}`, 'Cancel', 'control revoke abc'],
     ['jobs?queue=celery', 'Cancel', 'control revoke abc'],
@@ -152,12 +151,13 @@ async function byLevel() {
 await runSteps(async () => {
   await runTasks('send', 'team', [1], () => '');
   await runTasks('once', 'once', [1], () => 'failed');
+  const celeryJobs = await runTasks('add', 'celery', ['', 'failed'], (input) => input, fromCelery);
   process.env.CHRONOS_TOKEN = (await chronos('auth', 'enable')).trim();
   // A hidden page does not poll.
   await page.addInitScript(() => Object.defineProperty(document, 'hidden', { value: true }));
   await page.setViewportSize({ width: 900, height: 300 });
   await step('each token is offered the actions that the node accepts', byToken);
   await step('no action is offered that the state of its object excludes', byState);
-  await step('an action that would confuse Celery gives the remedy', celery);
+  await step('an action that would confuse Celery gives the remedy', () => celery(celeryJobs));
   await step('no action is offered below its feature level', byLevel);
 });

@@ -51,7 +51,8 @@ class Channel(virtual.Channel):
     # Sending
 
     def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
-        if "task" not in message["headers"] and any(exchange == a.conf.event_exchange for a in self.connection.apps()):
+        is_task = bool(message["headers"].get("task"))
+        if not is_task and any(exchange == app.conf.event_exchange for app in self.connection.apps()):
             if not routing_key.startswith("worker."):  # Every worker sends heartbeats by default.
                 warn_once("", "events", "Chronos discards Celery's events; use its dashboard instead")
             return
@@ -63,7 +64,7 @@ class Channel(virtual.Channel):
         message = {**message, "body": encoded, "properties": properties}
         broker = self.connection.broker
         if not exchange.endswith(_control.SUFFIX):
-            if not {"task", "id"} <= message["headers"].keys():
+            if not (is_task and message["headers"].get("id")):
                 raise ImproperlyConfigured("Chronos carries only tasks, and only with task_protocol 2")
             for queue in self._queues_for(exchange, routing_key):
                 broker.submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
