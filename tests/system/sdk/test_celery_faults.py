@@ -24,6 +24,7 @@ from tests.system.sdk.celery_world import SECONDS, World, raised, value
 LOST_AFTER = 12
 THAW_SECONDS = 2  # A worker that was frozen has this long to stop the tasks that it has lost.
 POOL = 4
+NODE_GROUP = 60000  # A node's group id is this number plus its id.
 GROUPS = itertools.count(61000)
 
 
@@ -36,7 +37,7 @@ def cut_off(*groups):
 
 def start_node(node):
     with open(node.log_path, "ab") as log:
-        node.process = processes.start(node.argv(), stdout=log, stderr=log, group=node.group)
+        node.process = processes.start(node.argv(), stdout=log, stderr=log, group=NODE_GROUP + node.id)
 
 
 def new_world():
@@ -49,7 +50,6 @@ def new_world():
     cluster.flags += ["--tls.ca_dir", secrets, "--security.admin_token_file", f"{secrets}/admin-token"]
     os.environ["CHRONOS_TLS_CA"] = f"{secrets}/ca.crt"
     for node in cluster.nodes:
-        node.group = next(GROUPS)
         start_node(node)
     w = World(cluster, scheme="https")
     checks.wait_for(lambda: w.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.2)
@@ -149,7 +149,7 @@ def fail_nodes(w, fault, count, seconds):
     leader = checks.wait_for(lambda: w.call("GetClusterStatus")["leader_id"], SECONDS)
     nodes = sorted(w.cluster.nodes, key=lambda node: node.id != leader)[:count]
     if fault == "partition":
-        cut_off(*(node.group for node in nodes))
+        cut_off(*(NODE_GROUP + node.id for node in nodes))
     else:
         for node in nodes:
             node.kill() if fault == "kill" else node.freeze()

@@ -7,7 +7,9 @@ export const celeryId = (job: Job): string | undefined => job.spec.labels['celer
 export function checkCancel(job: Job): void {
   const id = celeryId(job);
   if (id && job.state === 'JOB_STATE_PENDING')
-    throw new Error(`If job ${job.id} were cancelled, its Celery result would stay pending. Use: celery -A APP control revoke ${id}`);
+    throw new Error(
+      `If job ${job.id} were cancelled, its Celery result would stay pending. Use: celery -A APP control revoke ${id}`,
+    );
 }
 
 /* Returns true if Celery has already acted on the end of the task, for example by continuing its chain. */
