@@ -79,7 +79,7 @@ def test_routing_and_beat(c, w):
         for key, priority in ("low", 1), ("high", 9):
             threads.submit(t.early.apply_async, (key,), exchange=topic, routing_key="orders.eu",
                            priority=priority).result()
-    worker = start_worker(w, "-P", "solo", "-Q", "orders,celery", "--prefetch-multiplier", "1")
+    worker = start_worker(w, "-P", "solo", "-c", "1", "-Q", "orders,celery", "--prefetch-multiplier", "1")
     w.await_start("low")
     c.equal("a topic reaches its queue, and the highest priority runs first",
             (w.directory / "ledger").read_text().split()[:2], ["start", "high"])
