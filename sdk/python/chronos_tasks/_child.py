@@ -61,8 +61,8 @@ from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_
                        execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
-from ._leftovers import (CANCEL_MESSAGE, Leftovers, cancel_tasks, has_threads, kill_descendants, own_children,
-                         tie_group, wait_while, was_asked_to_cancel)
+from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
+                         was_asked_to_cancel)
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -415,7 +415,7 @@ class _AsyncProcess(_Process):
     def _cancel(self, number: int) -> None:
         """Cancels a handler, and marks the others, because they may await a future that it then cancels."""
         if number in self._running and not (context := self._contexts[number])._is_failing:
-            self._running[number].cancel(CANCEL_MESSAGE)
+            self._running[number].cancel()
             if context in self._handling:
                 if not self._cancelled:  # Otherwise all of them are marked already.
                     for other in self._handling:

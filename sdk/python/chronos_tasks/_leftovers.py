@@ -37,7 +37,6 @@ KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to ex
 RECORD_WAITS_MAX = 100
 POLL_INTERVAL = 0.02
 ENV_POSITION = 10  # The index of `env` among the arguments of subprocess.Popen.
-CANCEL_MESSAGE = "cancelled by the Chronos worker"  # It distinguishes the worker's cancellations from a handler's.
 
 
 class Process(NamedTuple):
@@ -150,9 +149,24 @@ def was_asked_to_cancel(task: asyncio.Future[Any]) -> bool | None:
     return bool(cancelling()) if (cancelling := getattr(task, "cancelling", None)) else None
 
 
+def _is_anyio_child(task: asyncio.Future[Any]) -> bool:
+    """Returns True for a child of an anyio task group, until the group's own done callback has run.
+
+    anyio has no public query for a finished task. In versions 3 and 4, only such a child has a parent in this table.
+    """
+    states = getattr(sys.modules.get("anyio._backends._asyncio"), "_task_states", {})
+    return getattr(states.get(task), "parent_id", None) is not None
+
+
+def _end_group_child(attempt: Context, task: asyncio.Future[Any]) -> None:
+    """Marks the attempt if its group's child may have been cancelled with another job, which the group ignores."""
+    if (attempt._disturbed_by or attempt._saw_stop) and task.cancelled() and was_asked_to_cancel(task) is False:
+        attempt._has_lost_task = True
+
+
 async def cancel_tasks(tasks: Iterable[asyncio.Future[Any]], timeout: float) -> None:
     """Cancels the tasks, and gives them `timeout` seconds to end."""
-    if cancelled := [task for task in list(tasks) if task.cancel(CANCEL_MESSAGE)]:
+    if cancelled := [task for task in list(tasks) if task.cancel()]:
         with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
             await asyncio.wait(cancelled, timeout=timeout)
 
@@ -399,20 +413,36 @@ class Leftovers:
             return transport, protocol
 
         loop.set_task_factory(create_tracked)
+        self._track_task_groups()
         self._tags = Tags() if sys.platform == "linux" else None
         if not isinstance(loop, asyncio.BaseEventLoop):  # A loop such as uvloop does not use subprocess.Popen.
             for name in ("subprocess_exec", "subprocess_shell"):
                 with contextlib.suppress(AttributeError):  # The programs of a loop without attributes have no record.
                     setattr(loop, name, functools.partial(start_tracked, getattr(loop, name)))
 
+    def _track_task_groups(self) -> None:
+        """Observes the children of asyncio.TaskGroup, which Python 3.11 introduced."""
+        if not (group := getattr(asyncio, "TaskGroup", None)):
+            return
+        create = group.create_task
+
+        @functools.wraps(create)
+        def create_child(*args: Any, **options: Any) -> Any:
+            task = create(*args, **options)
+            if attempt := self._tasks.get(task):
+                if task.done():  # After an eager task, some versions of Python leave the group before any callback.
+                    _end_group_child(attempt, task)
+                else:
+                    task.add_done_callback(functools.partial(_end_group_child, attempt))
+            return task
+
+        group.create_task = create_child
+
     def _end_task(self, task: asyncio.Future[Any]) -> None:
         attempt = self._tasks.pop(task)
         attempt._tasks.discard(task)
-        if (attempt._disturbed_by or attempt._saw_stop) and task.cancelled() and was_asked_to_cancel(task) is False:
-            try:
-                task.result()
-            except asyncio.CancelledError as error:
-                attempt._has_lost_task |= error.args == (CANCEL_MESSAGE,)
+        if task.cancelled() and _is_anyio_child(task):
+            _end_group_child(attempt, task)
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""

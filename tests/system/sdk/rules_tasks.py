@@ -11,7 +11,7 @@ from os import posix_spawnp
 from chronos_tasks import App, Final, context, shared
 
 app = App()
-cache, pools, lookups, programs = [], [], [], []
+cache, pools, lookups, futures, programs = [], [], [], [], []
 
 
 def note(*words):
@@ -111,13 +111,36 @@ async def look_up():
 
 @app.task
 async def cancel_own_task():
-    """Cancels a task, and thereby another one that awaits it."""
+    """Cancels a task, and thereby another one that awaits it. Returns the message of the cancellation."""
+    async def watch():
+        await inner
+
     await await_gate.function()
     inner = asyncio.create_task(asyncio.sleep(3600))
-    outer = asyncio.create_task(asyncio.wait_for(inner, None))
+    outer = asyncio.create_task(watch())
     await asyncio.sleep(0)
-    inner.cancel()
-    await asyncio.wait([inner, outer])
+    inner.cancel("superseded")
+    try:
+        return await outer
+    except asyncio.CancelledError as error:
+        return str(error)
+
+
+@app.task
+async def share_future(recovers):
+    """Awaits a future that concurrent jobs share. With `recovers`, it returns the name of the future's exception."""
+    async def call():
+        note("waiting", context().job_id)
+        await futures[0]
+
+    if context().attempt > 1:
+        return "repeated"
+    if not futures:
+        futures.append(asyncio.get_running_loop().create_future())
+    if not recovers:
+        return await call()
+    outcomes = await asyncio.gather(call(), return_exceptions=True)
+    return type(outcomes[0]).__name__
 
 
 @app.task

@@ -119,29 +119,34 @@ def open_pool(name):
                 pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
 
 
-async def resolve():
-    try:
-        await asyncio.sleep(0.6)
-    except asyncio.CancelledError as error:
-        pools["lookup-error"] = error
-        raise
-
-
 def look_up():
     """Returns a call that concurrent jobs share, as a DNS cache does."""
     if "lookup" not in pools or pools["lookup"].done() and not pools["lookup"].cancelled():
-        pools["lookup"] = start_task("lookup", resolve())
+        pools["lookup"] = start_task("lookup", asyncio.sleep(0.6))
     return pools["lookup"]
 
 
-async def look_up_in_group():
-    """Returns False if the call was cancelled, which a TaskGroup does not report."""
-    async def call():
-        try:
-            await asyncio.shield(look_up())
-        except asyncio.CancelledError as error:  # Like aiohttp, this passes on the exception that shield() replaces.
-            raise pools.get("lookup-error", error) from None
+async def look_up_shielded():
+    await asyncio.shield(look_up())
 
+
+async def refresh_token():
+    """Awaits a task that concurrent jobs share, without shield(). The stop of any of those jobs cancels the task."""
+    if "token" not in pools or pools["token"].done():
+        pools["token"] = asyncio.create_task(asyncio.sleep(0.6))
+    try:
+        await pools["token"]
+    except asyncio.CancelledError:
+        if sdk.context().stop_reason:
+            note("severed", "token")
+        raise
+
+
+GROUP_CALLS = {"group": look_up_shielded, "directgroup": refresh_token}
+
+
+async def call_in_group(call):
+    """Returns False if the call was cancelled, which a TaskGroup does not report."""
     async with asyncio.TaskGroup() as group:
         task = group.create_task(call())
     return not task.cancelled()
@@ -253,9 +258,9 @@ async def play(steps, ending, recovers, is_timed):
 async def follow(steps, ending, recovers, is_timed):
     note_programs()
     for step in steps:
-        if step != "group":
+        if step not in GROUP_CALLS:
             await perform(step)
-        elif not await look_up_in_group():
+        elif not await call_in_group(GROUP_CALLS[step]):
             note("disconnected")
             return sdk.context().attempt
     if any(program.poll() is not None for program in shared_programs) or (

@@ -174,6 +174,13 @@ def test_own_cancellation(c):
     info = finished(job)
     c.equal("a job that cancels its own tasks after the stop of a neighbour runs once",
             (info.state, info.attempt, "discarding the result" in worker.log()), ("completed", 1, False))
+    c.equal("that job receives the message of its own cancellation", info.result, "superseded")
+    other = worker.started("share_future", {"recovers": False}, kill_grace=600)
+    job = worker.started("share_future", {"recovers": True})
+    other.cancel()
+    info = finished(job)
+    c.equal("a job that handles the cancellation of a shared future runs once",
+            (info.state, info.attempt, info.result), ("completed", 1, "CancelledError"))
     worker.stop()
 
 

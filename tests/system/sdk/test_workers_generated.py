@@ -44,7 +44,7 @@ ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve
            "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
            "raise-timed": 2}
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
-THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group"), ("strictpool",), ("flight",), ("task",),
+THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group", "directgroup"), ("strictpool",), ("flight",), ("task",),
           ("background", "daemon"))
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
@@ -57,7 +57,8 @@ FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash r
          "worker loop; job 0 any flight hang; job 0 any flight return; job 1 any spawn,nap8 return; "
          "job 1 any fork hang recovers",
          "worker loop; job 0 any lookup hang; job 0 any nap1,group return; job 1 any direct,nap1 raise recovers; "
-         "settle; job 1 any nap0 gather recovers; job 0 any nap1,flight return")
+         "settle; job 1 any nap0 gather recovers; job 0 any nap1,flight return",
+         "worker uvloop; job 0 any directgroup hang; job 0 any nap1,directgroup return")
 numbers = itertools.count(1)
 
 
@@ -119,7 +120,7 @@ class Run:
 
     def op_job(self, retries, policy, steps, ending, *flags):
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
-        omitted += ["task", "lookup", "group", "flight", "strictpool"] * (not self.has_asyncio)
+        omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool"] * (not self.has_asyncio)
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
                          [step for step in steps.split(",") if step not in omitted],
                          "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)
