@@ -168,7 +168,8 @@ def configuration_page(rows: list[list[str]]) -> str:
 def metrics_page(rows: list[list[str]]) -> str:
     titles = {"node": "Metrics of the node", "counted": "Events in the cluster", "leader": "State of the cluster"}
     intros = {"node": "Kind *node*: each node reports these about itself.",
-              "counted": "Kind *counted*: each event is counted by the leader of the time. Sum over all nodes.",
+              "counted": "Kind *counted*: each event is counted by the node that is the leader when it happens. Sum "
+                         "these metrics over all nodes.",
               "leader": "Kind *leader*: only the leader reports these, so aggregate them without `instance`."}
     return page(
         "Metrics", "src/server/api/metrics/metrics_table.c",
@@ -221,11 +222,15 @@ def payload_rows(schema: Schema, job: Message) -> Iterator[list[object]]:
             else [row(job, payload, payload)]
 
 
+def nested_item(field: Field, message: Message) -> str:
+    """The field's comment replaces the first sentence of the message's comment, which defines the same thing."""
+    return f"- `{field.name}`: {prose(field.text)} {prose(message.text.partition('. ')[2])}".rstrip()
+
+
 def job_spec_page(schema: Schema) -> str:
     job, schedule = schema.messages[PUBLIC + "JobSpec"], schema.messages[PUBLIC + "ScheduleSpec"]
     fields = spec_fields(schema, job.name) + spec_fields(schema, schedule.name)
-    groups = {x.parent.name: f"- `{x.parent.name}`: {prose(x.parent.text)} {prose(x.message.text)}" for x in fields
-              if x.parent}
+    groups = {x.parent.name: nested_item(x.parent, x.message) for x in fields if x.parent}
     enums = {x.enum.name: x.enum for x in fields if x.enum}
     return page(
         "Job and schedule specification", "the schemas in proto/chronos/v1",
@@ -239,8 +244,9 @@ def job_spec_page(schema: Schema) -> str:
         "- `max_attempts` does not retry a job that fails. It counts only attempts that are lost with their worker.\n"
         "- In the API, `retry: {times: 0}` selects the default and runs a failing job three times. The CLI,\n"
         "  schedule files, the dashboard and the SDKs send no policy for 0, which disables retries.",
-        "## Job", f"An encoded job has at most {job.tag('max_bytes')}. It needs exactly one of these payloads, or "
-        "`http.url`. A job with `container.image` can omit the payload.",
+        "## Job", f"An encoded job has at most {job.tag('max_bytes')}. A job needs exactly one *payload*, which "
+        "specifies what it runs: one of the fields in this table, or `http.url`. A job with `container.image` can omit "
+        "the payload, and then runs the image's own command.",
         table("API field, YAML key, CLI option, Limits, Level, Description", payload_rows(schema, job)),
         "The other fields are optional, except as stated above. A field without a YAML key cannot be set in the job "
         "of a schedule.",

@@ -3,12 +3,17 @@
 NOTES = {
     "node.id": "The ids in `cluster.members` have the same range.",
     "node.data_dir": "See [Data directory](server.md#data-directory).",
+    "node.advertise_peer": "A wildcard is an address such as `0.0.0.0`. The member's address is this node's `address`"
+                           " in `cluster.members`.",
+    "node.bootstrap_once": "It applies to the packaged service. By default, such a node logs an error and creates a "
+                           "new, empty cluster.",
     "cluster.name": "It has 1 to 64 of the characters `A-Za-z0-9._-`. Changing it later has no effect.",
+    "cluster.hold_level": "See [Upgrade](../operations/upgrade.md).",
     "cluster.raft.election_timeout": "It must be at least twice `heartbeat_timeout`. Each wait is chosen at random.",
     "cluster.raft.snapshot_interval": "A snapshot makes the state durable, so that the log before it can be deleted. "
                                       "This is the minimum interval.",
-    "cluster.raft.snapshot_threshold": "The entries in memory serve slow followers. A snapshot needs at least this "
-                                       "many new entries.",
+    "cluster.raft.snapshot_threshold": "The node also keeps up to this many applied entries in memory, for slow "
+                                       "followers.",
     "cluster.raft.log_bytes_max": "It must be at least `log_bytes_kept` plus two segments.",
     "cluster.raft.log_bytes_kept": "A follower that is within this distance catches up without a copy of the whole "
                                    "state.",
@@ -28,7 +33,8 @@ NOTES = {
     "limits.connections_per_address": "An address is one IPv4 address or one IPv6 /64 network. This keeps one host "
                                       "from using all of `limits.connections`.",
     "wal.segment_bytes": "It must be a multiple of 4KiB.",
-    "storage.reserve_bytes": "This is the disk of the data directory. The error is `RESOURCE_EXHAUSTED`.",
+    "storage.reserve_bytes": "This is the disk of the data directory. If 5% of its file system is more, that applies "
+                             "instead. 0 disables the check. The error is `RESOURCE_EXHAUSTED`.",
     "backup.schedule": "At most one backup is written every 10 seconds. See [Scheduled "
                        "backups](../operations/backup-and-restore.md#scheduled-backups).",
     "backup.dir": "It must exist, be writable and lie outside the data directory.",
@@ -42,8 +48,13 @@ NOTES = {
     "worker.data_dir": "It applies to this node's own worker.",
     "worker.keep_jobs": "See [Restarting without interrupting "
                         "jobs](../guide/workers.md#restarting-without-interrupting-jobs).",
+    "worker.no_cron_guards": "The worker then runs each line as written. See [Skipped "
+                             "commands](job-environment.md#skipped-commands).",
     "worker.users": "See [Running jobs as other users](../guide/workers.md#running-jobs-as-other-users).",
-    "worker.cgroup": "See [Resource limits](../guide/workers.md#resource-limits).",
+    "worker.cgroup": "The default is the cgroup of the systemd service, if its unit has `Delegate=yes`. See [Resource"
+                     " limits](../guide/workers.md#resource-limits).",
+    "worker.container_images": "Without this setting, the worker runs no container jobs.",
+    "notify.task_delay": "While further events arrive, each later notification collects them for ten times as long.",
     "notify.heartbeat": "It is an `http` or `https` URL. See [External "
                         "heartbeat](../operations/monitoring.md#external-heartbeat).",
     "notify.allow_addresses": "It lists up to 32 addresses or ranges. Public addresses are always allowed.",

@@ -140,9 +140,9 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
 static const struct arg_option options[] = {
     STRING_OPTION("since", 0, "TIME", AT(since),
                   "only changes since this time, such as 1d (ago) or 2026-07-01T12:00:00Z"),
-    STRING_OPTION(
-        "by", 0, "NAME", AT(by),
-        "only changes made with this token or certificate, or anonymously from this host"),
+    STRING_OPTION("by", 0, "NAME", AT(by),
+                  "only changes by this token or certificate, or from this address if "
+                  "authentication was off"),
     STRING_OPTION("object", 0, "NAME", AT(object),
                   "only changes to this object, such as a schedule, queue, job or worker"),
     {"after", 0, ARG_UINT, "INDEX",

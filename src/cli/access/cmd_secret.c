@@ -163,10 +163,10 @@ static int run_set(void *values, char **rest, size_t rest_count) {
 static const struct arg_option set_options[] = {
     LIST_OPTION("queue", 'q', "NAME", offsetof(struct set_values, queues),
                 "queue whose jobs may use the secret, or a pattern such as 'billing.*' or '*' "
-                "(default: unchanged, or the queue "
-                "default for a new secret)"),
+                "(default: unchanged, or the queue default for a new secret)"),
     FLAG_OPTION("raw", 0, offsetof(struct set_values, raw),
-                "keep the byte order mark and line break of a one-line value"),
+                "store the value unchanged; by default, a one-line value loses its final line "
+                "break and any byte order mark"),
     FLAG_OPTION("keep-value", 0, offsetof(struct set_values, keep_value),
                 "change only the queues, and do not read a value"),
     CLI_COMMON_OPTIONS,

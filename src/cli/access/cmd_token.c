@@ -153,7 +153,8 @@ static const struct arg_command cmd_token_create = {
         "  admin      has all permissions\n"
         "  worker     is only for running \"chronos worker\"\n\n"
         "The token is shown only once, because the cluster stores only its hash. If you lose\n"
-        "a token, revoke it and create another. The permission shell is not a security boundary.",
+        "a token, revoke it and create another. Omitting --allow shell does not confine a\n"
+        "submitter, which can still run \"sh -c\".",
     .examples =
         "  chronos token create ci --role submitter --queue builds --ttl 90d\n"
         "  chronos token create shop --role submitter --kind task --queue mail\n"

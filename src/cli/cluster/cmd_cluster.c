@@ -395,7 +395,7 @@ static int run_finalize(void *values, _unused_ char **rest, _unused_ size_t rest
 
 static const struct arg_command cmd_finalize = {
     .name = "finalize",
-    .summary = "end the hold of an upgrade, after which a downgrade is impossible",
+    .summary = "enable the new features after a held upgrade; a downgrade is then impossible",
     .examples = "  chronos cluster finalize",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_finalize,

@@ -79,8 +79,8 @@ const struct arg_command cmd_worker_forget = {
     .summary = "remove a lost worker from the list of workers",
     .positional = "WORKER",
     .details =
-        "The worker must be disconnected and have no jobs. The schedules of its crontabs end.\n"
-        "If it reconnects later, it registers as a new worker, and they continue.",
+        "The worker must be disconnected and have no jobs. The schedules of its crontabs stop.\n"
+        "If the worker reconnects later, it registers as a new worker, and those schedules resume.",
     .examples = "  chronos worker forget web1",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_forget,

@@ -71,7 +71,7 @@ static const struct arg_option limit_options[] = {
     LIST_OPTION("queue", 'q', "PATTERN", offsetof(struct change_values, queues),
                 "allow the queues that match; '*' allows all (required)"),
     FLAG_OPTION("force", 0, offsetof(struct change_values, force),
-                "accept an unknown host, or too many schedules to check"),
+                "continue even if the host is unknown or there are too many schedules to check"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -104,7 +104,7 @@ const struct arg_command cmd_worker_revoke = {
     .summary = "revoke a host's certificate and disconnect the host",
     .positional = "WORKER",
     .details =
-        "Its jobs may keep running, so the worker is unreachable until their attempts are lost.\n"
+        "The host's jobs may keep running, and are treated like those of an unreachable worker.\n"
         "Its join token becomes invalid. If the host also has an API token, revoke that too.",
     .examples = "  chronos worker revoke web1",
     ARG_OPTIONS(revoke_options, struct change_values),

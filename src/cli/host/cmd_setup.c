@@ -466,7 +466,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
      AT(address), 0, 0}
 #define RESET_OPTION                                                                               \
     {"reset", 0, ARG_FLAG, NULL,                                                                   \
-     "keep this machine's settings, and rename a node's data directory to DIR.old-TIME", NULL,     \
+     "set up again with the same settings; a node's data directory becomes DIR.old-TIME", NULL,    \
      NULL, AT(reset), 0, 0}
 /* clang-format on */
 

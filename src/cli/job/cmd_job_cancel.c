@@ -314,7 +314,7 @@ const struct arg_command cmd_job_cancel = {
         "A pending job is cancelled immediately, and a running job when its processes have "
         "exited.\n"
         "Without ids, the command cancels the pending and running jobs that match all filters.\n"
-        "It skips a batch that has an unfinished member that does not match.\n"
+        "A batch is cancelled only if all its unfinished members match too.\n"
         "--timeout then applies to each page of jobs, not to the whole command.",
     .examples =
         "  chronos job cancel j21a j21b\n"

@@ -227,7 +227,7 @@ static const struct arg_option options[] = {
     STRING_OPTION("by", 0, "CALLER", AT(by),
                   "only jobs that this caller submitted, triggered or retried"),
     STRING_OPTION("group-by", 0, "error", AT(group_by),
-                  "count the open failures, or the jobs of --waiting, by cause"),
+                  "count the open failures by cause; with --waiting, count waiting jobs instead"),
     FLAG_OPTION("oldest-first", 0, AT(oldest_first), "list the oldest jobs first"),
     FLAG_OPTION("stale", 0, AT(stale),
                 "read from the contacted node without asking the leader; may be out of date"),

@@ -406,8 +406,8 @@ const struct arg_command cmd_job_retry = {
         "obeys the same rules as a submitted one: unique key, dependencies and queue limits.\n"
         "If a job cannot be retried, the others still are, and the exit code is 1. --dry-run\n"
         "does not check these rules.\n\n"
-        "If the job was a run of a schedule, it waits for the schedule's unfinished runs.\n"
-        "When it completes, the dependent schedules that were skipped because of its failure\n"
+        "If the job was a run of a schedule, its retry waits for the schedule's unfinished runs.\n"
+        "When the retry completes, dependent schedules that were skipped because of the failure\n"
         "run too. For a step of a workflow, use \"chronos workflow rerun\" instead, and for a\n"
         "batch with dependent jobs, \"chronos job reopen\".",
     .examples =

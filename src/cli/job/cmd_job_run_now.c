@@ -96,7 +96,7 @@ static const struct arg_group *const groups[] = {&job_filter_run_now_options, NU
 static const struct arg_option options[] = {
     FLAG_OPTION("dry-run", 0, AT(dry_run), "list the matching jobs without running them"),
     STRING_OPTION("idempotency-key", 0, "KEY", AT(key),
-                  "skip the jobs whose last run-now had this key"),
+                  "make the command safe to repeat: skip jobs whose last run-now had this key"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -39,7 +39,7 @@ static const struct arg_option options[] = {
         "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01"),
     STRING_OPTION("until", 0, "TIME", AT(until), "only jobs created before this time"),
     STRING_OPTION("cause", 0, "ID", AT(cause),
-                  "only the jobs of this group of \"job list --group-by error\""),
+                  "only jobs with this cause; \"job list --group-by error\" shows the ids"),
 };
 
 /* Lists the options from the row @first on. */

@@ -214,7 +214,7 @@ static const struct arg_option set_options[] = {
     FLAG_OPTION("observances", 0, AT(observances),
                 "include the observances of a public holiday calendar"),
     FLAG_OPTION("utc-days", 0, AT(utc_days),
-                "include events that last whole days from any time in UTC"),
+                "include events that last whole days but start at a time such as 23:00 UTC"),
     FLAG_OPTION("allow-empty", 0, AT(allow_empty), "accept files without any day"),
     FLAG_OPTION("dry-run", 0, AT(dry_run), "print the days and store nothing; needs no cluster"),
     CLI_COMMON_OPTIONS,

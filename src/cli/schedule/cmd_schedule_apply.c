@@ -162,7 +162,7 @@ const struct arg_command cmd_schedule_apply = {
         "time, the command plans again. If that keeps happening, the exit code is 1.\n\n"
         "A PATH is a file, or a directory whose .yaml, .yml and .json files are read\n"
         "recursively. The key \"source: NAME\" in the files names the deployment that owns\n"
-        "their schedules. Without a name, the path identifies it.\n\n"
+        "their schedules. Without that key or --source, their path identifies the deployment.\n\n"
         "\"chronos schedule export\" writes files in this format.",
     .examples =
         "  chronos schedule apply -f schedules.yaml --dry-run\n"

@@ -49,21 +49,20 @@ const struct arg_option config_options[] = {
         "client address to advertise (default: the member's client address, or node.listen)"),
     STRING_OPTION("node.advertise_peer", 0, "HOST:PORT", AT(node.advertise_peer),
                   "peer address to advertise (default: node.peer_listen, or the member's address "
-                  "if that is a "
-                  "wildcard)"),
+                  "if that is a wildcard)"),
     {"node.bootstrap_once", 0, ARG_FLAG, NULL,
-     "refuse to create a new cluster if this packaged node has run before and has lost its data",
+     "refuse to create a new cluster in an empty data directory if this node has run before",
      "false", NULL, AT(node.bootstrap_once), 0, 0},
 
     {"cluster.name", 0, ARG_STRING, "NAME",
      "cluster name; part of the cluster's identity at --bootstrap", "chronos", NULL,
      AT(cluster.name), 0, 0},
     {"cluster.hold_level", 0, ARG_UINT, "N",
-     "do not rise above this feature level until \"chronos cluster finalize\"; 0 for no hold", "0",
-     NULL, AT(cluster.hold_level), 0, 1000},
+     "highest feature level to use until \"chronos cluster finalize\"; 0 sets no limit", "0", NULL,
+     AT(cluster.hold_level), 0, 1000},
     {"cluster.raft.profile", 0, ARG_CHOICE, NULL,
-     "heartbeat and election timeouts: lan 50ms and 150ms, wan 500ms and 1s", "lan", profile_names,
-     AT(cluster.profile), 0, 0},
+     "preset for the heartbeat and election timeouts: lan sets 50ms and 150ms, wan 500ms and 1s",
+     "lan", profile_names, AT(cluster.profile), 0, 0},
     {"cluster.raft.heartbeat_timeout", 0, ARG_DURATION, "TIME",
      "interval between the leader's heartbeats (default: set by the profile)", NULL, NULL,
      AT(cluster.heartbeat_timeout_ms), 5, 60 * SECOND},
@@ -73,7 +72,7 @@ const struct arg_option config_options[] = {
     {"cluster.raft.snapshot_interval", 0, ARG_DURATION, "TIME", "time between snapshots", "30s",
      NULL, AT(cluster.snapshot_interval_ms), SECOND, DAY},
     {"cluster.raft.snapshot_threshold", 0, ARG_UINT, "N",
-     "applied entries kept in memory, and log entries between snapshots", "1000", NULL,
+     "minimum number of new log entries between snapshots", "1000", NULL,
      AT(cluster.snapshot_threshold), 16, 1000000},
     {"cluster.raft.liveness_window", 0, ARG_DURATION, "TIME",
      "report a node as not alive after this long without contact", "3s", NULL,
@@ -169,7 +168,7 @@ const struct arg_option config_options[] = {
      "prevent jobs from gaining privileges with sudo or other setuid programs", "false", NULL,
      AT(worker.no_new_privileges), 0, 0},
     {"worker.no_cron_guards", 0, ARG_FLAG, NULL,
-     "run crontab lines as written, so that a false guard or a held lock can fail", "false", NULL,
+     "let a false guard (test ... &&) or a held flock make a crontab line fail", "false", NULL,
      AT(worker.no_cron_guards), 0, 0},
     STRING_OPTION("worker.queues", 0, "NAME[,...]", AT(worker.queues),
                   "queues whose jobs this node's worker runs (default: all)"),
@@ -178,7 +177,7 @@ const struct arg_option config_options[] = {
     STRING_OPTION("worker.http_ca", 0, "FILE", AT(worker.http_ca),
                   "PEM file of CAs for HTTP jobs (default: the system's CAs)"),
     STRING_OPTION("worker.forward_output", 0, "stdout|FILE|off", AT(worker.forward_output),
-                  "also write the output of jobs there, as JSON lines (default: off)"),
+                  "copy jobs' output to stdout or FILE, as JSON lines (default: off)"),
     STRING_OPTION("worker.users", 0, "NAME[,...]", AT(worker.users),
                   "users that jobs may run as; * is all except root (requires root)"),
     STRING_OPTION(
@@ -188,10 +187,10 @@ const struct arg_option config_options[] = {
                   "user for jobs that specify none (default: the server's user)"),
     STRING_OPTION(
         "worker.container_images", 0, "IMAGE[,...]", AT(worker.container_images),
-        "enable container jobs with these images; PREFIX/* is all below it, and * is any"),
+        "images that container jobs may use; PREFIX/* allows all under PREFIX, and * allows all"),
     STRING_OPTION(
         "worker.container_mounts", 0, "DIR[:ro][,...]", AT(worker.container_mounts),
-        "host paths that container jobs may mount; :ro includes the paths below, and * is any"),
+        "host paths that containers may mount; DIR:ro allows reading all under DIR; * allows all"),
 
     STRING_OPTION("notify.public_url", 0, "URL", AT(notify.public_url),
                   "URL at which users reach the dashboard, for links in notifications"),
@@ -199,9 +198,8 @@ const struct arg_option config_options[] = {
      "report a cluster alarm, or its end, only after it has lasted this long", "30s", NULL,
      AT(notify.alarm_delay_ms), SECOND, DAY},
     {"notify.task_delay", 0, ARG_DURATION, "TIME",
-     "collect a task's failures this long for its first notification, and ten times as long for "
-     "each further one",
-     "30s", NULL, AT(notify.task_delay_ms), SECOND, DAY},
+     "delay of the first notification about a task, during which its events are collected", "30s",
+     NULL, AT(notify.task_delay_ms), SECOND, DAY},
     STRING_OPTION("notify.heartbeat", 0, "URL", AT(notify.heartbeat),
                   "URL that the leader calls every minute while the cluster is working"),
     STRING_OPTION("notify.allow_addresses", 0, "ADDRESS[/BITS][,...]", AT(notify.allow_addresses),
@@ -309,10 +307,9 @@ const struct arg_option config_options[] = {
     LIST_OPTION("worker.labels", 0, "KEY=VALUE", AT(label_flags), "label of this node's worker"),
     FLAG_OPTION("bootstrap", 0, AT(bootstrap),
                 "form a new cluster of cluster.members; needs an empty data directory"),
-    STRING_OPTION(
-        "join", 0, "HOST:PORT[,...]", AT(join),
-        "join the cluster at these client addresses, or of this join token; needs an empty data "
-        "directory"),
+    STRING_OPTION("join", 0, "HOST:PORT[,...]", AT(join),
+                  "join an existing cluster, given a join token or its nodes' client addresses; "
+                  "needs an empty data directory"),
     FLAG_OPTION("new-admin-token", 0, AT(new_admin_token),
                 "create an admin token in node.data_dir/admin-token, if all others are lost"),
     STRING_OPTION("config", 'c', "FILE", AT(file),

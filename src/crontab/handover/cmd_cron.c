@@ -513,8 +513,8 @@ static const struct arg_command cmd_enable = {
     .summary = "stop cron, and run this host's crontabs with Chronos",
     .details =
         "Checks the worker and the clock, shows the plan, and asks for confirmation. It then\n"
-        "creates a schedule for each entry and stops cron within one minute, so that no entry\n"
-        "runs twice or is skipped. From then on, the worker applies every change of a crontab.\n\n"
+        "creates a schedule for each entry and stops cron, both in the same minute, so that no\n"
+        "entry runs twice or is skipped. From then on, the worker applies every crontab change.\n\n"
         "A host that is not set up first becomes a single server, which listens only on loopback\n"
         "and mails failures and alarms to root. The command needs no token.",
     .examples =
@@ -530,8 +530,8 @@ static const struct arg_command cmd_disable = {
     .details =
         "No entry runs twice. If the worker is catching up earlier minutes, the command waits\n"
         "for it. The minutes that a stopped or unresponsive worker has missed are skipped.\n"
-        "The command also works without the cluster. It lists any hold, drain and paused entries,\n"
-        "because cron runs all entries.",
+        "The command also works without the cluster. Cron ignores holds, drains and pauses, so\n"
+        "the command lists those that are in effect.",
     .examples = "  sudo chronos cron disable",
     ARG_OPTIONS(disable_options, struct cron_values),
     .run = run_disable,

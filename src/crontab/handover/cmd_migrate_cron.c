@@ -375,13 +375,13 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_migrate_cron = {
     .name = COMMAND,
-    .summary = "move this host's crontab entries into Chronos for good, or back",
+    .summary = "move this host's crontab entries into Chronos permanently, or undo that",
     .positional = "[FILE...]",
     .details =
         "Finds /etc/crontab, /etc/cron.d and the users' crontabs, or takes only the named ones.\n"
         "It checks that the worker may run as each user and that mail works, shows the plan,\n"
         "and asks for confirmation. It then creates the schedules and turns the entries into\n"
-        "comments within one minute, so that no entry runs twice or is skipped.\n\n"
+        "comments, both in the same minute, so that no entry runs twice or is skipped.\n\n"
         "Repeat the command to migrate new entries and to apply edits. Unchanged files of Debian\n"
         "packages are migrated only if they are named. To keep the crontabs as the source, use\n"
         "\"chronos cron enable\" instead.",

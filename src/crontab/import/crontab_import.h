@@ -27,7 +27,7 @@ struct import_options {
 #define IMPORT_MAIL_DOMAIN_OPTION(offset)                                                          \
     {                                                                                              \
         "mail-domain", 0, ARG_STRING, "DOMAIN",                                                    \
-            "let the cluster mail the output, to local users at this domain (default: sendmail)",  \
+            "let the cluster mail the output; local users become USER@DOMAIN (default: sendmail)", \
             NULL, NULL, offset, 0, 0                                                               \
     }
 

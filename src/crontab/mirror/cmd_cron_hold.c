@@ -68,7 +68,7 @@ const struct arg_command cmd_cron_hold = {
     .details =
         "The command works without the cluster. The ticks are recorded as held, and do not\n"
         "run later. Retries and @reboot entries wait. After an hour, the hold raises an\n"
-        "alarm. A boot ends it.",
+        "alarm. A reboot of the host ends the hold.",
     .examples = "  sudo chronos cron hold",
     ARG_OPTIONS(options, struct cron_values),
     .run = run_hold,

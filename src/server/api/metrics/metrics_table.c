@@ -56,8 +56,8 @@ const struct metric metrics_table[] = {
      "Jobs that have finished. The outcome is completed, cancelled, or failed with a reason such "
      "as exit_code. A skipped step of a workflow counts as cancelled."},
     {"chronos_attempts_repeated_total", "queue,reason", "counter", METRIC_COUNTED,
-     "Attempts after which the job was requeued. The reason is failed, worker_lost, snoozed "
-     "or given_back (released by the worker)."},
+     "Attempts that ended without finishing their job, so that it was requeued. The reason is "
+     "failed, worker_lost, snoozed or given_back (released by the worker)."},
     {"chronos_job_wait_seconds", "queue", "histogram", METRIC_COUNTED,
      "Time from when a job was ready to start until it was assigned to a worker."},
     {"chronos_job_run_seconds", "queue", "histogram", METRIC_COUNTED,
@@ -74,10 +74,12 @@ const struct metric metrics_table[] = {
      "Ticks of schedules. The outcome is fired or skipped, and the reasons are those of \"chronos "
      "schedule history\"."},
     {"chronos_tick_lateness_seconds", "", "histogram", METRIC_COUNTED,
-     "Delay between the due time of a tick and its run, for ticks that waited for nothing else."},
+     "Delay from the due time of a tick to the creation of its run. It includes catch-up after an "
+     "outage, and omits ticks that waited for another run or that a host started."},
     {"chronos_queue_demand", "queue", "gauge", METRIC_NODE,
-     "Running jobs, plus ready jobs that the queue's limits would allow to start, without pinned "
-     "jobs. Every queue with settings has a series. Take the maximum over the nodes, not the sum."},
+     "Jobs that the queue could run now: its running jobs, plus the ready jobs that its limits "
+     "would allow to start. Jobs that are pinned to a host are not counted. Every queue with "
+     "settings has a series. Take the maximum over the nodes, not the sum."},
     {"chronos_jobs", "queue,state", "gauge", METRIC_LEADER,
      "Unfinished jobs. The state is pending (ready to start), held (waiting for a time or a "
      "dependency) or running."},
@@ -90,9 +92,9 @@ const struct metric metrics_table[] = {
     {"chronos_task_paused", "queue,task", "gauge", METRIC_LEADER,
      "1 while the task is paused in the queue, and absent otherwise."},
     {"chronos_queue_open_circuits", "queue", "gauge", METRIC_LEADER,
-     "Limit keys that the queue's circuit breaker holds back, if it has one."},
+     "Number of limit keys whose jobs the circuit breaker is holding back, if the queue has one."},
     {"chronos_queue_stalled_since_timestamp_seconds", "queue", "gauge", METRIC_LEADER,
-     "For a queue whose backlog only ages, the time since which it has not shrunk."},
+     "For a queue with the alarm queue_stalled, the time since which its backlog has not shrunk."},
     {"chronos_queue_failing_since_timestamp_seconds", "queue", "gauge", METRIC_LEADER,
      "For a queue with the alarm queue_failing, the time since which its jobs have been failing."},
     {"chronos_task_failing_since_timestamp_seconds", "queue,task", "gauge", METRIC_LEADER,
