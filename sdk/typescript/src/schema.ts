@@ -96,7 +96,7 @@ export interface Task {
 
 /** Http sends an HTTP request from a worker. A 2xx status completes the job. The statuses 408, 425, 429 and 5xx, and network errors, are failures that JobSpec.retry retries. Any other status fails the job at once. Redirects are not followed. The body of the response is the job's output, and also its result if it is JSON of at most 64 KiB. */
 export interface Http {
-  /** The request goes to this http or https URL. It must be ASCII, and must not contain a user name or password. Its host and port are the default of JobSpec.limitKey. Limits: at most 8,192 bytes. */
+  /** The request goes to this http or https URL. It must be ASCII, and must not contain a user name or password. If JobSpec.limitKey is not set, the URL's host and port are used as that key. Limits: at most 8,192 bytes. */
   url: string;
   /** This is the request method, in capital letters. The default is POST if there is a body, and GET otherwise. Limits: at most 32 bytes. */
   method: string;
@@ -112,11 +112,11 @@ export interface Http {
   signWith: string;
   /** If set, the status 202 means that the work is still in progress. The request is repeated after this many milliseconds, or after the response's Retry-After. This uses no retry, and resets the count of failures. Limits: 0 or 100 to 86,400,000 (1 day). */
   pollMs: number;
-  /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with body. */
+  /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with `body`. */
   sendInputs: boolean;
   /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response is UTF-8 text or JSON and cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
   noResult: boolean;
-  /** If true, a job with dependents fails for any response that cannot be passed on. Otherwise, their inputs omit such a response if it is not UTF-8 text, such as an image. It requires feature level 6. */
+  /** If true, a job with dependents fails whenever its response cannot be passed to them. If false, it does not fail for a response that is not UTF-8 text, such as an image, and the inputs of the dependents omit that response. It requires feature level 6. */
   requireResult: boolean;
 }
 
@@ -148,13 +148,13 @@ export interface Retry {
   factorMilli: number;
   /** The delay stops growing at this many milliseconds. The value must not be less than delayMs. If it is unset and delayMs exceeds the default, delayMs is used. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days). */
   maxDelayMs: number;
-  /** Each delay is shortened at random by up to this share, in thousandths. 1000 selects any time up to the full delay. Limits: at most 1,000. It requires feature level 7. */
+  /** Each delay is shortened at random by up to this fraction, in thousandths. With 500, a delay of 60 seconds becomes 30 to 60 seconds. Limits: at most 1,000. It requires feature level 7. */
   jitterMilli: number;
   /** The job is not retried after these exit codes. Code 75 (EX_TEMPFAIL) is retried even if it is listed. Limits: at most 255 elements; 1 to 255 each. */
   finalExitCodes: number[];
 }
 
-/** Unique ensures that at most one unfinished job has a given key. UNIQUE_CONFLICT_REPLACE allows one job that has had an attempt, and one that waits for it. With UNIQUE_CONFLICT_WAIT, any number of jobs can wait. */
+/** Unique ensures that at most one unfinished job has a given key. There are two exceptions. With UNIQUE_CONFLICT_REPLACE, one job can wait for the job that has already started. With UNIQUE_CONFLICT_WAIT, any number of jobs can wait. */
 export interface Unique {
   /** This key identifies the work. If the caller has a scoped token, the key applies only within the job's queue. Limits: at most 128 bytes; no control characters. */
   key: string;
@@ -172,15 +172,15 @@ export interface JobSpec {
   noop?: Noop;
   /** The job calls a function in an application worker. It requires feature level 4. */
   task?: Task;
-  /** The job sends an HTTP request. It requires feature level 4. */
+  /** The job sends an HTTP request from a worker. It requires feature level 4. */
   http?: Http;
-  /** The job is a batch, to which other jobs are added with inBatch. It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** The job is a batch. It stands for a group of other jobs, its members, which are added with inBatch. It cannot be set in the job of a schedule. It requires feature level 5. */
   batch?: Batch;
   /** This name is shown in lists and notifications. It need not be unique. Limits: at most 255 bytes; no control characters. */
   name: string;
   /** These variables are added to the job's minimal environment. A name must match [A-Za-z_][A-Za-z0-9_]* and must not start with CHRONOS_. Names that start with LD_ require feature level 4. The variables take effect only after the switch to the job's user. NAME=VALUE has the same size limit as an argument. Limits: at most 1,000 entries; at most 255 bytes per key. */
   env: Record<string, string>;
-  /** Each key is an environment variable that receives the value of the named secret when an attempt starts. The secret must be available to the job's queue. The variables follow the rules of env, and override envFile. The values are masked in the job's output. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
+  /** Each key is an environment variable that receives the value of the named secret when an attempt starts. The secret must be available to the job's queue. The variables follow the rules of `env`, and override envFile. The values are masked in the job's output. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
   secrets: Record<string, string>;
   /** Like secrets, but each variable receives the path of a file that contains the value. Only the job's user can read the file, and it is removed when the attempt ends. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
   secretFiles: Record<string, string>;
@@ -198,7 +198,7 @@ export interface JobSpec {
   okExitCodes: number[];
   /** If an attempt prints something, its host mails the output to these recipients with its sendmail program, as cron does. They are addresses or local users, separated by commas. A failure raises the alarm sendmail. Limits: at most 255 bytes; no control characters. It requires feature level 5. */
   mailTo: string;
-  /** If set, the job runs in a container. Its workingDir is then a path in the container. It requires feature level 4. */
+  /** If set, the job runs in a Podman container. Its workingDir is then a path in the container. It requires feature level 4. */
   container?: Container;
   /** The job belongs to this queue. A queue does not have to be created first. The default is default. Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
   queue: string;
@@ -214,7 +214,7 @@ export interface JobSpec {
   killGraceMs: number;
   /** The worker keeps this many bytes of an attempt's output. It drops the rest and sets Job.outputTruncated. The default is 1,048,576 (1 MiB). Limits: at most 67,108,864 (64 MiB). */
   outputLimitBytes: number;
-  /** The job fails with WORKER_LOST when this many attempts have been lost with their worker. This field does not retry a command that fails; set retry for that. With 1 and no retry policy, the command runs at most once. Above 1, a task's first loss does not count if its worker had other attempts too. The default is 3. Limits: at most 100. */
+  /** The job fails with WORKER_LOST when this many attempts have been lost with their worker. This field does not retry a command that fails; set retry for that. With 1 and no retry policy, the command runs at most once. If the value is above 1, a task's first lost attempt is not counted if its worker was also running other jobs, because one of those may have caused the crash. The default is 3. Limits: at most 100. */
   maxAttempts: number;
   /** The processes of an attempt may use this many bytes of memory in total, and no swap. An attempt that exceeds the limit fails with OUT_OF_MEMORY. By default there is no limit. Limits: 0 or 1,048,576 (1 MiB) to 9,223,372,036,854,775,807. It requires feature level 2. */
   memoryBytes: number;
@@ -226,17 +226,17 @@ export interface JobSpec {
   limitsOptional: boolean;
   /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
   lostAfterMs: number;
-  /** This is the retry policy. If it is absent, a failed job is not retried. It requires feature level 2. */
+  /** This is the policy for running a failed job again. If it is absent, a failed job is not retried. It requires feature level 2. */
   retry?: Retry;
   /** The job fails with QUEUE_TIMEOUT if it is ready to start and waits this many milliseconds for a worker. The timer restarts for each attempt. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
   queueTimeoutMs: number;
   /** The job fails with TOTAL_TIMEOUT if it has not finished this many milliseconds after it could first start. This includes all attempts and delays. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
   totalTimeoutMs: number;
-  /** This field prevents duplicate unfinished jobs. A schedule uses its overlap policy for that. It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** This field prevents duplicates, for which a schedule uses its overlap policy instead. If it is set, at most one unfinished job can have the key. It cannot be set in the job of a schedule. It requires feature level 2. */
   unique?: Unique;
   /** The job runs only on workers whose labels match this selector, such as "gpu=true, zone in (a,b), !spot". The forms "key!=value" and "key not in (a,b)" also exist, and the label "worker" is the worker's id. The job waits while no worker matches. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
   require: string;
-  /** Among the eligible workers, those that match this selector are preferred. The syntax is that of require. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
+  /** Among the eligible workers, those that match this selector are preferred. The syntax is that of `require`. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
   prefer: string;
   /** The job runs only on the worker with this id. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
   host: string;
@@ -246,15 +246,15 @@ export interface JobSpec {
   runAtMs: number;
   /** The job does not start until this many milliseconds after the submit. It cannot be combined with runAtMs. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 2. */
   delayMs: number;
-  /** With UNIQUE_CONFLICT_REPLACE, each replacement restarts delayMs. The delay ends at the latest this many milliseconds after the submit of the first replaced job. The value must not be less than delayMs. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** With UNIQUE_CONFLICT_REPLACE, each replacement restarts delayMs, so frequent submits could postpone the job forever. This field limits the total delay, in milliseconds from the submit of the first job that was replaced. The value must not be less than delayMs. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 5. */
   maxDelayMs: number;
   /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 2. */
   after: string[];
-  /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in after have finished. A step that was not needed does not count for the rule in when. The steps and the jobs in after may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in `after` have finished. The rule in `when` ignores a step that was skipped because nothing had failed. The steps of these runs and the jobs in `after` may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 5. */
   afterRun: string[];
-  /** This rule specifies how the upstream jobs must finish. It requires after or afterRun. It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** This rule specifies how the upstream jobs must finish. It requires `after` or `afterRun`. It cannot be set in the job of a schedule. It requires feature level 2. */
   when: DependencyRule;
-  /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have unique, RUN_ON_EACH, after or afterRun. Limits: at most 64 bytes. It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have `unique`, RUN_ON_EACH, `after` or `afterRun`. Limits: at most 64 bytes. It cannot be set in the job of a schedule. It requires feature level 5. */
   inBatch: string;
 }
 
@@ -538,7 +538,7 @@ export interface ListJobsResponse {
   otherFailures: number;
 }
 
-/** NotifyRule selects the events that cause a notification and the notifiers that receive it. A schedule, a queue and the cluster can each have a rule. A field that is unset is inherited from the queue, and then from the cluster. */
+/** NotifyRule selects the events that cause a notification and the notifiers that receive it. A schedule, a queue and the cluster can each have a rule. A field that is unset is inherited from the queue's rule, then from the rule of the longest queue pattern that matches, and then from the cluster's rule. */
 export interface NotifyRule {
   /** These notifiers receive the notifications, and "none" disables them. If no rule sets this field, all notifiers without onlyNamed receive them. Limits: at most 8 elements. It requires feature level 3. */
   to: string[];
@@ -558,7 +558,7 @@ export interface Step {
   name: string;
   /** The step starts when these steps, and all steps upstream of them, have finished. It receives the results of these steps. The order of the steps in the definition does not matter, but the dependencies must not form a cycle. Limits: at most 100 elements; at most 64 bytes each; only the characters `A-Za-z0-9._-`. */
   after: string[];
-  /** This rule specifies how the steps in after must finish. If it can no longer be met, the step is skipped. It requires after. */
+  /** This rule specifies how the steps in `after` must finish. If it can no longer be met, the step is skipped. It requires `after`. */
   when: DependencyRule;
   /** The step runs this job. It cannot have RUN_ON_EACH. Its labels override those of the schedule. */
   job: JobSpec;
@@ -598,7 +598,7 @@ export interface ScheduleSpec {
   name: string;
   /** This text describes the schedule to its users. Limits: at most 1,024 bytes; no control characters except newline and tab. */
   description: string;
-  /** These cron expressions select the ticks. If several select the same time, there is one tick. Either cron or after is required. Limits: at most 16 elements. */
+  /** These cron expressions select the ticks. If several select the same time, there is one tick. Either `cron` or `after` is required. Limits: at most 16 elements. */
   cron: string[];
   /** There is no tick in a minute that one of these cron expressions selects. An expression with a seconds field excludes single seconds. Limits: at most 16 elements. */
   exclude: string[];
@@ -608,7 +608,7 @@ export interface ScheduleSpec {
   onSkippedDay: SkippedDayPolicy;
   /** The schedule depends on these upstream schedules. It runs when their runs for the same tick have finished. Up to 100 schedules can be connected in this way. It cannot be combined with cron, exclude, missed, spreadMs or jitterMs. Limits: at most 16 elements; at most 128 bytes each; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
   after: string[];
-  /** This rule specifies how the upstream runs must finish. It requires after. It requires feature level 2. */
+  /** This rule specifies how the upstream runs must finish. It requires `after`. It requires feature level 2. */
   when: DependencyRule;
   /** The expressions are evaluated in this IANA time zone, such as Europe/Berlin. The default is UTC. */
   timeZone: string;
@@ -632,9 +632,9 @@ export interface ScheduleSpec {
   maxPerWorker: number;
   /** If true, the schedule is paused when a run fails after all its retries. */
   pauseOnFailure: boolean;
-  /** Every run is delayed by the same fraction of this many milliseconds, derived from the schedule's name. The sum of spreadMs and jitterMs must be less than the shortest interval between ticks. Limits: 0 to 31,622,400,000 (366 days). */
+  /** Every run is delayed by the same offset, between 0 and this many milliseconds. The offset is derived from the schedule's name. The sum of spreadMs and jitterMs must be less than the shortest interval between ticks. Limits: 0 to 31,622,400,000 (366 days). */
   spreadMs: number;
-  /** Each run is delayed by a different fraction of this many milliseconds, derived from the name and the tick. Limits: 0 to 31,622,400,000 (366 days). */
+  /** Each run is delayed by a different offset, between 0 and this many milliseconds. The offset is derived from the schedule's name and the tick. Limits: 0 to 31,622,400,000 (366 days). */
   jitterMs: number;
   /** This is the start deadline: a run must start within this many milliseconds of its tick, plus spread and jitter. A missed deadline is recorded and can cause a notification; it does not stop the run. Manual runs are exempt. Limits: 0 to 31,622,400,000 (366 days). It requires feature level 3. */
   startWithinMs: number;
@@ -650,7 +650,7 @@ export interface ScheduleSpec {
   keepRunsMax: number;
   /** Finished runs may occupy at most this many bytes, including their output tails. By default there is no limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
   keepBytesMax: number;
-  /** This rule selects the notifications about the schedule's runs. */
+  /** This rule selects the events of the schedule that cause a notification, and the notifiers that receive it. */
   notify?: NotifyRule;
   /** These labels can be used to filter schedules. Every run gets them too, and they count toward the job's label limit. Limits: at most 32 entries; at most 63 bytes per key; at most 255 bytes per value; no control characters. */
   labels: Record<string, string>;
