@@ -276,13 +276,18 @@ class Fleet:
                         self.served[node].add(number)
 
     def advance(self, worker):
-        self.selector.register(next(worker), selectors.EVENT_READ, worker)
+        self.selector.register(next(worker), selectors.EVENT_READ, (time.monotonic(), worker))
+
+    def advance_ready(self, limit=None):
+        for key, _ in sorted(self.selector.select(0.1), key=lambda ready: -ready[0].data[0])[:limit]:
+            self.selector.unregister(key.fileobj)
+            self.advance(key.data[1])
 
     def run_until(self, condition, seconds):
+        """Serves the newest connections first. This process needs longer for thousands of handshakes than a node
+        waits for one, so in order of arrival every handshake would time out, again and again."""
         def step():
-            for key, _ in self.selector.select(0.1):
-                self.selector.unregister(key.fileobj)
-                self.advance(key.data)
+            self.advance_ready(limit=64)
             return condition()
         checks.wait_for(step, seconds, 0)
 
@@ -298,6 +303,7 @@ def reconnect(c, w):
     compare_metric(c, w, home)
     with w.phase(c, "reconnect"):
         home.kill()
+        fleet.advance_ready()
         fleet.run_until(lambda: sum(len(fleet.served[n]) for n in w.cluster.live()) == count, 120)
     for n in w.cluster.live():
         compare_metric(c, w, n)
