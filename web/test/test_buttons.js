@@ -121,10 +121,11 @@ async function celery([completed, failed]) {
     ['jobs?queue=celery', 'Cancel', 'control revoke abc'],
     [`jobs/${completed}`, 'Run again', 'Send the task again'],
   ]) {
-    await page.reload(); // This removes the previous message.
     assert.deepEqual(await offered(path, [label, 'Copy']), [label], path);
     await button(new RegExp(`^${label}$`)).click();
     await see(text(remedy));
+    await page.locator('.note .close').last().click();
+    await text(remedy).waitFor({ state: 'detached' });
   }
   await offered(`jobs/${failed}`, []);
   await button('Run again').click();

@@ -11,6 +11,7 @@ from celery import Celery, signals
 DIRECTORY = os.environ["APP_DIRECTORY"]
 app = Celery("shop", broker=os.environ["APP_BROKER"], backend=f"file://{DIRECTORY}/results")
 app.conf.update(result_chord_retry_interval=0.1, worker_lost_wait=0.5, worker_proc_alive_timeout=120,
+                result_chord_join_timeout=600,
                 beat_schedule={"often": {"task": "early", "args": ["beat"], "schedule": 1}})
 
 

@@ -1,8 +1,11 @@
 """The harness of the Celery tests. Workers use Debian's Celery, or that of the interpreter in CELERY_PYTHON."""
+import contextlib
 import importlib
 import os
 import pathlib
 import sys
+
+from kombu.exceptions import DecodeError
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import ROOT
@@ -79,7 +82,12 @@ class World:
 
 
 def value(result):
-    checks.wait_for(result.ready, SECONDS, 0.05)
+    def is_ready():
+        with contextlib.suppress(DecodeError):  # The backend writes its files in place.
+            return result.ready()
+        return False
+
+    checks.wait_for(is_ready, SECONDS, 0.05)
     return result.result
 
 

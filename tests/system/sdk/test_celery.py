@@ -49,6 +49,8 @@ def test_failures(c, w):
     checks.wait_for(lambda: all(job.finished for job in w.jobs(flaky)), SECONDS)
     c.equal("its earlier jobs are cancelled", [job.state for job in w.jobs(flaky)], ["cancelled"] * 2 + ["completed"])
     w.retried = w.jobs(flaky)[0].id
+    while w.job(soft).error.startswith("WorkerLostError"):  # On a stalled machine, the signal can precede the task.
+        soft = t.soft.delay()
     c.equal("a soft time limit is raised in the task", w.job(soft).error.partition(":")[0], "SoftTimeLimitExceeded")
     c.equal("a hard one is a timeout", w.job(hard).raw["failure_reason"], "FAILURE_REASON_TIMEOUT")
     c.equal("reject_on_worker_lost delivers the task again", value(crash), "second")
@@ -180,7 +182,7 @@ def test_token(c, w):
 def test_killed_worker(c):
     # The lifeline moves the jobs after the lease. A stall of the machine must stay below lost_after.
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s",
-                                               "--worker.lost_after", "100s"]))
+                                               "--worker.lost_after", "60s"]))
     worker = w.start("killed", "-c", "2")
     early, late = w.tasks.early.delay("early"), w.tasks.late.delay("late")
     pids = w.await_start("early"), w.await_start("late")
