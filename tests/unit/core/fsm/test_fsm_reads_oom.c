@@ -83,6 +83,8 @@ static int find(struct fsm *f, struct arena *arena) {
     int rc = fsm_index_step(f);
 
     if (rc == 0)
+        rc = fsm_next_job(f, 1, &(struct fsm_creation){0});
+    if (rc == 0)
         rc = fsm_first_created(f, 1, &at);
     if (rc == 0)
         rc = fsm_find_jobs(f, &q, &at, true, arena, count_job, &seen);
