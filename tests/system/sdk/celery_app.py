@@ -11,7 +11,8 @@ from celery import Celery, signals
 DIRECTORY = os.environ["APP_DIRECTORY"]
 app = Celery("shop", broker=os.environ["APP_BROKER"], backend=f"file://{DIRECTORY}/results")
 app.conf.update(result_chord_retry_interval=0.1, worker_lost_wait=0.5, worker_proc_alive_timeout=120,
-                result_chord_join_timeout=600,
+                result_chord_join_timeout=600, broker_read_url=os.environ["APP_BROKER"],
+                broker_transport_options={"global_keyprefix": "shop"},
                 beat_schedule={"often": {"task": "early", "args": ["beat"], "schedule": 1}})
 
 
@@ -116,6 +117,17 @@ def interrupt(sender, request, **_):
 @app.task(name="leave")
 def leave():
     sys.exit(3)
+
+
+@app.task(name="starve")
+def starve():
+    raise MemoryError
+
+
+@app.task(name="stubborn")
+def stubborn(key):
+    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    return hold(key)
 
 
 @app.task(name="program", acks_late=True)

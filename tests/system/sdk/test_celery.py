@@ -154,6 +154,8 @@ def test_unsupported_settings(c, w):
     c.check("a broadcast is rejected", isinstance(error, ImproperlyConfigured), error)
     error = raised(lambda: w.app.connection_for_write(w.url() + "&lost=1").connect())
     c.check("so is an unknown option", "invalid option lost=1" in str(error), error)
+    c.check("a worker warns of the options of other brokers",
+            "queue_arguments: global_keyprefix;" in (w.directory / "main.log").read_text())
     c.equal("the token is not shown", w.app.connection_for_write(f"{PREFIX}http://:secret@a:1,b:2").as_uri(),
             f"{PREFIX}http://:**@a:1,b:2")
 
@@ -201,6 +203,7 @@ def test_killed_worker(c):
     c.equal("only the acks_late task has started twice",
             [len(w.ledger("start", key)) for key in ("early", "late", "prefetched")], [1, 2, 1])
     c.check("a task that calls sys.exit() in a thread fails", "SystemExit" in w.job(w.tasks.leave.delay()).error)
+    c.check("so does one that runs out of memory", "MemoryError" in w.job(w.tasks.starve.delay()).error)
     checks.wait_for(lambda: all(job.finished for job in w.client.jobs(queue="celery.pidbox")), SECONDS, 0.2)
     c.equal("a command for the dead worker is not a failure",
             [job for job in w.client.jobs(queue="celery.pidbox") if job.state == "failed"], [])

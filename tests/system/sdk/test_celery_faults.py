@@ -124,6 +124,43 @@ def test_cut_off_worker(c, w):
     stop_worker(worker)
 
 
+def test_stubborn_task(c, w):
+    worker = start_worker(w, "-c", "1", "-Q", "stubborn")
+    result = w.tasks.stubborn.apply_async(("stubborn",), queue="stubborn")
+    pid = w.await_start("stubborn")
+    w.client.job(w.jobs(result)[0].id).cancel()
+    checks.wait_for(lambda: not processes.alive(pid), SECONDS)
+    c.equal("a cancelled task that ignores SIGTERM is killed", w.job(result).state, "cancelled")
+    stop_worker(worker)
+
+
+def test_cold_shutdown(c, w):
+    worker = start_worker(w, "-P", "threads", "-c", "1", "-Q", "cold")
+    result = w.tasks.late.apply_async(("cold",), queue="cold")
+    w.await_start("cold")
+    worker.send_signal(signal.SIGQUIT)
+    time.sleep(4)  # The job must not move while its thread runs.
+    c.equal("a cold shutdown keeps the job of a running thread", w.jobs(result)[0].state, "running")
+    w.open("cold")
+    worker.wait(SECONDS)
+
+
+def test_recycled_processes(c, w):
+    keys = [f"recycled-{n}" for n in range(200)]
+    for key in keys:
+        w.tasks.early_work.apply_async((key, 0), queue="recycled")
+    for key in keys[10:100:20]:
+        worker = start_worker(w, "-c", str(POOL), "--max-tasks-per-child", "1", "-Q", "recycled")
+        checks.wait_for(lambda: w.call("GetQueue", name="recycled")["queue"]["running"], SECONDS)
+        w.await_start(key)
+        stop_worker(worker)
+    jobs = list(w.client.jobs(queue="recycled"))
+    c.equal("warm shutdowns of a worker that replaces its processes fail no task",
+            {job.state for job in jobs} - {"completed", "pending"}, set())
+    c.equal("and each completed task has started once", sum(len(w.ledger("start", key)) for key in keys),
+            sum(job.state == "completed" for job in jobs))
+
+
 class Load(threading.Thread):
     """Sends short tasks of both kinds, and remembers which of them the cluster has acknowledged."""
 
@@ -264,5 +301,6 @@ if __name__ == "__main__":
         checks.restart_in_namespaces("--net")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     world = new_world()
-    checks.run(*checks.bind(world, test_routing_and_beat, test_cut_off_worker, test_ledger),
+    checks.run(*checks.bind(world, test_routing_and_beat, test_cut_off_worker, test_stubborn_task, test_cold_shutdown,
+                            test_recycled_processes, test_ledger),
                on_failure=world.print_logs)

@@ -5,6 +5,7 @@ Only this subpackage imports Celery. Exchanges and bindings exist only in the se
 from __future__ import annotations
 
 import math
+import re
 import select
 import socket
 import time
@@ -25,6 +26,7 @@ from ._session import Inbox
 
 __all__ = ["Transport"]
 KEYS = "chronos_keys"  # This property holds the idempotency keys of a message that Kombu may publish again.
+ANY_TOKEN = re.compile(r"chr_[\w-]{20,}")
 warn_once = WarnOnce()
 
 
@@ -71,6 +73,8 @@ class Channel(virtual.Channel):
         elif not message["headers"].get("ticket"):  # Only a reply has this header.
             _control.broadcast(broker, exchange, message, body)
         elif _worker.current:
+            if isinstance(body, str):  # The reply becomes a job's result, and Celery masks only some of its settings.
+                message["body"] = ANY_TOKEN.sub("**", body)
             _worker.current.reply = message
 
     def _queues_for(self, exchange: str, routing_key: str) -> list[str]:

@@ -13,6 +13,7 @@ import collections
 import contextlib
 import dataclasses
 import functools
+import math
 import os
 import sys
 import threading
@@ -48,6 +49,7 @@ class Attempt:
     cancelled: bool = False  # The cluster has asked to stop it.
     requeued: bool = False  # Celery has rejected the message, and wants it again.
     revocation: str = ""  # This is the job's message if Celery has revoked the task.
+    kill_at: float = math.inf  # A cancelled task is killed at this lease_time().
     abandoned: bool = False  # Another worker may run it, so Celery must not record its end.
 
 
@@ -244,8 +246,12 @@ class Session:
     async def _watch_loop(self) -> None:
         while True:
             await asyncio.sleep(TICK)
-            for attempt in filter(self.is_overdue, self.attempts()):
-                self._abandon(attempt)
+            for attempt in self.attempts():
+                if attempt.kill_at < lease_time():
+                    attempt.kill_at = math.inf
+                    self._kill(attempt)
+                if self.is_overdue(attempt):
+                    self._abandon(attempt)
 
     async def _upkeep_loop(self) -> None:
         while True:

@@ -18,10 +18,12 @@ from collections.abc import Callable
 from typing import Any
 
 from celery.concurrency import prefork
+from celery.concurrency.asynpool import AsynPool, _get_job_writer
 from celery.exceptions import Ignore, Retry, TimeLimitExceeded
 from celery.worker import state
 
 from .._calls import log
+from .._child import lease_time
 from .._handler import OUTPUT_BYTES
 from .._leftovers import kill_descendants
 from .._worker import SLOTS_MAX
@@ -89,8 +91,9 @@ class Tasks:
         consumer.on_task_request = self._enqueue
         consumer.update_strategies()  # The strategies have copied the previous function.
         self._unknown: set[str] = set()  # No live worker has registered these tasks.
-        if self.can_kill and hasattr(pool := consumer.pool._pool, "outbound_buffer"):
-            consumer.pool.flush = functools.partial(self._flush, pool)
+        self._prefork: Any = None
+        if self.can_kill and isinstance(consumer.pool._pool, AsynPool):
+            self._prefork, consumer.pool.flush = consumer.pool._pool, self._flush
 
     def offer(self, *new_queues: str) -> None:
         """Tells the cluster which work the worker accepts now."""
@@ -124,28 +127,32 @@ class Tasks:
             if not attempt.started and attempt.assignment["queue"] == queue:
                 self.session.end(attempt, "RELEASED")
 
-    def _flush(self, pool: Any) -> None:
-        """Flushes the prefork pool when Celery's consumer stops or restarts.
+    def _flush(self) -> None:
+        """Replaces the prefork pool's flush(), which Celery calls when its consumer stops or restarts.
 
-        Celery would drop all tasks that no process has accepted yet. A task that has been sent to a process will run,
-        so the pool must keep it. The other tasks return to the cluster, even if their start is recorded.
+        The original drops all tasks that no process has accepted yet, and forgets which processes are busy. Here a task
+        that is on its way to a process runs. The other tasks return to the cluster, even if their start is recorded.
         """
-        sent = []
         for attempt in [attempt for attempt in self._admitted if attempt.started]:
-            if attempt.request._apply_result is None or (job := _pool_job(attempt)) in pool.outbound_buffer:
+            job = _pool_job(attempt)
+            if attempt.request._apply_result is None or job in self._prefork.outbound_buffer:
+                if job:
+                    self._prefork.outbound_buffer.remove(job)
+                    job.discard()
                 self._release_unstarted(attempt)
-            elif job and not job._accepted:
-                sent.append(job)
-                job._accepted = True
-        pool.flush()
-        for job in sent:
-            job._accepted = False
+            elif job and (writer := _get_job_writer(job)) in self._prefork._active_writers:
+                self._prefork._flush_writer(job._write_to, writer)
 
     def leave(self) -> None:
-        """Ends the session after the pool has stopped. The pool of threads may have dropped tasks."""
-        for attempt in list(self._admitted):
-            if not self.can_kill and attempt.request.time_start is None:
+        """Ends the session after Celery has stopped the pool."""
+        if self._prefork:
+            self._flush()  # A process that was being replaced has returned its task to the pool.
+        elif executor := getattr(self._consumer.pool, "executor", None):
+            executor.shutdown(wait=True)  # A cold shutdown does not stop the threads, and Python waits for them.
+            for attempt in [attempt for attempt in self._admitted if attempt.request.time_start is None]:
                 self._release_unstarted(attempt)
+        elif any(attempt.started for attempt in self.session.attempts()):
+            return  # Greenlets can run until the process exits, which also ends the session.
         self.session.leave()
 
     def _release_unstarted(self, attempt: Attempt) -> None:
@@ -237,6 +244,23 @@ class Tasks:
         request.on_accepted = functools.partial(self._accepted, attempt, request.on_accepted)
         request.on_timeout = functools.partial(self._timed_out, attempt, request.on_timeout)
         request.reject = functools.partial(self._rejected, attempt, request.reject)
+        if not self.can_kill:
+            request.execute_using_pool = functools.partial(self._execute, attempt, request.execute_using_pool)
+
+    def _execute(self, attempt: Attempt, original: Callable[..., Any], *args: Any, **kwargs: Any) -> Any:
+        """Passes a task to a thread or greenlet. After a MemoryError, these call none of the request's callbacks."""
+        def check(error: BaseException | None) -> None:
+            if error and attempt.tag in self.session.held:
+                self._fail(attempt, error, "")
+                _forget(attempt.request)
+                self._vacate(attempt)
+
+        result = original(*args, **kwargs)
+        if future := getattr(result, "f", None):
+            future.add_done_callback(lambda _: check(None if future.cancelled() else future.exception()))
+        elif hasattr(result, "link_exception"):
+            result.link_exception(lambda _: check(result.exception))
+        return result
 
     def _accepted(self, attempt: Attempt, original: Callable[..., None], *args: Any, **kwargs: Any) -> None:
         original(*args, **kwargs)
@@ -327,6 +351,7 @@ class Tasks:
             request.revoked()
         elif self.can_kill:
             request.terminate(self._consumer.pool)
+            attempt.kill_at = lease_time() + attempt.assignment["kill_grace_ms"] / 1000
         else:
             log.warning("task %s was cancelled, but only the prefork pool can stop it", request.id)
 
@@ -334,7 +359,8 @@ class Tasks:
         if not self.can_kill:
             log.critical("killing the worker, because its pool cannot stop task %s", attempt.request.id)
             _kill_tree(os.getpid())
-        elif process := getattr(_pool_job(attempt), "_write_to", None):  # Celery's loop may not have read its id yet.
-            _kill_tree(process.pid)
-        elif pid := attempt.request.worker_pid:
-            _kill_tree(pid)
+        elif job := _pool_job(attempt):
+            job.terminate(signal.SIGKILL)  # Otherwise the pool would send an unaccepted task to another process.
+            process = getattr(job, "_write_to", None)  # Celery's loop may not have read the process's id yet.
+            if (pid := process.pid if process else attempt.request.worker_pid) and pid != os.getpid():
+                _kill_tree(pid)

@@ -19,6 +19,9 @@ from ._tasks import Receiver, Tasks, message_of
 
 TESTED_VERSIONS = (5, 2), (5, 6)
 CONTROL_SLOTS = 4
+# Kombu itself implements the options for retries, and Chronos always confirms a message and supports priorities.
+HONORED_OPTIONS = {"max_retries", "interval_start", "interval_step", "interval_max", "connect_retries_timeout",
+                   "confirm_publish", "x-max-priority"}
 
 
 def _check(controller: Any, can_kill: bool) -> None:
@@ -31,6 +34,10 @@ def _check(controller: Any, can_kill: bool) -> None:
     if not TESTED_VERSIONS[0] <= tuple(celery.VERSION[:2]) <= TESTED_VERSIONS[1]:
         log.warning("Celery %s is not tested with Chronos, so outcomes and guarantees may differ; use 5.2 to 5.6",
                     celery.__version__)
+    arguments = {name for queue in app.amqp.queues.values() for name in queue.queue_arguments or ()}
+    if ignored := sorted({*(app.conf.broker_transport_options or ()), *arguments} - HONORED_OPTIONS):
+        log.warning("Chronos ignores these entries of broker_transport_options and queue_arguments: %s; remove them, "
+                    "and separate applications by their queues", ", ".join(ignored))
     if controller.task_events:
         log.warning("Chronos discards Celery's events; use its dashboard instead of a monitor such as Flower")
     if not can_kill and any(task.acks_late for task in app.tasks.values()):
