@@ -13,7 +13,7 @@ import celery
 import kombu
 from celery.exceptions import ImproperlyConfigured
 
-from tests.system.lib import checks, processes
+from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import Cluster
 from tests.system.sdk.celery_world import PREFIX, SECONDS, World, raised, sdk, value
 
@@ -22,7 +22,11 @@ EXIT_CODES = 0, 1  # After an unrecoverable error, Celery 5.2 exits with 0, and 
 
 def test_tasks(c, w):
     t = w.tasks
-    w.worker = w.start("main", "-c", "2", APP_BROKER=w.url().replace("127.0.0.1", "localhost"))
+    settings = {}
+    exec(manual.blocks(manual.section("docs/guide/celery.md", "Setting it up"), "python")[0], settings)
+    url = settings["broker_url"].replace("127.0.0.1:7400", f"localhost:{w.cluster.nodes[0].port}")
+    c.require("the guide's URL has the default address", url != settings["broker_url"], url)
+    w.worker = w.start("main", "-c", "2", APP_BROKER=f"{url}?{w.options}")
     result = t.add.delay(2, 3)
     c.equal("a task returns its result", value(result), 5)
     job = w.job(result)
