@@ -145,6 +145,14 @@ def test_cold_shutdown(c, w):
     worker.wait(SECONDS)
 
 
+def test_gevent(c, w):
+    worker = w.start("gevent", "-P", "gevent", "-Q", "gevent",
+                     APP_BROKER=w.env["APP_BROKER"].replace("127.0.0.1", "localhost"))
+    c.equal("the gevent pool runs a task", value(w.tasks.add.apply_async((1, 2), queue="gevent")), 3)
+    worker.terminate()
+    c.equal("and exits after it has resolved host names", worker.wait(SECONDS), 0)
+
+
 def test_recycled_processes(c, w):
     keys = [f"recycled-{n}" for n in range(200)]
     for key in keys:
@@ -302,5 +310,5 @@ if __name__ == "__main__":
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     world = new_world()
     checks.run(*checks.bind(world, test_routing_and_beat, test_cut_off_worker, test_stubborn_task, test_cold_shutdown,
-                            test_recycled_processes, test_ledger),
+                            test_gevent, test_recycled_processes, test_ledger),
                on_failure=world.print_logs)

@@ -6,6 +6,7 @@ to Celery's loop through its inbox.
 """
 from __future__ import annotations
 
+import _socket
 import _thread
 import asyncio
 import atexit
@@ -61,6 +62,25 @@ def _native(name: str) -> Any:
     """Returns a function of the module _thread, even if gevent has replaced it."""
     monkey = sys.modules.get("gevent.monkey")
     return monkey.get_original("_thread", name) if monkey else getattr(_thread, name)
+
+
+async def _resolve(host: str, port: int, *, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0) -> Any:
+    """Replaces a loop's getaddrinfo(). Its executor fails during the exit, and with gevent it prevents the exit."""
+    loop = asyncio.get_running_loop()
+    results: asyncio.Queue[Any] = asyncio.Queue()
+
+    def look_up() -> None:
+        try:
+            result: Any = _socket.getaddrinfo(host, port, family, type, proto, flags)  # gevent does not replace it.
+        except (OSError, UnicodeError) as error:
+            result = error
+        with contextlib.suppress(RuntimeError):  # The loop has been closed.
+            loop.call_soon_threadsafe(results.put_nowait, result)
+
+    _native("start_new_thread")(look_up, ())
+    if isinstance(result := await results.get(), Exception):
+        raise result
+    return result
 
 
 class Inbox:
@@ -169,6 +189,7 @@ class Session:
         threading.current_thread().name = "chronos-session"
         self._has_reports = asyncio.Event()
         self._loop = asyncio.get_running_loop()
+        setattr(self._loop, "getaddrinfo", _resolve)
         lifelines = Lifelines(self._endpoints, lambda: self._cursor, lambda: None)
         loops = [asyncio.ensure_future(loop())
                  for loop in (self._poll_loop, self._report_loop, self._watch_loop, self._upkeep_loop)]

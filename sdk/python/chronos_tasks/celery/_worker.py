@@ -62,7 +62,7 @@ class Worker:
             upkeep=lambda: _control.cancel_orphans(self._commands, self._command_queue))
         self._command_receiver: Receiver | None = None
         self.reply: Message | None = None  # The reply to the command in progress.
-        # Handlers of atexit are too late for this, because asyncio cannot resolve host names any more.
+        # Handlers of atexit are too late for this, because the one for SIGHUP replaces the process.
         controller.blueprint.on_stopped = functools.partial(self._stopped, controller.blueprint.on_stopped)
 
     def _stopped(self, original: Callable[[], None]) -> None:
