@@ -11,9 +11,9 @@ Three nodes run with TLS, tokens and the default timeouts, and with loop_probe.c
              leadership is transferred, so that the new leader must find the end of the removed jobs.
   reconnect  A follower is killed, and its polling workers all move to the other nodes at once.
 
-No phase may cause another election, or an iteration above 100 ms of CPU time. Each node's stall metric must agree with the
-probe, and a stall must be in its log. Other load causes elections, so run this on a quiet machine. The data is below
-TMPDIR, and needs about 1 GiB for each million jobs.
+No phase may cause another election, or an iteration above 100 ms of CPU time. Each node's stall metric must agree with
+the probe, and a stall must be in its log. Other load causes elections, so run this on a quiet machine. The data is
+below TMPDIR, and needs about 1 GiB for each million jobs.
 """
 import argparse
 import concurrent.futures
