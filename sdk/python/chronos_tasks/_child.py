@@ -34,6 +34,7 @@ parent shuts that socket down if the child must not wait for background work.
 """
 from __future__ import annotations
 
+import _thread
 import asyncio
 import ctypes
 import functools
@@ -71,6 +72,7 @@ TICKET = struct.Struct("=Q")
 # An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
 STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
+STOP_REPEAT_DELAY = 0.05  # A stop that Python has discarded is repeated after this many seconds.
 LEASE_CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
 PR_SET_PDEATHSIG = 1
 PR_SET_CHILD_SUBREAPER = 36
@@ -303,6 +305,22 @@ class _SyncProcess(_Process):
             context._stop(reason.decode())
             _gevent.raise_in_handler(Stopped(context.stop_reason))
 
+    def handle_unraisable(self, report: Callable[[sys.UnraisableHookArgs], object],
+                          lost: sys.UnraisableHookArgs) -> None:
+        """Repeats a stop that has interrupted a finalizer or a hook of fork(), whose exceptions Python discards."""
+        context = self._contexts.get(self._number)
+        if not (isinstance(lost.exc_value, Stopped) and context and context.stop_reason and os.getpid() == self._pid):
+            report(lost)
+            return
+
+        def repeat(number: int, reason: str) -> None:
+            time.sleep(STOP_REPEAT_DELAY)  # An immediate signal would be handled in this hook, and discarded again.
+            STOP.pack_into(self._stop, 0, number, reason.encode())
+            os.kill(self._pid, STOP_SIGNAL)
+
+        self._running = context
+        _thread.start_new_thread(repeat, (self._number, "expired" if context._has_expired else context.stop_reason))
+
     def _notify(self, number: int, kind: str, body: object) -> None:
         """Sends a handler's message. Stopped is deferred meanwhile, because it would truncate the message."""
         if threading.current_thread() is not threading.main_thread():
@@ -523,6 +541,7 @@ def run_sync(channel: socket.socket, tickets: socket.socket, alerts: socket.sock
         hook()
     process = _SyncProcess(channel, alerts, program, stop)
     signal.signal(STOP_SIGNAL, process.check_stop)
+    sys.unraisablehook = functools.partial(process.handle_unraisable, sys.unraisablehook)
     process.send(0, "ready", None)
     assignments = _assignments(channel)
     number, usable = 0, True

@@ -38,6 +38,22 @@ def echo(value):
     return value
 
 
+class SlowFinalizer:
+    def __del__(self):
+        note("waiting", context().job_id)
+        while True:
+            time.sleep(0.05)
+
+
+@app.task
+def wait_in_finalizer():
+    try:
+        SlowFinalizer()
+        time.sleep(3600)
+    finally:
+        note("stopped", context().job_id)
+
+
 @app.task
 async def final_at_stop():
     try:

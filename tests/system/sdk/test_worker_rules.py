@@ -74,6 +74,15 @@ def is_killed(pid):
     return bool(re.search(r"State:\s*[ZX]", status) or pending >> (signal.SIGKILL - 1) & 1)
 
 
+def test_stop_in_finalizer(c):
+    worker = Worker("python")
+    job = worker.started("wait_in_finalizer", kill_grace=3600)
+    job.cancel()
+    c.check("a stop that Python discards is raised again", checks.poll_for(lambda: worker.noted("stopped"), WAIT_S),
+            worker.log())
+    worker.stop()
+
+
 def test_final_at_shutdown(c):
     for kind in ("python", "typescript", "isolated"):
         worker = Worker(kind, drain_s=0)
@@ -304,4 +313,5 @@ if __name__ == "__main__":
     client = sdk.Client(cluster.addresses, token="")
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
                test_neighbours_of_a_stop, test_own_cancellation, test_last_attempt, test_program_of_a_failure,
-               test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options)
+               test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options,
+               test_stop_in_finalizer)
