@@ -103,11 +103,16 @@ def django6_step() -> Task:
     libraries that the Python SDK integrates with."""
     packages = ("python=3.14 django=6.0 psycopg psycopg-pool gunicorn sentry-sdk=2 opentelemetry-sdk "
                 "pydantic=2 opentelemetry-exporter-otlp-proto-grpc gevent")
-    script = (f"set -e; grep -qsxF '{packages}' build/django6/complete && exit; "
+    # Gunicorn 25.1 forks while the thread of its control socket logs, which can deadlock the new worker. Python runs
+    # this line at each start, so it also applies to the tests of releases.
+    startup = 'import os; os.environ["GUNICORN_CMD_ARGS"] = "--no-control-socket"'
+    startup_file = "build/django6/lib/python3.14/site-packages/gunicorn_options.pth"
+    script = (f"set -e; grep -qsxF '{packages}' build/django6/complete && test -f {startup_file} && exit; "
               "command -v micromamba || { echo 'SKIPPED micromamba is not installed'; "
               f"exit {EXIT_SKIPPED}; }}; rm -rf build/django6; "
               'micromamba create --yes --quiet --prefix "$PWD/build/django6" --override-channels '
-              f"--channel conda-forge {packages}; echo '{packages}' >build/django6/complete")
+              f"--channel conda-forge {packages}; echo '{startup}' >{startup_file}; "
+              f"echo '{packages}' >build/django6/complete")
     return Task("conda.django6", ["sh", "-c", script], Load.TIMED, is_test=False)
 
 
