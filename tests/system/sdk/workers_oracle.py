@@ -100,9 +100,13 @@ def _forbids_retry(job, entry):
 
 def _witnessed(h, job, start):
     """Returns True if the work of another job was cancelled in the process while this attempt's handler ran."""
+    # A done callback writes the entry about a cancellation. It can follow the end of a handler that blocks the event
+    # loop, or of one that finds the task cancelled in the same iteration.
+    is_entry_late = job.ending == "late"
     for entry in h.ledger[h.ledger.index(start):]:
-        # A handler that blocks the event loop delays the entry about a cancellation beyond its own end.
-        if (entry.word, entry.job, entry.attempt) == ("end", job.id, start.attempt) and job.ending != "late":
+        is_own = (entry.job, entry.attempt) == (job.id, start.attempt)
+        is_entry_late |= is_own and entry.word == "disconnected"
+        if is_own and entry.word == "end" and not is_entry_late:
             break
         if entry.word == "severed" and entry.pid == start.pid and entry.job != job.id:
             return True
