@@ -202,6 +202,15 @@ async def fail_soon():
     raise Unreachable
 
 
+async def fail_during_flight():
+    """Fails, and leaves a call running. The call is endless only if the worker must cancel it.
+
+    "Asyncio tasks": the tasks of a job without a retry policy continue, so a job that joins the call awaits its end.
+    """
+    has_policy = sdk.context().failures or not sdk.context().is_last_attempt
+    await asyncio.gather(fail_soon(), lead_flight(FOREVER_S if has_policy else 0.6))
+
+
 async def ignore_stops():
     note("deaf")
     while True:
@@ -231,7 +240,7 @@ async def end(ending):
         note("raise", errors[ending][0])
         raise errors[ending][1]
     if ending == "gather":
-        await (asyncio.gather(fail_soon(), lead_flight(FOREVER_S)) if sdk.context().is_async else fail_soon())
+        await (fail_during_flight() if sdk.context().is_async else fail_soon())
     elif ending == "crash":
         note("crash")
         os.kill(os.getpid(), signal.SIGKILL)

@@ -58,7 +58,8 @@ FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash r
          "job 1 any fork hang recovers",
          "worker loop; job 0 any lookup hang; job 0 any nap1,group return; job 1 any direct,nap1 raise recovers; "
          "settle; job 1 any nap0 gather recovers; job 0 any nap1,flight return",
-         "worker uvloop; job 0 any directgroup hang; job 0 any nap1,directgroup return")
+         "worker uvloop; job 0 any directgroup hang; job 0 any nap1,directgroup return; "
+         "settle; job 0 any nap0 gather; job 0 any nap1,flight return")
 numbers = itertools.count(1)
 
 
