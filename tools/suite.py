@@ -34,7 +34,7 @@ CALENDAR_UNITS = re.compile(
     r"|handover|os_small|preview|replica_ticks|schedule_yaml|ticker|tz|tzdir)")
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The system tests that need Django 6 or Python 3.14, and the CMake targets that any system test can run.
-NEED_DJANGO6 = ("django6", "python_libraries", "python314")
+NEED_DJANGO6 = ("django6", "python_libraries", "python314", "task_groups")
 # The system tests that count elections or bound the lateness of ticks. The writes of another test can delay a sync on
 # the same disk by a second, and a leader then resigns by design.
 NEED_QUIET_DISK = ("large_batch", "leader_freeze", "long_outage", "malformed", "pki", "schedule_failover",
@@ -102,7 +102,7 @@ def django6_step() -> Task:
     """Returns a step that installs Python 3.14 with Django 6, and current versions of the other
     libraries that the Python SDK integrates with."""
     packages = ("python=3.14 django=6.0 psycopg psycopg-pool gunicorn sentry-sdk=2 opentelemetry-sdk "
-                "pydantic=2 opentelemetry-exporter-otlp-proto-grpc gevent")
+                "pydantic=2 opentelemetry-exporter-otlp-proto-grpc gevent anyio=4")
     # Gunicorn 25.1 forks while the thread of its control socket logs, which can deadlock the new worker. Python runs
     # this line at each start, so it also applies to the tests of releases.
     startup = 'import os; os.environ["GUNICORN_CMD_ARGS"] = "--no-control-socket"'

@@ -57,6 +57,7 @@ from typing import Any
 
 from . import _gevent, _logs
 from ._calls import log
+from ._cancellations import tracer
 from ._errors import ChronosError
 from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_success_hooks_async, execute,
                        execute_async, timeout_error)
@@ -433,7 +434,7 @@ class _AsyncProcess(_Process):
     def _cancel(self, number: int) -> None:
         """Cancels a handler, and marks the others, because they may await a future that it then cancels."""
         if number in self._running and not (context := self._contexts[number])._is_failing:
-            self._running[number].cancel()
+            tracer.cancel(self._running[number])
             if context in self._handling:
                 if not self._cancelled:  # Otherwise all of them are marked already.
                     for other in self._handling:
@@ -466,6 +467,8 @@ class _AsyncProcess(_Process):
         if not is_kept and (context.stop_reason or isinstance(ending, dict)):
             await self._clean_up(context, _may_repeat(context, ending))
         del self._running[number], self._contexts[number]
+        if tracer.is_active and not any(other._saw_stop or other._disturbed_by for other in self._contexts.values()):
+            tracer.stop()
         cause = self._exhaustion(out_of_memory)
         if not is_kept and (self._end_programs(context, bool(self._running)) or has_threads(context)):
             self._spoil()

@@ -86,9 +86,9 @@ def _arguments(task: Executable, context: Context) -> dict[str, Any]:
 def _result(task: Executable, context: Context, value: object) -> bytes:
     context._reject_late_result()
     if context._has_lost_task and not context.stop_reason:  # A TaskGroup ignores such a task, whose work is undone.
-        log.warning("discarding the result of job %s, because a child of its task group awaited cancelled work after "
-                    "the worker had cancelled another job or its tasks; start the tasks that jobs share inside "
-                    "shared(), and await them through asyncio.shield()", context.job_id)
+        log.warning("discarding the result of job %s, because a child of its task group awaited work that the "
+                    "worker cancelled with another job; start the tasks that jobs share inside shared(), and await "
+                    "them through asyncio.shield()", context.job_id)
         raise asyncio.CancelledError
     try:
         result = b"null" if value is None else to_json(task._types.encode_result(value))

@@ -22,12 +22,14 @@ import subprocess
 import sys
 import threading
 import time
+import weakref
 from collections.abc import Callable, Container, Iterable, Iterator
 from multiprocessing.process import BaseProcess
 from typing import Any, NamedTuple
 
 from . import _shared
 from ._calls import log
+from ._cancellations import tracer
 from ._handler import Context, Stopped, current
 from ._logs import SHARED, owner_of, thread_owner, track_threads
 from ._tags import Tags
@@ -159,14 +161,20 @@ def _is_anyio_child(task: asyncio.Future[Any]) -> bool:
 
 
 def _end_group_child(attempt: Context, task: asyncio.Future[Any]) -> None:
-    """Marks the attempt if its group's child may have been cancelled with another job, which the group ignores."""
-    if (attempt._disturbed_by or attempt._saw_stop) and task.cancelled() and was_asked_to_cancel(task) is False:
+    """Marks the attempt if its group's child has been cancelled with another job, which the group ignores."""
+    if ((attempt._disturbed_by or attempt._saw_stop) and task.cancelled() and not was_asked_to_cancel(task)
+            and tracer.has_traced(task)):
         attempt._has_lost_task = True
+
+
+def _end_anyio_child(attempt: Context, task: asyncio.Future[Any]) -> None:
+    if task.cancelled() and _is_anyio_child(task):
+        _end_group_child(attempt, task)
 
 
 async def cancel_tasks(tasks: Iterable[asyncio.Future[Any]], timeout: float) -> None:
     """Cancels the tasks, and gives them `timeout` seconds to end."""
-    if cancelled := [task for task in list(tasks) if task.cancel()]:
+    if cancelled := [task for task in list(tasks) if tracer.cancel(task)]:
         with contextlib.suppress(asyncio.CancelledError):  # A request to stop must not prevent the report.
             await asyncio.wait(cancelled, timeout=timeout)
 
@@ -267,6 +275,7 @@ class Leftovers:
         self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
+        self._shared_tasks: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
         self._starting = threading.local()  # Its attribute `process` is true while multiprocessing starts one.
         self._tags: Tags | None = None  # A process that runs one attempt at a time needs none.
         track_threads()
@@ -398,6 +407,10 @@ class Leftovers:
                 attempt._tasks.add(task)
                 self._tasks[task] = attempt
                 task.add_done_callback(self._end_task)
+            elif attempt:
+                self._shared_tasks.add(task)
+                if self._group_owner(task):
+                    task.add_done_callback(functools.partial(_end_anyio_child, attempt))
             return task
 
         async def start_tracked(start: Callable[..., Any], *args: Any, **options: Any) -> Any:
@@ -429,7 +442,7 @@ class Leftovers:
         @functools.wraps(create)
         def create_child(*args: Any, **options: Any) -> Any:
             task = create(*args, **options)
-            if attempt := self._tasks.get(task):
+            if attempt := self._group_owner(task):
                 if task.done():  # After an eager task, some versions of Python leave the group before any callback.
                     _end_group_child(attempt, task)
                 else:
@@ -438,11 +451,14 @@ class Leftovers:
 
         group.create_task = create_child
 
+    def _group_owner(self, child: asyncio.Task[Any]) -> Context | None:
+        """Returns the attempt that needs a new child of a task group. The groups of a shared task serve no attempt."""
+        return None if asyncio.current_task(child.get_loop()) in self._shared_tasks else current.get(None)
+
     def _end_task(self, task: asyncio.Future[Any]) -> None:
         attempt = self._tasks.pop(task)
         attempt._tasks.discard(task)
-        if task.cancelled() and _is_anyio_child(task):
-            _end_group_child(attempt, task)
+        _end_anyio_child(attempt, task)
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""

@@ -1,0 +1,161 @@
+"""The worker of test_task_groups.py. The job `lead` owns work that the children of the jobs `follow` await."""
+import asyncio
+import contextlib
+import os
+
+from chronos_tasks import App, context, shared
+
+with contextlib.suppress(ImportError):
+    import anyio
+
+app = App()
+work = {}
+
+
+def note(word):
+    with open("ledger", "a", encoding="ascii") as ledger:
+        ledger.write(f"{word} {context().job_id}\n")
+
+
+async def await_gate():
+    while not os.path.exists("gate"):
+        await asyncio.sleep(0.02)
+
+
+async def spin():
+    """Is always ready to run, so that a cancellation finds no future to cancel."""
+    while True:
+        await asyncio.sleep(0)
+
+
+async def wait(awaitable):
+    return await awaitable
+
+
+@contextlib.asynccontextmanager
+async def task_group(library):
+    """Yields a function that starts a child."""
+    async with asyncio.TaskGroup() if library == "asyncio" else anyio.create_task_group() as group:
+        yield (lambda child: group.create_task(child())) if library == "asyncio" else group.start_soon
+
+
+async def join_first():
+    work["joined"].set()
+    await work["joint"]
+
+
+async def join_last():
+    await work["joined"].wait()
+    await work["joint"]
+
+
+@app.task
+async def lead(library):
+    """Waits for its stop inside task groups, which must pass the CancelledError on."""
+    loop = asyncio.get_running_loop()
+    work.update(task=asyncio.create_task(asyncio.sleep(3600)), future=loop.create_future())
+    with shared():
+        work.update(busy=asyncio.create_task(spin()), joint=asyncio.create_task(spin()), joined=asyncio.Event())
+    try:
+        async with task_group(library) as start, task_group(library) as start_inner:
+            start(join_last)
+            start_inner(asyncio.Event().wait)
+            note("waiting")
+            await work["busy"]
+    except asyncio.CancelledError:
+        note("cancelled")
+        await asyncio.sleep(0.01)
+        work["future"].cancel("the leader has gone")
+        raise
+
+
+async def await_late(name):
+    await await_gate()
+    await work[name]
+
+
+async def relay():
+    """Cancels a future of its own because the leader's task was cancelled."""
+    async def call():
+        try:
+            await work["task"]
+        finally:
+            await asyncio.sleep(0.01)
+            future.cancel()
+
+    future = asyncio.get_running_loop().create_future()
+    work[future] = asyncio.create_task(call())
+    await future
+
+
+async def cancel_own(start, wrap=wait, is_early=False):
+    """Cancels its own work after the leader has gone."""
+    own = asyncio.create_task(asyncio.sleep(3600))
+    await await_gate()
+    if is_early:
+        own.cancel()
+        await asyncio.wait([own])
+    start(lambda: wait(wrap(own)))
+    await asyncio.sleep(0.01)
+    own.cancel()
+
+
+async def recover(start):
+    """Handles the cancellation of the leader's task, and then cancels its own work."""
+    with contextlib.suppress(asyncio.CancelledError):
+        await work["task"]
+    await cancel_own(start)
+
+
+async def start_in_shared(start):
+    with shared():
+        start(lambda: wait(work["task"]))
+
+
+def child(function):
+    async def body(start):
+        start(function)
+    return body
+
+
+BODIES = {
+    "task": child(lambda: wait(work["task"])),
+    "shield": child(lambda: wait(asyncio.shield(work["task"]))),
+    "gather": child(lambda: wait(asyncio.gather(work["future"]))),
+    "wait_for": child(lambda: asyncio.wait_for(work["task"], 3600)),
+    "future": child(lambda: wait(work["future"])),
+    "busy task": child(lambda: wait(asyncio.shield(work["busy"]))),
+    "busy task of both groups": child(join_first),
+    "late task": child(lambda: await_late("task")),
+    "late future": child(lambda: await_late("future")),
+    "relay": child(relay),
+    "child in shared()": start_in_shared,
+    "own task": cancel_own,
+    "own shield": lambda start: cancel_own(start, asyncio.shield),
+    "own gather": lambda start: cancel_own(start, asyncio.gather),
+    "own late task": lambda start: cancel_own(start, is_early=True),
+    "own task after a recovery": recover,
+}
+
+
+@app.task
+async def follow(library, case):
+    async def serve():
+        async with task_group(library) as start:
+            await BODIES["task"](start)
+
+    if context().attempt > 1:
+        return
+    asyncio.get_running_loop().call_later(0.01, note, "waiting")
+    if case == "group of a shared task":
+        with shared():
+            work[context().job_id] = asyncio.create_task(serve())
+        await await_gate()
+    else:
+        async with task_group(library) as start:
+            await BODIES[case](start)
+
+
+if os.environ["LOOP"] == "uvloop":
+    import uvloop
+    asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
