@@ -117,6 +117,8 @@ class Limits:
     def range_text(self, short: bool = False) -> str:
         """Returns the accepted numbers, in words that can follow "must be"."""
         def show(value: Quantity) -> str:
+            if short and self.unit == "milliseconds" and value.value > 0 and not value.meaning:
+                return f"{value} ms"
             return value.short() if short else str(value)
 
         low = show(self.min) if self.min else str(self.lowest)

@@ -3,8 +3,10 @@
 NOTES = {
     "node.id": "The ids in `cluster.members` have the same range.",
     "node.data_dir": "See [Data directory](server.md#data-directory).",
-    "node.advertise_peer": "A wildcard is an address such as `0.0.0.0`. The member's address is this node's `address`"
-                           " in `cluster.members`.",
+    "node.listen": "The member's client address is this node's `client_address` in `cluster.members`.",
+    "node.peer_listen": "The member's address is this node's `address` in `cluster.members`.",
+    "node.advertise": "The node reports this address to clients and workers.",
+    "node.advertise_peer": "The other nodes connect to this address. A wildcard is an address such as `0.0.0.0`.",
     "node.bootstrap_once": "It applies to the packaged service. By default, such a node logs an error and creates a "
                            "new, empty cluster.",
     "cluster.name": "It has 1 to 64 of the characters `A-Za-z0-9._-`. Changing it later has no effect.",
@@ -27,6 +29,7 @@ NOTES = {
     "limits.uncommitted_entries": "Further writes wait, up to `limits.pending_proposals`.",
     "limits.message_bytes": "It applies to requests, including HTTP bodies.",
     "limits.jobs_per_call": "It also applies to `RetryJobs`.",
+    "limits.watch_events": "See [Lists and watches](consistency.md#lists-and-watches).",
     "limits.connections": 'Further connections are closed at once: the client reports `UNAVAILABLE` with "Socket '
                           'closed" or "reset", and the node logs the reason. Each connection needs a file descriptor.'
                           " The node raises its own limit as far as it may, and warns if that is not enough.",
@@ -44,7 +47,8 @@ NOTES = {
     "worker.heartbeat_interval": "The node sends this value to every worker that connects to it.",
     "worker.lease": "It must be at least twice `worker.heartbeat_interval`. The node sends it to every worker that "
                     "connects to it.",
-    "worker.lost_after": "It must be at least `worker.lease`. A job's own `lost_after` takes precedence.",
+    "worker.lost_after": "It must be at least `worker.lease`. If you set only `worker.lease`, this setting gets the "
+                         "same value. A job's own `lost_after` takes precedence.",
     "worker.data_dir": "It applies to this node's own worker.",
     "worker.keep_jobs": "See [Restarting without interrupting "
                         "jobs](../guide/workers.md#restarting-without-interrupting-jobs).",

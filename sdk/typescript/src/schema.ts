@@ -232,7 +232,7 @@ export interface JobSpec {
   queueTimeoutMs: number;
   /** The job fails with TOTAL_TIMEOUT if it has not finished this many milliseconds after it could first start. This includes all attempts and delays. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
   totalTimeoutMs: number;
-  /** This field prevents duplicates, for which a schedule uses its overlap policy instead. If it is set, at most one unfinished job can have the key. It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** This field prevents duplicate jobs. (To prevent duplicate runs of a schedule, use its overlap policy.) If the field is set, at most one unfinished job can have the key. It cannot be set in the job of a schedule. It requires feature level 2. */
   unique?: Unique;
   /** The job runs only on workers whose labels match this selector, such as "gpu=true, zone in (a,b), !spot". The forms "key!=value" and "key not in (a,b)" also exist, and the label "worker" is the worker's id. The job waits while no worker matches. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
   require: string;
@@ -240,7 +240,7 @@ export interface JobSpec {
   prefer: string;
   /** The job runs only on the worker with this id. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
   host: string;
-  /** RUN_ON_EACH creates one job for each matching worker, up to 1,000. Each of these jobs has RUN_ON_ONE and its host set. If no worker matches, one job is created and waits for the first match. It cannot be combined with host or unique. It requires feature level 2. */
+  /** RUN_ON_EACH creates one job for each matching worker, up to 1,000. In each of these jobs, runOn is RUN_ON_ONE and host is the job's worker. If no worker matches, one job is created and waits for the first match. RUN_ON_EACH cannot be combined with host or unique. It requires feature level 2. */
   runOn: RunOn;
   /** The job does not start before this timestamp. It cannot be combined with delayMs. Limits: 0 to 253,402,300,799,999 (the end of 9999-12-31). It cannot be set in the job of a schedule. It requires feature level 2. */
   runAtMs: number;

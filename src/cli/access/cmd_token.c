@@ -151,7 +151,7 @@ static const struct arg_command cmd_token_create = {
         "  submitter  also submits jobs and manages schedules\n"
         "  operator   also pauses, drains and sets limits\n"
         "  admin      has all permissions\n"
-        "  worker     is only for running \"chronos worker\"\n\n"
+        "  worker     only runs jobs, as \"chronos worker\" or an application worker\n\n"
         "The token is shown only once, because the cluster stores only its hash. If you lose\n"
         "a token, revoke it and create another. Omitting --allow shell does not confine a\n"
         "submitter, which can still run \"sh -c\".",

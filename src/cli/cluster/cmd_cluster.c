@@ -428,7 +428,7 @@ const struct arg_command cmd_cluster = {
     .name = "cluster",
     .summary = "manage the nodes and cluster-wide settings",
     .examples =
-        "  chronos cluster status\n  chronos cluster drain 2 --wait\n"
+        "  chronos cluster retention\n  chronos cluster drain 2 --wait\n"
         "  chronos cluster join-token",
     .common = "status join-token drain undrain remove replace pause resume retention",
     .children = children,

@@ -313,7 +313,7 @@ const struct arg_command cmd_cluster_undrain = {
     .positional = "[NODE]",
     .examples =
         "  chronos cluster undrain 2\n"
-        "  chronos cluster undrain --worker gpu-7",
+        "  chronos cluster undrain 2 --json",
     ARG_OPTIONS(undrain_options, struct drain_values),
     .selectors = selectors,
     .run = run_undrain,

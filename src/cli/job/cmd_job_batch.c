@@ -242,7 +242,7 @@ const struct arg_command cmd_job_reopen = {
     .details =
         "Creates a new batch, which keeps the results of the completed members. It also retries\n"
         "the jobs that were cancelled because the batch did not complete, and they wait for the\n"
-        "new batch. If the old batch was never closed, the new one accepts members until it is.",
+        "new batch. If the old batch was never closed, you must close the new one.",
     .examples = "  chronos job reopen j21a",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_reopen,

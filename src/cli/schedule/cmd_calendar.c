@@ -227,7 +227,7 @@ static const struct arg_command cmd_calendar_set = {
     .details =
         "Each line of a text file has a date (2027-12-25), a range (2027-12-24..2027-12-31) or\n"
         "weekdays (sat, sun). From an .ics file, the all-day events are read. The calendar gets\n"
-        "the days of all files. The FILE - is standard input.",
+        "the days of all files. If FILE is -, standard input is read.",
     .examples =
         "  chronos calendar set holidays holidays.ics\n"
         "  chronos calendar set holidays 2027.csv 2028.csv --dry-run\n"

@@ -515,8 +515,8 @@ static const struct arg_command cmd_enable = {
         "Checks the worker and the clock, shows the plan, and asks for confirmation. It then\n"
         "creates a schedule for each entry and stops cron, both in the same minute, so that no\n"
         "entry runs twice or is skipped. From then on, the worker applies every crontab change.\n\n"
-        "A host that is not set up first becomes a single server, which listens only on loopback\n"
-        "and mails failures and alarms to root. The command needs no token.",
+        "If the host has not been set up, it becomes a single server, which listens only on\n"
+        "loopback and mails failures and alarms to root. The command needs no token.",
     .examples =
         "  sudo chronos cron enable --dry-run\n  sudo chronos cron enable\n"
         "  sudo chronos cron enable --yes",

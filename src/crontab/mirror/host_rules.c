@@ -146,7 +146,7 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_cron_acknowledge = {
     .name = "acknowledge",
-    .summary = "clear the alarm that an upgrade has changed which crontab entries run, or when",
+    .summary = "clear the alarm that lists how an upgrade has changed this host's entries",
     .examples = "  sudo chronos cron status\n  sudo chronos cron acknowledge",
     ARG_OPTIONS(options, struct cron_values),
     .run = run_acknowledge,

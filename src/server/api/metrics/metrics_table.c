@@ -104,7 +104,7 @@ const struct metric metrics_table[] = {
     {"chronos_schedules", "state", "gauge", METRIC_LEADER,
      "Schedules that are active or individually paused."},
     {"chronos_paused", "what", "gauge", METRIC_LEADER,
-     "1 while all schedules (schedules) or all work in the cluster (work) is paused."},
+     "1 during a global pause. The label is schedules for all schedules, or work for all work."},
     {"chronos_schedules_unwell", "", "gauge", METRIC_LEADER,
      "Unhealthy schedules, which \"chronos check\" reports: those that are failing or late, have "
      "an alarm, have missed ticks, or have had no success for several ticks."},
@@ -133,7 +133,7 @@ const struct metric metrics_table[] = {
      "Slots that are in use (busy), and unused slots of live workers (free)."},
     {"chronos_unforwarded_attempts", "state", "gauge", METRIC_LEADER,
      "Finished attempts whose output has not been forwarded yet (waiting), or was deleted first "
-     "(lost). Each worker counts its losses from its start."},
+     "(lost). A restart of a worker resets its count of losses."},
     {"chronos_nodes", "state", "gauge", METRIC_LEADER,
      "Members that the leader can reach (up) or cannot reach (down)."},
     {"chronos_health", "", "gauge", METRIC_LEADER,
