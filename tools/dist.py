@@ -55,6 +55,7 @@ class Release:
     sysroot: pathlib.Path
     epoch: int
     xz_level: int
+    is_trial: bool  # True unless `make dist` made the build.
 
     def fill(self, name: str, prefix: str = "/usr", **more: str) -> str:
         """Returns a file of packaging/, with lifecycle.sh in place of its inclusion, and its @NAMES@ replaced."""
@@ -247,7 +248,8 @@ def examine(build: pathlib.Path, out: pathlib.Path, version: str | None, xz_leve
     cache = dict(re.findall(r"^(\w+):\w+=(.*)$", (build / "CMakeCache.txt").read_text(encoding="utf-8"), re.M))
     arch, machine = ARCHITECTURES[re.findall(r"Machine:.* (\S+)", elf)[0]]
     return Release(build, out, version or cache["CMAKE_PROJECT_VERSION"], arch, machine, glibc,
-                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), source_archive.epoch(), xz_level)
+                   pathlib.Path(cache.get("CHRONOS_SYSROOT", "/")), source_archive.epoch(), xz_level,
+                   is_trial=cache.get("CHRONOS_FIXED_PATHS") != "ON")
 
 
 def parse_with_parts(parser: argparse.ArgumentParser) -> argparse.Namespace:
@@ -272,6 +274,10 @@ def main() -> None:
     os.umask(0o022)
     release.out.mkdir(parents=True, exist_ok=True)
     (release.out / SIGNATURE).unlink(missing_ok=True)  # It would not match the new checksums.
+    if release.is_trial:
+        # `make dist` keeps and signs the files beside a matching source archive, and these are not built from it.
+        for archive in release.out.glob("chronos-*-source.tar.gz"):
+            archive.unlink()
     for part in args.parts or PARTS:
         with tempfile.TemporaryDirectory() as work:
             print(*PARTS[part](release, pathlib.Path(work)), sep="\n", flush=True)

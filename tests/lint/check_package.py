@@ -97,7 +97,12 @@ def check_sdks(dist: pathlib.Path, version: str) -> Iterator[str]:
 
 def check(build: pathlib.Path, work: pathlib.Path) -> Iterator[str]:
     dist = work / "dist"
+    source = dist / "chronos-0.0.1-source.tar.gz"
+    dist.mkdir()
+    source.touch()
     output("tools/dist.py", "--build", build, "--out", dist, "--xz-level", 1)
+    if source.exists():
+        yield "a trial leaves the source archive in place, so `make dist` would sign the files of the trial"
     if output("sha256sum", "--check", "SHA256SUMS", cwd=dist).count(": OK") != len(list(dist.iterdir())) - 1:
         yield "SHA256SUMS omits a file"
     version = re.findall(r"^project\(chronos VERSION ([\d.]+)", (ROOT / "CMakeLists.txt").read_text("utf-8"), re.M)[0]
