@@ -10,8 +10,9 @@ import notices
 # The other Debian packages whose versions can affect the bytes of the downloads, as patterns of dpkg-query.
 COMPILERS = ("gcc-[0-9][0-9]", "binutils")
 TOOLS = ("cmake", "dpkg", "gzip", "libcurl4-openssl-dev", "liblzma5", "libpam0g-dev", "libssl-dev", "linux-libc-dev",
-         "nodejs", "npm", "protobuf-c-compiler", "protobuf-compiler", "python3", "python3-setuptools",
-         "python3-wheel", "rpm", "tar")
+         "protobuf-c-compiler", "protobuf-compiler", "python3", "python3-setuptools", "python3-wheel", "rpm", "tar")
+# The build takes these programs from PATH, so they need not come from a Debian package.
+PROGRAMS = ("node", "npm")
 
 
 def package_url(library: notices.Library) -> str:
@@ -26,13 +27,15 @@ def package_url(library: notices.Library) -> str:
 
 
 def build_tools(cross_target: str) -> list[dict[str, str]]:
-    """Returns the installed packages of COMPILERS and TOOLS."""
+    """Returns the installed packages of COMPILERS and TOOLS, and the PROGRAMS."""
     compilers = [f"{name}-{cross_target}" if cross_target else name for name in COMPILERS]
     found = subprocess.run(["dpkg-query", "--show", "--showformat", "${db:Status-Status} ${Package} ${Version}\n",
                             *compilers, *TOOLS], capture_output=True, text=True, check=False)
-    rows = sorted({tuple(line.split()) for line in found.stdout.splitlines() if line.startswith("installed ")})
+    rows = {tuple(line.split()[1:]) for line in found.stdout.splitlines() if line.startswith("installed ")}
+    rows |= {(name, subprocess.check_output([name, "--version"], text=True).strip().removeprefix("v"))
+             for name in PROGRAMS}
     return [{"type": "library" if "lib" in name else "application", "name": name, "version": version}
-            for _, name, version in rows]
+            for name, version in sorted(rows)]
 
 
 def document(libraries: list[notices.Library], version: str, arch: str, machine: str, epoch: int) -> str:

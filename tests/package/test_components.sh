@@ -35,6 +35,6 @@ assert not unknown, f"packaging/bundled.txt: not SPDX identifiers: {unknown}"
 rows = re.findall(r"^(\S+) +(\S+) +(?:Debian|npm): ", pathlib.Path("notices/BUNDLED.txt").read_text("utf-8"), re.M)
 assert rows and rows == [(x["name"], x["version"]) for x in bom["components"]], rows
 tools = [x["name"] for x in bom["formulation"][0]["components"]]
-assert "binutils" in tools and any(name.startswith("gcc-") for name in tools), tools
+assert {"binutils", "node", "npm"} <= set(tools) and any(name.startswith("gcc-") for name in tools), tools
 print(f"ok: {len(rows)} components and {len(tools)} tools")
 PYTHON
