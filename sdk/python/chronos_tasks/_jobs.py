@@ -101,9 +101,8 @@ class Retry:
     delay: Duration = 10
     factor: float = 2
     max_delay: Duration | None = None
-    if TYPE_CHECKING:
-        jitter: float | None = None
-    else:  # It is not a field, because programs for earlier releases unpack the four values of astuple().
+    jitter: float | None = None
+    if not TYPE_CHECKING:  # It is not a field, because existing programs unpack the four values of astuple().
         jitter: InitVar[float | None] = None
 
         def __post_init__(self, jitter):
