@@ -380,7 +380,7 @@ class Calls:
             why = yield from self._send("POST", "/v1/Explain", to_json({"job_id": job_id}), limit=limit)
         except ApiError:
             return "", ""
-        return ": " + " ".join([why["headline"], *why["details"]]), why.get("situation", "")
+        return ": " + ". ".join([why["headline"], *why["details"]]), why.get("situation", "")
 
     def input_tasks(self, job_id: str, run_id: str, keys: Container[str]) -> Call[dict[str, str]]:
         """Returns the task that produced each of a job's inputs. That of a step with for_each has the suffix "[]"."""

@@ -307,6 +307,7 @@ def test_advice(c, w):
     c.check("a timeout names its option", "the option `timeout`" in str(error) and
             "time limit was 100ms" in w.cluster.must("why", error.job.id), error)
     error = raises(sdk.WaitTimeout, w.submit("send_invoce", queue="advice").result, 0.05)
+    c.check("the timeout of a wait separates the facts of its explanation", ". " in str(error), error)
     c.check("the timeout of a wait names a similar task", poll_for(lambda: "a worker has the task send_invoice" in str(
         raises(sdk.WaitTimeout, w.client.job(str(error).split()[1]).result, 0.05)), WAIT_S), error)
     stop(worker)
