@@ -9,6 +9,7 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (0, "kept", ids)                     the programs that are background work
                        (0, "lingering", True or False)      the child starts or stops waiting for background work
                        (0, "oversized", None)               the child waits although it has reached its memory limit
+                       (number, "started", None)            the event loop has started a call of on_success
                        (number, "progress", (milli, text))
                        (number, "log", bytes)
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
@@ -449,6 +450,7 @@ class _AsyncProcess(_Process):
         try:
             if "result" in assignment:
                 ending = assignment["result"]
+                self.send(number, "started", None)
                 await call_success_hooks_async(task, assignment["result"], context)
             else:
                 ending = await execute_async(task, context)

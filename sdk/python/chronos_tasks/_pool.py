@@ -210,7 +210,9 @@ class Child:
         numbers = self.pool.next_numbers(len(attempts))
         self._output += _child.frame(numbers[0], "run", [attempt.assignment for attempt in attempts])
         for number, attempt in zip(numbers, attempts):
-            if self.pool.is_async or not self.attempts:
+            if self.pool.is_async and "result" in attempt.assignment:
+                attempt.started = math.inf  # The process reports the start, which a blocking handler can delay.
+            elif self.pool.is_async or not self.attempts:
                 attempt.started = now
             attempt.number, attempt.child = number, self
             self.attempts[number] = attempt
@@ -321,6 +323,18 @@ class Child:
             self.lingering, self.deadline = None, time.monotonic() + EXIT_TIMEOUT
             self.pool.changed()
 
+    def end_overdue(self, attempt: Attempt, now: float) -> None:
+        """Kills the process because the attempt has ignored a request to stop.
+
+        A call of on_success must not make jobs run again. If jobs share its process, the kill follows their end.
+        """
+        if self.pool.is_async and "result" in attempt.assignment and any(
+                "result" not in other.assignment for other in self.attempts.values()):
+            attempt.kill_at = now + attempt.assignment["kill_grace_ms"] / 1000
+            self.retire("has an on_success function that does not stop")
+        else:
+            self.kill()
+
     def kill(self) -> None:
         """Kills the process and the processes that its handlers started, except detached background work."""
         if not self.killed:
@@ -403,6 +417,8 @@ class Child:
             elif subject := self.attempts.get(number):
                 if kind == "log":
                     subject.add_log(body)
+                elif kind == "started":
+                    subject.started = now
                 elif kind == "progress":
                     subject.progress = body
                 elif kind == "failed":

@@ -550,7 +550,7 @@ class Session:
 
     def _check_limits(self, attempt: Attempt, now: float) -> None:
         if attempt.child and now >= attempt.kill_at:
-            attempt.child.kill()
+            attempt.child.end_overdue(attempt, now)
             return
         limit, lost_after = (attempt.assignment.get(name, 0) / 1000 for name in ("run_timeout_ms", "lost_after_ms"))
         silence = lease_time() - self._confirmed

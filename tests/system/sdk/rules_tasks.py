@@ -1,6 +1,7 @@
 """The Python worker of test_worker_rules.py. typescript/rules.mjs is its counterpart for TypeScript."""
 import asyncio
 import concurrent.futures
+import contextlib
 import os
 import pathlib
 import subprocess
@@ -8,10 +9,13 @@ import threading
 import time
 from os import posix_spawnp
 
-from chronos_tasks import App, Final, context, shared
+from chronos_tasks import App, Final, _worker, context, shared
 
 app = App()
 cache, pools, lookups, futures, programs = [], [], [], [], []
+turns = {}
+if "SUCCESS_MS" in os.environ:
+    _worker.SUCCESS_LIMITS["run_timeout_ms"] = int(os.environ["SUCCESS_MS"])
 
 
 def note(*words):
@@ -36,6 +40,46 @@ app.on_failure(lambda _, attempt: note("on_failure", attempt.job_id))
 @app.task(on_success=report)
 def echo(value):
     return value
+
+
+async def await_turn(name):
+    turns[name] = asyncio.Event()
+    note("waiting", context().job_id)
+    await turns[name].wait()
+
+
+async def overrun(*_):
+    turns["complete"].set()
+    while True:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(3600)
+
+
+@app.task(on_success=overrun)
+async def complete_first():
+    """Has an on_success function that lets complete_second() return, and then ignores its time limit."""
+
+
+async def report_async(_, attempt):
+    note("reported", attempt.job_id)
+
+
+@app.task(on_success=report_async)
+async def complete_second():
+    """Makes block_loop() block the event loop before the on_success function of this job can start."""
+    await await_turn("complete")
+    turns["block"].set()
+
+
+@app.task
+async def block_loop():
+    if context().attempt == 1:
+        await await_turn("block")
+    while not os.path.exists("gate"):
+        time.sleep(0.02)
+    while "reported" not in pathlib.Path("ledger").read_text(encoding="ascii"):
+        await asyncio.sleep(0.02)
+    return os.getpid()
 
 
 class SlowFinalizer:

@@ -10,6 +10,7 @@ import pathlib
 import re
 import signal
 import sys
+import time
 
 from tests.system.lib import checks, node_sdk, processes
 from tests.system.lib.checks import poll_for, wait_for
@@ -26,7 +27,7 @@ WAIT_S = 25
 class Worker:
     """A worker with a queue and a directory of its own. `kind` is "python", "typescript" or "isolated"."""
 
-    def __init__(self, kind, *arguments, drain_s=3600):
+    def __init__(self, kind, *arguments, drain_s=3600, **variables):
         self.directory = pathlib.Path(temporary_directory())
         self.queue = self.directory.name
         (self.directory / "ledger").touch()
@@ -36,7 +37,7 @@ class Worker:
                     "--drain-timeout", str(drain_s), *arguments] if kind == "python" else
                    ["node", HERE / "typescript/rules.mjs", node_sdk.SDK / "dist/index.mjs", json.dumps(options)])
         env = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'sdk/python'}:{HERE}",
-               "CHRONOS_ADDRESS": cluster.addresses}
+               "CHRONOS_ADDRESS": cluster.addresses, **variables}
         with open(self.directory / "log", "wb") as log:
             self.process = processes.start(command, env=env, cwd=self.directory, stdout=log, stderr=log)
 
@@ -108,6 +109,24 @@ def test_faulty_on_success(c):
                 ([job.id for job in jobs], {"completed"}, []))
         c.check(f"{kind}: the log names the fault", "on_success function failed" in worker.log()
                 or "onSuccess failed" in worker.log(), worker.log())
+
+
+def test_slow_on_success(c):
+    worker = Worker("python", SUCCESS_MS="200")
+    job, second = worker.started("block_loop"), worker.started("complete_second")
+    first = worker.submit("complete_first")
+    finished(second)
+    wait_for(lambda: "on_success function" in worker.log(), WAIT_S)
+    time.sleep(1.5)  # The time limit and the grace period of the second call would pass.
+    (worker.directory / "gate").touch()
+    c.require("the time limit of on_success starts with the function",
+              poll_for(lambda: worker.noted("reported") == [second.id], WAIT_S), worker.log())
+    info = finished(job)
+    c.equal("an on_success function that overruns does not end another job", (info.state, info.attempt),
+            ("completed", 1))
+    c.check("its process is killed after that job, with a warning", poll_for(
+        lambda: is_killed(info.result) and f"functions of job {first.id} did not finish" in worker.log(), WAIT_S))
+    worker.stop()
 
 
 def test_late_program(c):
@@ -314,4 +333,4 @@ if __name__ == "__main__":
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
                test_neighbours_of_a_stop, test_own_cancellation, test_last_attempt, test_program_of_a_failure,
                test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options,
-               test_stop_in_finalizer)
+               test_stop_in_finalizer, test_slow_on_success)
