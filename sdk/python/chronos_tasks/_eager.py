@@ -5,6 +5,7 @@ If it notices an outcome that a cluster would not have, because no time passes, 
 """
 from __future__ import annotations
 
+import asyncio
 import base64
 import contextlib
 import functools
@@ -53,6 +54,11 @@ def _state(job: Job) -> str:
 
 def _is_finished(job: Job) -> bool:
     return _state(job) not in ("pending", "running")
+
+
+def _cancels(task: asyncio.Task[Any] | None) -> int | None:
+    """Returns the number of requests to cancel the task, or None before Python 3.11."""
+    return int(cancelling()) if (cancelling := getattr(task, "cancelling", None)) else None
 
 
 def _now_ms() -> int:
@@ -313,8 +319,11 @@ class Runner(Recorder):
             try:
                 yield call
                 return
-            except (Exception, SystemExit) as error:
+            except (Exception, SystemExit, asyncio.CancelledError) as error:
                 context = call[1]
+                if isinstance(error, asyncio.CancelledError) and context.is_async and _cancels(
+                        asyncio.current_task()) != 0:
+                    raise  # The submitting task may have been cancelled.
                 ending = raised(error, context._is_final)
                 is_failure = ending["outcome"] == "ATTEMPT_OUTCOME_FAILED"
                 job["failures"] += is_failure and job["spec"].get("retry") is not None
@@ -358,7 +367,7 @@ class Runner(Recorder):
 
     def _run(self, job: Job) -> None:
         if self._is_async(job):
-            self._app._hooks.run_coroutine(functools.partial(self._run_async, job))
+            self._app._hooks.run_coroutine(functools.partial(self._run_in_loop, job))
             return
         caller = current.get(None)
         with self._attempt(job) as (task, context):
@@ -366,6 +375,13 @@ class Runner(Recorder):
                 result = execute(task, context)
             _finish(job, "completed", result=json.loads(result))
             call_success_hooks(task, result, context)
+
+    async def _run_in_loop(self, job: Job) -> None:
+        """Runs an async job for a synchronous submit. An event loop that has no other task ends with the job."""
+        before = asyncio.all_tasks()
+        await self._run_async(job)
+        if len(before) == 1 and _state(job) == "completed" and not all(map(_cancels, asyncio.all_tasks() - before)):
+            self._differs(f"the asyncio tasks that job {job['id']} left running end with its synchronous submit")
 
     async def _run_async(self, job: Job) -> None:
         if not self._is_async(job):

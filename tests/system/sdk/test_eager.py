@@ -6,6 +6,7 @@ be the same, apart from the ids of jobs and the wording of errors. The table sta
 scenario cannot pass by failing in the same way twice. SCENARIO=TEXT selects scenarios by their titles.
 """
 
+import asyncio
 import json
 import os
 import pathlib
@@ -17,6 +18,10 @@ import sys
 from tests.system.lib import checks, node_sdk, processes
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 from tests.system.sdk.eager.scenarios import SCENARIOS
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+
+from chronos_tasks import App, testing  # noqa: E402
 
 DRIVERS = ROOT / "tests/system/sdk/eager"
 SELECTED = [scenario for scenario in SCENARIOS if os.environ.get("SCENARIO", "") in scenario["title"]]
@@ -103,6 +108,47 @@ def test_python(c):
     compare(c, "python", command, [*command, "worker"])
 
 
+def test_asyncio(c):
+    """The table has only synchronous handlers."""
+    app, failures, tasks = App(), [], []
+
+    @app.task(retry=2, on_failure=lambda error, _: failures.append(type(error)))
+    async def cancel_own_task():
+        task = asyncio.create_task(asyncio.sleep(3600))
+        task.cancel()
+        await task
+
+    @app.task(retry=2)
+    async def cancel_caller():
+        tasks[0].cancel()
+        await asyncio.sleep(3600)
+
+    @app.task
+    async def leave_task(is_cancelled):
+        tasks.append(asyncio.create_task(asyncio.sleep(3600)))
+        if is_cancelled:
+            tasks[-1].cancel()
+
+    async def submit_and_be_cancelled():
+        tasks.append(asyncio.create_task(app.async_client.submit(cancel_caller.request())))
+        await asyncio.wait(tasks)
+
+    with testing.eager(app, exact=True):
+        info = cancel_own_task.submit().info()
+        asyncio.run(submit_and_be_cancelled())
+        leave_task.submit(True)
+    c.equal("a handler's own CancelledError is its failure", (info.state, info.attempt, failures),
+            ("failed", 3, [asyncio.CancelledError]))
+    c.check("the cancellation of the submitting task propagates", tasks[0].cancelled())
+    message = ""
+    try:
+        with testing.eager(app, exact=True):
+            leave_task.submit(False)
+    except RuntimeError as error:
+        message = str(error)
+    c.check("a task that ends with a synchronous submit is a difference", "left running" in message, message)
+
+
 def test_typescript(c):
     node_sdk.build()
     (directory / "node_modules").mkdir()
@@ -111,4 +157,4 @@ def test_typescript(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_python, test_typescript)
+    checks.run(test_python, test_asyncio, test_typescript)
