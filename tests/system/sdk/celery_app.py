@@ -76,6 +76,14 @@ def flaky(self):
     return self.request.retries
 
 
+@app.task(name="patient", bind=True)
+def patient(self, key):
+    hold(key)
+    if not self.request.retries:
+        raise self.retry(countdown=0)
+    return key
+
+
 @app.task(name="soft", soft_time_limit=1)
 def soft():
     time.sleep(600)
@@ -98,6 +106,7 @@ def fail_connection(error):
 
 
 interrupting = app.task(name="interrupting")(hold)
+stalling = app.task(name="stalling", acks_late=True)(hold)
 
 
 @signals.task_received.connect
@@ -111,6 +120,17 @@ def interrupt(sender, request, **_):
             sender.hub.call_soon(fail_connection, sender.connection_errors[0])
 
     if request.name == "interrupting" and not request.delivery_info["redelivered"]:
+        request.execute_using_pool = execute
+
+
+@signals.task_received.connect
+def stall(request, **_):
+    """Makes the task `stalling` block the worker's loop once, before the pool has sent it to a process."""
+    def execute(pool, original=request.execute_using_pool):
+        original(pool)
+        hold("stall")
+
+    if request.name == "stalling" and not request.delivery_info["redelivered"]:
         request.execute_using_pool = execute
 
 

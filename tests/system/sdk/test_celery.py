@@ -8,6 +8,7 @@ import datetime
 import os
 import random
 import time
+import unittest.mock
 
 import celery
 import kombu
@@ -127,8 +128,61 @@ def test_queue_operations(c, w):
     error = raised(lambda: w.tasks.add.apply_async((1, 1), queue="small"))
     c.equal("a full queue raises", getattr(error, "reason", error), "queue-full")
     c.equal("the waiting task is demand", w.client.demand("small"), 1)
+    w.cluster.must("queue", "pause", "celery.pidbox")  # No worker must have the deferred job during the purge.
+    deferred = (w.tasks.add.s(1, 1) | w.tasks.add.s(1).set(queue="small")).delay()
+    w.job(deferred.parent)
     w.app.control.purge()
-    c.equal("purge removes it", w.job(waiting).state, "cancelled")
+    c.equal("purge removes it and a deferred task", [w.jobs(r)[0].state for r in (waiting, deferred)],
+            ["cancelled"] * 2)
+    w.cluster.must("queue", "resume", "celery.pidbox")
+
+
+def test_full_queue(c, w):
+    t = w.tasks
+    results = t.patient.delay("full"), (t.early.s("full") | celery.group(t.size.s() for _ in range(3))).delay()
+    w.await_start("full", times=2)
+    filler = t.add.apply_async((1, 1), countdown=86400)
+    w.cluster.must("queue", "set", "celery", "--max-pending", "1")
+    w.open("full")
+    c.equal("a task whose queue is full can retry and continue its chain",
+            [w.job(results[1].parent).state, checks.wait_for(lambda: w.jobs(results[0])[1:], SECONDS)[0].task],
+            ["completed", "chronos:celery-deferred"])
+    c.equal("the limit holds", w.call("GetQueue", name="celery")["queue"]["pending"], 1)
+    filler.revoke()
+    c.equal("the deferred tasks run when it has capacity", list(map(value, [results[0], *results[1].results])),
+            ["full", 4, 4, 4])
+    c.equal("and the retry has started once", len(w.ledger("start", "full")), 3)
+    w.job(filler, "cancelled")
+    w.cluster.must("queue", "set", "celery", "--max-pending", "none")
+    revoked, _ = (t.add.apply_async((1, 1), countdown=86400) for _ in range(2))
+    w.cluster.must("queue", "set", "celery", "--max-pending", "1")
+    revoked.revoke()
+    c.equal("a revocation is deferred too", w.jobs(revoked)[-1].task, "chronos:celery-deferred")
+    w.cluster.must("queue", "set", "celery", "--max-pending", "none")
+    value(revoked)
+    c.equal("and then takes effect", (revoked.state, w.job(revoked, "cancelled").task), ("REVOKED", "add"))
+    w.app.control.purge()
+
+
+def test_revoke_race(c, w):
+    result = w.tasks.add.apply_async((1, 1), queue="race")
+    with w.app.connection_for_write() as connection:
+        broker = connection.transport.broker
+
+    def pending(method, *args, original=broker.pending, **filters):
+        if method == "CancelJobs":  # A worker receives the job and releases it, just before the cancellation.
+            poll = {"tasks": ["add"], "queues": ["race"], "slots": 1}
+            while not (response := broker.call("PollTasks", **poll))["assignments"]:
+                poll["cursor"] = response["cursor"]
+            report = {"attempt": response["assignments"][0]["attempt"], "outcome": "ATTEMPT_OUTCOME_RELEASED"}
+            broker.call("PollTasks", **{**poll, "cursor": response["cursor"]}, reports=[report], leaving=True)
+            w.job(result, "pending")
+        return original(method, *args, **filters)
+
+    with unittest.mock.patch.object(broker, "pending", pending):
+        result.revoke()
+    c.equal("a job that is released during revoke() is replaced by its revocation",
+            [job.state for job in w.jobs(result)], ["cancelled", "pending"])
 
 
 def test_warm_shutdown(c, w):
@@ -180,6 +234,7 @@ def test_token(c, w):
     w.start("allowed", "-P", "solo", APP_BROKER=worker)
     app = celery.Celery(broker=sender, backend=w.app.conf.result_backend, set_as_current=False)
     c.equal("one token runs a task and submits its retries", value(app.send_task("flaky")), 2)
+    c.equal("it can purge its queue", app.control.purge(), 0)
     inspect = app.control.inspect(timeout=SECONDS)
     replies = checks.wait_for(inspect.stats, SECONDS, 0.2), inspect.conf(), inspect.report()
     c.check("the replies to inspect do not contain the token", all(replies) and "chr_" not in str(replies), replies)
@@ -219,6 +274,6 @@ if __name__ == "__main__":
     # With these times, a stall of the machine cannot make the cluster lose a worker.
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
-                            test_eta_and_revoke, test_queue_operations, test_consumer_restart, test_warm_shutdown,
-                            test_unsupported_settings, test_token),
+                            test_eta_and_revoke, test_queue_operations, test_full_queue, test_revoke_race,
+                            test_consumer_restart, test_warm_shutdown, test_unsupported_settings, test_token),
                test_killed_worker, on_failure=world.print_logs)

@@ -124,6 +124,25 @@ def test_cut_off_worker(c, w):
     stop_worker(worker)
 
 
+def test_stalled_loop(c, w):
+    worker = start_worker(w, "-c", "1", "-Q", "stalled")
+    w.open("before"), w.open("after"), w.open("stalled")
+    w.tasks.early.apply_async(("before",), queue="stalled")
+    pid = w.await_start("before")
+    result = w.tasks.stalling.apply_async(("stalled",), queue="stalled")
+    w.await_start("stall")
+    cut_off(worker.group)
+    other = start_worker(w, "-P", "solo", "-Q", "stalled")
+    value(result)
+    stop_worker(other)
+    cut_off()
+    w.open("stall")
+    w.tasks.early.apply_async(("after",), queue="stalled")
+    c.equal("a task that has moved is not sent to the pool's process, which runs the next task",
+            (w.await_start("after"), w.ledger("start", "stalled")), (pid, [other.pid]))
+    stop_worker(worker)
+
+
 def test_stubborn_task(c, w):
     worker = start_worker(w, "-c", "1", "-Q", "stubborn")
     result = w.tasks.stubborn.apply_async(("stubborn",), queue="stubborn")
@@ -309,6 +328,6 @@ if __name__ == "__main__":
         checks.restart_in_namespaces("--net")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     world = new_world()
-    checks.run(*checks.bind(world, test_routing_and_beat, test_cut_off_worker, test_stubborn_task, test_cold_shutdown,
-                            test_gevent, test_recycled_processes, test_ledger),
+    checks.run(*checks.bind(world, test_routing_and_beat, test_cut_off_worker, test_stalled_loop, test_stubborn_task,
+                            test_cold_shutdown, test_gevent, test_recycled_processes, test_ledger),
                on_failure=world.print_logs)

@@ -4,6 +4,7 @@ Only this subpackage imports Celery. Exchanges and bindings exist only in the se
 """
 from __future__ import annotations
 
+import functools
 import math
 import re
 import select
@@ -20,7 +21,7 @@ from kombu.transport import virtual
 
 from .._calls import WarnOnce, _new_key
 from .._errors import ApiError, ChronosError
-from . import _control, _worker
+from . import _control, _deferred, _worker
 from ._broker import TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
 from ._session import Inbox
 
@@ -48,7 +49,8 @@ class Channel(virtual.Channel):
         if queue.endswith(_control.SUFFIX):
             _control.awaited.pop(queue, None)
             return 0
-        return len(self.connection.broker.pending("CancelJobs", "pending_job_ids", queue=safe_name(queue)))
+        cancel = functools.partial(self.connection.broker.pending, "CancelJobs", "pending_job_ids")
+        return len(cancel(labels={_deferred.QUEUE_LABEL: safe_name(queue)}) + cancel(queue=safe_name(queue)))
 
     # Sending
 
@@ -68,8 +70,11 @@ class Channel(virtual.Channel):
         if not exchange.endswith(_control.SUFFIX):
             if not (is_task and message["headers"].get("id")):
                 raise ImproperlyConfigured("Chronos carries only tasks, and only with task_protocol 2")
+            submit = broker.submit
+            if (app := _worker.sending_app()) and app in self.connection.apps():
+                submit = functools.partial(_deferred.submit, broker, safe_name(app.control.mailbox.exchange.name))
             for queue in self._queues_for(exchange, routing_key):
-                broker.submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
+                submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
         elif not message["headers"].get("ticket"):  # Only a reply has this header.
             _control.broadcast(broker, exchange, message, body)
         elif _worker.current:

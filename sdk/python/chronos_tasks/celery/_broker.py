@@ -21,6 +21,7 @@ from .._jobs import to_json
 Message = dict[str, Any]
 
 ID_LABEL = "celery.id"
+REVOKED_HEADER = "chronos_revoked"  # The worker that receives a message with this header discards it as revoked.
 COMPRESS_BYTES = 8 << 10
 MAX_ATTEMPTS = 100  # A task with acks_late survives this many lost workers.
 PRIORITY_STEP_MS = 24 * 3600 * 1000

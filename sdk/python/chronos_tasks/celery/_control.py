@@ -9,7 +9,8 @@ from typing import Any
 from kombu import serialization
 
 from .._calls import log
-from ._broker import ID_LABEL, MAX_ATTEMPTS, Broker, Message, pack, safe_name, unpack
+from . import _deferred
+from ._broker import ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Message, pack, safe_name, task_spec, unpack
 from ._session import Session
 
 TASK = "chronos:celery-control"
@@ -37,20 +38,21 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
     if command["method"] == "revoke" and not (nodes or command.get("pattern")):
         ids = command["arguments"]["task_id"]
         for task_id in ids if isinstance(ids, (list, tuple)) else [ids]:
-            _revoke_waiting(broker, str(task_id))
+            _revoke_waiting(broker, safe_name(exchange), str(task_id))
 
 
-def _revoke_waiting(broker: Broker, task_id: str) -> None:
+def _revoke_waiting(broker: Broker, control_queue: str, task_id: str) -> None:
     """Replaces each waiting job of a task with one that makes any worker record the task as revoked."""
     labels = {ID_LABEL: safe_name(task_id)}
     # A repeated CancelJobs omits the jobs that its first call has cancelled, so they are listed beforehand.
     for before in broker.pending("ListJobs", "jobs", labels=labels):
         broker.pending("CancelJobs", "pending_job_ids", labels=labels, created_before_ms=before["created_at_ms"] + 1)
         job = broker.call("GetJob", job_id=before["id"])["job"]
-        if job["state"] == "JOB_STATE_CANCELLED" and job["attempt"] == before["attempt"]:
-            task = {**job["spec"]["task"], "input": {**job["spec"]["task"]["input"], "revoked": True}}
-            broker.submit({"task": task, "queue": job["spec"]["queue"], "labels": labels,
-                           "max_attempts": MAX_ATTEMPTS}, f"celery-revoke-{job['id']}-{job['created_at_ms']}")
+        if job["state"] == "JOB_STATE_CANCELLED" and job["cancel_requested"]:  # Otherwise a worker has received it.
+            message = unpack(value := job["spec"]["task"]["input"])
+            message["headers"].update({REVOKED_HEADER: True, "eta": None})
+            _deferred.submit(broker, control_queue, task_spec(broker, value["queue"], message),
+                             f"celery-revoke-{job['id']}-{job['created_at_ms']}")
 
 
 async def cancel_orphans(session: Session, queue: str) -> None:

@@ -102,14 +102,15 @@ class Inbox:
 
 
 class Session:
-    """`receive` and `cancel` are called in Celery's loop. `kill` is called in the session's thread, and must end a
-    started task at once. That thread also calls `upkeep` periodically."""
+    """`cancel` is called in Celery's loop, and the other functions in the session's thread. `kill` must end a started
+    task at once. `upkeep` is called periodically."""
 
     def __init__(self, broker: Broker, name: str, labels: dict[str, str], *, receive: Callable[[Attempt], None],
                  cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None],
                  upkeep: Callable[[], Awaitable[None]]) -> None:
         self.inbox = Inbox()
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
+        self.expects_start = False  # If true, outcomes wait up to TICK to share the commit of the next STARTED.
         self._broker = broker
         self._endpoints = broker.new_endpoints()
         self._transport = AsyncTransport(self._endpoints)
@@ -167,7 +168,13 @@ class Session:
         """Sends a report until it is committed. Celery's loop then calls `done`, with False if the report is stale."""
         report = {"attempt": attempt.assignment["attempt"], "outcome": f"ATTEMPT_OUTCOME_{outcome}", **fields}
         self._reports.append((to_json(report), done))
-        self._call_soon(lambda: self._has_reports.set())
+        if not self.expects_start:
+            self.send_reports()
+
+    def send_reports(self) -> None:
+        self.expects_start = False
+        if self._reports:
+            self._call_soon(lambda: self._has_reports.set())
 
     def leave(self) -> None:
         """Sends the remaining reports and removes the worker from the cluster, unless this is a forked process."""
@@ -232,7 +239,7 @@ class Session:
             new = Attempt(assignment, tag_of(assignment["attempt"]))
             self.held[new.tag] = new
             if assignment["task"] in self._offer["tasks"] and assignment["queue"] in self._offer["queues"]:
-                self.inbox.post(self._receive, new)
+                self._receive(new)
             else:  # The offer has changed in the meantime, and Celery's loop may have stopped.
                 self.end(new, "RELEASED")
         for kill in response["kill"]:
@@ -267,6 +274,7 @@ class Session:
     async def _watch_loop(self) -> None:
         while True:
             await asyncio.sleep(TICK)
+            self.send_reports()
             for attempt in self.attempts():
                 if attempt.kill_at < lease_time():
                     attempt.kill_at = math.inf

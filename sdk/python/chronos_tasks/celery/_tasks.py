@@ -27,7 +27,7 @@ from .._child import lease_time
 from .._handler import OUTPUT_BYTES
 from .._leftovers import kill_descendants
 from .._worker import SLOTS_MAX
-from ._broker import ID_LABEL, Broker, Message, eta_of, safe_name, safe_text, task_name, unpack
+from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name, safe_text, task_name, unpack
 from ._session import Attempt, Session
 
 REQUEUE_DELAY_MS = 100
@@ -79,15 +79,16 @@ class Tasks:
     """The task attempts of one worker. `consumer` is Celery's Consumer."""
 
     def __init__(self, broker: Broker, consumer: Any) -> None:
-        self.session = Session(broker, safe_name(consumer.hostname.replace("@", "."), 48), {},
-                               receive=self._receive, cancel=self._cancel, kill=self._kill, upkeep=self._find_unknown)
+        self.session: Session = Session(broker, safe_name(consumer.hostname.replace("@", "."), 48), {},
+                                        receive=lambda attempt: self.session.inbox.post(self._receive, attempt),
+                                        cancel=self._cancel, kill=self._kill, upkeep=self._find_unknown)
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
         self._consumer = consumer
         self._waiting: collections.deque[Attempt] = collections.deque()
         self._admitted: set[Attempt] = set()  # Each of these has a place in the pool.
         self._delivering: Attempt | None = None
-        self._run_request = consumer.on_task_request
+        self._run_request = consumer.controller._process_task  # _admit() replaces the semaphore that precedes it.
         consumer.on_task_request = self._enqueue
         consumer.update_strategies()  # The strategies have copied the previous function.
         self._unknown: set[str] = set()  # No live worker has registered these tasks.
@@ -134,14 +135,22 @@ class Tasks:
         that is on its way to a process runs. The other tasks return to the cluster, even if their start is recorded.
         """
         for attempt in [attempt for attempt in self._admitted if attempt.started]:
-            job = _pool_job(attempt)
-            if attempt.request._apply_result is None or job in self._prefork.outbound_buffer:
-                if job:
-                    self._prefork.outbound_buffer.remove(job)
-                    job.discard()
+            if attempt.request._apply_result is None or self._recall(attempt):
                 self._release_unstarted(attempt)
-            elif job and (writer := _get_job_writer(job)) in self._prefork._active_writers:
+            elif (job := _pool_job(attempt)) and (writer := _get_job_writer(job)) in self._prefork._active_writers:
                 self._prefork._flush_writer(job._write_to, writer)
+
+    def _recall(self, attempt: Attempt) -> bool:
+        """Takes a task back from the prefork pool, in any thread. Returns False if it has been sent to a process."""
+        if not (self._prefork and (job := _pool_job(attempt))):
+            return False
+        try:
+            self._prefork.outbound_buffer.remove(job)
+        except ValueError:
+            return False
+        job.discard()
+        attempt.request._apply_result = None
+        return True
 
     def leave(self) -> None:
         """Ends the session after Celery has stopped the pool."""
@@ -167,7 +176,7 @@ class Tasks:
             return
         self._delivering = attempt
         try:
-            if attempt.assignment["input"].get("revoked"):
+            if message["headers"].get(REVOKED_HEADER):
                 state.revoked.add(message["headers"]["id"])
             if eta_of(message) > time.time():  # The cluster's clock decides, and an operator can start a job early.
                 message["headers"]["eta"] = None
@@ -214,6 +223,8 @@ class Tasks:
             else:
                 attempt.once = True
                 self.session.report(attempt, "STARTED", functools.partial(self._start, attempt))
+        if self.session.expects_start:
+            self.session.send_reports()
 
     def _start(self, attempt: Attempt, permitted: bool) -> None:
         # The session's thread ends an attempt before it reads this flag, so one of the two threads sees the other.
@@ -227,9 +238,12 @@ class Tasks:
             self._fail(attempt, error, traceback.format_exc())
             self._vacate(attempt)
             raise
+        if attempt.abandoned and self.can_kill:  # The session's thread may have looked for it in the pool too early.
+            self._kill(attempt)
 
     def _vacate(self, attempt: Attempt) -> None:
         self._admitted.discard(attempt)
+        self.session.expects_start |= attempt.once and bool(self._waiting)
         self.session.inbox.post(self._admit)
 
     # Outcomes
@@ -347,7 +361,7 @@ class Tasks:
         if not (request := attempt.request) or attempt.tag not in self.session.held:
             return
         state.revoked.add(request.id)
-        if not attempt.started:
+        if not attempt.started or self._recall(attempt):
             request.revoked()
         elif self.can_kill:
             request.terminate(self._consumer.pool)
@@ -359,6 +373,8 @@ class Tasks:
         if not self.can_kill:
             log.critical("killing the worker, because its pool cannot stop task %s", attempt.request.id)
             _kill_tree(os.getpid())
+        elif self._recall(attempt):
+            self.session.inbox.post(self._release_unstarted, attempt)
         elif job := _pool_job(attempt):
             job.terminate(signal.SIGKILL)  # Otherwise the pool would send an unaccepted task to another process.
             process = getattr(job, "_write_to", None)  # Celery's loop may not have read the process's id yet.

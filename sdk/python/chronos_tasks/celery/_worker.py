@@ -1,18 +1,20 @@
 """Attaches the transport to the Celery worker of this process, and receives that worker's control commands."""
 from __future__ import annotations
 
+import asyncio
 import functools
 from collections.abc import Callable
 from typing import Any
 
 import celery
 from celery import signals
+from celery._state import get_current_worker_task
 from celery.backends.rpc import RPCBackend
 from celery.exceptions import ImproperlyConfigured
 from kombu.utils.compat import detect_environment
 
 from .._calls import log
-from . import _control
+from . import _control, _deferred
 from ._broker import Broker, Message, pack, safe_name
 from ._session import Attempt, Inbox, Session
 from ._tasks import Receiver, Tasks, message_of
@@ -52,15 +54,16 @@ class Worker:
     """The two registrations of a worker. They outlast Kombu's connections, which Celery replaces after errors."""
 
     def __init__(self, broker: Broker, controller: Any) -> None:
-        self._consumer = controller.consumer
+        self._broker, self._consumer = broker, controller.consumer
         self.tasks = Tasks(broker, self._consumer)
         _check(controller, self.tasks.can_kill)
         self._command_queue = safe_name(self._consumer.app.control.mailbox.exchange.name)
         self._commands: Session = Session(
-            broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)}, receive=self._obey,
+            broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)}, receive=self._route,
             cancel=lambda _: None, kill=lambda _: None,
             upkeep=lambda: _control.cancel_orphans(self._commands, self._command_queue))
         self._command_receiver: Receiver | None = None
+        self._commands.offer([_deferred.TASK], [self._command_queue], CONTROL_SLOTS)  # Commands may be disabled.
         self.reply: Message | None = None  # The reply to the command in progress.
         # Handlers of atexit are too late for this, because the one for SIGHUP replaces the process.
         controller.blueprint.on_stopped = functools.partial(self._stopped, controller.blueprint.on_stopped)
@@ -73,7 +76,7 @@ class Worker:
     def subscribe(self, queue: str, receiver: Receiver) -> Inbox:
         """Starts to consume a queue. Returns the inbox that the caller's loop must run."""
         if queue.endswith(_control.SUFFIX):
-            self._commands.offer([_control.TASK], [self._command_queue], CONTROL_SLOTS)
+            self._commands.offer([_control.TASK, _deferred.TASK], [self._command_queue], CONTROL_SLOTS)
             self._command_receiver = receiver
             return self._commands.inbox
         self.tasks.offer(safe_name(queue))
@@ -83,10 +86,16 @@ class Worker:
     def unsubscribe(self, queue: str) -> None:
         if queue.endswith(_control.SUFFIX):
             self._command_receiver = None
-            self._commands.offer([], [], 0)
+            self._commands.offer([_deferred.TASK], [self._command_queue], CONTROL_SLOTS)
         elif self.tasks.receivers.pop(safe_name(queue), None):
             self.tasks.offer()
             self.tasks.release(safe_name(queue))
+
+    def _route(self, attempt: Attempt) -> None:
+        if attempt.assignment["task"] == _deferred.TASK:
+            asyncio.ensure_future(_deferred.move(self._broker, self._commands, attempt))
+        else:
+            self._commands.inbox.post(self._obey, attempt)
 
     def _obey(self, attempt: Attempt) -> None:
         if not (message := message_of(self._commands, attempt)):
@@ -102,6 +111,11 @@ class Worker:
 
 _controller: Any = None
 current: Worker | None = None
+
+
+def sending_app() -> Any:
+    """Returns the worker's application if the caller is a task or a worker, or else None."""
+    return _controller.app if _controller and (current or get_current_worker_task()) else None
 
 
 def attach(broker: Broker) -> Worker:
