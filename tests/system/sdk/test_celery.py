@@ -212,6 +212,8 @@ def test_unsupported_settings(c, w):
     c.check("a broadcast is rejected", isinstance(error, ImproperlyConfigured), error)
     error = raised(lambda: w.app.connection_for_write(w.url() + "&lost=1").connect())
     c.check("so is an unknown option", "invalid option lost=1" in str(error), error)
+    error = raised(lambda: w.app.connection_for_write(w.url().replace("?", "/0?")).connect())
+    c.check("and a database number, without advice on tokens", str(error).endswith("path of broker_url"), error)
     c.check("a worker warns of the options of other brokers",
             "queue_arguments: global_keyprefix;" in (w.directory / "main.log").read_text())
     c.equal("the token is not shown", w.app.connection_for_write(f"{PREFIX}http://:secret@a:1,b:2").as_uri(),

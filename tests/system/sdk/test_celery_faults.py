@@ -14,6 +14,7 @@ import signal
 import subprocess
 import threading
 import time
+import unittest.mock
 
 import kombu
 
@@ -68,6 +69,15 @@ def start_worker(w, *flags):
 def stop_worker(worker):
     worker.terminate()
     worker.wait(SECONDS)
+
+
+def test_wrong_tls_settings(c, w):
+    url = w.url().replace(w.options, "timeout=3")
+    with unittest.mock.patch.dict(os.environ):
+        del os.environ["CHRONOS_TLS_CA"]
+        errors = [raised(w.app.connection_for_write(u).connect) for u in (url, url.replace("https", "http"))]
+    c.check("a private CA that is not configured has its remedy", "set CHRONOS_TLS_CA" in str(errors[0]), errors[0])
+    c.check("so has plain HTTP", "check the scheme" in str(errors[1]), errors[1])
 
 
 def test_routing_and_beat(c, w):
@@ -328,6 +338,7 @@ if __name__ == "__main__":
         checks.restart_in_namespaces("--net")
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     world = new_world()
-    checks.run(*checks.bind(world, test_routing_and_beat, test_cut_off_worker, test_stalled_loop, test_stubborn_task,
-                            test_cold_shutdown, test_gevent, test_recycled_processes, test_ledger),
+    checks.run(*checks.bind(world, test_wrong_tls_settings, test_routing_and_beat, test_cut_off_worker,
+                            test_stalled_loop, test_stubborn_task, test_cold_shutdown, test_gevent,
+                            test_recycled_processes, test_ledger),
                on_failure=world.print_logs)

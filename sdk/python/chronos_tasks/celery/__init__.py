@@ -154,8 +154,10 @@ class Transport(virtual.Transport):
         try:
             self.broker.call("ListQueues", page_size=1)
         except ApiError as error:
-            raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; Celery needs a token with "
-                                       "--role submitter, and its workers also need --allow work") from None
+            advice = "check the scheme and path of broker_url"
+            if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
+                advice = "Celery needs a token with --role submitter, and its workers also need --allow work"
+            raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; {advice}") from None
         return super().establish_connection()
 
     def watch(self, inbox: Inbox) -> None:

@@ -61,7 +61,8 @@ class Broker:
         try:
             return self._client._run(self._client._calls._send("POST", path, to_json(request), wait_ms / 1000))
         except Unavailable as error:
-            raise Disconnected(error.message) from None
+            advice = "; if the CA is private, set CHRONOS_TLS_CA" * ("CERTIFICATE_VERIFY_FAILED" in error.message)
+            raise Disconnected(error.message + advice) from None
 
     def submit(self, spec: dict[str, Any], key: str = "") -> str:
         """Submits a job with an optional idempotency key, and returns its id. Raises ApiError or Disconnected."""
