@@ -338,6 +338,8 @@ static void call(struct sim_poller *p, const Chronos__V1__PollTasksRequest *m, p
 
     if (!n)
         return;
+    for (size_t i = 0; sim_level(n) < FSM_BROKER_LEVEL && i < m->n_reports; i++)
+        m->reports[i]->unrepeatable = false; /* the node would reject it */
     if (poll_start(n->replica, m, &o, ret, &why) != 0)
         sim_fail(w, "node %u rejects a poll of worker %s: %s", n->slot + 1, p->id, why.s);
     sim_node_turn(n);

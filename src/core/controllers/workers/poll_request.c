@@ -14,6 +14,8 @@
 #define XXH_INLINE_ALL
 #include <xxhash.h>
 
+#define OUTCOME(name) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##name
+
 /* ---- the worker's description ---------------------------------------------------------------- */
 
 static uint64_t hash_text(const char *text, uint64_t seed) {
@@ -102,17 +104,15 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
         const Chronos__V1__AttemptReport *r = m->reports[i];
         const char *problem = report_problem(r);
 
-        if (!problem && r->outcome > CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED)
+        if (!problem && r->outcome > OUTCOME(STARTED))
             problem = "outcome: is unknown";
-        if (r->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED &&
-            level < FSM_BROKER_LEVEL)
+        if (level < FSM_BROKER_LEVEL && (r->outcome == OUTCOME(STARTED) || r->unrepeatable))
             return ERR_VERSION; /* this node may only lag, so the worker must try again */
         if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
             r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";
-        if (!problem)
-            continue;
-        return errtext_fail(reterr, WORKER_WORK_INVALID, "reports[%zu].%s", i, problem);
+        if (problem)
+            return errtext_fail(reterr, WORKER_WORK_INVALID, "reports[%zu].%s", i, problem);
     }
     return 0;
 }
@@ -237,9 +237,9 @@ int poll_propose_not_started(struct poll *p, Chronos__V1__AttemptRef *attempt, c
     int rc;
 
     report.attempt = attempt;
-    report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
+    report.outcome = OUTCOME(RELEASED);
     if (why) {
-        report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
+        report.outcome = OUTCOME(FAILED);
         report.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
         report.message = why;
     }

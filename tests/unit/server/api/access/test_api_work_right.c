@@ -4,9 +4,9 @@
 
 #define TOKEN "{'name': 'app', 'rights': ['EXTRA_RIGHT_WORK'], %s}"
 #define POLL "{'tasks': ['t'], 'queues': ['%s']}"
-#define START                                                                                      \
-    "{'cursor': '%s', 'reports': [{'outcome': 'ATTEMPT_OUTCOME_STARTED', "                         \
-    "'attempt': {'job_id': 'j1', 'attempt': 1, 'fencing_token': 1}}]}"
+#define REPORT                                                                                     \
+    "{'cursor': '%s', 'reports': [{'outcome': 'ATTEMPT_OUTCOME_%s', 'unrepeatable': %s, "          \
+    "'attempt': {'job_id': 'j11', 'attempt': 1, 'fencing_token': 1}}]}"
 
 static struct caller admin_of(struct api_client *c) {
     struct caller anybody = caller_with(c, "");
@@ -54,14 +54,17 @@ static void test_right_needs_level_7(void **state) {
     api_client_free(c);
 }
 
-static void test_start_needs_level_7(void **state) {
+static void test_reports_need_level_7(void **state) {
     struct api_client *c = api_client_new(&(struct world_options){.feature_level_max = 6});
     struct caller anybody = caller_with(c, "");
     const char *cursor = text_at(rpc_do(&anybody, "PollTasks", POLL, "a"), "cursor");
 
     (void) state;
-    assert_int_equal(code_of(rpc_try(&anybody, "ReportTasks", START, cursor)),
+    assert_int_equal(code_of(rpc_try(&anybody, "ReportTasks", REPORT, cursor, "STARTED", "false")),
                      RPC_FAILED_PRECONDITION);
+    assert_int_equal(code_of(rpc_try(&anybody, "ReportTasks", REPORT, cursor, "FAILED", "true")),
+                     RPC_FAILED_PRECONDITION);
+    (void) rpc_do(&anybody, "ReportTasks", REPORT, cursor, "FAILED", "false");
     api_client_free(c);
 }
 
@@ -70,7 +73,7 @@ int main(void) {
         cmocka_unit_test(test_token_polls_and_submits),
         cmocka_unit_test(test_invalid_grants),
         cmocka_unit_test(test_right_needs_level_7),
-        cmocka_unit_test(test_start_needs_level_7),
+        cmocka_unit_test(test_reports_need_level_7),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
