@@ -120,8 +120,9 @@ async function celery([completed, failed]) {
     [`jobs/${waiting}`, 'Cancel', 'control revoke abc'],
     ['jobs?queue=celery', 'Cancel', 'control revoke abc'],
     [`jobs/${completed}`, 'Run again', 'Send the task again'],
+    [`jobs/${failed}`, 'Copy', 'Send the task again'],
   ]) {
-    assert.deepEqual(await offered(path, [label, 'Copy']), [label], path);
+    assert.deepEqual(await offered(path, [label]), [label], path);
     await button(new RegExp(`^${label}$`)).click();
     await see(text(remedy));
     await page.locator('.note .close').last().click();

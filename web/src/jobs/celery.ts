@@ -12,5 +12,8 @@ export function checkCancel(job: Job): void {
     );
 }
 
+export const rejectCopy = (): Promise<void> =>
+  Promise.reject(new Error('A copy would have the same Celery task id. Send the task again from its application.'));
+
 /* Returns true if Celery has already acted on the end of the task, for example by continuing its chain. */
 export const isSettled = (job: Job): boolean => Boolean(celeryId(job)) && job.state !== 'JOB_STATE_FAILED';

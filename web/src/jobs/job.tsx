@@ -4,7 +4,7 @@ import { attemptEndLabels } from '../../generated/labels';
 import { cancel, runAgain, runJobNow, runNow, submit, type OtherValues } from '../ui/acts';
 import { call, may } from '../api/api';
 import { closeBatch, Members, reopenBatch } from './batch';
-import { celeryId } from './celery';
+import { celeryId, rejectCopy } from './celery';
 import { Explanation, situationOf } from '../diagnosis/explanation';
 import { jsonText } from '../api/json';
 import { useLoad } from '../api/load';
@@ -356,6 +356,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
           Run with parameters
         </button>
       )}
+      {celeryId(job) && mayCopy(job.spec) && <Act label="Copy" act={rejectCopy} />}
       {!job.spec.batch && !celeryId(job) && mayCopy(job.spec) && (
         <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>
           Copy
