@@ -443,6 +443,8 @@ class _AsyncProcess(_Process):
                 self._cancelled.add(context)
 
     async def _run(self, number: int, context: Context) -> None:
+        if number not in self._running:  # An eager task factory runs this before _start() has recorded the task.
+            await asyncio.sleep(0)
         token = current.set(context)
         ending: Ending
         out_of_memory = False

@@ -276,6 +276,7 @@ class Leftovers:
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
         self._shared_tasks: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
+        self._is_starting_shared = False  # It is true during the eager first step of such a task.
         self._starting = threading.local()  # Its attribute `process` is true while multiprocessing starts one.
         self._tags: Tags | None = None  # A process that runs one attempt at a time needs none.
         track_threads()
@@ -400,9 +401,17 @@ class Leftovers:
     def track_tasks(self, loop: asyncio.AbstractEventLoop) -> None:
         """Records each unfinished asyncio task, and each subprocess of the loop, in the attempt that creates it."""
         factory: Any = loop.get_task_factory() or (lambda _, work, **options: asyncio.Task(work, loop=loop, **options))
+        # anyio recognizes an eager factory by its code, and then calls its constructor to avoid the eager start.
+        eager = getattr(asyncio, "eager_task_factory", None)
+        if is_eager := eager and getattr(factory, "__code__", None) is eager.__code__:
+            factory = factory.__closure__[0].cell_contents
 
         def create_tracked(*args: Any, **options: Any) -> Any:
-            task = factory(*args, **options)
+            was_sharing, self._is_starting_shared = self._is_starting_shared, _shared.is_sharing.get()
+            try:
+                task = factory(*args, **options)
+            finally:
+                self._is_starting_shared = was_sharing
             if (attempt := current.get(None)) and not _shared.is_sharing.get():
                 attempt._tasks.add(task)
                 self._tasks[task] = attempt
@@ -425,7 +434,8 @@ class Leftovers:
             self._adopt(transport.get_pid())
             return transport, protocol
 
-        loop.set_task_factory(create_tracked)
+        loop.set_task_factory(getattr(asyncio, "create_eager_task_factory")(create_tracked) if is_eager
+                              else create_tracked)
         self._track_task_groups()
         self._tags = Tags() if sys.platform == "linux" else None
         if not isinstance(loop, asyncio.BaseEventLoop):  # A loop such as uvloop does not use subprocess.Popen.
@@ -453,7 +463,8 @@ class Leftovers:
 
     def _group_owner(self, child: asyncio.Task[Any]) -> Context | None:
         """Returns the attempt that needs a new child of a task group. The groups of a shared task serve no attempt."""
-        return None if asyncio.current_task(child.get_loop()) in self._shared_tasks else current.get(None)
+        is_shared = self._is_starting_shared or asyncio.current_task(child.get_loop()) in self._shared_tasks
+        return None if is_shared else current.get(None)
 
     def _end_task(self, task: asyncio.Future[Any]) -> None:
         attempt = self._tasks.pop(task)

@@ -156,6 +156,12 @@ async def follow(library, case):
             await BODIES[case](start)
 
 
+@app.on_process_start
+async def set_task_factory():
+    if os.environ["LOOP"] == "eager tasks":
+        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+
+
 if os.environ["LOOP"] == "uvloop":
     import uvloop
     asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())

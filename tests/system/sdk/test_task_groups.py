@@ -2,8 +2,8 @@
 """Goal: a Python job runs again if its task group hides a cancellation by the worker, but not for one of its own.
 
 Method: one job owns work, and a job for each case of group_tasks.py runs in the same process. The test cancels the
-first job, and counts the attempts of the others. It does so for asyncio and anyio, with each event loop, under the
-system's interpreter and under the one that the test runner installs, or the one in SDK_PYTHON.
+first job, and counts the attempts of the others. It does so for asyncio and anyio, with each kind of event loop, under
+the system's interpreter and under the one that the test runner installs, or the one in SDK_PYTHON.
 """
 import os
 import pathlib
@@ -64,7 +64,7 @@ def test_groups(c):
             if not os.path.exists(python) or processes.run([python, "-c", statement], WAIT_S)[0]:
                 c.skip(f"groups of {library}", f"{python} does not have them")
                 continue
-            for loop in ("default loop", "uvloop") if python == sys.executable else ("default loop",):
+            for loop in ("default loop", "uvloop" if python == sys.executable else "eager tasks"):
                 run_cases(c, python, loop, library)
 
 
