@@ -1,8 +1,8 @@
 foreach(kind raft state storage)
   chronos_test_program(test_${kind}_golden golden/test_${kind}_golden.c DEPS core)
 endforeach()
-target_sources(test_state_golden PRIVATE ${CMAKE_CURRENT_LIST_DIR}/state_level_5.c
-  ${CMAKE_CURRENT_LIST_DIR}/state_level_6.c)
+file(GLOB writers CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/state_*.c ${CMAKE_CURRENT_LIST_DIR}/level_*/*.c)
+target_sources(test_state_golden PRIVATE ${writers})
 target_compile_definitions(test_storage_golden PRIVATE CHRONOS_VERSION="${PROJECT_VERSION}")
 
 file(GLOB scripts CONFIGURE_DEPENDS ${CMAKE_CURRENT_LIST_DIR}/raft/*.txt)
