@@ -66,7 +66,7 @@ static void add_grant(struct list *l, struct slice encoded, int64_t ttl_ms) {
     add_bits(l, "role", 1U << t.role % 32, "viewer submitter operator admin worker");
     add(l, "queues", t.queues);
     add(l, "schedules", t.schedules);
-    add_bits(l, "allow", t.rights, "shell user env run");
+    add_bits(l, "allow", t.rights, "shell user env run work");
     add_bits(l, "kind", t.kinds, "command task http container");
     add_number(l, "ttl_ms", ttl_ms);
 }
