@@ -32,3 +32,4 @@ Chronos__V1__JobSpec shell_spec(void);
  * kind of record and kind of job of that level, as tests/lint/check_golden.py requires. */
 void write_level_5(struct writer *w);
 void write_level_6(struct writer *w);
+void write_level_7(struct writer *w);

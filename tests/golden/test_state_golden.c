@@ -46,6 +46,7 @@ static const char *const answers[] = {
     [FSM_VERSION_MISMATCH] = "version_mismatch",
     [FSM_PARTIAL] = "partial",
     [FSM_QUEUE_CLOSED] = "queue_closed",
+    [FSM_QUEUE_FULL] = "queue_full",
 };
 
 static const char *dir; /* cmocka's tests take no argument of ours */
@@ -81,7 +82,7 @@ static const char *apply(struct fixture *x, bool is_config, struct bytes *b) {
         return "none";
     }
     code = fixture_do(x, b);
-    assert_true((size_t) code < ARRAY_LEN(answers));
+    assert_true((size_t) code < ARRAY_LEN(answers) && answers[code]);
     return answers[code];
 }
 
@@ -601,6 +602,7 @@ static void write_entries(struct writer *w) {
     write_level_4(w);
     write_level_5(w);
     write_level_6(w);
+    write_level_7(w);
 }
 
 static void write_records(struct kv *kv) {

@@ -49,6 +49,11 @@ SCHEDULES = """schedules:
     cron: "@manual"
     job: {like_cron: true, working_dir: /, shell: "grep -q a /dev/null && echo ran"}
 """
+NAMED_SCHEDULES = """source: billing
+schedules:
+  - {name: invoices, cron: "@manual", job: {noop: true}}
+"""
+PAUSES_ROUTE = "queues/billing?period=ACTIVITY_PERIOD_HOUR"
 
 
 def get(w: Cluster, route: str, token: str = "") -> Any:
@@ -98,6 +103,9 @@ def check(c: checks.Checks, w: Cluster, name: str, content: Json) -> None:
     c.equal(f"{name}: the key of a batch request names its jobs", submit_keyed(w), content["keyed"])
     code, _, err = w.cli("job", "retry", content["superseded"], env={"CHRONOS_TOKEN": w.token})
     c.check(f"{name}: a superseded job cannot be retried", code != 0 and "out of date" in err, err)
+    if "unrepeatable" in content:
+        code, _, err = w.cli("job", "retry", content["unrepeatable"], env={"CHRONOS_TOKEN": w.token})
+        c.check(f"{name}: an unrepeatable job cannot be retried", code != 0 and "ruled out" in err, err)
     token_file = pathlib.Path(w.directory, "worker-token")
     token_file.write_text(content["worker_token"], "ascii")
     token_file.chmod(0o600)
@@ -198,6 +206,30 @@ class Writer:
         self.run("job", "close", batch)
         self.wait(callback, rpc.CANCELLED)
 
+    def write_level_7_jobs(self) -> tuple[str, str]:
+        """Returns a token with the right to work, and a job for which its worker has ruled out a retry."""
+        client = self.w.nodes[0].client
+        token = self.run("token", "create", "app", "--role", "submitter", "--queue", "cards", "--allow", "work")
+        self.run("queue", "pause", "billing", "--task", "send", "--until", "2099-01-01", "--reason", "wrong template")
+        self.submit("paused task", "--queue", "billing", "--task", "send")
+        self.run("notify", "rule", "--queue", "cards*", "--to", "none")  # Otherwise the failure would open a rollup.
+        unrepeatable = self.submit("unrepeatable", "--queue", "cards", "--task", "charge")
+        with TaskWorker(self.w.nodes[0].address, ["charge"], token, slots=1, queues=["cards"]) as worker:
+            assignment = worker.take()
+            worker.report([assignment], "STARTED")
+            worker.report([assignment], "FAILED", reason="FAILURE_REASON_ERROR", message="declined", unrepeatable=True)
+        self.wait(unrepeatable, rpc.FAILED)
+        jitter = self.submit("jitter", "--retry", "1", "--retry-delay", "2h", "--retry-max-delay", "2h",
+                             "--retry-jitter", "0.5", "--", "false")
+        checks.wait_for(lambda: (j := client.get(jitter)).attempt == 1 and j.state == rpc.PENDING, 20)
+        return token, unrepeatable
+
+    def task_pauses(self) -> Json:
+        """Returns the stored part of the response to PAUSES_ROUTE. Each node counts the rest of the activity itself."""
+        fields = ("task", "paused", "paused_until_ms", "pause_reason")
+        return {"queue": {"tasks": [{name: task[name] for name in fields}
+                                    for task in get(self.w, PAUSES_ROUTE)["queue"]["tasks"]]}}
+
     def write_waiting(self) -> None:
         """Adds jobs that wait for the rate of their limit key, for an extra retry and for their unique key."""
         client = self.w.nodes[0].client
@@ -225,6 +257,7 @@ class Writer:
 
     def write_schedules(self) -> None:
         self.run("schedule", "apply", "-f", "-", "--source", "team", stdin=SCHEDULES)
+        self.run("schedule", "apply", "-f", "-", stdin=NAMED_SCHEDULES)
         self.run("schedule", "update", "payroll", "--description", "edited")
         self.run("schedule", "trigger", "payroll", "--param", "LEVEL=7")
         self.wait(self.run("schedule", "trigger", "export", "--param", "DAY=b"), rpc.FAILED)
@@ -250,14 +283,17 @@ class Writer:
             out.put(rpc.worker_pb.WorkerMessage(**body))
             return next(getattr(message, response) for message in stream if message.HasField(response))
         try:
-            exchange("welcome", hello={"incarnation": 1, "slots": 1, "level": 6, "tells_gone": True, **hello})
+            exchange("welcome", hello={"incarnation": 1, "slots": 1, "level": 7, "tells_gone": True, **hello})
             yield exchange
         finally:
             out.put(None)
             stream.cancel()
 
     def write_workers(self) -> None:
-        """Adds an ephemeral worker, and a host that reports a run of an @reboot entry, which is never due."""
+        """Adds an ephemeral worker, and a host that reports a drained tick and a run of an @reboot entry.
+
+        Such an entry is never due.
+        """
         with self.session(worker_id="spot", queues=["spot"], ephemeral=True, max_jobs=3, jobs_taken=1):
             pass
         with self.session(worker_id="cron1", abilities="cron") as exchange:
@@ -271,11 +307,14 @@ class Writer:
             run = {"schedule": "entry", "entry": 1, "id": now_s * 1000, "outcome": "CRON_OUTCOME_BOOTED",
                    "tick_s": now_s, "last_tick_s": now_s, "count": 1,
                    "result": {"outcome": "ATTEMPT_OUTCOME_COMPLETED", "finished_at_ms": now_s * 1000 + 1}}
+            drained = {"schedule": "entry", "entry": 1, "id": now_s * 1000 - 1000, "outcome": "CRON_OUTCOME_HELD",
+                       "tick_s": now_s - 1, "last_tick_s": now_s - 1, "count": 1, "drained": True}
             state = {"schedule": "entry", "entry": 1, "by_host": True, "until_s": now_s}
-            ack = exchange("cron_ack", cron_report={"runs": [run], "entries": [state]})
+            ack = exchange("cron_ack", cron_report={"runs": [drained, run], "entries": [state]})
             if not ack.complete or ack.unknown_runs:
                 raise checks.Abort(f"the host's report was not recorded: {ack}")
-            self.run("cluster", "drain", "--worker", "cron1")
+            for command in ("drain", "undrain", "drain"):  # The record keeps the end of the first drain.
+                self.run("cluster", command, "--worker", "cron1")
 
     def write_unfinished(self) -> None:
         """Adds jobs that no worker takes. A container job needs a worker that is set up for containers."""
@@ -289,7 +328,8 @@ class Writer:
 
     def routes(self) -> Iterator[str]:
         yield from ("login-rules", "secrets", "notifiers", "calendars/holidays", "queues/imports", "runs",
-                    "calendars/team-days", "queues/tenants", "hosts", "audit?name=admin&page_size=1000")
+                    "calendars/team-days", "queues/tenants", "queues/billing", "hosts",
+                    "audit?name=admin&page_size=1000")
         for job in self.w.nodes[0].client.list():
             if not job.spec.name.startswith("filler"):
                 yield f"jobs/{job.id}"
@@ -309,8 +349,12 @@ class Writer:
         superseded = self.write_replacements()
         self.write_schedules()
         self.write_waiting()
+        work_token, unrepeatable = self.write_level_7_jobs()
         self.write_workers()
         self.write_unfinished()
         return {"superseded": superseded, "keyed": submit_keyed(self.w), "worker_token": self.worker_token,
-                "callers": {token: stored(get(self.w, "caller", token)) for token in (self.w.token, *tokens)},
-                "responses": {route: stored(get(self.w, route)) for route in self.routes()}}
+                "unrepeatable": unrepeatable,
+                "callers": {token: stored(get(self.w, "caller", token))
+                            for token in (self.w.token, *tokens, work_token)},
+                "responses": {PAUSES_ROUTE: self.task_pauses(),
+                              **{route: stored(get(self.w, route)) for route in self.routes()}}}

@@ -1,0 +1,97 @@
+/* Writes the entries of the golden state at feature level 7, and asserts their effects.
+ *
+ * Each stored field of level 7 is set in at least one record when the level's last entry is
+ * applied. One rule is absent: RUN_ON_EACH includes the workers that a restore awaits, but no log
+ * entry can restore a state. */
+#include "golden/level_7/level_7.h"
+
+#include "chronos/v1/access_service.pb-c.h"
+
+void write_poller(struct writer *w, const char *id) {
+    Chronos__Internal__V1__RegisterWorkerItem item = registration(id, "");
+
+    item.tasks = pb_text("charge send");
+    item.poll_hash = 1;
+    write_worker(w, item);
+}
+
+Chronos__V1__JobSpec task_spec(Chronos__V1__Task *task, const char *name) {
+    Chronos__V1__JobSpec spec = shell_spec();
+
+    chronos__v1__task__init(task);
+    task->name = pb_text(name);
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+    spec.task = task;
+    return spec;
+}
+
+uint64_t put_definition(struct writer *w, Chronos__Internal__V1__PutSchedule m,
+                        Chronos__V1__ScheduleSpec spec, Chronos__V1__JobSpec job_spec) {
+    uint8_t packed[2][256];
+
+    m.name = spec.name;
+    m.queue = job_spec.queue = pb_text(QUEUE);
+    m.spec.data = packed[0];
+    m.spec.len = chronos__v1__schedule_spec__pack(&spec, packed[0]);
+    m.job.data = packed[1];
+    m.job.len = chronos__v1__job_spec__pack(&job_spec, packed[1]);
+    m.create = true;
+    m.max_attempts = 1;
+    put_ok(w, "put_schedule", COMMAND(PUT_SCHEDULE, m, w->now_ms));
+    return w->x.out->results[0].schedule_seq;
+}
+
+uint64_t write_tick(struct writer *w, uint64_t seq) {
+    const struct tick_args tick = {w->now_ms / 1000 + 1, 0, 0, R_(ON_TIME)};
+
+    w->now_ms += 1000;
+    put_ok(w, "tick", cmd_ticks(seq, 1, tick.tick_s, &tick, 1, w->now_ms));
+    return last_tick(w, seq)->job_seq;
+}
+
+/* An administrator finalizes a held upgrade. The timers that level 6 has left then expire, so that
+ * they do not disturb the later entries. */
+static void write_finalize(struct writer *w) {
+    const Chronos__Internal__V1__AuditRecord *audit;
+
+    put_ok(w, "set_node_knows_7", cmd_set_node(1, 0xd1, "", "", 7, w->now_ms));
+    put_ok(w, "set_other_node_knows_7", cmd_set_node(3, 0xd3, "", "", 7, w->now_ms));
+    audit = put_audited(w, "set_feature_level_7", "FinalizeUpgrade", cmd_set_feature_level(7, 0));
+    assert_string_equal(audit->kind, "feature level");
+    while (fsm_due_ms(w->x.f) <= w->now_ms)
+        write_due(w, 0);
+}
+
+static void write_work_right(struct writer *w) {
+    static uint8_t hash[FSM_TOKEN_SECRET_BYTES] = "the hash of a third secret";
+    Chronos__Internal__V1__SetAccess access = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
+    Chronos__Internal__V1__TokenRecord token = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
+    const Chronos__Internal__V1__AuditRecord *audit;
+
+    token.id = pb_text("a7");
+    token.name = pb_text("app");
+    token.role = FSM_ROLE_SUBMITTER;
+    token.rights = 1U << CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK;
+    token.secret = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
+    access.token = &token;
+    audit = put_audited(w, "create_work_token", "CreateToken", COMMAND(SET_ACCESS, access, 0));
+    assert_string_equal(audit->values, "role=submitter\nallow=work\n");
+}
+
+/* The record of a limit key's starts from level 6 has expired, so a start creates another. */
+static void write_limited_start(struct writer *w) {
+    Chronos__V1__JobSpec spec = shell_spec();
+
+    spec.limit_key = pb_text("tenant-1");
+    write_attempt(w, put_spec(w, "submit_limited", spec), "");
+}
+
+void write_level_7(struct writer *w) {
+    write_finalize(w);
+    write_work_right(w);
+    write_level_7_task_pauses(w);
+    write_level_7_crontabs(w);
+    write_level_7_jobs(w);
+    write_level_7_notifications(w);
+    write_limited_start(w);
+}
