@@ -183,6 +183,10 @@ def test_revoke_race(c, w):
         result.revoke()
     c.equal("a job that is released during revoke() is replaced by its revocation",
             [job.state for job in w.jobs(result)], ["cancelled", "pending"])
+    with unittest.mock.patch.object(broker, "call", wraps=broker.call) as call:
+        w.app.control.revoke(["unsent-1", "unsent-2"])
+    c.equal("without a waiting job, revoke() returns as soon as it has sent the command", call.call_args.args,
+            ("SubmitJob",))
 
 
 def test_warm_shutdown(c, w):

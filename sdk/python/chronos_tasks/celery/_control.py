@@ -7,6 +7,7 @@ import time
 from typing import Any
 
 from kombu import serialization
+from kombu.utils.functional import maybe_list
 
 from .._calls import log
 from . import _deferred
@@ -26,6 +27,12 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
     """Submits one job for each live worker that the command addresses. `body` is the message's serialized body."""
     command = serialization.loads(body, message["content-type"], message["content-encoding"], force=True)
     nodes = {safe_name(node) for node in command.get("destination") or ()}
+    waiting: list[dict[str, Any]] = []
+    # A repeated CancelJobs omits the jobs that its first call has cancelled, so they are listed beforehand. That also
+    # precedes the commands: Celery revokes the body of a failed chord, and must store the failure before a worker acts.
+    if command["method"] == "revoke" and not (nodes or command.get("pattern")):
+        for task_id in maybe_list(command["arguments"]["task_id"]) or ():
+            waiting += broker.pending("ListJobs", "jobs", labels={ID_LABEL: safe_name(str(task_id))})
     jobs: collections.deque[str] = collections.deque()
     for worker in broker.call("GetClusterStatus")["workers"]:
         listens = worker["is_alive"] and TASK in worker["tasks"] and safe_name(exchange) in worker["queues"]
@@ -35,24 +42,20 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
                 "queue": safe_name(exchange), "require": _selector(worker), "max_attempts": MAX_ATTEMPTS}))
     if reply_to := command.get("reply_to"):
         awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs
-    if command["method"] == "revoke" and not (nodes or command.get("pattern")):
-        ids = command["arguments"]["task_id"]
-        for task_id in ids if isinstance(ids, (list, tuple)) else [ids]:
-            _revoke_waiting(broker, safe_name(exchange), str(task_id))
+    for job in waiting:
+        _revoke_waiting(broker, safe_name(exchange), job)
 
 
-def _revoke_waiting(broker: Broker, control_queue: str, task_id: str) -> None:
-    """Replaces each waiting job of a task with one that makes any worker record the task as revoked."""
-    labels = {ID_LABEL: safe_name(task_id)}
-    # A repeated CancelJobs omits the jobs that its first call has cancelled, so they are listed beforehand.
-    for before in broker.pending("ListJobs", "jobs", labels=labels):
-        broker.pending("CancelJobs", "pending_job_ids", labels=labels, created_before_ms=before["created_at_ms"] + 1)
-        job = broker.call("GetJob", job_id=before["id"])["job"]
-        if job["state"] == "JOB_STATE_CANCELLED" and job["cancel_requested"]:  # Otherwise a worker has received it.
-            message = unpack(value := job["spec"]["task"]["input"])
-            message["headers"].update({REVOKED_HEADER: True, "eta": None})
-            _deferred.submit(broker, control_queue, task_spec(broker, value["queue"], message),
-                             f"celery-revoke-{job['id']}-{job['created_at_ms']}")
+def _revoke_waiting(broker: Broker, control_queue: str, job: dict[str, Any]) -> None:
+    """Replaces a waiting job with one that makes any worker record its task as revoked."""
+    broker.pending("CancelJobs", "pending_job_ids", labels={ID_LABEL: job["spec"]["labels"][ID_LABEL]},
+                   created_before_ms=job["created_at_ms"] + 1)
+    job = broker.call("GetJob", job_id=job["id"])["job"]
+    if job["state"] == "JOB_STATE_CANCELLED" and job["cancel_requested"]:  # Otherwise a worker has received it.
+        message = unpack(value := job["spec"]["task"]["input"])
+        message["headers"].update({REVOKED_HEADER: True, "eta": None})
+        _deferred.submit(broker, control_queue, task_spec(broker, value["queue"], message),
+                         f"celery-revoke-{job['id']}-{job['created_at_ms']}")
 
 
 async def cancel_orphans(session: Session, queue: str) -> None:
