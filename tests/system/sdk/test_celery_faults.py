@@ -72,12 +72,16 @@ def stop_worker(worker):
 
 
 def test_wrong_tls_settings(c, w):
-    url = w.url().replace(w.options, "timeout=3")
+    def error_of(url):
+        return str(raised(w.app.connection_for_write(url).connect))
+
     with unittest.mock.patch.dict(os.environ):
         del os.environ["CHRONOS_TLS_CA"]
-        errors = [raised(w.app.connection_for_write(u).connect) for u in (url, url.replace("https", "http"))]
-    c.check("a private CA that is not configured has its remedy", "set CHRONOS_TLS_CA" in str(errors[0]), errors[0])
-    c.check("so has plain HTTP", "check the scheme" in str(errors[1]), errors[1])
+        url = w.url().replace(w.options, "timeout=3")  # The last try of a call can time out before it sees the CA.
+        error = checks.wait_for(lambda: "CERTIFICATE" in (text := error_of(url)) and text, SECONDS)
+        c.check("a private CA that is not configured has its remedy", "set CHRONOS_TLS_CA" in error, error)
+        error = error_of(w.url().replace("https", "http"))
+        c.check("so has plain HTTP", "check the scheme" in error, error)
 
 
 def test_routing_and_beat(c, w):
