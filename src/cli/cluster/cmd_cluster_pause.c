@@ -2,6 +2,8 @@
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/call/cron_hosts.h"
+#include "cli/call/schedule_calls.h"
+#include "lib/cron/cron.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -9,6 +11,17 @@ struct pause_values {
     struct cli_common common;
     const char *reason;
 };
+
+/* An @reboot schedule has no next tick, so no later event would reveal that a boot was skipped. */
+static int warn_of_skipped_boot(_unused_ void *arg, const Chronos__V1__Schedule *s) {
+    if (s->spec->n_cron > 0 && cron_is_reboot(s->spec->cron[0]) && !s->paused && !s->finished &&
+        s->last_tick && s->last_tick->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED)
+        text_warn(
+            "%s did not run, because its host booted during a pause; to run it, use "
+            "\"chronos schedule trigger %s\"",
+            s->spec->name, s->spec->name);
+    return 0;
+}
 
 static int set(const struct cli_common *common, const char *what,
                const Chronos__V1__SetWorkPauseRequest *req, const char *done, const char *already) {
@@ -18,9 +31,12 @@ static int set(const struct cli_common *common, const char *what,
 
     if (r == 0 && common->output == CLI_TABLE)
         printf("%s\n", res->changed ? done : already);
-    if (r == 0 && cli_connect(common, &c) == 0)
-        cron_hosts_await_pause(c, NULL, 0);
-    return r;
+    if (r != 0 || cli_connect(common, &c) != 0)
+        return r;
+    cron_hosts_await_pause(c, NULL, 0);
+    if (!req->on && schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, NULL) != 0)
+        text_warn("cannot check whether an @reboot schedule was skipped during the pause");
+    return EXIT_CODE_OK;
 }
 
 static int run_pause(void *values, _unused_ char **rest, _unused_ size_t rest_count) {

@@ -208,9 +208,10 @@ def test_reboot(c, w):
     w.stop_worker()
     w.start_worker()
     c.equal("neither the import nor a restart of the worker is a boot", w.ticks("boot"), [])
+    new_host = ("unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-c", 'while :; do "$@"; done', "sh")
     for boots in 1, 2:
         w.stop_worker(signal.SIGKILL)
-        w.start_worker("unshare", "--pid", "--mount-proc", "--kill-child", "sh", "-c", 'while :; do "$@"; done', "sh")
+        w.start_worker(*new_host)
         c.check(f"boot {boots} runs it", checks.poll_for(
             lambda: w.json("schedule", "get", "boot").get("recent_runs", [])[boots - 1:], 20))
         w.cluster.node(1).kill()
@@ -218,6 +219,16 @@ def test_reboot(c, w):
         c.require("the worker reconnects",
                   checks.poll_for(lambda: w.cli("job", "submit", "--wait", "--", "true")[0] == 0, 30))
         c.equal("once", [t["reason"] for t in w.ticks("boot")], ["TICK_REASON_BOOT"] * boots)
+    w.ok("cluster", "pause")
+    c.equal("a pause without a boot skips nothing", w.cli("cluster", "resume")[2], "")
+    w.ok("cluster", "pause")
+    w.stop_worker(signal.SIGKILL)
+    w.start_worker(*new_host)
+    checks.wait_for(lambda: len(w.ticks("boot")) == 3, 20)
+    err = w.cli("cluster", "resume")[2]
+    c.check("the resume reports a boot during the pause", '"chronos schedule trigger boot"' in err, err)
+    w.run("boot")
+    c.equal("the trigger ends that warning", w.cli("cluster", "resume")[2], "")
     w.stop_worker(signal.SIGKILL)
     w.start_worker()
     code, _, err = w.cli("schedule", "create", "x", "--cron", "@reboot", "--", "true")
