@@ -232,7 +232,9 @@ static void warn_about_old_state(const struct restore_values *v, const struct ol
             "The restored cluster has the state of %s. Later jobs, changes, pauses, cancellations "
             "and revocations are gone.\n"
             "Unfinished jobs, which may run again (%zu)%.*s\n"
-            "Schedules that may repeat the ticks in their catch-up window (%zu)%.*s\n",
+            "Schedules that may repeat the ticks in their catch-up window (%zu)%.*s\n"
+            "Later ticks can be reported as missed although the old cluster ran them. A backfill "
+            "would repeat those.\n",
             when, names->job_count, (int) names->jobs.len,
             names->jobs.len ? (const char *) names->jobs.data : "", names->schedule_count,
             (int) names->schedules.len,

@@ -91,6 +91,7 @@ def test_restore(c: Checks, w: Fixture) -> None:
     code, out, _ = w.cluster.cli("restore", str(backup), "--dry-run")
     c.check("a dry run names the jobs, the schedules and the losses", code == 0 and all(text in out for text in (
         f"may run again (1): {waiting}\n", "catch-up window (1): catches-up\n", "pauses", "revocations")), out)
+    c.check("it warns that a backfill can repeat ticks", "although the old cluster ran them" in out, out)
     for options, expected, text in ((("--json",), 2, "no JSON output"), (("--data-dir", str(w.dir)), 1, "is not empty"),
                                     (("--data-dir", str(w.dir / "target")), 0, "")):
         code, _, err = w.cluster.cli("restore", str(backup), "--dry-run", *options)
