@@ -205,9 +205,11 @@ static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
         const Chronos__V1__Schedule *s = list->schedules[i];
         char failures[SCHEDULE_FAILURES_BYTES];
         const char *name = s->spec ? s->spec->name : "";
+        const bool is_critical =
+            s->health && s->health->status == CHRONOS__V1__HEALTH_STATUS__HEALTH_STATUS_CRITICAL;
 
         if (!schedule_is_broken(s))
-            text_fieldf("Warning", "schedule %s: %s", name,
+            text_fieldf(is_critical ? "Critical" : "Warning", "schedule %s: %s", name,
                         s->health ? s->health->message : "is unhealthy");
         else
             text_fieldf("Failing", "schedule %s: %s", name, schedule_failures_text(s, failures));

@@ -227,6 +227,7 @@ def test_silent_host(c: checks.Checks, w: World) -> None:
     c.check("the schedule is not reported", checks.poll_for(
         lambda: "not reported" in w.must("schedule", "list"), 20, 0.1), w.must("schedule", "list"))
     c.equal("check fails", w.cluster.cli("check", "one")[0], 2)
+    c.check("status shows the same severity", "Critical schedule one:" in " ".join(w.must("status").split()))
     checks.wait_for(messages, 20)
     w.worker.send_signal(signal.SIGCONT)
     c.equal("like cron, the host runs the minute that it has overslept", w.runs(2), BOTH)
