@@ -101,8 +101,14 @@ async def start_program(way):
 
 
 def start_task(name, work):
-    """Starts an asyncio task, whose cancellation the ledger records."""
+    """Starts an asyncio task. The ledger records the request to cancel it, and its end two loop iterations later."""
+    def cancel(*args, **options):
+        if is_pending := type(task).cancel(task, *args, **options):
+            note("cancelling", name, attempt)
+        return is_pending
+
     attempt, task = sdk.context(), asyncio.ensure_future(work)
+    task.cancel = cancel
     note("opened", name)
     task.add_done_callback(lambda _: task.cancelled() and note("severed", name, attempt))
     cache.append(task)

@@ -108,7 +108,7 @@ def _witnessed(h, job, start):
         is_entry_late |= is_own and entry.word == "disconnected"
         if is_own and entry.word == "end" and not is_entry_late:
             break
-        if entry.word == "severed" and entry.pid == start.pid and entry.job != job.id:
+        if entry.word in ("cancelling", "severed") and entry.pid == start.pid and entry.job != job.id:
             return True
     return False
 
