@@ -134,6 +134,24 @@ async function celery([completed, failed]) {
   await page.keyboard.press('Escape');
 }
 
+async function celeryInput() {
+  for (const key of ['message', 'message_zlib']) {
+    const spec = { task: { name: 'add', input: { args: '(***,)', [key]: 'encoded' } }, queue: key };
+    const id = await submit({ ...spec, ...fromCelery });
+    await open(`jobs?queue=${key}`);
+    await see(text('{"args":"(***,)"}'));
+    await open(`jobs/${id}`);
+    const input = page.getByRole('region', { name: 'Input' });
+    assert.deepEqual(JSON.parse(await input.innerText()), { args: '(***,)' });
+    assert.equal(await text('encoded').isVisible(), false);
+    await text("Celery's message").click();
+    await see(text('encoded'));
+    // The same key in the input of another task is ordinary data.
+    await open(`jobs/${await submit(spec)}`);
+    await see(input.filter({ hasText: 'encoded' }));
+  }
+}
+
 async function byLevel() {
   const later = await submit({ noop: {}, delay_ms: 3600000 });
   const status = await api('GetClusterStatus');
@@ -161,5 +179,6 @@ await runSteps(async () => {
   await step('each token is offered the actions that the node accepts', byToken);
   await step('no action is offered that the state of its object excludes', byState);
   await step('an action that would confuse Celery gives the remedy', () => celery(celeryJobs));
+  await step("Celery's encoded message is shown only on request", celeryInput);
   await step('no action is offered below its feature level', byLevel);
 });

@@ -1,7 +1,15 @@
-/* The actions that would confuse Celery. Its transport gives each job the label celery.id. */
+/* The jobs of Celery, and the actions that would confuse it. Its transport gives each job the label celery.id. */
 import type { Job } from '../api/types';
 
 export const celeryId = (job: Job): string | undefined => job.spec.labels['celery.id'];
+
+/* Returns the input of a task without Celery's encoded message, and that message or ''. */
+export function splitInput(job: Job): [unknown, string] {
+  const input = job.spec.task?.input;
+  const { message, message_zlib, ...rest } = (input ?? {}) as Record<string, unknown>;
+  const encoded = message ?? message_zlib;
+  return celeryId(job) && typeof encoded === 'string' ? [rest, encoded] : [input, ''];
+}
 
 /* Throws if no worker has the task. Only a worker can record a revocation in Celery's result backend. */
 export function checkCancel(job: Job): void {

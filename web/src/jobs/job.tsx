@@ -4,7 +4,7 @@ import { attemptEndLabels } from '../../generated/labels';
 import { cancel, runAgain, runJobNow, runNow, submit, type OtherValues } from '../ui/acts';
 import { call, may } from '../api/api';
 import { closeBatch, Members, reopenBatch } from './batch';
-import { celeryId, rejectCopy } from './celery';
+import { celeryId, rejectCopy, splitInput } from './celery';
 import { Explanation, situationOf } from '../diagnosis/explanation';
 import { jsonText } from '../api/json';
 import { useLoad } from '../api/load';
@@ -225,12 +225,13 @@ export function JobOutput({
   reload: () => void;
 }) {
   if (job.batch) return <Members job={job} batch={job.batch} />;
+  const [input, message] = splitInput(job);
   return (
     <>
       <Value title="Item" text={job.step && job.member_of ? jsonText(job.item, 2) || 'null' : ''} />
       <Value title="Result" text={jsonText(job.result, 2)} />
       <Value title="No usable result" text={job.result_error} />
-      <Value title="Input" text={jsonText(job.spec.task?.input, 2)} />
+      <Value title="Input" text={jsonText(input, 2)} />
       {job.spec.task && !job.output_tail && job.earlier_attempts.length === 0 ? null : attempt > 0 ? (
         <Output
           attempts={attemptsOf(job).map((x) => x.attempt)}
@@ -246,6 +247,12 @@ export function JobOutput({
           <h2>Output</h2>
           <p class="quiet nothing">{hasEnded(job.state) ? 'The job did not run.' : 'The job has not started.'}</p>
         </section>
+      )}
+      {message && (
+        <details>
+          <summary>Celery's message</summary>
+          <Value title="Message" text={message} />
+        </details>
       )}
     </>
   );

@@ -2,7 +2,7 @@
 import { useMemo, useRef } from 'preact/hooks';
 import { ApiError, call, mapLimited, may, supports } from '../api/api';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
-import { checkCancel, isSettled } from './celery';
+import { checkCancel, isSettled, splitInput } from './celery';
 import { countOf, loadQueues, unfinished } from './counts';
 import { NextStart, resolutionText, titleOf } from './job';
 import { endWaits, RUN_NOW_EFFECT } from '../ui/acts';
@@ -283,7 +283,7 @@ const actionsFor = (state: string): BulkAction<Job>[] =>
 
 function Row({ job, selection }: { job: Job; selection: Selection<Job> }) {
   const title = titleOf(job);
-  const command = job.spec.task?.name === title ? jsonText(job.spec.task.input) : oneLine(commandText(job.spec));
+  const command = job.spec.task?.name === title ? jsonText(splitInput(job)[0]) : oneLine(commandText(job.spec));
   const summary = summaryText(job);
   const took = durationOf(job);
   const values = Object.entries(job.params).flatMap((pair) => (pair[1] ? [pair.join('=')] : []));
