@@ -9,8 +9,9 @@ import { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
 import { current } from './current';
 import { observe } from './helpers';
-import { LACKS_CHANNELS, type Leftovers, newTag, type Started, TAG, tagOf, unreferenced } from './leftovers';
+import { LACKS_CHANNELS, type Leftovers, newTag, type Started, tagOf, unreferenced } from './leftovers';
 import { describe } from './outcome';
+import { TAG } from './proc';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
   const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;

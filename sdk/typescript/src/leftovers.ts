@@ -6,7 +6,7 @@ import { ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import type { Worker as Thread } from 'node:worker_threads';
 import { sharedByCopies } from './copies';
-import { allProcesses, familyOf, orphansOf, variableOf } from './proc';
+import { familyOf, orphansOf, TAG, taggedProcesses, tagOfProcess } from './proc';
 
 export type Started = ChildProcess | Thread;
 
@@ -16,7 +16,6 @@ export const LACKS_CHANNELS = process.versions.node.startsWith('18.');
 /** The subprocesses and threads on which `unref` was called. Libraries do so for those that many callers share. */
 export const unreferenced = sharedByCopies('unreferenced', () => new WeakSet());
 
-export const TAG = 'CHRONOS_OWNER_TAG';
 /** This limits the searches for programs that keep starting others. */
 const SEARCHES_MAX = 20;
 /** An attempt remembers this many subprocesses that have exited, whose programs may still run. */
@@ -62,9 +61,8 @@ export function killGroup(pid: number): void {
   kill(-pid);
 }
 
-/** Returns true if the process's tag is one of `tags`, or extends one. */
-function hasTag(pid: number, tags: ReadonlySet<string>): boolean {
-  const tag = variableOf(pid, TAG) ?? '';
+/** Returns true if the tag is one of `tags`, or extends one. */
+function extendsAny(tag: string, tags: ReadonlySet<string>): boolean {
   for (let end = 0; (end = tag.indexOf('/', end) + 1); ) if (tags.has(tag.slice(0, end))) return true;
   return false;
 }
@@ -83,7 +81,7 @@ function killFound(find: () => number[]): boolean {
 }
 
 function killTagged(tags: ReadonlySet<string>): boolean {
-  return tags.size > 0 && killFound(() => allProcesses().filter((pid) => hasTag(pid, tags)));
+  return tags.size > 0 && killFound(() => [...taggedProcesses()].filter(([, tag]) => extendsAny(tag, tags)).map(([pid]) => pid));
 }
 
 /**
@@ -92,7 +90,7 @@ function killTagged(tags: ReadonlySet<string>): boolean {
  */
 export function killIsolated(leader: number, tag: string): void {
   killTagged(new Set([tag]));
-  killFound(() => orphansOf(leader).filter((pid) => variableOf(pid, TAG) === undefined));
+  killFound(() => orphansOf(leader).filter((pid) => tagOfProcess(pid) === undefined));
 }
 
 export class Leftovers {

@@ -1,9 +1,20 @@
 // Reads the state of processes from /proc. Only Linux has it; on other systems, the functions find nothing.
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+//
+// These reads block the event loop, and the cluster retries a job whose report is 5 seconds late. Many attempts can be
+// stopped at once, so the functions avoid reading a file for each process of the host.
+import { existsSync, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
 
 /** The numbers of the system calls read, readv, recvfrom and recvmsg. */
 const READ_CALLS: Partial<Record<string, number[]>> = { x64: [0, 19, 45, 47], arm64: [63, 65, 207, 212] };
 const TCP_LISTEN = '0A';
+/** This limits the reads of a list of children that keeps changing. */
+const CHILDREN_READS_MAX = 5;
+
+/** This environment variable identifies the owner of a program. */
+export const TAG = 'CHRONOS_OWNER_TAG';
+
+/** The identities of the processes in which the last search found no tag. */
+let untagged = new Set<string>();
 
 /** Returns the result of `read`, or `fallback` if the process has exited or belongs to another user. */
 function orElse<T>(fallback: T, read: () => T): T {
@@ -17,7 +28,7 @@ function orElse<T>(fallback: T, read: () => T): T {
 const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
 const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
 const fileOf = (pid: number, fd: number): string => orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`));
-export const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
+const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
 
 /** Returns the ids of the process's parent and session. */
 function relativesOf(pid: number): { parent: number; session: number } {
@@ -26,20 +37,56 @@ function relativesOf(pid: number): { parent: number; session: number } {
   return { parent: Number(parent), session: Number(session) };
 }
 
+/** Returns the children of all threads of the process. */
+function childrenOf(pid: number): number[] {
+  const read = (): string => names(`${pid}/task`).map((thread) => text(`${pid}/task/${thread}/children`)).join('');
+  // If a child or a thread exits during a read, the kernel can omit other children.
+  const lists = [read()];
+  while (lists.length < CHILDREN_READS_MAX && lists.at(-1) !== lists.at(-2)) lists.push(read());
+  return [...new Set(lists.join('').match(/\d+/g))].map(Number);
+}
+
+/** Returns a replacement for `childrenOf`, for a kernel that was built without the lists of children. */
+function scanChildren(): typeof childrenOf {
+  const parents = allProcesses().map((pid) => [pid, relativesOf(pid).parent] as const);
+  return (member) => parents.filter(([, parent]) => parent === member).map(([pid]) => pid);
+}
+
 /** Returns the children of each of the processes and of each of their descendants. */
 export function familyOf(pids: readonly number[]): Map<number, number[]> {
   const family = new Map<number, number[]>(pids.map((pid) => [pid, []]));
-  const parents = (pids.length > 0 ? allProcesses() : []).map((pid) => [pid, relativesOf(pid).parent] as const);
+  const find = pids.length === 0 || existsSync('/proc/thread-self/children') ? childrenOf : scanChildren();
   for (const [member, children] of family) {
-    for (const [pid, parent] of parents) if (parent === member) children.push(pid);
-    for (const pid of children) family.set(pid, []);
+    children.push(...find(member));
+    for (const pid of children) if (!family.has(pid)) family.set(pid, []);
   }
   return family;
 }
 
-/** Returns the value that an environment variable had when the process started. */
-export function variableOf(pid: number, name: string): string | undefined {
-  return text(`${pid}/environ`).split('\0').find((pair) => pair.startsWith(`${name}=`))?.slice(name.length + 1);
+/** Returns the value that the process's tag had at its start. */
+export function tagOfProcess(pid: number, environment = text(`${pid}/environ`)): string | undefined {
+  return environment.split('\0').find((pair) => pair.startsWith(`${TAG}=`))?.slice(TAG.length + 1);
+}
+
+/** Returns the tag of each process that has one. The environment of a process without a tag is read only once. */
+export function taggedProcesses(): Map<number, string> {
+  const tags = new Map<number, string>();
+  const known = untagged;
+  untagged = new Set();
+  for (const pid of allProcesses()) {
+    // A new process has a new inode, even if its id was used before.
+    const identity = orElse('', () => `${pid} ${statSync(`/proc/${pid}`).ino}`);
+    if (known.has(identity)) {
+      untagged.add(identity);
+      continue;
+    }
+    const environment = text(`${pid}/environ`);
+    const tag = tagOfProcess(pid, environment);
+    if (tag !== undefined) tags.set(pid, tag);
+    // The environment appears empty while a process is loading a program.
+    else if (identity && environment) untagged.add(identity);
+  }
+  return tags;
 }
 
 /** Returns the processes in the session of `leader` that are no longer its descendants. */

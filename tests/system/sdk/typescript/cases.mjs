@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, writeFileSync } from 'node:fs';
+import fs, { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer as createWebServer } from 'node:http';
-import { createRequire } from 'node:module';
+import { createRequire, syncBuiltinESMExports } from 'node:module';
 import { connect, createServer } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
@@ -529,6 +529,42 @@ withApp('a stopped handler loses its subprocesses and threads, and others keep t
   await until(() => isGone(stopped.pid) && isGone(stopped.shell.pid) && stopped.thread.threadId === -1);
   process.kill(kept.pid); // It throws if the process is gone.
   assert.equal(await kept.thread.terminate(), 1);
+});
+
+// If each stop read the files of all processes, many stops would delay their reports until the cluster retries the jobs.
+withApp('a stop finds its programs without rereading the files of unrelated processes', async ({ task, start }) => {
+  const pids = [];
+  const launch = task('launch', async (_, { signal }) => {
+    const aborted = once(signal, 'abort');
+    const shell = spawn('sh', ['-c', 'orphan=$(sleep 600 >/dev/null & echo $!); env -i sleep 600 & echo $$ $! $orphan; wait']);
+    pids.push(String(await once(shell.stdout, 'data')).trim().split(' '));
+    await aborted;
+  });
+  const interrupt = async () => {
+    const job = await launch.submit();
+    const started = await until(() => pids.pop());
+    await job.cancel().then(() => job.wait());
+    await until(() => started.every(isGone));
+  };
+  const bystander = spawn('sleep', ['600'], { env: { PATH: process.env.PATH } });
+  const originals = { existsSync, readFileSync: fs.readFileSync };
+  const replace = (functions) => syncBuiltinESMExports(Object.assign(fs, functions));
+  const reads = [];
+  try {
+    await until(() => fs.readFileSync(`/proc/${bystander.pid}/environ`).length);
+    start();
+    await interrupt();
+    replace({ readFileSync: (path, ...rest) => (reads.push(String(path)), originals.readFileSync(path, ...rest)) });
+    await interrupt();
+    const unrelated = reads.filter((path) => path.startsWith(`/proc/${bystander.pid}/`));
+    if (existsSync('/proc/thread-self/children')) assert.deepEqual(unrelated, []);
+    // A kernel can be built without the lists of children.
+    replace({ existsSync: (path) => !String(path).endsWith('/children') && originals.existsSync(path) });
+    await interrupt();
+  } finally {
+    replace(originals);
+    bystander.kill();
+  }
 });
 
 withApp('a shared subprocess survives an exception, and with killLeftovers off also a stop', async ({ task, start }) => {
