@@ -128,6 +128,7 @@ class AttemptContext implements Context {
 
 export class Attempt {
   readonly context: Context;
+  readonly startedAt = performance.now();
   /** This is true once the attempt has an outcome. */
   ended = false;
   /** This is true from the call of the handler until it has returned or thrown. */

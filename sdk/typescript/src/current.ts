@@ -10,6 +10,9 @@ export interface CurrentAttempt {
   readonly context: Context;
   readonly assignment: { readonly omitted_prefix?: string };
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
+  readonly startedAt: number;
+  readonly ended: boolean;
+  readonly wasInterrupted: boolean;
   readonly leftovers: Leftovers | undefined;
   readonly onLateStart: (() => void) | undefined;
   fail(error: unknown): boolean;

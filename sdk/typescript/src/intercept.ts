@@ -12,6 +12,7 @@ import { observe } from './helpers';
 import { LACKS_CHANNELS, type Leftovers, newTag, type Started, tagOf, unreferenced } from './leftovers';
 import { describe } from './outcome';
 import { TAG } from './proc';
+import { recordOrigin } from './strays';
 
 function interceptWrites(stream: NodeJS.WriteStream): void {
   const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
@@ -57,6 +58,7 @@ function adopt(started: Started): void {
   const leftovers = attempt?.leftovers;
   leftovers?.add(started);
   if (leftovers) observe(started);
+  if (attempt && started instanceof ChildProcess) recordOrigin(started, attempt);
   // The handler can still call `unref` before the next tick.
   if (attempt?.onLateStart) process.nextTick(attempt.onLateStart);
 }

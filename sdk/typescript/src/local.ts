@@ -9,6 +9,7 @@ import { type ProcessHooks, settlesWithin, SUCCESS_HOOKS_MS } from './middleware
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
 import { type Assignment, NO_SERIAL } from './shared';
+import { warnOfStrays } from './strays';
 
 export class LocalRunner implements Runner {
   private readonly running = new Map<number, Attempt>();
@@ -95,5 +96,6 @@ export class LocalRunner implements Runner {
     });
     const advice = 'start those that jobs share inside shared()';
     if (hasKilled) this.host.log(`killed the subprocesses and threads that task ${task} left running; ${advice}`);
+    if (attempt.wasInterrupted) warnOfStrays(attempt);
   }
 }

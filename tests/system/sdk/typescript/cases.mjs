@@ -1,6 +1,7 @@
 // Tests the behavior that is specific to the TypeScript SDK, against the cluster in CHRONOS_ADDRESS. Each case has its
 // own queue. The cases for response framing use a local server, because a node never sends those forms.
 import assert from 'node:assert/strict';
+import { AsyncResource } from 'node:async_hooks';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import fs, { existsSync, mkdirSync, writeFileSync } from 'node:fs';
@@ -564,6 +565,27 @@ withApp('a stop finds its programs without rereading the files of unrelated proc
   } finally {
     replace(originals);
     bystander.kill();
+  }
+});
+
+withApp('a stop warns of a program that started in the context of another job', async ({ task, start, logs }) => {
+  let queued, child;
+  // Like a queue that limits concurrency, this job calls the next job's function.
+  const first = task('first', async () => void (await until(() => queued))());
+  const second = task('second', async (isBound, { signal }) => {
+    const launch = () => (child = spawn('sleep', ['600']));
+    queued = isBound ? AsyncResource.bind(launch) : launch;
+    await once(signal, 'abort');
+  });
+  start();
+  for (const isBound of [false, true]) {
+    queued = undefined;
+    const job = await second.submit(isBound);
+    await first.call();
+    await job.cancel().then(() => job.wait());
+    if (isBound) await until(() => isGone(child.pid));
+    else assert.ok(!isGone(child.pid) && child.kill());
+    assert.equal(logs.filter((message) => message.startsWith(`subprocess ${child.pid} (sleep) continues`)).length, isBound ? 0 : 1);
   }
 });
 
