@@ -7,9 +7,10 @@ add_library(sim_validation STATIC ${validation})
 target_link_libraries(sim_validation PRIVATE chronos_warnings PUBLIC chronos_core)
 target_link_libraries(chronos_sim PUBLIC sim_validation)
 target_include_directories(chronos_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
-# The in-memory store is as hot as the state machine, which is also optimized under ASan.
+# The in-memory store and the recount are as hot as the state machine, which is also optimized under ASan.
 if(CHRONOS_SANITIZE MATCHES address AND CMAKE_BUILD_TYPE STREQUAL Debug)
-  set_source_files_properties(sim/fakes/kv_mem.c sim/fakes/kv_table.c PROPERTIES COMPILE_OPTIONS -O1)
+  set_source_files_properties(sim/fakes/kv_mem.c sim/fakes/kv_table.c sim/checkers/fsm_check.c
+    PROPERTIES COMPILE_OPTIONS -O1)
 endif()
 add_executable(chronos-sim ${sim_main})
 set_target_properties(chronos-sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})

@@ -111,7 +111,7 @@ MUTANTS = [
      {"says": "test_refused", "by": ["test_sched"]}),
     ("index-keeps-the-first-state", "src/core/fsm/index/job_index.c",
      "        if (!index_has(was, now->term[i]))", "        if (was->count == 0)",
-     "src/core/fsm/fsm_check.c", "    index_check(f);\n", "",
+     "tests/sim/checkers/fsm_check.c", "    index_check(f);\n", "",
      {"says": "a search for states"}),
     ("index-keeps-what-a-job-was", "src/core/fsm/index/job_index.c",
      "        if (!index_has(now, was->term[i]))", "        if (now->count == 0)",
