@@ -11,6 +11,7 @@
 #include "server/server_internal.h"
 #include "core/controllers/backups.h"
 #include "core/controllers/notify/alarms.h"
+#include "platform/crypto/pki_dir.h"
 #include "platform/os/clock.h"
 #include "platform/os/files.h"
 #include "base/hex.h"
@@ -25,6 +26,7 @@
 #include <unistd.h>
 
 #define NO_UPGRADE_BACKUP "raising the feature level without a backup"
+#define ACCEPTED_DIR_FILE "backup-dir" /* in the data directory: backup.dir of the last start */
 #define LOOK_MS 500
 #define PIECE_BYTES (1024UL * 1024)
 /* A new leader waits this long before it starts a backup, so that it first learns of the latest
@@ -189,7 +191,9 @@ static void run_write(struct disk_job *job) {
     struct server_backup *b = CONTAINER_OF(job, struct server_backup, job);
     const uint64_t needed = 2 * b->server->config.storage.reserve_bytes + b->piece.len;
     char path[PATH_MAX];
+    struct backup_name newest;
     struct statvfs fs;
+    uint64_t bytes;
 
     /* The node rejects writes if less than the reserve is free, so stop well before that. */
     if (b->for_upgrade && statvfs(b->dir, &fs) == 0 && fs.f_bavail * fs.f_frsize < needed) {
@@ -198,6 +202,10 @@ static void run_write(struct disk_job *job) {
         return;
     }
     if (b->fd < 0) {
+        /* The directory may have been mounted after the start. Rotation deletes the lowest numbers,
+         * so the new backup must have a higher number than all that are there. */
+        if (backup_dir_newest(b->dir, b->name.id, &newest, &bytes) == 0)
+            b->name.number = MAX(b->name.number, newest.number + 1);
         backup_dir_partial(b->dir, &b->name, path, sizeof(path));
         b->fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     }
@@ -310,13 +318,20 @@ static bool check_due(struct server *s) {
 int server_backup_check(struct server *s) {
     const struct config *c = &s->config;
     struct errtext why = {0};
-    int rc;
+    char path[PATH_MAX], accepted[PATH_MAX];
+    const int rc = c->backup.dir ? backup_dir_check(c->backup.dir, c->node.data_dir, &why) : 0;
 
-    if (!c->backup.dir)
+    if (rc == 0)
         return 0;
-    rc = backup_dir_check(c->backup.dir, c->node.data_dir, &why);
-    if (rc < 0)
-        server_fail(s, "backup.dir", rc, &why);
+    /* If the setting was valid at the last start, its file system is probably not mounted yet. That
+     * must not keep the node down, and a backup that fails raises an alarm. */
+    (void) snprintf(path, sizeof(path), "%s/" ACCEPTED_DIR_FILE, c->node.data_dir);
+    if (files_read_text(path, accepted, sizeof(accepted)) > 0 &&
+        strcmp(accepted, c->backup.dir) == 0) {
+        log_error(&s->log, "the backup directory is unavailable", "reason=\"%s\"", why.s);
+        return 0;
+    }
+    server_fail(s, "backup.dir", rc, &why);
     return rc;
 }
 
@@ -375,6 +390,8 @@ int server_backup_start(struct server *s) {
     if (cron_next(&s->backup->times.cron, s->backup->times.utc, CRON_DST_ONCE, 0, NULL) % 60 == 0)
         log_warn(&s->log, "backups start together with ticks, so a restore repeats those runs",
                  "remedy=\"give backup.schedule a seconds field, such as 47 17 */6 * * *\"");
+    if (pki_dir_write(s->config.node.data_dir, ACCEPTED_DIR_FILE, s->config.backup.dir, &why) < 0)
+        log_warn(&s->log, "cannot record the backup directory", "reason=\"%s\"", why.s);
     look_into_directory(s->backup);
     server_add_check(s, check_due, LOOK_MS);
     return 0;

@@ -10,8 +10,9 @@
 struct server;
 struct server_backup;
 
-/* Validates the backup settings before the node creates any file. Returns 0, also if backups are
- * not configured, or a negative error after calling server_fail(). */
+/* Validates the backup settings before the node creates any file. Returns a negative error after
+ * calling server_fail() if backup.dir is unusable and has changed since the last start, or else 0.
+ */
 int server_backup_check(struct server *s) _must_check_;
 /* Starts the backup timer. The replica must be open. Returns 0, or a negative error after calling
  * server_fail(). */

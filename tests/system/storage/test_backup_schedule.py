@@ -198,6 +198,37 @@ def test_refused(c):
                 (got, node.log()[-400:]))
 
 
+def test_mounted_late(c):
+    """The directory is missing at a restart, and returns with a backup that the node has not seen."""
+    w = Cluster(1, start=False, workers=False, flags=("--backup.schedule", "@every 6h"))
+    node = w.nodes[0]
+    folder = pathlib.Path(w.directory, "backups")
+    unmounted = folder.with_name("unmounted")
+
+    def last_number():
+        s = node.status()
+        return s.last_backup.number if s else 0
+
+    folder.mkdir()
+    node.flags = ["--backup.dir", str(folder)]
+    w.start()
+    c.require("a first backup", checks.poll_for(last_number, SOON, 0.2), node.log()[-600:])
+    node.kill()
+    folder.rename(unmounted)
+
+    node.flags = ["--backup.dir", f"{folder}-typo"]
+    node.start()
+    c.equal("a new setting is still checked", node.wait(15), 78)
+
+    node.flags = ["--backup.dir", str(folder)]
+    node.start()
+    c.require("the node starts without the directory", w.wait_ready(20), node.log()[-600:])
+    c.check("and logs that", "the backup directory is unavailable" in node.log(), node.log()[-600:])
+    unmounted.rename(folder)
+    c.equal("the next backup continues the numbers", checks.poll_for(last_number, SOON, 0.2), 2)
+    w.stop()
+
+
 def test_never_written(c):
     """The nodes restart with a longer interval, so only the earlier notification can keep the alarm."""
     receiver = Receiver()
@@ -259,4 +290,5 @@ def test_shared_folder(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_refused, test_never_written, test_folder_of_each, test_shared_folder)
+    checks.run(test_refused, test_mounted_late, test_never_written, test_folder_of_each,
+               test_shared_folder)
