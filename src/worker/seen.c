@@ -1,5 +1,7 @@
 #include "worker/seen.h"
 
+#include "lib/schedule/cron_entry.h"
+
 #include <errno.h>
 #include <stdlib.h>
 
@@ -36,7 +38,7 @@ int seen_add(struct seen *s, const struct ref *r) {
             return -ENOMEM;
     }
     (void) u64map_del(&s->map, s->ring[s->next]);
-    e = u64map_put(&s->map, h, (void *) (uintptr_t) r->token);
+    e = u64map_put(&s->map, h, (void *) (uintptr_t) (cron_run_is_name(r->job_id) ? 1 : r->token));
     if (e < 0)
         return e;
     s->ring[s->next] = h;

@@ -14,8 +14,10 @@
 #define SEEN_COUNT_MAX 65536
 
 struct seen {
-    struct u64map map; /* the values are the fencing tokens */
-    uint64_t *ring;    /* owned; allocated at the first use */
+    /* The values are the fencing tokens, or 1 for a run that the host started: its token is a time.
+     */
+    struct u64map map;
+    uint64_t *ring; /* owned; allocated at the first use */
     size_t next;
 };
 

@@ -621,6 +621,13 @@ static void test_seen(void **state) {
     }
     assert_int_equal(s.map.count, SEEN_COUNT_MAX);
     seen_done(&s);
+    /* The token of a run that the host started is a time, and does not indicate another cluster. */
+    assert_int_equal(
+        ref_make(slice_of_text("cron_c03351c162507dc8_1a2cf068244"), 1, 1798769640, &r), 0);
+    assert_int_equal(seen_add(&s, &r), 0);
+    assert_int_equal(seen_forget_after(&s, 68), 0);
+    assert_true(seen_has(&s, &r));
+    seen_done(&s);
 }
 
 /* Goal: a specification that cannot be run is refused with a sentence. Method: each case. */
