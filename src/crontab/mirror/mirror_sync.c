@@ -22,14 +22,14 @@
 
 static int fail(const struct client_error *e, struct errtext *reterr) {
     if (e->code == RPC_DEADLINE_EXCEEDED)
-        errtext_set(reterr,
-                    "the cluster does not respond (%.300s); check that a majority of the nodes is "
-                    "running and reachable",
-                    e->message);
-    else
-        errtext_set(reterr, "%.400s",
-                    e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message);
-    return 1;
+        return errtext_fail(reterr, 1,
+                            "the cluster does not respond (%.300s); check that a majority of the "
+                            "nodes is running and reachable",
+                            e->message);
+    return errtext_fail(
+        reterr, 1, "%.400s%s",
+        e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message,
+        e->reason == RPC_REASON_UNSENT ? "; see \"systemctl status chronos\" on the node" : "");
 }
 
 /* Returns false if the worker does not connect in time. A listing has no other precondition. */

@@ -242,6 +242,8 @@ def test_copy_is_written_under_the_lock(c, w):
     checks.wait_for(lambda: copy.read_bytes() != newer, 30)
     c.check("it then adds its changes to the newer copy", b"newer" in copy.read_bytes())
     kill_cron()
+    code, _, err = w.cron("web1", "enable", "--dry-run")
+    c.check("without the node, the error names its service", code == 1 and "systemctl status chronos" in err, err)
     w.cluster.start()
 
 
