@@ -11,6 +11,7 @@
 #include "crontab/syntax/crontab.h"
 #include "cli/call/job_host.h"
 #include "cli/schedule/cli_schedule.h"
+#include "lib/schedule/cron_entry.h"
 
 #include <limits.h>
 
@@ -30,9 +31,6 @@ struct import_options {
             "let the cluster mail the output; local users become USER@DOMAIN (default: sendmail)", \
             NULL, NULL, offset, 0, 0                                                               \
     }
-
-/* The reason of a pause that only leaves an entry to cron. The mirror ends no other pause. */
-#define IMPORT_PAUSE_REASON "the entry is left to cron"
 
 /* Has the name in the comment of a mirrored entry whose schedule has another name, because names
  * are unique in the cluster and the same comment is often on many hosts. */

@@ -37,6 +37,10 @@ bool cron_entry_is_mirrored(const Chronos__V1__ScheduleSpec *spec) {
     return schedule_spec_label(spec, CRONTAB_ENTRY_LABEL)[0] != '\0';
 }
 
+bool cron_entry_is_migrated(const Chronos__V1__ScheduleSpec *spec) {
+    return schedule_spec_label(spec, CRONTAB_FILE_LABEL)[0] && !cron_entry_is_mirrored(spec);
+}
+
 bool cron_entry_sets_day_match(const Chronos__V1__ScheduleSpec *spec) {
     return schedule_spec_label(spec, CRONTAB_DAYS_LABEL)[0] != '\0';
 }

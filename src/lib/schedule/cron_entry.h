@@ -17,6 +17,8 @@
 #define CRONTAB_FILE_LABEL "crontab.file"
 /* Marks a mirrored schedule. The value is "INSTALLATION-TIMES-JOB", three digests. */
 #define CRONTAB_ENTRY_LABEL "crontab.entry"
+/* The reason of a pause that only leaves an entry to cron. The mirror ends no other pause. */
+#define IMPORT_PAUSE_REASON "the entry is left to cron"
 
 /* Returns the value of the label @key, or "". */
 const char *schedule_spec_label(const Chronos__V1__ScheduleSpec *spec, const char *key);
@@ -26,6 +28,8 @@ bool cron_entry_is_crons_file(const char *path);
 /* Returns true if @spec came from a file of cron, and runs only on @worker. */
 bool cron_entry_is_of(const Chronos__V1__ScheduleSpec *spec, const char *worker);
 bool cron_entry_is_mirrored(const Chronos__V1__ScheduleSpec *spec);
+/* Returns true if @spec was migrated or imported from a crontab, and is not mirrored. */
+bool cron_entry_is_migrated(const Chronos__V1__ScheduleSpec *spec);
 /* Returns true if @spec has CRONTAB_DAYS_LABEL. */
 bool cron_entry_sets_day_match(const Chronos__V1__ScheduleSpec *spec);
 /* Returns true if @spec is mirrored, and its host no longer runs the entry. */

@@ -158,6 +158,11 @@ struct each_survey {
 /* Evaluates @overlap, which may be NULL, for a run with the job @spec. Returns 0 or -ENOMEM. */
 int each_survey(const struct fsm *f, struct slice spec, const struct each_overlap *overlap,
                 struct each_survey *ret) _must_check_;
+/* Updates the list *io_ids, in which each worker id is followed by a space. It adds @id if @failed
+ * is true, and otherwise removes it. It also removes the workers that are forgotten or cannot run
+ * the job @spec. The new list is in the arena. Returns 0 or -ENOMEM. */
+int each_update_failing(struct fsm *f, struct slice spec, struct slice id, bool failed,
+                        struct slice *io_ids) _must_check_;
 
 /* An iterator over the job specs that one submit expands to. See each_next(). */
 struct each {

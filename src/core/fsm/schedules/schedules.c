@@ -182,6 +182,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->secrets = secrets_filter_of(rec);
     s->skips_days = rec->skips_days;
     s->postponed = rec->postponed_s != 0;
+    s->boot_deferred = rec->deferred_boot_s != 0;
     s->alarmed = rec->alarm.len > 0;
     s->promised = rec->promised.len > 0;
     health_view(s, rec);

@@ -35,6 +35,10 @@ int schedules_close_failure(struct fsm *f, struct apply *a, const struct record_
  * has booted since their last tick. */
 int schedules_worker_registered(struct fsm *f, struct apply *a,
                                 const struct item_register *x) _must_check_;
+/* Returns the earliest time at which no pause applies to a deferred boot, or INT64_MAX. */
+int64_t schedules_boots_due_ms(const struct fsm *f);
+/* Starts the deferred boots to which no pause applies any more. */
+int schedules_start_boots(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_host_start.c -------------------- */
 
