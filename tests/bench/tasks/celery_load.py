@@ -34,6 +34,7 @@ def new_task(url, mode, queue):
 
 
 def work(url, mode, queue, processes):
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())  # Celery announces its shutdown on standard output.
     new_task(url, mode, queue).app.worker_main(["--quiet", "worker", f"--concurrency={processes}", "--loglevel=ERROR",
                                                 "--without-gossip", "--without-mingle", "--without-heartbeat"])
 
