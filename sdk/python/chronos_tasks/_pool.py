@@ -331,7 +331,11 @@ class Child:
         if self.pool.is_async and "result" in attempt.assignment and any(
                 "result" not in other.assignment for other in self.attempts.values()):
             attempt.kill_at = now + attempt.assignment["kill_grace_ms"] / 1000
-            self.retire("has an on_success function that does not stop")
+            if not attempt.assignment.get("is_overdue"):
+                attempt.assignment["is_overdue"] = True
+                log.warning("an on_success function of job %s has not stopped, or the event loop is blocked; handler "
+                            "process %d is replaced when its running jobs have ended", attempt.key[0], self.pid)
+            self.retire()
         else:
             self.kill()
 

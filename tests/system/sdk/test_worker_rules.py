@@ -116,7 +116,7 @@ def test_slow_on_success(c):
     job, second = worker.started("block_loop"), worker.started("complete_second")
     first = worker.submit("complete_first")
     finished(second)
-    wait_for(lambda: "on_success function" in worker.log(), WAIT_S)
+    wait_for(lambda: f"on_success function of job {first.id} has not stopped" in worker.log(), WAIT_S)
     time.sleep(1.5)  # The time limit and the grace period of the second call would pass.
     (worker.directory / "gate").touch()
     c.require("the time limit of on_success starts with the function",
