@@ -85,6 +85,7 @@ ZOMBIES_MAX = 100
 OVERSIZED = "reached max_memory"
 STARVED = "ran out of memory"
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
+STALE_WORK = "holds shared work that was cancelled with an earlier job; await such work through asyncio.shield()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
 Crash = tuple[dict[str, Any], str, str]
@@ -474,6 +475,8 @@ class _AsyncProcess(_Process):
         if tracer.is_active and not any(other._saw_stop or other._disturbed_by for other in self._contexts.values()):
             tracer.stop()
         cause = self._exhaustion(out_of_memory)
+        if context._has_lost_task and not (context._saw_stop or context._disturbed_by):
+            cause = cause or STALE_WORK  # The work was cancelled before this attempt, so later ones would find it too.
         if not is_kept and (self._end_programs(context, bool(self._running)) or has_threads(context)):
             self._spoil()
         if cause:
@@ -497,7 +500,7 @@ class _AsyncProcess(_Process):
 
     async def _clean_up(self, context: Context, may_repeat: bool) -> None:
         """Ends the work of a failed or stopped attempt. Other attempts may need it, so it ends only if it must."""
-        if context._tasks:
+        if any(not task.done() for task in context._tasks):  # A finished task remains until its callback has run.
             self._spoil()
             if context.stop_reason or may_repeat or not self._handling:
                 await self._end_tasks(context)

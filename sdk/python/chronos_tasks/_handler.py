@@ -101,7 +101,7 @@ class Context:
         self._tag: int | None = None  # The number in the tag of the attempt's programs.
         self._disturbed_by = ""  # The last job whose asyncio tasks were cancelled while this attempt ran.
         self._saw_stop = False  # It is true if another attempt's handler was cancelled while this one ran.
-        self._has_lost_task = False  # It is true if a child of its task groups was cancelled as a result.
+        self._has_lost_task = False  # It is true if a child of its task groups was cancelled with another job.
         self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
@@ -338,7 +338,7 @@ def excuse_for(context: Context, error: BaseException, retries_timeouts: bool) -
     is_cancelled = not context.stop_reason and isinstance(error, asyncio.CancelledError)
     if context._disturbed_by and (is_cancelled or context.stop_reason == "timeout" and retries_timeouts):
         return "cancelled the asyncio tasks of another job"
-    if context._saw_stop and is_cancelled:
+    if (context._saw_stop or context._has_lost_task) and is_cancelled:
         return "cancelled the handler of another job"
     return ""
 

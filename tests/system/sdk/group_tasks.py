@@ -156,6 +156,36 @@ async def follow(library, case):
             await BODIES[case](start)
 
 
+@app.task
+async def share(library):
+    """Awaits shared work in a task group. The work ends only if it is cancelled, unless the gate was open before."""
+    if "shared" not in work:
+        with shared():
+            work["shared"] = asyncio.create_task(asyncio.sleep(0 if os.path.exists("gate") else 3600))
+    done = []
+
+    async def use():
+        note("sharing")
+        done.append(await work["shared"])
+
+    async with task_group(library) as start:
+        start(use)
+    return bool(done)
+
+
+@app.task
+async def fail_after_task(library):
+    """Leaves nothing running. An eager task has finished when its creation returns."""
+    async with task_group(library) as start:
+        start(lambda: asyncio.sleep(0))
+    await asyncio.create_task(finish())
+    raise ValueError(os.getpid())
+
+
+async def finish():
+    pass
+
+
 @app.on_process_start
 async def set_task_factory():
     if os.environ["LOOP"] == "eager tasks":

@@ -39,6 +39,19 @@ def run_cases(c, python, loop, library):
         return client.submit(sdk.JobRequest.task(task, {"library": library, **value}, queue=directory.name,
                                                  kill_grace=600))
 
+    name = f"{python}, {loop}, groups of {library}"
+    errors = {submit("fail_after_task").wait(WAIT_S).error for _ in range(2)}
+    c.equal(f"{name}: a finished task does not cause the replacement of its process", len(errors), 1)
+    leader = submit("share")
+    wait_for(lambda: "sharing" in ledger.read_text(), WAIT_S)
+    leader.cancel()
+    leader.wait(WAIT_S)
+    (directory / "gate").touch()
+    infos = [submit("share").wait(WAIT_S) for _ in range(2)]
+    c.equal(f"{name}: a later job that finds the cancelled work runs again, and the next one has a new process",
+            [(info.result, info.attempt) for info in infos], [(True, 2), (True, 1)])
+    (directory / "gate").unlink()
+
     leader = submit("lead")
     wait_for(lambda: "waiting" in ledger.read_text(), WAIT_S)
     jobs = {case: submit("follow", case=case) for case in REPEATED + KEPT}
@@ -47,7 +60,6 @@ def run_cases(c, python, loop, library):
     leader.wait(WAIT_S)
     (directory / "gate").touch()
     infos = {case: job.wait(WAIT_S) for case, job in jobs.items()}
-    name = f"{python}, {loop}, groups of {library}"
     c.check(f"{name}: the stopped handler receives CancelledError", "cancelled" in ledger.read_text())
     c.equal(f"{name}: only the jobs whose child was cancelled by the worker run again",
             {case: (info.state, info.attempt) for case, info in infos.items()
