@@ -2,6 +2,10 @@
 #
 # A critical alert means that work has stopped or soon will. A warning needs attention within a day. Adjust the
 # durations and thresholds to your own requirements. docs/reference/metrics.md lists all metrics.
+#
+# Only the leader reports the state of the cluster, and Prometheus scrapes the nodes at different times. After a
+# failover, an evaluation can therefore find that state on no node. keep_firing_for prevents the alerts from resolving
+# and firing again. It needs Prometheus 2.42; for an earlier release, delete those lines.
 
 groups:
   - name: chronos
@@ -32,6 +36,7 @@ groups:
             max by (job, cause) (chronos_health_causes{severity="critical",cause=~"schedule_.*"})
           ) > 0, "cause", "schedule", "", "")
         for: 2m
+        keep_firing_for: 30s
         labels: {severity: critical}
         annotations:
           summary: "Cluster {{ $labels.job }} has {{ $value }} critical problem(s) of the kind {{ $labels.cause }}"
@@ -45,6 +50,7 @@ groups:
             max by (job, cause) (chronos_health_causes{severity="warning",cause=~"schedule_.*"})
           ) > 0, "cause", "schedule", "", "")
         for: 15m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "Cluster {{ $labels.job }} has {{ $value }} warning(s) of the kind {{ $labels.cause }}"
@@ -54,6 +60,7 @@ groups:
       - alert: ChronosNodeDown
         expr: max by (job) (chronos_nodes{state="down"}) > 0
         for: 5m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "The leader cannot reach {{ $value }} node(s)"
@@ -66,6 +73,7 @@ groups:
           (max by (job, schedule) (chronos_schedule_broken_since_timestamp_seconds) > 0)
             * on (job, schedule) group_left (queue) topk by (job, schedule) (1, chronos_schedules_info)
           or on (job, schedule) max by (job, schedule) (chronos_schedule_broken_since_timestamp_seconds) > 0
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "Schedule {{ $labels.schedule }} has been failing since {{ $value | humanizeTimestamp }}"
@@ -79,6 +87,7 @@ groups:
           (max by (job, schedule) (chronos_schedule_late) == 1)
             * on (job, schedule) group_left (queue) topk by (job, schedule) (1, chronos_schedules_info)
           or on (job, schedule) max by (job, schedule) (chronos_schedule_late) == 1
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "A run of {{ $labels.schedule }} has missed a deadline or is running too long"
@@ -88,6 +97,7 @@ groups:
       # This is the alert for a schedule's team. ChronosTicksNotRun counts the ticks of the whole cluster.
       - alert: ChronosScheduleMissed
         expr: max by (job, queue, schedule) (chronos_schedule_missed_ticks) > 0
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "Schedule {{ $labels.schedule }} has missed {{ $value }} tick(s) since its last success"
@@ -97,6 +107,7 @@ groups:
       - alert: ChronosSchedulesOmitted
         expr: max by (job) (chronos_schedules_omitted) > 0
         for: 1h
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} schedule(s) have no last-success metric"
@@ -125,6 +136,7 @@ groups:
       - alert: ChronosTaskFailing
         expr: max by (job, queue, task) (chronos_task_failing_since_timestamp_seconds) > 0
         for: 1m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "The jobs of task {{ $labels.task }} in queue {{ $labels.queue }} are failing"
@@ -135,6 +147,7 @@ groups:
       - alert: ChronosQueueFailing
         expr: max by (job, queue) (chronos_queue_failing_since_timestamp_seconds) > 0
         for: 1m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "The commands, containers or HTTP requests of queue {{ $labels.queue }} are failing"
@@ -145,6 +158,7 @@ groups:
       - alert: ChronosQueueStalled
         expr: max by (job, queue) (chronos_queue_stalled_since_timestamp_seconds) > 0
         for: 1m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "The backlog of queue {{ $labels.queue }} has not drained since {{ $value | humanizeTimestamp }}"
@@ -156,6 +170,7 @@ groups:
           time() - max by (job, queue) (chronos_queue_oldest_pending_timestamp_seconds) > 900
           unless on (job, queue) chronos_queue_paused
         for: 5m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "A job in queue {{ $labels.queue }} has been waiting for {{ $value | humanizeDuration }}"
@@ -166,6 +181,7 @@ groups:
       - alert: ChronosQueuePaused
         expr: max by (job, queue, task) (chronos_queue_paused or chronos_task_paused) == 1
         for: 1h
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: >-
@@ -177,6 +193,7 @@ groups:
       - alert: ChronosWorkerAway
         expr: sum by (job, state) (chronos_workers{state=~"unreachable|held_off"}) > 0
         for: 5m
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} worker(s) in state {{ $labels.state }} get no new jobs and may still hold some"
@@ -244,6 +261,7 @@ groups:
       - alert: ChronosPaused
         expr: max by (job, what) (chronos_paused) == 1
         for: 1h
+        keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
           summary: "A cluster-wide pause ({{ $labels.what }}) has lasted for an hour"

@@ -84,6 +84,32 @@ tests:
           - {labels: '{alertname="ChronosHealthWarning", cause="queue_failing"}', value: 1}
           - {labels: '{alertname="ChronosQueueFailing", queue="hooks"}', value: 1}
 
+  # At minute 71, the old leader has been scraped since the failover, and the new leader has not.
+  - name: one evaluation misses the series of the leader, and the problems end later
+    interval: 1m
+    input_series:
+      - {series: 'chronos_node_leader{job="c"}', values: '1x90'}
+      - series: 'chronos_health_causes{job="c", cause="no_live_worker", severity="critical"}'
+        values: &gap '1x70 stale 1x8 stale'
+      - {series: 'chronos_health_causes{job="c", cause="dead", severity="warning"}', values: *gap}
+      - {series: 'chronos_nodes{job="c", state="down"}', values: *gap}
+      - {series: 'chronos_schedule_broken_since_timestamp_seconds{job="c", schedule="x"}', values: *gap}
+      - {series: 'chronos_schedule_late{job="c", schedule="x"}', values: *gap}
+      - {series: 'chronos_schedule_missed_ticks{job="c", schedule="x"}', values: *gap}
+      - {series: 'chronos_schedules_omitted{job="c"}', values: *gap}
+      - {series: 'chronos_task_failing_since_timestamp_seconds{job="c", queue="q", task="t"}', values: *gap}
+      - {series: 'chronos_queue_failing_since_timestamp_seconds{job="c", queue="q"}', values: *gap}
+      - {series: 'chronos_queue_stalled_since_timestamp_seconds{job="c", queue="q"}', values: *gap}
+      - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="q"}', values: *gap}
+      - {series: 'chronos_queue_paused{job="c", queue="p"}', values: *gap}
+      - {series: 'chronos_workers{job="c", state="unreachable"}', values: *gap}
+      - {series: 'chronos_paused{job="c", what="work"}', values: *gap}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 70m, exp_samples: [{labels: '{}', value: 14}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 71m, exp_samples: [{labels: '{}', value: 14}]}
+      - {expr: 'count(ALERTS{alertstate="firing"})', eval_time: 72m, exp_samples: [{labels: '{}', value: 14}]}
+      - {expr: 'ALERTS', eval_time: 82m, exp_samples: []}
+
   - name: no node answers at all
     interval: 1m
     input_series: []
