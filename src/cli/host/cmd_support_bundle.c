@@ -13,7 +13,7 @@
 
 #define CHRONOS "/proc/$PPID/exe "
 #define STATUS_KEYS "(cluster_id|digest|membership|name|newer_settings|role|severity|state|version)"
-#define LOG_KEYS "(node|peer|term|index|level|job|attempt|pid|signal|version|bytes)"
+#define LOG_KEYS "(node|peer|role|term|leader|index|level|job|attempt|pid|signal|version|bytes|ms)"
 #define METRIC_KEYS "(cause|code|le|method|name|outcome|reason|severity|state|version|what)"
 #define METRICS_BYTES_MAX (64U << 20)
 #define WORD "[[:alnum:]_.-]+"

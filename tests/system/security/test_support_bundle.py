@@ -24,6 +24,7 @@ LOG = f"""2026-01-01T00:00:00.000Z WARN  a delivery failed node=1 url="http://u:
 2026-01-01T00:00:00.000Z ERROR another failure error="x node={MARK}" token={MARK}
 {{"time":"2026-01-01T00:00:00.000Z","level":"warn","msg":"a JSON line","node":1,"error":"{MARK}"}}
 {{"time":"2026-01-01T00:00:00.000Z","level":"error","msg":"m","node":1,"failure":"corrupt data","reason":"{MARK}"}}
+2026-01-01T00:00:00.000Z WARN  the event loop stalled ms=126 cause=other cause_ms=126
 {MARK} output of a program
 chronos: stack: 0x1234 0x0
 """
@@ -62,7 +63,9 @@ def test_bundle(c):
         return text, err
 
     text, _ = bundle("healthy")
-    c.check("so is the status", '"jobs_failed": 1,' in text)
+    c.check("the log shows the elections", re.search(r"role changed node=1 role=\w+ term=\d+ leader=\d", text))
+    c.check("and the duration of a stall", "the event loop stalled ms=126" in text)
+    c.check("the status is included", '"jobs_failed": 1,' in text)
     c.check("so are the metrics", "\nchronos_node_leader " in text and '\nchronos_build_info{version="' in text, text)
     c.equal("an existing file is not replaced", cli("support-bundle", directory / "healthy")[0], 1)
     cluster.nodes[1].lose_host()
