@@ -117,7 +117,8 @@ void queue_health_close(struct task_health *x, uint32_t count, int64_t failed_ms
 
 /* Returns the time since which the jobs of @row have been retried without any success, or 0. Jobs
  * that wait for a retry raise this alarm, because after a long delay the next failed attempt would
- * raise it too late. It stays while those jobs run again, and after they have failed. */
+ * raise it too late. If a circuit is open, they wait as ready jobs. The alarm stays while those
+ * jobs run again, and after they have failed. */
 static int64_t outage_since_ms(const struct fsm *f, const struct history_row *row, int64_t now_ms) {
     const struct fsm_queue *q = fsm_queue_find(f, row->queue);
     const struct fsm_backlog *b = !q             ? NULL
@@ -125,7 +126,8 @@ static int64_t outage_since_ms(const struct fsm *f, const struct history_row *ro
                                                  : &q->commands;
     const uint64_t unfinished = b ? b->retrying + b->ready + b->running : 0;
     const struct task_health *x = &row->health;
-    const bool starts = unfinished >= FAILURES_MIN && b->retrying > 0 && is_outage(x, now_ms);
+    const bool waits = b && (b->retrying > 0 || (b->ready > 0 && q->open_circuits > 0));
+    const bool starts = unfinished >= FAILURES_MIN && waits && is_outage(x, now_ms);
     const bool lasts = x->outage_ms == x->retrying_ms && x->retrying > 0 &&
                        (unfinished > 0 || (x->open > 0 && !is_past(x, now_ms)));
 

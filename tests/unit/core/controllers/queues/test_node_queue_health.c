@@ -569,6 +569,44 @@ static void test_rate_keys_full(void **state) {
     node_world_close(&w);
 }
 
+static bool is_failing(struct node_world *w) {
+    return queue_health_failing(leader(w), row_at(w, node_world_lead(w)), &(struct alarm){0}) != 0;
+}
+
+/* Jobs that an open circuit holds back are still being retried after their delay has passed. */
+static void test_outage_with_an_open_circuit(void **state) {
+    Chronos__Internal__V1__SetQueue set = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
+    struct node_world w;
+
+    (void) state;
+    begin(&w, 1);
+    set.name = pb_text("default");
+    set.fields = 1U << 20;
+    set.breaker_failures = 5;
+    set.breaker_cooldown_ms = 60 * MINUTE;
+    assert_int_equal(propose(&w, COMMAND(SET_QUEUE, set, 0)).code, FSM_OK);
+    retry.times = 3;
+    retry.delay_ms = MINUTE;
+    spec.retry = &retry;
+    for (int i = 0; i < 5; i++) {
+        struct fsm_job j;
+
+        (void) submit_spec(&w, &spec);
+        j = i == 0 ? start(&w) : *fsm_worker_find(replica_fsm(leader(&w)), "w")->first_job;
+        (void) propose(&w, cmd_update(j.seq, j.fencing_token, O(FAILED),
+                                      CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_EXIT_CODE, 0));
+    }
+    node_world_run(&w, 4 * MINUTE);
+    assert_int_equal(fsm_queue_find(replica_fsm(leader(&w)), "default")->open_circuits, 1);
+    assert_int_equal(row_at(&w, 0)->health.retrying, 5);
+    assert_false(is_failing(&w));
+    node_world_run(&w, MINUTE + 5000);
+    assert_true(is_failing(&w));
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_replay),
                                        cmocka_unit_test(test_snapshot),
@@ -584,6 +622,7 @@ int main(void) {
                                        cmocka_unit_test(test_limited_key),
                                        cmocka_unit_test(test_long_job_with_a_key),
                                        cmocka_unit_test(test_rate_keys_full),
+                                       cmocka_unit_test(test_outage_with_an_open_circuit),
                                        cmocka_unit_test(test_scale_up)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
