@@ -13,6 +13,7 @@ import unittest.mock
 import celery
 import kombu
 from celery.exceptions import ImproperlyConfigured
+from kombu.exceptions import OperationalError
 
 from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import Cluster
@@ -126,7 +127,8 @@ def test_queue_operations(c, w):
     w.cluster.must("queue", "set", "small", "--max-pending", "1")
     waiting = w.tasks.add.apply_async((1, 1), queue="small")
     error = raised(lambda: w.tasks.add.apply_async((1, 1), queue="small"))
-    c.equal("a full queue raises", getattr(error, "reason", error), "queue-full")
+    c.check("a full queue raises Kombu's error", isinstance(error, OperationalError) and error.reason == "queue-full",
+            error)
     c.equal("the waiting task is demand", w.client.demand("small"), 1)
     w.cluster.must("queue", "pause", "celery.pidbox")  # No worker must have the deferred job during the purge.
     deferred = (w.tasks.add.s(1, 1) | w.tasks.add.s(1).set(queue="small")).delay()
@@ -162,6 +164,39 @@ def test_full_queue(c, w):
     value(revoked)
     c.equal("and then takes effect", (revoked.state, w.job(revoked, "cancelled").task), ("REVOKED", "add"))
     w.app.control.purge()
+
+
+def test_cluster_pause(c, w):
+    t, inspect = w.tasks, w.app.control.inspect(timeout=SECONDS)
+    running, chain = t.late.delay("terminated"), (t.early.s("paused") | t.size.s()).delay()
+    pid = w.await_start("terminated")
+    w.await_start("paused")
+    waiting = t.add.apply_async((1, 1), countdown=86400)
+    w.cluster.must("queue", "set", "celery", "--max-pending", "1")
+    w.cluster.must("cluster", "pause")
+    try:
+        c.require("a worker replies during a pause of the cluster", inspect.ping() == {"main@test": {"ok": "pong"}})
+        ids = [random.Random(n).randbytes(1000).hex() for n in range(30)]
+        w.app.control.revoke(ids, destination=["main@test"], reply=True, timeout=SECONDS)
+        c.check("a large command and a large reply arrive whole", set(ids) <= set(inspect.revoked()["main@test"]))
+        running.revoke(terminate=True)
+        checks.wait_for(lambda: not processes.alive(pid), SECONDS)
+        c.equal("revoke() stops a running task", w.job(running).state, "cancelled")
+        w.open("paused")
+        w.job(chain.parent)
+        c.equal("a deferred task waits", [(job.task, job.state) for job in w.jobs(chain)],
+                [("chronos:celery-deferred", "pending")])
+        checks.wait_for(lambda: all(job.finished for job in w.client.jobs(task="chronos:celery-control")), SECONDS, 0.2)
+        c.equal("no command remains for the end of the pause, and none has failed",
+                [job for job in w.client.jobs(queue="celery.pidbox") if job.state == "failed"], [])
+        waiting.revoke()
+    finally:
+        w.cluster.must("queue", "set", "celery", "--max-pending", "none")
+        w.cluster.must("cluster", "resume")
+    c.equal("the deferred task runs after the pause", value(chain), len("paused"))
+    value(waiting)
+    c.equal("a task that was revoked during the pause does not", (waiting.state, w.job(waiting).state),
+            ("REVOKED", "cancelled"))
 
 
 def test_revoke_race(c, w):
@@ -244,6 +279,26 @@ def test_token(c, w):
     inspect = app.control.inspect(timeout=SECONDS)
     replies = checks.wait_for(inspect.stats, SECONDS, 0.2), inspect.conf(), inspect.report()
     c.check("the replies to inspect do not contain the token", all(replies) and "chr_" not in str(replies), replies)
+    w.cluster.must("cluster", "pause")
+    c.equal("the tokens suffice for commands during a pause", list(inspect.ping()), ["allowed@test"])
+
+
+def test_unusable_cluster(c):
+    cluster = Cluster(1, workers=False, flags=["--cluster.hold_level", "6"])
+    w = World(cluster)
+    error = raised(lambda: w.tasks.add.delay(1, 1))
+    c.check("below feature level 7, a send raises with the remedy",
+            isinstance(error, ImproperlyConfigured) and "chronos cluster finalize" in str(error), error)
+    argv, env = w.command("worker", "-P", "solo")
+    code, out, err = processes.run(argv, SECONDS, env=env)
+    c.check("and a worker does not start", code in EXIT_CODES and "needs feature level 7" in out + err, out + err)
+    cluster.must("cluster", "finalize")
+    c.equal("the same sender works after the upgrade", w.jobs(w.tasks.add.delay(1, 1))[0].state, "pending")
+    app = celery.Celery(broker=w.url().replace(w.options, "timeout=1"), set_as_current=False)
+    checks.wait_for(lambda: not raised(lambda: app.send_task("add")), SECONDS)
+    cluster.nodes[0].kill()
+    error = raised(lambda: app.send_task("add", retry_policy={"max_retries": 1, "interval_start": 0}))
+    c.check("an unreachable cluster raises Kombu's error", isinstance(error, OperationalError), error)
 
 
 def test_killed_worker(c):
@@ -280,6 +335,7 @@ if __name__ == "__main__":
     # With these times, a stall of the machine cannot make the cluster lose a worker.
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
-                            test_eta_and_revoke, test_queue_operations, test_full_queue, test_revoke_race,
-                            test_consumer_restart, test_warm_shutdown, test_unsupported_settings, test_token),
-               test_killed_worker, on_failure=world.print_logs)
+                            test_eta_and_revoke, test_queue_operations, test_full_queue, test_cluster_pause,
+                            test_revoke_race, test_consumer_restart, test_warm_shutdown, test_unsupported_settings,
+                            test_token),
+               test_unusable_cluster, test_killed_worker, on_failure=world.print_logs)

@@ -20,7 +20,7 @@ from kombu.common import maybe_declare
 from kombu.transport import virtual
 
 from .._calls import WarnOnce, _new_key
-from .._errors import ApiError, ChronosError
+from .._errors import ChronosError
 from . import _control, _deferred, _worker
 from ._broker import TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
 from ._session import Inbox
@@ -151,13 +151,7 @@ class Transport(virtual.Transport):
                 if app.configured and TOKEN.sub("", str(app.conf.broker_write_url)) == URL_PREFIX + self._url]
 
     def establish_connection(self) -> Any:
-        try:
-            self.broker.call("ListQueues", page_size=1)
-        except ApiError as error:
-            advice = "check the scheme and path of broker_url"
-            if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
-                advice = "Celery needs a token with --role submitter, and its workers also need --allow work"
-            raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; {advice}") from None
+        self.broker.check()
         return super().establish_connection()
 
     def watch(self, inbox: Inbox) -> None:

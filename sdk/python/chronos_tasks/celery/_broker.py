@@ -10,6 +10,7 @@ from typing import Any, cast
 
 from celery.exceptions import ImproperlyConfigured
 from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu.exceptions import OperationalError
 from kombu.utils import json
 
 from .._calls import INPUT_BYTES, _new_key
@@ -20,6 +21,7 @@ from .._jobs import to_json
 
 Message = dict[str, Any]
 
+LEVEL = 7
 ID_LABEL = "celery.id"
 REVOKED_HEADER = "chronos_revoked"  # The worker that receives a message with this header discards it as revoked.
 COMPRESS_BYTES = 8 << 10
@@ -34,6 +36,10 @@ OPTIONS = {"timeout": r"[1-9]\d*", "lost_after": r"[1-9]\d*", "first_priority": 
 
 class Disconnected(ConnectionError):
     """No node responded in time. Kombu and Celery handle this as the loss of a connection."""
+
+
+class Rejected(ApiError, OperationalError):
+    """The cluster rejected a call. Applications catch OperationalError, which Kombu raises if Redis rejects one."""
 
 
 class Broker:
@@ -54,18 +60,41 @@ class Broker:
         addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]
         self.new_endpoints = functools.partial(Endpoints, addresses, token, None, None)
         self._client = Client(addresses, token=token, timeout=self.timeout)
+        self._level = 0
+
+    def check(self) -> None:
+        """Raises ImproperlyConfigured if the cluster cannot be a broker, or Disconnected if it may be one later."""
+        try:
+            self.call("ListQueues", page_size=1)  # Unlike the status, this needs a quorum.
+            if self._level >= LEVEL:
+                return
+            status = self.call("GetClusterStatus")
+        except ApiError as error:
+            advice = "check the scheme and path of broker_url"
+            if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
+                advice = "Celery needs a token with --role submitter, and its workers also need --allow work"
+            raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; {advice}") from None
+        self._level = status["feature_level"]
+        if self._level < LEVEL:
+            cause = f"Celery needs feature level {LEVEL}, but the cluster has {self._level}"
+            if status.get("feature_level_pending"):
+                raise Disconnected(f"{cause}, and is about to raise it")
+            raise ImproperlyConfigured(f"{cause}; upgrade all nodes, and run `chronos cluster finalize` if the upgrade "
+                                       "is held")
 
     def call(self, method: str, wait_ms: int = 0, **request: object) -> dict[str, Any]:
-        """Calls an API method that is safe to repeat. Raises ApiError or Disconnected."""
+        """Calls an API method that is safe to repeat. Raises Rejected or Disconnected."""
         path = f"/v1/{method}?wait={wait_ms}ms" if wait_ms else f"/v1/{method}"
         try:
             return self._client._run(self._client._calls._send("POST", path, to_json(request), wait_ms / 1000))
         except Unavailable as error:
             advice = "; if the CA is private, set CHRONOS_TLS_CA" * ("CERTIFICATE_VERIFY_FAILED" in error.message)
             raise Disconnected(error.message + advice) from None
+        except ApiError as error:
+            raise Rejected(error.code, error.message, error.reason) from None
 
     def submit(self, spec: dict[str, Any], key: str = "") -> str:
-        """Submits a job with an optional idempotency key, and returns its id. Raises ApiError or Disconnected."""
+        """Submits a job with an optional idempotency key, and returns its id. Raises Rejected or Disconnected."""
         return str(self.call("SubmitJob", spec=spec, idempotency_key=key or _new_key())["job_id"])
 
     def pending(self, method: str, field: str, **filters: object) -> list[Any]:

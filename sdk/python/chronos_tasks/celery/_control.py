@@ -1,7 +1,12 @@
-"""Sends Celery's control commands as jobs, and collects the replies from their results."""
+"""Sends Celery's control commands as jobs, and collects the replies from their results.
+
+A paused cluster assigns no job. A worker then takes its commands by cancelling their jobs, and submits each reply as
+the input of another job.
+"""
 from __future__ import annotations
 
 import collections
+import contextlib
 import socket
 import time
 from typing import Any
@@ -10,17 +15,22 @@ from kombu import serialization
 from kombu.utils.functional import maybe_list
 
 from .._calls import log
+from .._errors import ApiError
 from . import _deferred
-from ._broker import ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Message, pack, safe_name, task_spec, unpack
+from ._broker import (ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Disconnected, Message, pack, safe_name, task_spec,
+                      unpack)
 from ._session import Session
 
 TASK = "chronos:celery-control"
 NODE_LABEL = "celery.node"
+REPLY_LABEL = "celery.reply_to"
 SUFFIX = ".pidbox"  # The names of Kombu's exchanges and queues for commands and replies end with this.
 WAIT_MS = 50
+SWEEP_INTERVAL = 1.0  # A worker looks for waiting commands at this interval in seconds.
 
-# The jobs whose replies are awaited, by reply queue. Kombu sends and collects on different connections.
-awaited: dict[str, collections.deque[str]] = {}
+# By reply queue, the jobs whose replies are awaited, and the seconds by which a pause can delay them. Kombu sends and
+# collects on different connections.
+awaited: dict[str, tuple[collections.deque[str], float]] = {}
 
 
 def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes) -> None:
@@ -34,14 +44,15 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
         for task_id in maybe_list(command["arguments"]["task_id"]) or ():
             waiting += broker.pending("ListJobs", "jobs", labels={ID_LABEL: safe_name(str(task_id))})
     jobs: collections.deque[str] = collections.deque()
-    for worker in broker.call("GetClusterStatus")["workers"]:
+    status = broker.call("GetClusterStatus")
+    for worker in status["workers"]:
         listens = worker["is_alive"] and TASK in worker["tasks"] and safe_name(exchange) in worker["queues"]
         if listens and (not nodes or worker["labels"].get(NODE_LABEL) in nodes):
             jobs.append(broker.submit({
                 "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
-                "queue": safe_name(exchange), "require": _selector(worker), "max_attempts": MAX_ATTEMPTS}))
+                "queue": safe_name(exchange), "require": _selector(worker["id"]), "max_attempts": MAX_ATTEMPTS}))
     if reply_to := command.get("reply_to"):
-        awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs
+        awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs, SWEEP_INTERVAL * status["work_paused"]
     for job in waiting:
         _revoke_waiting(broker, safe_name(exchange), job)
 
@@ -58,29 +69,59 @@ def _revoke_waiting(broker: Broker, control_queue: str, job: dict[str, Any]) -> 
                          f"celery-revoke-{job['id']}-{job['created_at_ms']}")
 
 
-async def cancel_orphans(session: Session, queue: str) -> None:
-    """Cancels the commands for workers that are no longer alive, so that they neither wait nor count as failures."""
-    if jobs := (await session.call("ListJobs", queue=queue, task=TASK, states=["JOB_STATE_PENDING"]))["jobs"]:
-        alive = {_selector(w) for w in (await session.call("GetClusterStatus"))["workers"] if w["is_alive"]}
-        if ids := [job["id"] for job in jobs if job["spec"]["require"] not in alive]:
-            await session.call("CancelJobList", job_ids=ids)
+async def sweep(session: Session, queue: str) -> list[tuple[str, Message]]:
+    """Cancels the commands that the cluster will not assign. Returns this worker's, as job ids and messages.
+
+    Those are the commands for this worker during a pause, and those for dead workers, which must not count as failures.
+    """
+    page = await session.call("ListJobs", queue=queue, task=TASK, states=["JOB_STATE_PENDING"], page_size=1000)
+    if not page["jobs"]:
+        return []
+    status, own = await session.call("GetClusterStatus"), _selector(session.worker_id)
+    served = {_selector(worker["id"]) for worker in status["workers"] if worker["is_alive"]}
+    served = served - {own} if status["work_paused"] else served | {own}
+    specs = {job["id"]: job["spec"] for job in reversed(page["jobs"]) if job["spec"]["require"] not in served}
+    cancelled = (await session.call("CancelJobList", job_ids=list(specs)))["pending_job_ids"] if specs else ()
+    commands = []
+    for job_id, spec in specs.items():
+        if job_id in cancelled and spec["require"] == own:  # A job that has been assigned meanwhile arrives by a poll.
+            with contextlib.suppress(ValueError):  # The job is not a command.
+                commands.append((job_id, unpack(spec["task"]["input"])))
+    return commands
 
 
-def _selector(worker: dict[str, Any]) -> str:
-    return f"worker={worker['id']}"
+def _selector(worker_id: str) -> str:
+    return f"worker={worker_id}"
+
+
+def submit_reply(broker: Broker, queue: str, job_id: str, reply: dict[str, Any] | None) -> None:
+    """Stores the reply to a command that sweep() has returned, in a job that never runs."""
+    try:
+        if reply:
+            spec = {"task": {"name": TASK, "input": reply}, "queue": queue, "labels": {REPLY_LABEL: job_id},
+                    "require": _selector("none")}
+            broker.call("CancelJob", job_id=broker.submit(spec))
+    except (ApiError, Disconnected) as error:
+        log.warning("cannot reply to the command in job %s: %s", job_id, error)
 
 
 def next_reply(broker: Broker, queue: str, deadline: float) -> Message:
     """Returns a reply. Raises socket.timeout at the deadline, or as soon as all workers have replied."""
-    jobs = awaited.get(queue)
-    while jobs and time.monotonic() < deadline:
+    jobs, delay = awaited[queue]
+    while jobs and time.monotonic() < deadline + delay:
         job = broker.call("GetJob", WAIT_MS, job_id=jobs[0])["job"]
-        if not job["finished_at_ms"]:
+        reply, is_swept = job.get("result"), job["state"] == "JOB_STATE_CANCELLED"
+        if is_swept:
+            replies = broker.call("ListJobs", queue=job["spec"]["queue"], labels={REPLY_LABEL: job["id"]},
+                                  created_after_ms=job["created_at_ms"])["jobs"]
+            reply = replies and replies[0]["spec"]["task"]["input"]
+        if not reply and (is_swept or not job["finished_at_ms"]):
+            time.sleep(WAIT_MS / 1000 * is_swept)  # GetJob does not wait for a finished job.
             jobs.rotate(-1)
             continue
         jobs.popleft()
-        if job.get("result"):
-            return unpack(job["result"])
+        if reply:
+            return unpack(reply)
         if job["failure_message"]:
             log.warning("worker %s did not reply to a command: %s", job["worker_id"], job["failure_message"])
     raise socket.timeout()

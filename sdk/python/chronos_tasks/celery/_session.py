@@ -34,9 +34,7 @@ from .._lifeline import Lifelines
 from .._worker import FATAL, LOST_STOP
 from ._broker import Broker
 
-LEVEL = 7
 TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
-UPKEEP_INTERVAL = 5.0
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
@@ -103,11 +101,12 @@ class Inbox:
 
 class Session:
     """`cancel` is called in Celery's loop, and the other functions in the session's thread. `kill` must end a started
-    task at once. `upkeep` is called periodically."""
+    task at once. `upkeep` is called every `upkeep_interval` seconds."""
 
     def __init__(self, broker: Broker, name: str, labels: dict[str, str], *, receive: Callable[[Attempt], None],
                  cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None],
-                 upkeep: Callable[[], Awaitable[None]]) -> None:
+                 upkeep: Callable[[], Awaitable[None]], upkeep_interval: float) -> None:
+        self.worker_id = ""
         self.inbox = Inbox()
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
         self.expects_start = False  # If true, outcomes wait up to TICK to share the commit of the next STARTED.
@@ -115,6 +114,7 @@ class Session:
         self._endpoints = broker.new_endpoints()
         self._transport = AsyncTransport(self._endpoints)
         self._receive, self._cancel, self._kill, self._upkeep = receive, cancel, kill, upkeep
+        self._upkeep_interval = upkeep_interval
         self._offer: dict[str, Any] = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
         self._reports: collections.deque[tuple[bytes, Callable[[bool], None] | None]] = collections.deque()
         self._cursor = ""
@@ -148,9 +148,6 @@ class Session:
             advice = "; the token needs --role submitter --allow work, and these queues"
             raise ImproperlyConfigured(f"Chronos rejects a worker for the queues {', '.join(offer['queues'])}: "
                                        f"{error.message}{advice * (error.code == 'PERMISSION_DENIED')}") from None
-        if (level := response.get("level", 0)) < LEVEL:
-            raise ImproperlyConfigured(f"a Celery worker needs feature level {LEVEL}, but the cluster has {level}; "
-                                       "upgrade all nodes, and run `chronos cluster finalize` if the upgrade is held")
         if not self._cursor:
             self._offer = offer
             self._accept(response, lease_time())
@@ -249,7 +246,7 @@ class Session:
             elif attempt and not attempt.cancelled:
                 attempt.cancelled = True
                 self.inbox.post(self._cancel, attempt)
-        self._cursor, self._confirmed = response["cursor"], sent
+        self.worker_id, self._cursor, self._confirmed = response["worker_id"], response["cursor"], sent
         self._heartbeat, self._lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
 
     async def _report_loop(self) -> None:
@@ -288,7 +285,7 @@ class Session:
                 await self._upkeep()
             except (OSError, ApiError) as error:  # The poll reports an outage, and the next round tries again.
                 log.debug("the periodic check of the queues failed: %s", error)
-            await asyncio.sleep(UPKEEP_INTERVAL)
+            await asyncio.sleep(self._upkeep_interval)
 
     async def call(self, method: str, **request: object) -> dict[str, Any]:
         """Calls an API method once. Raises OSError or ApiError."""

@@ -81,7 +81,8 @@ class Tasks:
     def __init__(self, broker: Broker, consumer: Any) -> None:
         self.session: Session = Session(broker, safe_name(consumer.hostname.replace("@", "."), 48), {},
                                         receive=lambda attempt: self.session.inbox.post(self._receive, attempt),
-                                        cancel=self._cancel, kill=self._kill, upkeep=self._find_unknown)
+                                        cancel=self._cancel, kill=self._kill, upkeep=self._find_unknown,
+                                        upkeep_interval=5.0)
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
         self._consumer = consumer

@@ -60,8 +60,7 @@ class Worker:
         self._command_queue = safe_name(self._consumer.app.control.mailbox.exchange.name)
         self._commands: Session = Session(
             broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)}, receive=self._route,
-            cancel=lambda _: None, kill=lambda _: None,
-            upkeep=lambda: _control.cancel_orphans(self._commands, self._command_queue))
+            cancel=lambda _: None, kill=lambda _: None, upkeep=self._sweep, upkeep_interval=_control.SWEEP_INTERVAL)
         self._command_receiver: Receiver | None = None
         self._commands.offer([_deferred.TASK], [self._command_queue], CONTROL_SLOTS)  # Commands may be disabled.
         self.reply: Message | None = None  # The reply to the command in progress.
@@ -95,17 +94,25 @@ class Worker:
         if attempt.assignment["task"] == _deferred.TASK:
             asyncio.ensure_future(_deferred.move(self._broker, self._commands, attempt))
         else:
-            self._commands.inbox.post(self._obey, attempt)
+            self._commands.inbox.post(self._receive, attempt)
 
-    def _obey(self, attempt: Attempt) -> None:
-        if not (message := message_of(self._commands, attempt)):
-            return
+    def _receive(self, attempt: Attempt) -> None:
+        if message := message_of(self._commands, attempt):
+            self._obey(message, lambda reply: self._commands.end(attempt, "COMPLETED", result=reply))
+
+    async def _sweep(self) -> None:
+        for job_id, message in await _control.sweep(self._commands, self._command_queue):
+            message["properties"]["delivery_tag"] = job_id
+            self._commands.inbox.post(self._obey, message, functools.partial(
+                _control.submit_reply, self._broker, self._command_queue, job_id))
+
+    def _obey(self, message: Message, respond: Callable[[dict[str, Any] | None], None]) -> None:
         try:
             if self._command_receiver:
                 self._command_receiver(message)
         finally:
             reply, self.reply = self.reply, None
-            self._commands.end(attempt, "COMPLETED", result=reply and pack(reply))
+            respond(reply and pack(reply))
         self.tasks.offer()  # The command may have resized the pool.
 
 
