@@ -158,12 +158,36 @@ def test_full_queue(c, w):
     w.cluster.must("queue", "set", "celery", "--max-pending", "none")
     revoked, _ = (t.add.apply_async((1, 1), countdown=86400) for _ in range(2))
     w.cluster.must("queue", "set", "celery", "--max-pending", "1")
-    revoked.revoke()
-    c.equal("a revocation is deferred too", w.jobs(revoked)[-1].task, "chronos:celery-deferred")
+    w.app.control.revoke([revoked.id] * 2)
+    c.equal("a revocation is deferred too, and only once", [job.task for job in w.jobs(revoked)],
+            ["add", "chronos:celery-deferred"])
     w.cluster.must("queue", "set", "celery", "--max-pending", "none")
     value(revoked)
     c.equal("and then takes effect", (revoked.state, w.job(revoked, "cancelled").task), ("REVOKED", "add"))
     w.app.control.purge()
+
+
+def test_repeated_deferral(c, w):
+    exchange = kombu.Exchange("both")
+    for name in "both-1", "both-2":
+        w.app.amqp.queues.add(kombu.Queue(name, exchange, "both"))
+    w.cluster.must("queue", "set", "both-1", "--max-pending", "1")
+    w.client.submit(sdk.JobRequest.task("native", None, queue="both-1"))
+    with w.app.connection_for_write() as connection:
+        broker, errors = connection.transport.broker, [connection.connection_errors[0]("the connection has failed")]
+
+    def submit(spec, key, original=broker.submit):
+        if spec["queue"] == "both-2" and errors:
+            raise errors.pop()
+        return original(spec, key)
+
+    with unittest.mock.patch.object(broker, "submit", submit), \
+            unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: w.app):
+        result = w.tasks.add.apply_async((1, 1), exchange=exchange, routing_key="both")
+    c.equal("a message that is published again after its deferral has one job for each queue",
+            ([job.queue for job in w.jobs(result)], errors), (["celery.pidbox", "both-2"], []))
+    w.app.control.purge()
+    del w.app.amqp.queues["both-1"], w.app.amqp.queues["both-2"]
 
 
 def test_cluster_pause(c, w):
@@ -335,7 +359,7 @@ if __name__ == "__main__":
     # With these times, a stall of the machine cannot make the cluster lose a worker.
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
-                            test_eta_and_revoke, test_queue_operations, test_full_queue, test_cluster_pause,
-                            test_revoke_race, test_consumer_restart, test_warm_shutdown, test_unsupported_settings,
-                            test_token),
+                            test_eta_and_revoke, test_queue_operations, test_full_queue, test_repeated_deferral,
+                            test_cluster_pause, test_revoke_race, test_consumer_restart, test_warm_shutdown,
+                            test_unsupported_settings, test_token),
                test_unusable_cluster, test_killed_worker, on_failure=world.print_logs)

@@ -60,7 +60,7 @@ class Channel(virtual.Channel):
             if not routing_key.startswith("worker."):  # Every worker sends heartbeats by default.
                 warn_once("", "events", "Chronos discards Celery's events; use its dashboard instead")
             return
-        keys = message["properties"].setdefault(KEYS, {})
+        keys, deferred = message["properties"].setdefault(KEYS, ({}, set()))
         body = message["body"]
         encoded, encoding = (body, None) if isinstance(body, str) else self.encode_body(body, "base64")
         properties = {name: value for name, value in message["properties"].items() if name != KEYS}
@@ -72,7 +72,8 @@ class Channel(virtual.Channel):
                 raise ImproperlyConfigured("Chronos carries only tasks, and only with task_protocol 2")
             submit = broker.submit
             if (app := _worker.sending_app()) and app in self.connection.apps():
-                submit = functools.partial(_deferred.submit, broker, safe_name(app.control.mailbox.exchange.name))
+                submit = functools.partial(_deferred.submit, broker, safe_name(app.control.mailbox.exchange.name),
+                                           deferred=deferred)
             for queue in self._queues_for(exchange, routing_key):
                 submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
         elif not message["headers"].get("ticket"):  # Only a reply has this header.

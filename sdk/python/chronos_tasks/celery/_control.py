@@ -41,7 +41,7 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
     # A repeated CancelJobs omits the jobs that its first call has cancelled, so they are listed beforehand. That also
     # precedes the commands: Celery revokes the body of a failed chord, and must store the failure before a worker acts.
     if command["method"] == "revoke" and not (nodes or command.get("pattern")):
-        for task_id in maybe_list(command["arguments"]["task_id"]) or ():
+        for task_id in dict.fromkeys(maybe_list(command["arguments"]["task_id"]) or ()):
             waiting += broker.pending("ListJobs", "jobs", labels={ID_LABEL: safe_name(str(task_id))})
     jobs: collections.deque[str] = collections.deque()
     status = broker.call("GetClusterStatus")
@@ -65,8 +65,12 @@ def _revoke_waiting(broker: Broker, control_queue: str, job: dict[str, Any]) -> 
     if job["state"] == "JOB_STATE_CANCELLED" and job["cancel_requested"]:  # Otherwise a worker has received it.
         message = unpack(value := job["spec"]["task"]["input"])
         message["headers"].update({REVOKED_HEADER: True, "eta": None})
-        _deferred.submit(broker, control_queue, task_spec(broker, value["queue"], message),
-                         f"celery-revoke-{job['id']}-{job['created_at_ms']}")
+        try:
+            _deferred.submit(broker, control_queue, task_spec(broker, value["queue"], message),
+                             f"celery-revoke-{job['id']}-{job['created_at_ms']}", set())
+        except ApiError as error:
+            if error.code != "ALREADY_EXISTS":  # Otherwise a concurrent revoke() has replaced the job.
+                raise
 
 
 async def sweep(session: Session, queue: str) -> list[tuple[str, Message]]:

@@ -15,24 +15,24 @@ TASK = "chronos:celery-deferred"
 QUEUE_LABEL = "celery.queue"
 SNOOZE_MS = 250
 
-_unconfirmed: set[str] = set()  # A job with such a key may be in the control queue, so a repetition must go there too.
 
+def submit(broker: Broker, control_queue: str, spec: dict[str, Any], key: str, deferred: set[str]) -> None:
+    """Submits a task with an idempotency key, and defers it if its queue is full. Raises ApiError or Disconnected.
 
-def submit(broker: Broker, control_queue: str, spec: dict[str, Any], key: str) -> None:
-    """Submits a task with an idempotency key, and defers it if its queue is full. Raises ApiError or Disconnected."""
+    A repetition must pass the same set `deferred`, which collects the keys that may be in use in the control queue.
+    """
     try:
-        if key not in _unconfirmed:
+        if key not in deferred:
             broker.submit(spec, key)
             return
     except ApiError as error:
         if error.reason != "queue-full":
             raise
-    _unconfirmed.add(key)
+    deferred.add(key)
     # Because of this key, only the oldest message for a queue is tried.
     unique = {"key": safe_name(f"{control_queue}.{spec['queue']}"), "on_conflict": "UNIQUE_CONFLICT_WAIT"}
     broker.submit({"task": {**spec["task"], "name": TASK}, "queue": control_queue, "max_attempts": MAX_ATTEMPTS,
                    "labels": {**spec["labels"], QUEUE_LABEL: spec["queue"]}, "unique": unique}, key)
-    _unconfirmed.discard(key)
 
 
 async def move(broker: Broker, session: Session, attempt: Attempt) -> None:
