@@ -93,6 +93,10 @@ def test_dead_host(c, w):
     w.cli("schedule", "create", "partial", "--cron", "@manual", "--on", "each", "--", "true")
     w.cli("schedule", "trigger", "partial")
     c.check("the history names the lost worker", "skipped on web2 (worker lost" in w.history("partial")[0])
+    code, _, err = w.cluster.cli("job", "submit", "--on", "each", "--wait", "--", "true")
+    c.check("so does a submit", code == 0 and "1 lost or stopped worker gets no job: web2\n" in err, err)
+    err = w.cluster.cli("job", "submit", "--on", "each", "--require", "worker=web1", "--", "true")[2]
+    c.check("unless the worker does not match", "no job" not in err, err)
     w.client.submit_many([rpc.noop(host="web2")] * PINNED_MAX)
     job = w.cli("job", "submit", "--host", "web2", "--", "true").strip()
     c.equal("its jobs wait for it to return", w.client.get(job).state, rpc.PENDING)

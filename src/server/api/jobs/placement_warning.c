@@ -3,7 +3,9 @@
 #include "base/patterns.h"
 #include "base/url.h"
 #include "base/words.h"
+#include "core/fsm/jobs/jobs_shared.h"
 #include "lib/args/args.h"
+#include "lib/codec/pack.h"
 #include "lib/job/require.h"
 #include "net/outbound/sender_guard.h"
 #include "server/api/access/access.h"
@@ -168,4 +170,19 @@ char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) 
                         &(struct require_labels){.worker = w->id, .labels = w->labels}))
             return NULL;
     return unknown_labels(f, job->require, suggests, arena);
+}
+
+char *placement_omitted_workers(struct api_call *call, const Chronos__V1__JobSpec *job) {
+    struct arena *arena = &call->api->scratch;
+    const struct slice spec = pack_slice(&job->base, arena);
+    struct each_survey s;
+
+    if (!spec.data || each_survey(replica_fsm(call->api->replica), spec, NULL, &s) < 0 ||
+        s.lost.count == 0)
+        return NULL;
+    s.lost.ids[strlen(s.lost.ids) - 1] = '\0'; /* the final space */
+    return arena_printf(arena, "%u lost or stopped worker%s no job: %s%s", s.lost.count,
+                        s.lost.count == 1 ? " gets" : "s get",
+                        access_is_scoped(access_token(call)) ? "(hidden)" : s.lost.ids,
+                        s.lost.count > EACH_SKIPPED_IDS_MAX ? " ..." : "");
 }

@@ -273,6 +273,8 @@ void handle_submit_job(struct api_call *call, void *request) {
 
     if (r == LOOKS_AGAIN)
         return;
+    if (r == 0 && !warning && req->spec->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        warning = placement_omitted_workers(call, req->spec);
     if (r == 0 && (warning || unused || req->spec->unique) && !call->data) {
         const size_t len = warning ? strlen(warning) : 0;
         struct single *s = calloc(1, sizeof(*s) + len + 1);
