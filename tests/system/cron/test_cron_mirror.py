@@ -405,6 +405,8 @@ def test_reinstall(c, w):
     shutil.rmtree(w.dir)
     tab(ANNS, f"30 5 * * * {R} unrelated", owner=ANN)
     w.start_worker()
+    c.check("status names the remedy", checks.poll_for(
+        lambda: "the cluster has mirrored schedules" in w.cron("status")[1], 30), w.cron("status"))
     code, out, err = w.cron("enable", "--yes")
     c.check("a reinstalled host reports the earlier entries", code == 0 and "earlier installation" in out, (out, err))
     c.check("and they can be exported",
