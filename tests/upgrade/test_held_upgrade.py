@@ -121,6 +121,8 @@ def install(c, w, program):
                  w.cluster.leader() is n, 20, 0.1)
         w.must("run", "--wait", "--", "true")
         w.cluster.await_agreement()
+    if program != OLD:
+        c.check("the old worker is named", "web1 runs the older release" in w.cluster.cli("worker", "list")[2])
     w.worker.terminate()
     c.equal("the worker stops cleanly", w.worker.wait(60), 0)
     w.program = program

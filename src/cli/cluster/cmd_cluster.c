@@ -131,6 +131,9 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s) {
     for (size_t i = 0; i < s->n_workers; i++) {
         const Chronos__V1__WorkerStatus *w = s->workers[i];
 
+        /* An application worker has the version of its SDK. */
+        if (w->n_tasks == 0 && w->version[0] && strverscmp(w->version, s->version) < 0)
+            text_warn("worker %s runs the older release %s", w->id, w->version);
         worker_row(&t, w);
         if (any_limited) {
             cluster_add_names(&t, w->queues, w->n_queues, "(all)");
