@@ -227,6 +227,8 @@ def test_silent_host(c: checks.Checks, w: World) -> None:
     c.check("the schedule is not reported", checks.poll_for(
         lambda: "not reported" in w.must("schedule", "list"), 20, 0.1), w.must("schedule", "list"))
     c.equal("check fails", w.cluster.cli("check", "one")[0], 2)
+    why = " ".join(w.must("why", "one").split())
+    c.check("why names the worker and a remedy", "worker web1" in why and "chronos cron status" in why, why)
     c.check("status shows the same severity", "Critical schedule one:" in " ".join(w.must("status").split()))
     checks.wait_for(messages, 20)
     w.worker.send_signal(signal.SIGCONT)

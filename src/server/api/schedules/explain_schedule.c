@@ -89,6 +89,10 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
             x, reason == HEALTH_REASON(LATE) ? SITUATION(FAILING) : SITUATION(NEEDS_ATTENTION),
             "needs attention: %s", health_reason_because(reason));
     }
+    if (reason == HEALTH_REASON(NOT_REPORTED)) {
+        explain_cause(x, "Check worker %s, and run \"chronos cron status\" on its host", rec->host);
+        explain_suggest(x, "To see whether that worker is connected", ACTION(LIST_WORKERS), "");
+    }
     if (warning)
         explain_state(x, SITUATION(NEEDS_ATTENTION), "has a dependency problem: %s", warning);
     if (rec->consecutive_failures == 1)
