@@ -139,6 +139,15 @@ static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const 
     }
 }
 
+/* Returns true if a tick since the last success has no record. */
+static bool has_unrecorded(const Chronos__V1__Schedule *s) {
+    for (size_t i = 0; i < s->n_recent_not_run; i++)
+        if (s->recent_not_run[i]->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_UNRECORDED &&
+            s->recent_not_run[i]->decided_at_ms > s->last_success_ms)
+            return true;
+    return false;
+}
+
 static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
     struct check *c = arg;
     char about[160];
@@ -150,8 +159,9 @@ static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
     if (s->missed > 0) {
         c->missed += s->missed;
         add(c, status_of(HEALTH_REASON(MISSED)), about,
-            "%" PRIu64 " tick%s did not run; see \"chronos schedule missed %s\"", s->missed,
-            s->missed == 1 ? "" : "s", s->spec->name);
+            "%" PRIu64 " tick%s %s; see \"chronos schedule missed %s\"", s->missed,
+            s->missed == 1 ? "" : "s", has_unrecorded(s) ? "may not have run" : "did not run",
+            s->spec->name);
     }
     return 0;
 }
@@ -178,7 +188,7 @@ static void look_at_all(struct check *c) {
     _cleanup_(freep) char *token = NULL;
     uint32_t seen = 0;
 
-    req.only_unwell = true;
+    req.only_unwell = req.with_recent = true;
     do {
         _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
         struct client_error e;

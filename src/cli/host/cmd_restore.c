@@ -233,12 +233,15 @@ static void warn_about_old_state(const struct restore_values *v, const struct ol
             "and revocations are gone.\n"
             "Unfinished jobs, which may run again (%zu)%.*s\n"
             "Schedules that may repeat the ticks in their catch-up window (%zu)%.*s\n"
-            "Later ticks can be reported as missed although the old cluster ran them. A backfill "
-            "would repeat those.\n",
+            "%s\n",
             when, names->job_count, (int) names->jobs.len,
             names->jobs.len ? (const char *) names->jobs.data : "", names->schedule_count,
             (int) names->schedules.len,
-            names->schedules.len ? (const char *) names->schedules.data : "");
+            names->schedules.len ? (const char *) names->schedules.data : "",
+            backup->state->feature_level >= FSM_RESTORE_LEVEL && !v->clock_is_right
+                ? "Later ticks may or may not have run. The history shows them as \"no record\"."
+                : "Later ticks can be reported as missed although the old cluster ran them. A "
+                  "backfill would repeat those.");
     if (names->tokens.len > 0)
         fprintf(out,
                 "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "

@@ -19,6 +19,33 @@ struct ticks_values {
     bool stale;
 };
 
+/* Warns that @what omits the ticks in [@from_ms, @until_ms) that may have run without a record. */
+static void warn_of_unrecorded(struct client *c, char *name, const char *what, int64_t from_ms,
+                               int64_t until_ms) {
+    Chronos__V1__ListTicksRequest req = CHRONOS__V1__LIST_TICKS_REQUEST__INIT;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = name, .request = &req.base};
+    char from[SCHEDULE_INSTANT_BYTES], until[SCHEDULE_INSTANT_BYTES];
+    const Chronos__V1__ListTicksResponse *res;
+
+    req.name = name;
+    req.page_size = PAGE_SIZE_MAX;
+    (void) fflush(stdout);
+    while ((res = cli_next_page(&pages)))
+        for (size_t i = 0; i < res->n_ticks; i++) {
+            const Chronos__V1__TickOutcome *t = res->ticks[i];
+
+            if (t->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_UNRECORDED &&
+                t->tick_ms < until_ms && t->last_tick_ms >= from_ms)
+                text_warn("%s omits up to %" PRIu64
+                          " tick%s that may have run without a record; to run such ticks anyway, "
+                          "use \"chronos schedule backfill %s --from %s --until %s\"",
+                          what, t->count, t->count == 1 ? "" : "s", name,
+                          schedule_print_instant(MAX(t->tick_ms, from_ms), from),
+                          schedule_print_instant(MIN(t->last_tick_ms + 1000, until_ms), until));
+        }
+}
+
 static int list_ticks(const struct ticks_values *v, char *name, bool only_missed) {
     Chronos__V1__ListTicksRequest req = CHRONOS__V1__LIST_TICKS_REQUEST__INIT;
     _cleanup_(client_freep) struct client *c = NULL;
@@ -50,6 +77,8 @@ static int list_ticks(const struct ticks_values *v, char *name, bool only_missed
         cli_print_object(AS_LIST("ticks", &json), AS_BOOL("more", cli_pages_token(&pages)[0]));
     else if (pages.exit_code == 0)
         table_print(&t, stdout);
+    if (pages.exit_code == 0 && only_missed && !v->stale)
+        warn_of_unrecorded(c, name, "this list", 0, INT64_MAX);
     return pages.exit_code;
 }
 
@@ -196,31 +225,6 @@ static int fail_backfill(const Chronos__V1__BackfillScheduleRequest *req,
     return r;
 }
 
-/* Warns if the range of @backfill has ticks that a host may have run without a record. */
-static void warn_of_unrecorded(struct client *c,
-                               const Chronos__V1__BackfillScheduleRequest *backfill) {
-    Chronos__V1__ListTicksRequest req = CHRONOS__V1__LIST_TICKS_REQUEST__INIT;
-    _cleanup_(cli_pages_done) struct cli_pages pages = {
-        .client = c, .what = backfill->name, .request = &req.base};
-    const Chronos__V1__ListTicksResponse *res;
-    uint64_t count = 0;
-
-    req.name = backfill->name;
-    req.page_size = PAGE_SIZE_MAX;
-    (void) fflush(stdout);
-    while ((res = cli_next_page(&pages)))
-        for (size_t i = 0; i < res->n_ticks; i++)
-            if (res->ticks[i]->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_UNRECORDED &&
-                res->ticks[i]->tick_ms < backfill->until_ms &&
-                res->ticks[i]->last_tick_ms >= backfill->from_ms)
-                count += res->ticks[i]->count;
-    if (count > 0)
-        text_warn("--only-missed omits up to %" PRIu64
-                  " tick%s that the host may have run without a record; see \"chronos schedule "
-                  "history %s\"",
-                  count, count == 1 ? "" : "s", req.name);
-}
-
 static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     const struct backfill_values *v = values;
     Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
@@ -260,7 +264,7 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
         return fail_backfill(&req, &e);
     report_backfill(v, reply);
     if (v->only_missed)
-        warn_of_unrecorded(c, &req);
+        warn_of_unrecorded(c, req.name, "--only-missed", req.from_ms, req.until_ms);
     if (v->only_missed && reply->ticks == 0) {
         (void) fflush(stdout);
         fprintf(

@@ -1,8 +1,8 @@
 /* Writes the entries of the golden state at feature level 7, and asserts their effects.
  *
  * Each stored field of level 7 is set in at least one record when the level's last entry is
- * applied. One rule is absent: RUN_ON_EACH includes the workers that a restore awaits, but no log
- * entry can restore a state. */
+ * applied. Two rules are absent, because no log entry can restore a state: RUN_ON_EACH includes the
+ * workers that a restore awaits, and the ticks before a restore are recorded as UNRECORDED. */
 #include "golden/level_7/level_7.h"
 
 #include "chronos/v1/access_service.pb-c.h"

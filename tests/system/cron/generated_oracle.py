@@ -339,6 +339,11 @@ class Oracle(Timeline):
             codes = [s.exit_code for s in starts if s.tick == tick]
             if (outcome in EXITED and not codes) or (outcome == "COMPLETED" and 0 not in codes):
                 yield "the history has a run that did not happen", f"{entry} for {clock(tick)} is {outcome}"
+        # "The history shows the ticks since the backup as no record".
+        if not self.happened("rolled back", 0, until):
+            for s in (s for s in starts if s.moment <= forgotten):
+                if {(s.tick, "MISSED"), (s.tick, "WINDOW")} & set(history) and s.tick not in dict(runs):
+                    yield "the history denies a run before a restore", self.describe(s)
         for s in (s for s in starts if s.moment > forgotten):
             outcomes = [outcome for tick, outcome in history if tick == s.tick]
             if not RUN_STATES & set(outcomes):

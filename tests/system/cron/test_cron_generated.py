@@ -23,6 +23,8 @@ FIXED = [
     "add daemon; wait 6; begin overlap daemon; wait 6; shutdown; boot; wait 15; stop node; shutdown; boot; start node; "
     "wait 40; wait 60; inspect; disable; begin worker drain; wait 40",
     "add daemon; shutdown; boot; wait 15; disable; begin worker drain; wait 40",
+    # The earlier cluster has run a tick that the backup lacks.
+    "begin overlap plain; wait 15; backup; until 10; restore; wait 15; inspect",
     # The cluster leaves a tick to a host that leaves it to the cluster.
     "begin overlap plain; wait 25; snapshot; end overlap plain; wait 6; partition; rollback; until 10; heal; wait 70",
     # The job of one boot is withdrawn after that of another has failed.

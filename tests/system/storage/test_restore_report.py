@@ -2,17 +2,23 @@
 """The report of a restore, and workers that meet a restored or rebuilt cluster.
 
 Goal: a restore names the work that may run again and rejects a newer backup before it writes. Afterwards, `--on each`
-covers the awaited workers. A worker runs the jobs of a rebuilt cluster although their ids repeat. Method: one real node
-and two workers. The newer backup is a real one whose level and checksums are rewritten.
+covers the awaited workers, and the ticks since the backup have no record. A worker runs the jobs of a rebuilt cluster
+although their ids repeat. Method: one real node and two workers.
+The newer backup is a real one whose level and checksums are rewritten.
 """
 import ctypes
+import os
 import pathlib
+import re
 import shutil
 import struct
+import time
+from unittest import mock
 
-from tests.system.lib import checks
+from tests.system.lib import checks, clocks
 from tests.system.lib.checks import Checks
 from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import Receiver
 
 WORKERS = "a", "b"
 
@@ -91,7 +97,7 @@ def test_restore(c: Checks, w: Fixture) -> None:
     code, out, _ = w.cluster.cli("restore", str(backup), "--dry-run")
     c.check("a dry run names the jobs, the schedules and the losses", code == 0 and all(text in out for text in (
         f"may run again (1): {waiting}\n", "catch-up window (1): catches-up\n", "pauses", "revocations")), out)
-    c.check("it warns that a backfill can repeat ticks", "although the old cluster ran them" in out, out)
+    c.check("it warns that the outcome of later ticks is unknown", '"no record"' in out, out)
     for options, expected, text in ((("--json",), 2, "no JSON output"), (("--data-dir", str(w.dir)), 1, "is not empty"),
                                     (("--data-dir", str(w.dir / "target")), 0, "")):
         code, _, err = w.cluster.cli("restore", str(backup), "--dry-run", *options)
@@ -116,6 +122,58 @@ def test_restore(c: Checks, w: Fixture) -> None:
             checks.poll_for(lambda: ledger.exists() and ledger.read_text() == "ran\n" * len(WORKERS), 60))
 
 
+def test_unknown_ticks(c: Checks, w: Fixture) -> None:
+    """The hourly schedules have two ticks between the backup and the restore, and one during a later outage."""
+    def ticks(name: str) -> list[str]:
+        return [t["reason"][12:] for t in w.json("schedule", "history", name)["ticks"] for _ in range(int(t["count"]))]
+
+    def go_to(minute: int) -> None:
+        w.node.kill()
+        clock.set(hour + 60 * minute - time.time())
+
+    backup, receiver, hour = w.dir / "ticks.backup", Receiver(), (time.time() // 3600 + 1) * 3600
+    clock = clocks.Clock(w.cluster.directory)
+    with mock.patch.dict(os.environ, clock.environment):
+        go_to(10)
+        replace_node(w)
+        w.cli("notify", "create", "hook", "--webhook", receiver.url)
+        w.cli("notify", "rule", "--to", "hook", "--when", "missed")
+        options = {"skip": ("--missed", "skip", "--catchup-window", "1d"), "old": ("--catchup-window", "1m"),
+                   "off": ("--paused",), "once": ()}
+        for name, extra in options.items():
+            w.cli("schedule", "create", name, "--cron", "0 * * * *", "--tz", "UTC", *extra, "--", "true")
+        w.cli("backup", "create", str(backup))
+        go_to(150)
+        replace_node(w, str(backup))
+        checks.wait_for(lambda: all(len(ticks(name)) == 2 for name in options), 30)
+
+        for name in "skip", "old", "off":
+            c.equal(f"{name} has no record", ticks(name), ["UNRECORDED"] * 2)
+        c.equal("a policy that catches up runs the newest tick", ticks("once"), ["CATCH_UP", "UNRECORDED"])
+        checks.wait_for(lambda: receiver.requests, 30)
+        body = receiver.requests[0].body
+        c.check("the notification does not guess", b"may not have run" in body and b'"UNRECORDED"' in body, body)
+        for names in (), ("skip",):
+            out = w.cluster.cli("check", *names)[1]
+            c.check("neither does check", "skip: 2 ticks may not have run" in out and "did not run" not in out, out)
+        c.equal("a paused schedule stays healthy", w.cluster.cli("check", "off")[0], 0)
+        _, out, err = w.cluster.cli("schedule", "missed", "skip")
+        c.check("the list of missed ticks mentions them", "not run" not in out and "up to 2 ticks" in err, (out, err))
+        err = w.cluster.cli("schedule", "backfill", "skip", "--only-missed", "--from", "3h", "--until", "1s")[2]
+        c.equal("--only-missed does not repeat them", ticks("skip"), ["UNRECORDED"] * 2)
+        advice = re.search('"chronos (schedule backfill .*)"', err)
+        assert advice, err
+        w.cli(*advice[1].split(), "--ignore-overlap")
+        c.equal("the advised command runs them", ticks("skip"), ["BACKFILL"] * 2 + ["UNRECORDED"] * 2)
+
+        go_to(210)
+        w.cluster.start()
+        checks.wait_for(lambda: len(ticks("old")) == len(ticks("off")) == 3, 30)
+        c.equal("later ticks have their usual reasons", (ticks("old")[0], ticks("off")[0]), ("WINDOW", "PAUSED"))
+
+
 if __name__ == "__main__":
-    world = Fixture(1, workers=False, flags=("--worker.lease", "10m", "--worker.lost_after", "10m"))
-    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore), on_failure=world.cluster.print_logs)
+    world = Fixture(1, workers=False, flags=("--worker.lease", "10m", "--worker.lost_after", "10m",
+                                             "--notify.allow_addresses", "127.0.0.1"))
+    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore, test_unknown_ticks),
+               on_failure=world.cluster.print_logs)

@@ -33,6 +33,10 @@ char *notice_one_line(const char *text, struct arena *a) {
     return line;
 }
 
+static bool is_unrecorded(const notice *x) {
+    return x->tick_reason == CHRONOS__V1__TICK_REASON__TICK_REASON_UNRECORDED;
+}
+
 /* Returns the reason for the job's outcome or the missed ticks, "" if there is none, or NULL if out
  * of memory. */
 static char *why_of(const notice *x, struct arena *a) {
@@ -46,8 +50,9 @@ static char *why_of(const notice *x, struct arena *a) {
         return arena_printf(
             a, "%s%s%s", health_reason_because((Chronos__V1__HealthReason) x->stall), sep, message);
     if (x->count > 0)
-        return arena_printf(a, "%" PRIu64 " %s not run", x->count,
-                            x->count == 1 ? "tick was" : "ticks were");
+        return arena_printf(
+            a, "%" PRIu64 " %s %s", x->count, x->count == 1 ? "tick was" : "ticks were",
+            is_unrecorded(x) ? "due before the restore, with an unknown outcome" : "not run");
     if (reason == FAILURE(UNSPECIFIED) || reason == FAILURE(ERROR))
         return arena_strdup(a, message);
     return arena_printf(a, "%s%s%s",
@@ -71,7 +76,9 @@ static const char *what_happened(const notice *x) {
         return notice_is_still_failing(x) ? "works again, but other runs have open failures"
                                           : "has recovered";
     case FSM_NOTICE_MISSED:
-        return x->stall != 0 ? "needs attention" : "did not run";
+        return x->stall != 0      ? "needs attention"
+               : is_unrecorded(x) ? "may not have run"
+                                  : "did not run";
     case FSM_NOTICE_LATE:
         return "is late";
     case FSM_NOTICE_LONG:

@@ -178,7 +178,7 @@ static int describe(struct fsm *f, struct apply *a, const struct health_change *
         x->tick_s = c->tick->tick_s;
         x->last_tick_s = c->tick->last_tick_s;
         x->count = c->tick->count;
-        x->tick_reason = c->tick->reason;
+        x->tick_reason = history_reason(f, a, c->tick);
     } else if (c->run) {
         x->tick_s = x->last_tick_s = c->run->tick_s;
         x->job_seq = c->run->job_seq;

@@ -597,10 +597,13 @@ int health_not_run(struct fsm *f, struct apply *a, const struct outcome *o) {
 
 int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *line,
                     const struct outcome *o) {
+    /* After a restore, the cause has the reason that was counted; see history_reason(). */
+    const int32_t reason =
+        line->reason == (int32_t) REASON(UNRECORDED) ? line->cause : line->reason;
     uint64_t missed = f->work->rec.missed;
     int r;
 
-    if (missed == 0 || (!health_is_missed(line->reason) && line->promises == 0))
+    if (missed == 0 || (!health_is_missed(reason) && line->promises == 0))
         return 0;
     r = set_missed(f, a, HEALTH_WITHDRAWN, o, missed - MIN(missed, o->count));
     return r < 0 ? r : stall_ticks_withdrawn(f, a);

@@ -5,6 +5,7 @@
  * push out what ran before it. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/cluster/numbers.h"
 #include "core/fsm/store.h"
 #include "base/array.h"
 
@@ -171,11 +172,28 @@ static int add_line(struct fsm *f, struct apply *a, const struct outcome *o, uin
     return r < 0 ? r : trim(f, a);
 }
 
+int32_t history_reason(const struct fsm *f, const struct apply *a, const struct outcome *o) {
+    const int64_t restored_ms =
+        numbers_seen_ms(&(struct numbers_known){.greatest = f->begun_index});
+    /* The state machine reads the lines of dependent schedules and of boots to run them later. */
+    const bool by_clock = !o->by_host && !schedules_by_hand(o->cause) &&
+                          o->cause != (int32_t) REASON(BOOT) && f->work->rec.follows.len == 0;
+    const bool is_skipped = health_is_missed(o->reason) || o->reason == (int32_t) REASON(PAUSED) ||
+                            o->reason == (int32_t) REASON(OVERLAP);
+
+    /* If the restore's time is in the future, a clock was wrong, and that time proves nothing. */
+    if (f->feature_level >= FSM_RESTORE_LEVEL && f->begun_index != 0 && by_clock && is_skipped &&
+        o->tick_s * 1000 < restored_ms && restored_ms <= a->now_ms + NUMBERS_SKEW_MS)
+        return REASON(UNRECORDED);
+    return o->reason;
+}
+
 int history_add(struct fsm *f, struct apply *a, const struct outcome *o, uint64_t *ret_ordinal) {
     struct outcome line = *o;
     bool joined;
     int r;
 
+    line.reason = history_reason(f, a, o);
     if (f->feature_level >= FSM_RUNS_LEVEL && schedules_by_hand(o->cause) && o->after.len == 0)
         line.started_by = a->maker;
     r = add_line(f, a, &line, ret_ordinal, &joined);
@@ -200,6 +218,7 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     struct record_schedule *s = &f->work->rec;
     struct overlay_entry *e;
     struct record_tick rec, old;
+    struct outcome line = *o;
     bool joined;
     int r = follow_tell(f, o, /* joined= */ false, /* again= */ true);
 
@@ -209,8 +228,9 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
         r = health_not_run(f, a, o);
     if (r < 0)
         return r;
+    line.reason = history_reason(f, a, o);
     if (ordinal < s->first_ordinal)
-        return add_line(f, a, o, NULL, &joined);
+        return add_line(f, a, &line, NULL, &joined);
     r = open_line(f, a, ordinal, &rec, &e);
     if (r < 0)
         return r;
@@ -219,13 +239,13 @@ int history_complete(struct fsm *f, struct apply *a, uint64_t ordinal, const str
     if (!o->fired)
         s->skipped += o->count;
     old = rec;
-    rec = line_of(f, a, o);
+    rec = line_of(f, a, &line);
     rec.started_by = old.started_by;
     rec.rerun = old.rerun && o->fired;
     rec.promises = deadlines_joined(old.promises, rec.promises);
     rec.alone = f->feature_level >= 3 && !o->fired;
     r = put_line(f, &rec, e);
-    return r < 0 ? r : emit(f, o, ordinal);
+    return r < 0 ? r : emit(f, &line, ordinal);
 }
 
 int history_caller(struct fsm *f, struct apply *a, uint64_t ordinal, struct slice *ret) {

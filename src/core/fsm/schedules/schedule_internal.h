@@ -203,6 +203,10 @@ struct outcome {
     uint64_t replaces;       /* the ordinal of the line to overwrite, or 0 to add a line */
 };
 
+/* Returns the reason under which @o is recorded and reported. It is UNRECORDED if the ticks do not
+ * run here, but the first was due before a restore: the earlier cluster may have run them. The
+ * schedule's health still follows o->reason, because they may also not have run at all. */
+int32_t history_reason(const struct fsm *f, const struct apply *a, const struct outcome *o);
 /* Adds @o to the history, as a new line or merged into the newest one. @ret_ordinal may be NULL. */
 int history_add(struct fsm *f, struct apply *a, const struct outcome *o,
                 uint64_t *ret_ordinal) _must_check_;

@@ -280,6 +280,8 @@ static void add_last_tick(struct explanation *x, const Chronos__Internal__V1__Sc
                        explain_id(x, t->job_seq));
     else if (t->fired)
         explain_detail(x, "The last tick, %s, created run %s", at, explain_id(x, t->job_seq));
+    else if (t->reason == REASON(UNRECORDED))
+        explain_detail(x, "The last tick, %s, has no record, and may or may not have run", at);
     else
         explain_detail(x, "The last tick, %s, was skipped because %s", at, skip_reason(x, t));
 }

@@ -9,7 +9,7 @@ static bool is_trigger(const Chronos__Internal__V1__TickRecord *l) {
     return l->cause == TICK_REASON(TRIGGER) || l->trigger != 0;
 }
 
-/* Returns true if the ticks of the record @i have run, or may have run on their host. */
+/* Returns true if the ticks of the record @i have run, or may have run without a record. */
 static bool has_run(const struct tick_history *h, size_t i) {
     const Chronos__Internal__V1__TickRecord *l = h->lines[i];
 
