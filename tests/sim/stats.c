@@ -316,6 +316,8 @@ static const char *const names[] = {
     [SIM_STAT_SCHEDULES_REVIVED] = "retired schedules revived",
     [SIM_STAT_SCHEDULES_RENAMED] = "schedules renamed",
     [SIM_STAT_BOOT_TICKS] = "ticks of @reboot schedules",
+    [SIM_STAT_BOOTS_DEFERRED] = "boots of migrated entries that ran after a pause",
+    [SIM_STAT_FAILING_WORKERS_OMITTED] = "successful runs without a failing worker",
     [SIM_STAT_HOST_RUNS] = "runs that a host has started itself",
     [SIM_STAT_HOST_TAKEOVERS] = "such runs that took over a job of the cluster",
     [SIM_STAT_HOST_CORRECTIONS] = "such runs that corrected an outcome",
@@ -479,6 +481,8 @@ static const struct {
     {SIM_STAT_REPORTS_DEFERRED, SIM_STAT_INFORMATIVE},
     /* These are common only with --scenario workload. */
     {SIM_STAT_BOOT_FAILURES_CLEARED, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_BOOTS_DEFERRED, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_FAILING_WORKERS_OMITTED, SIM_STAT_INFORMATIVE},
     {SIM_STAT_BOOT_RUNS_LOST, SIM_STAT_INFORMATIVE},
     {SIM_STAT_BOOT_RUNS_SHUT_DOWN, SIM_STAT_INFORMATIVE},
     /* Only --scenario divergence reaches these. */

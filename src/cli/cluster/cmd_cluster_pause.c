@@ -4,17 +4,22 @@
 #include "cli/call/cron_hosts.h"
 #include "cli/call/schedule_calls.h"
 #include "lib/cron/cron.h"
+#include "lib/schedule/cron_entry.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
+
+#define BOOT_DEFERRAL_LEVEL 7
 
 struct pause_values {
     struct cli_common common;
     const char *reason;
 };
 
-/* An @reboot schedule has no next tick, so no later event would reveal that a boot was skipped. */
-static int warn_of_skipped_boot(_unused_ void *arg, const Chronos__V1__Schedule *s) {
+/* An @reboot schedule has no next tick, so no later event would reveal that a boot was skipped.
+ * @arg is the feature level. If it defers a migrated entry, a trigger would start that twice. */
+static int warn_of_skipped_boot(void *arg, const Chronos__V1__Schedule *s) {
     if (s->spec->n_cron > 0 && cron_is_reboot(s->spec->cron[0]) && !s->paused && !s->finished &&
+        !(*(uint32_t *) arg >= BOOT_DEFERRAL_LEVEL && cron_entry_is_migrated(s->spec)) &&
         s->last_tick && s->last_tick->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED)
         text_warn(
             "%s did not run, because its host booted during a pause; to run it, use "
@@ -26,6 +31,8 @@ static int warn_of_skipped_boot(_unused_ void *arg, const Chronos__V1__Schedule 
 static int set(const struct cli_common *common, const char *what,
                const Chronos__V1__SetWorkPauseRequest *req, const char *done, const char *already) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetWorkPauseResponse *res = NULL;
+    struct client_error e;
+    uint32_t level = 0;
     _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_request(common, what, &req->base, &res);
 
@@ -34,7 +41,9 @@ static int set(const struct cli_common *common, const char *what,
     if (r != 0 || cli_connect(common, &c) != 0)
         return r;
     cron_hosts_await_pause(c, NULL, 0);
-    if (!req->on && schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, NULL) != 0)
+    if (!req->on &&
+        (client_feature_level(c, &level, &e) != 0 ||
+         schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, &level) != 0))
         text_warn("cannot check whether an @reboot schedule was skipped during the pause");
     return EXIT_CODE_OK;
 }

@@ -44,6 +44,10 @@ static int set_paused(const struct import *m, const char *name, bool paused) {
     const char *reason = match_pause_reason(m, name);
     struct client_error e;
 
+    /* Cron has had the entry, so the resume must not start a boot that the pause has deferred. */
+    if (!paused && reason && strcmp(reason, IMPORT_PAUSE_REASON) != 0 &&
+        schedule_try_pause(m->client, name, /* paused= */ true, IMPORT_PAUSE_REASON, &e) != 0)
+        return cli_fail(name, &e);
     return schedule_try_pause(m->client, name, paused, reason ? reason : IMPORT_PAUSE_REASON, &e) !=
                    0
                ? cli_fail(name, &e)

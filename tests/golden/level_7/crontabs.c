@@ -101,15 +101,19 @@ static void write_drained_ticks(struct writer *w) {
     }
 }
 
-/* Registers HOST after a new boot, in which it has lost all attempts. Returns the boot's job of the
- * schedule @seq. */
-static uint64_t write_boot(struct writer *w, uint64_t seq) {
+/* Registers HOST after a new boot, in which it has lost all attempts. */
+static void write_host_boot(struct writer *w) {
     Chronos__Internal__V1__RegisterWorkerItem item = registration(HOST, ABILITIES);
 
     w->now_ms += 2000;
     item.boot_id = (uint64_t) w->now_ms;
     item.others_gone = true;
     write_worker(w, item);
+}
+
+/* Does the same, and returns the boot's job of the schedule @seq. */
+static uint64_t write_boot(struct writer *w, uint64_t seq) {
+    write_host_boot(w);
     assert_int_equal(last_tick(w, seq)->tick_s, w->now_ms / 1000);
     assert_int_not_equal(last_tick(w, seq)->job_seq, 0);
     return last_tick(w, seq)->job_seq;
@@ -154,9 +158,68 @@ static void write_reboots(struct writer *w) {
     assert_int_equal(job(w, waiting)->state, S(PENDING));
 }
 
+static uint64_t write_migrated_entry(struct writer *w) {
+    Chronos__V1__ScheduleSpec__LabelsEntry label = CHRONOS__V1__SCHEDULE_SPEC__LABELS_ENTRY__INIT;
+    Chronos__V1__ScheduleSpec__LabelsEntry *labels[] = {&label};
+    Chronos__Internal__V1__PutSchedule m = CHRONOS__INTERNAL__V1__PUT_SCHEDULE__INIT;
+    Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
+    Chronos__V1__JobSpec job_spec = shell_spec();
+
+    label.key = pb_text(CRONTAB_FILE_LABEL);
+    label.value = pb_text("/etc/crontab");
+    spec.name = pb_text("migrated");
+    spec.labels = labels;
+    spec.n_labels = 1;
+    m.boot_worker = job_spec.host = pb_text(HOST);
+    m.overlap = P_(ALLOW);
+    return put_definition(w, m, spec, job_spec);
+}
+
+static void write_own_pause(struct writer *w, int64_t until_ms, const char *reason) {
+    put_ok(w, "pause", cmd_pause_schedule("migrated", true, until_ms, reason, w->now_ms));
+}
+
+/* Two boots in a pause give a migrated entry one job, which also serves a later boot while it
+ * waits. A trigger replaces a deferred boot. A pause that leaves the entry to cron drops it. */
+static void write_migrated_reboots(struct writer *w) {
+    const uint64_t seq = write_migrated_entry(w);
+    int64_t boot_s;
+    uint64_t run;
+
+    put_ok(w, "pause_work", cmd_pause_work(true, "", w->now_ms));
+    write_host_boot(w);
+    write_host_boot(w);
+    boot_s = w->now_ms / 1000;
+    write_own_pause(w, w->now_ms + 5000, "");
+    put_ok(w, "resume_work", cmd_pause_work(false, "", w->now_ms));
+    write_due(w, 4000);
+    assert_int_equal(schedule(w, seq)->deferred_boot_s, boot_s);
+    write_due(w, 1000);
+    assert_int_equal(last_tick(w, seq)->tick_s, boot_s);
+    run = last_tick(w, seq)->job_seq;
+    assert_int_equal(write_boot(w, seq), run);
+    assert_int_equal(last_tick(w, seq)->reason, R_(OVERLAP));
+    assert_int_equal(schedule(w, seq)->fired, 1);
+    write_end(w, write_start(w, run, HOST), "");
+
+    write_own_pause(w, 0, "");
+    write_host_boot(w);
+    write_end(w, write_start(w, write_trigger(w, seq, NULL)->job_seq, HOST), "");
+    assert_int_equal(schedule(w, seq)->deferred_boot_s, 0);
+    write_host_boot(w);
+    write_own_pause(w, 0, IMPORT_PAUSE_REASON);
+    write_host_boot(w);
+    assert_int_equal(schedule(w, seq)->deferred_boot_s, 0);
+    assert_int_equal(last_tick(w, seq)->reason, R_(PAUSED));
+    write_own_pause(w, 0, "");
+    write_host_boot(w);
+    assert_int_equal(schedule(w, seq)->deferred_boot_s, w->now_ms / 1000);
+}
+
 void write_level_7_crontabs(struct writer *w) {
     write_worker(w, registration(HOST, ABILITIES));
     write_stops(w);
     write_drained_ticks(w);
     write_reboots(w);
+    write_migrated_reboots(w);
 }

@@ -91,6 +91,7 @@ void write_level_7(struct writer *w) {
     write_work_right(w);
     write_level_7_task_pauses(w);
     write_level_7_crontabs(w);
+    write_level_7_each(w);
     write_level_7_jobs(w);
     write_level_7_notifications(w);
     write_limited_start(w);

@@ -4,6 +4,7 @@
 #include "golden/state_steps.h"
 
 void write_level_7_crontabs(struct writer *w);
+void write_level_7_each(struct writer *w);
 void write_level_7_jobs(struct writer *w);
 void write_level_7_notifications(struct writer *w);
 void write_level_7_task_pauses(struct writer *w);

@@ -626,6 +626,9 @@ static void compare_waiting(struct world *w, struct sim_node *n) {
     }
     if (fsm_due_ms(f) > jm_task_pauses_due_ms(w->checker.model->jobs))
         sim_fail(w, "node %u: no timer ends the pause of a task", n->slot + 1);
+    if (w->checker.model->jobs->schedules &&
+        fsm_due_ms(f) > schedule_model_boots_due_ms(w->checker.model->jobs->schedules))
+        sim_fail(w, "node %u: no timer starts a boot after its pause", n->slot + 1);
     if (fsm_ready_count(f) != count)
         sim_fail(w, "node %u: %llu jobs wait, must be %llu", n->slot + 1,
                  (unsigned long long) fsm_ready_count(f), (unsigned long long) count);

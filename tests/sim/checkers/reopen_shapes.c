@@ -651,7 +651,7 @@ SHAPE(schedule_set_shape,
     CUSTOM(first, first_schedule), CUSTOM(last, last_schedule), STRUCT(follow, follow_shape),
     STRUCT(deadlines, deadlines_shape), U64MAP(unwell, schedule_shape),
     U64MAP(troubled, schedule_shape), U64MAP(at_boot, schedule_shape),
-    U64MAP(by_host, schedule_shape),
+    U64MAP(by_host, schedule_shape), U64MAP(deferred, schedule_shape),
     LOCAL(slabs), LOCAL(unused)); /* the allocator */
 #undef SHAPE_TYPE
 

@@ -938,6 +938,10 @@ void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
 void jm_notify_output(struct job_model *m, const struct jm_job *j);
 /* Returns true if the schedule @seq exists, and has @reboot. It is in schedule_model.c. */
 bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq);
+/* Starts the deferred boots that no pause holds back any more. It is in schedule_model.c. */
+void schedule_model_start_boots(struct schedule_model *m);
+/* Returns the time at which that is first possible, or INT64_MAX. It is in schedule_model.c. */
+int64_t schedule_model_boots_due_ms(const struct schedule_model *m);
 /* These two are in schedule_model.c. The first decides the ticks of @reboot schedules for the
  * accepted registration @x. The second returns the rule of the schedule @seq and replaces
  * *io_subject with its subject, if that schedule exists. */

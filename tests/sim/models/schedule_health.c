@@ -170,7 +170,8 @@ static void expect_earlier_runs(const struct schedule_model *m, struct model_sch
 
 static void add_run(struct schedule_model *m, struct model_schedule *s, struct model_run run) {
     const struct model_line *line = model_line_of_run(s, run.first);
-    const bool is_partial = s->on_each && s->failures > 0 && line && line->skipped_workers > 0;
+    const bool is_partial = s->on_each && s->failures > 0 &&
+                            (s->failing_count > 0 || (line && line->skipped_workers > 0));
     uint64_t failures = s->failures;
 
     for (size_t i = 0; m->level >= JM_BACKSTOP_LEVEL && i < s->runs_count; i++)
@@ -179,6 +180,8 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
     s->runs[0] = run;
     s->runs_count = MIN(s->runs_count + 1, (size_t) FSM_SCHEDULE_RUNS_MAX);
     s->news = true;
+    if (is_success(s, &run) && is_partial && !(line && line->skipped_workers > 0))
+        sim_count(m->world, SIM_STAT_FAILING_WORKERS_OMITTED);
     if (run.state == S_FAILED && !run.own_values) {
         sim_count(m->world, SIM_STAT_RUNS_FAILED);
         s->broken_since_ms = s->failures++ == 0 ? run.ended_ms : s->broken_since_ms;
@@ -261,6 +264,7 @@ bool model_is_recent(const struct model_schedule *s, uint64_t first) {
 
 void model_health_mended(struct schedule_model *m, struct model_schedule *s,
                          struct model_job *first) {
+    const int64_t broken_since_ms = s->broken_since_ms;
     uint64_t failures = s->failures;
 
     if (first->not_completed == 0)
@@ -280,6 +284,10 @@ void model_health_mended(struct schedule_model *m, struct model_schedule *s,
         if (is_success(s, run)) {
             s->missed = i == 0 ? 0 : s->missed;
             recount(s);
+        }
+        if (s->failures == 0 && s->failing_count > 0) {
+            s->failures = failures;
+            s->broken_since_ms = broken_since_ms;
         }
         notify_run(m, s, failures);
         model_backstop_run(m, s, S_COMPLETED, m->now_ms);

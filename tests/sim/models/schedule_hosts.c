@@ -2,6 +2,7 @@
  * "Overlap with --on each"). See schedule_model.h. */
 #include "sim/models/schedule_model.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #define CROWDED_JOBS 8000
@@ -77,4 +78,31 @@ size_t model_count_hosts(struct schedule_model *m, const struct jm_job *job,
             ++*ret_skipped;
     }
     return jobs;
+}
+
+void model_note_worker(struct schedule_model *m, struct model_schedule *s,
+                       const struct jm_job *job) {
+    const struct jm_spec spec =
+        jm_spec_read((ProtobufCBinaryData){.data = s->job->data, .len = s->job->len});
+    const char *id =
+        job->spec.wants.host[0] || !job->worker ? job->spec.wants.host : job->worker->id;
+    const bool failed = job->state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED && !job->own_values;
+    const bool succeeded = job->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED &&
+                           (!job->own_values || s->params_required);
+    const size_t old_count = s->failing_count;
+    size_t count = old_count;
+
+    s->failing_count = 0;
+    if (m->level < FSM_VERDICT_LEVEL || !s->on_each)
+        return;
+    ASSERT(count < MODEL_FAILING_MAX);
+    if (failed)
+        (void) snprintf(s->failing[count++], sizeof(s->failing[0]), "%s", id);
+    for (size_t i = 0; i < count; i++) {
+        const struct jm_worker *w = job_model_worker(m->job_model, s->failing[i]);
+
+        if (w && !w->old_process && !w->ephemeral && jm_is_capable(w, &spec.wants) &&
+            !(i < old_count && (failed || succeeded) && strcmp(s->failing[i], id) == 0))
+            memmove(s->failing[s->failing_count++], s->failing[i], sizeof(s->failing[0]));
+    }
 }

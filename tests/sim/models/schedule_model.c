@@ -113,7 +113,9 @@ static void define_retired(struct schedule_model *m, struct model_schedule *s,
                            const Chronos__V1__ScheduleSpec *spec) {
     bool retired;
 
-    s->is_entry = false;
+    s->is_entry = s->has_file = false;
+    for (size_t i = 0; i < spec->n_labels; i++)
+        s->has_file = s->has_file || strcmp(spec->labels[i]->key, "crontab.file") == 0;
     for (size_t i = 0; i < spec->n_labels; i++)
         s->is_entry = s->is_entry || strcmp(spec->labels[i]->key, "crontab.entry") == 0;
     retired = s->is_entry && spec->end_ms != 0 && m->level >= JM_HOSTS_LEVEL;
@@ -161,6 +163,8 @@ static void define(struct schedule_model *m, struct model_schedule *s,
     model_health_permit(m);
     model_stall_excuse(s);
     s->max_runs = p->max_runs;
+    if (s->boot_worker != jm_text_hash(p->boot_worker))
+        s->deferred_boot_s = 0;
     if (p->boot_worker[0] && s->boot_worker != jm_text_hash(p->boot_worker))
         s->watermark_s = MAX(s->watermark_s, m->now_ms / 1000);
     s->boot_worker = p->boot_worker[0] ? jm_text_hash(p->boot_worker) : 0;
@@ -402,6 +406,9 @@ static int pause(struct schedule_model *m, const Chronos__Internal__V1__PauseSch
         s->paused_at_ms = s->pause.on ? s->paused_at_ms : m->now_ms;
     }
     set_pause(m, &s->pause, p->on, p->until_ms);
+    s->pause.for_cron = p->on && strcmp(p->reason, "the entry is left to cron") == 0;
+    if (s->pause.for_cron)
+        s->deferred_boot_s = 0;
     if (p->drop_buffered && m->level >= JM_ADMISSION_LEVEL)
         model_drop_waits(m, s, TICK_REASON(PAUSED));
     return FSM_OK;
@@ -470,24 +477,68 @@ bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq) {
     return s && s->boot_worker != 0;
 }
 
+/* Returns the time from which no pause applies to @s, or INT64_MAX. */
+static int64_t resumed_ms(const struct schedule_model *m, const struct model_schedule *s) {
+    const struct model_pause *pauses[] = {&s->pause, &m->pause, &m->work};
+    int64_t ms = 0;
+
+    for (size_t i = 0; i < ARRAY_LEN(pauses); i++)
+        if (pauses[i]->on)
+            ms = MAX(ms, pauses[i]->until_ms == 0 ? INT64_MAX : pauses[i]->until_ms);
+    return ms;
+}
+
+static void decide_boot(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                        bool survives_pause) {
+    m->host_waits = survives_pause;
+    model_decide(m, s, tick_s, 0, TICK_REASON(BOOT), /* ignore_overlap= */ survives_pause);
+    m->host_waits = false;
+    s->watermark_s = MAX(s->watermark_s, tick_s);
+    s->deferred_boot_s = 0;
+    sim_count(m->world, SIM_STAT_BOOT_TICKS);
+}
+
 void schedule_model_boot(struct schedule_model *m,
                          const Chronos__Internal__V1__RegisterWorkerItem *x) {
     const int64_t tick_s = (m->now_ms - x->uptime_ms) / 1000;
 
     for (struct model_schedule *s = m->first; s && x->boot_id != 0; s = s->next) {
+        bool is_migrated, host_waits;
+
         if (s->boot_worker != jm_text_hash(x->worker_id) || s->boot_id == x->boot_id ||
             s->host != 0 || tick_s <= s->watermark_s)
             continue;
         model_touch(m, &s->pause);
-        m->host_waits =
-            m->level >= JM_STOPS_LEVEL && s->is_entry && !s->retired &&
-            strstr(job_model_worker(m->job_model, x->worker_id)->abilities, "cron_waits");
-        model_decide(m, s, tick_s, 0, TICK_REASON(BOOT), /* ignore_overlap= */ m->host_waits);
-        m->host_waits = false;
-        s->watermark_s = tick_s;
+        is_migrated = m->level >= JM_STOPS_LEVEL && s->has_file && !s->is_entry &&
+                      !(s->pause.on && s->pause.for_cron);
+        host_waits = m->level >= JM_STOPS_LEVEL && s->is_entry && !s->retired &&
+                     strstr(job_model_worker(m->job_model, x->worker_id)->abilities, "cron_waits");
         s->boot_id = x->boot_id;
-        sim_count(m->world, SIM_STAT_BOOT_TICKS);
+        s->deferred_boot_s = is_migrated ? tick_s : 0;
+        if (!is_migrated || !model_paused(m, s, m->now_ms))
+            decide_boot(m, s, tick_s, is_migrated || host_waits);
     }
+}
+
+void schedule_model_start_boots(struct schedule_model *m) {
+    for (struct model_schedule *s = m->first; s; s = s->next) {
+        if (s->deferred_boot_s == 0 || resumed_ms(m, s) > m->now_ms)
+            continue;
+        model_touch(m, &s->pause);
+        if (model_paused(m, s, m->now_ms)) /* the clock was ahead when its pause ran out */
+            continue;
+        decide_boot(m, s, s->deferred_boot_s, /* survives_pause= */ true);
+        sim_count(m->world, SIM_STAT_BOOTS_DEFERRED);
+    }
+}
+
+int64_t schedule_model_boots_due_ms(const struct schedule_model *m) {
+    int64_t ms = INT64_MAX;
+
+    for (const struct model_schedule *s = m->first; s; s = s->next)
+        if (s->deferred_boot_s != 0)
+            ms = MIN(ms, MAX(resumed_ms(m, s), m->now_ms));
+    return ms;
 }
 
 struct jm_rule schedule_model_rule(struct schedule_model *m, uint64_t seq, uint64_t *io_subject) {

@@ -118,6 +118,7 @@ struct model_wait {
 
 struct model_pause {
     bool on;
+    bool for_cron; /* with on: it leaves a crontab entry to cron */
     int64_t until_ms, resumed_ms;
     bool ran_out; /* resumed_ms is the end that it had from the start */
 };
@@ -202,6 +203,7 @@ struct model_calendar {
 };
 
 #define MODEL_LINES 128
+#define MODEL_FAILING_MAX 32
 
 #define MODEL_REVISIONS 10
 
@@ -262,6 +264,11 @@ struct model_schedule {
     struct model_promises promises;
     struct jm_rule notify;
     bool alarmed;
+    int64_t deferred_boot_s; /* the boot that waits for the end of a pause, or 0 */
+    /* With on_each: the workers on which it has failed and not succeeded since. */
+    char failing[MODEL_FAILING_MAX][FSM_WORKER_NAME_BYTES_MAX + 1];
+    size_t failing_count;
+    bool has_file; /* it came from a crontab */
     bool is_entry; /* it mirrors a crontab entry */
     bool retired;  /* its crontab entry no longer exists, so it counts as healthy */
     struct model_run runs[FSM_SCHEDULE_RUNS_MAX]; /* newest first */
@@ -316,11 +323,11 @@ struct schedule_model {
     uint64_t ticks_term;                /* of the last plan */
     uint64_t origin;                    /* id of the node that proposed that entry */
     const ProtobufCBinaryData *own_job; /* while a trigger with its own JobSpec is decided */
-    bool has_users_key;   /* while a trigger or a backfill with such a key is decided */
-    uint64_t params_hash; /* while a trigger with parameters is decided */
-    uint64_t trigger;     /* of the tick that is being decided */
-    bool host_waits;      /* the host of the boot that is being decided defers its job in a pause */
-    bool revising;        /* while a skipped tick is decided again */
+    bool has_users_key;      /* while a trigger or a backfill with such a key is decided */
+    uint64_t params_hash;    /* while a trigger with parameters is decided */
+    uint64_t trigger;        /* of the tick that is being decided */
+    bool host_waits;         /* a pause does not skip the boot that is being decided */
+    bool revising;           /* while a skipped tick is decided again */
     struct model_news *news; /* owned */
     size_t news_count, news_cap;
     uint64_t streaks;             /* the newest model_stall.streak */
@@ -406,6 +413,9 @@ enum jm_host_action model_host_action(struct schedule_model *m, const struct jm_
 size_t model_count_hosts(struct schedule_model *m, const struct jm_job *job, uint32_t *ret_skipped);
 /* Counts the workers that get no job of the run @job only because they are lost. */
 uint32_t model_count_lost(struct schedule_model *m, const struct jm_job *job);
+/* Updates s->failing after @job, a run's job or its retry, has finished. */
+void model_note_worker(struct schedule_model *m, struct model_schedule *s,
+                       const struct jm_job *job);
 /* Returns the specification of the next run of @s. */
 ProtobufCBinaryData model_job_spec(const struct schedule_model *m, const struct model_schedule *s);
 /* schedule_retries.c: manual retries of runs. */

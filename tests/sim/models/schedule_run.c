@@ -346,6 +346,7 @@ struct jm_run *model_start_rerun(struct schedule_model *m, struct model_schedule
         return NULL;
     l.job_seq = run->first;
     s->fired++;
+    s->deferred_boot_s = 0;
     m->revising = true;
     (void) model_add_line(m, s, l);
     m->revising = false;
@@ -408,6 +409,7 @@ static void start(struct schedule_model *m, struct model_schedule *s, int64_t ti
         return;
     }
     s->fired++;
+    s->deferred_boot_s = 0;
     s->runs_counted += !model_is_manual(cause);
     if (!model_is_manual(cause) && cause != TICK_REASON(FOLLOWED))
         model_ran(m, s, tick_s);
@@ -418,6 +420,7 @@ uint64_t model_start_by_host(struct schedule_model *m, struct model_schedule *s,
                              struct model_line l) {
     l.job_seq = create_run(m, s, &l, /* per_host= */ false);
     s->fired++;
+    s->deferred_boot_s = 0;
     s->runs_counted++;
     (void) model_add_line(m, s, l);
     return l.job_seq;
@@ -491,6 +494,7 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     l.keyed = x.keyed;
     l.job_seq = create_run(m, s, &l, model_is_per_host(m, s));
     s->fired++;
+    s->deferred_boot_s = 0;
     s->runs_counted += !model_is_manual(x.cause);
     sim_count(m->world, SIM_STAT_TICKS_AFTER_WAIT);
     l.waited = true;
@@ -583,6 +587,13 @@ bool model_finished(const struct model_schedule *s) {
     return s->max_runs > 0 && promised_runs(s) >= s->max_runs;
 }
 
+static bool has_pending_job(const struct schedule_model *m, const struct model_schedule *s) {
+    for (size_t i = 0; i < s->open_count; i++)
+        if (job_model_find(m->job_model, s->open[i])->state < S_RUNNING)
+            return true;
+    return false;
+}
+
 static void decide_per_host(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                             int cause) {
     if (s->overlap == OVERLAP_IS(CANCEL_OTHER) || s->overlap == OVERLAP_IS(TERMINATE_OTHER)) {
@@ -629,6 +640,10 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
     if (!model_is_manual(cause) && model_paused(m, s, at_ms) &&
         !(m->host_waits && cause == TICK_REASON(BOOT))) {
         skip(m, s, tick_s, cause, TICK_REASON(PAUSED));
+        return;
+    }
+    if (cause == TICK_REASON(BOOT) && s->deferred_boot_s != 0 && has_pending_job(m, s)) {
+        skip(m, s, tick_s, cause, TICK_REASON(OVERLAP));
         return;
     }
     if (!model_is_manual(cause) && model_finished(s)) {
@@ -682,6 +697,7 @@ static void pause_failed(struct schedule_model *m, struct model_schedule *s) {
     if (!s->pause_on_failure || (s->pause.on && s->pause.until_ms == 0))
         return;
     s->pause.on = true;
+    s->pause.for_cron = false;
     s->pause.until_ms = 0;
     sim_count(m->world, SIM_STAT_PAUSES_ON_FAILURE);
 }
@@ -700,6 +716,8 @@ void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by
         s->open_failures++;
         s->news = true;
     }
+    if (!is_retry || job->state == S_COMPLETED)
+        model_note_worker(m, s, job);
     if (!is_retry)
         tell_end(m, s, j, job);
     else if (job->state == S_COMPLETED)

@@ -45,8 +45,8 @@ static Chronos__Internal__V1__ScheduleRecord *read_record(struct draft *d) {
         rc = fsm_read_schedule(f, s->seq, &d->world->arena, &rec);
     if (rc < 0 && !atlas_answers_loss(d->node, rc))
         sim_fail(d->world, "node %u: schedule %s cannot be read", d->node->slot + 1, d->name);
-    d->is_entry = rc == 0 && memmem(rec->spec.data, rec->spec.len, CRONTAB_FILE_LABEL,
-                                    strlen(CRONTAB_FILE_LABEL));
+    d->is_entry = rc == 0 && memmem(rec->spec.data, rec->spec.len, CRONTAB_ENTRY_LABEL,
+                                    strlen(CRONTAB_ENTRY_LABEL));
     return rc == 0 ? rec : NULL;
 }
 
@@ -106,6 +106,14 @@ static void make_entry(struct world *w, Chronos__V1__ScheduleSpec *spec) {
     spec->job->run_on = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
 }
 
+static void make_migrated(struct world *w, Chronos__V1__ScheduleSpec *spec) {
+    spec->n_labels = 1;
+    spec->labels = sim_alloc(w, sizeof(void *));
+    spec->labels[0] = sim_new(w, &chronos__v1__schedule_spec__labels_entry__descriptor);
+    spec->labels[0]->key = sim_text(CRONTAB_FILE_LABEL);
+    spec->labels[0]->value = sim_text("/etc/cron.d/migrated");
+}
+
 static bool can_be_entry(const Chronos__V1__ScheduleSpec *spec) {
     return spec->n_steps == 0 && spec->n_after == 0;
 }
@@ -126,6 +134,8 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     if (spec->n_cron > 0 && cron_is_reboot(spec->cron[0])) {
         if (spec->n_steps > 0)
             return NULL;
+        if (!d->is_entry && d->number % 4 != 3)
+            make_migrated(w, spec);
         spec->job->host = sim_text("worker1");
         spec->job->run_on = CHRONOS__V1__RUN_ON__RUN_ON_ONE;
     }
@@ -160,6 +170,22 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     return put;
 }
 
+/* Makes @spec a schedule that draft_maintenance() can use, in some of the worlds with reboots. */
+static void suit_maintenance(struct draft *d, Chronos__V1__ScheduleSpec *spec) {
+    const struct world *w = d->world;
+
+    if (!sim_has(w, SIM_REBOOTS) || sim_has(w, SIM_PIPELINES) || w->cron_hosts ||
+        w->records_history || !can_be_entry(spec) || spec->n_cron != 1)
+        return;
+    if (d->number % 2 == 0) {
+        spec->cron[0] = sim_text("@reboot");
+    } else {
+        spec->cron[0] = sim_text("@every 1s");
+        spec->job->run_on = CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+        spec->job->max_attempts = 1;
+    }
+}
+
 static bool draft_create(struct draft *d) {
     Chronos__V1__ScheduleSpec *spec = sim_schedule_spec_draw(d->node, d->number);
     Chronos__Internal__V1__PutSchedule *put;
@@ -170,6 +196,7 @@ static bool draft_create(struct draft *d) {
         d->is_entry = true;
         spec->cron[0] = sim_text("@reboot");
     }
+    suit_maintenance(d, spec);
     put = put_of(d, spec);
     if (!put)
         return false;
@@ -299,13 +326,37 @@ static bool draft_pause(struct draft *d) {
 
     pause->name = rng_chance(&w->rng, 200) ? sim_text("") : d->name;
     pause->on = rng_chance(&w->rng, 300);
-    pause->reason = sim_text(pause->on ? "maintenance" : "");
+    pause->reason = sim_text(!pause->on               ? ""
+                             : sim_now_ms(w) % 5 == 0 ? IMPORT_PAUSE_REASON
+                                                      : "maintenance");
     if (pause->on && rng_chance(&w->rng, 600))
         pause->until_ms = sim_now_ms(w) + (int64_t) rng_below(&w->rng, 8000) - 1000;
     pause->drop_buffered = pause->on && pause->name[0] &&
                            sim_level(d->node) >= FSM_ADMISSION_LEVEL && rng_chance(&w->rng, 300);
     d->command.body_case = SIM_BODY(PAUSE_SCHEDULE);
     d->command.pause_schedule = pause;
+    return true;
+}
+
+/* A random stop of a worker rarely meets a pause or a failure. This therefore reboots the host of
+ * an
+ * @reboot schedule during a pause, or a host on which the schedule is failing. */
+static bool draft_maintenance(struct draft *d) {
+    struct world *w = d->world;
+    const struct model_schedule *s = model_by_name(w->checker.schedules, d->name);
+
+    for (const struct model_schedule *x = w->checker.schedules->first; x; x = x->next)
+        s = x->failing_count > 0 ? x : s;
+    if (!s || w->topology != 0 || w->healing || (s->boot_worker == 0 && s->failing_count == 0) ||
+        rng_chance(&w->rng, 400))
+        return false;
+    for (struct sim_worker *wk = w->workers; wk < w->workers + w->workers_count; wk++)
+        if (strcmp(wk->id, s->boot_worker != 0 ? "worker1" : s->failing[0]) == 0)
+            sim_worker_stop(wk);
+    if (s->boot_worker == 0 || !draft_pause(d))
+        return false;
+    d->command.pause_schedule->on = true;
+    d->command.pause_schedule->until_ms = sim_now_ms(w) + (int64_t) rng_range(&w->rng, 2000, 8000);
     return true;
 }
 
@@ -465,6 +516,8 @@ static bool draft_any(struct draft *d) {
             return false;
     }
     aim_at(d, (unsigned) rng_below(&w->rng, w->schedules));
+    if (draft_maintenance(d))
+        return true;
     if (rng_chance(&w->rng, 80))
         return draft_old_plan(d);
     if (rng_chance(&w->rng, 30))

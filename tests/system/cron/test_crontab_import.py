@@ -8,6 +8,7 @@ import json
 import os
 import signal
 import socket
+import time
 
 from tests.system.lib import checks
 from tests.system.lib.fixture import Fixture
@@ -219,16 +220,22 @@ def test_reboot(c, w):
         c.require("the worker reconnects",
                   checks.poll_for(lambda: w.cli("job", "submit", "--wait", "--", "true")[0] == 0, 30))
         c.equal("once", [t["reason"] for t in w.ticks("boot")], ["TICK_REASON_BOOT"] * boots)
+    w.ok("schedule", "create", "plain", "--cron", "@reboot", "--host", "w7", "--", "true")
     w.ok("cluster", "pause")
     c.equal("a pause without a boot skips nothing", w.cli("cluster", "resume")[2], "")
+    time.sleep(1.1)  # a boot in the second of the creation has no tick
     w.ok("cluster", "pause")
     w.stop_worker(signal.SIGKILL)
     w.start_worker(*new_host)
-    checks.wait_for(lambda: len(w.ticks("boot")) == 3, 20)
+    c.check("why names the deferred boot", "starts when the pause has ended" in w.cli("why", "boot")[1])
     err = w.cli("cluster", "resume")[2]
-    c.check("the resume reports a boot during the pause", '"chronos schedule trigger boot"' in err, err)
-    w.run("boot")
-    c.equal("the trigger ends that warning", w.cli("cluster", "resume")[2], "")
+    c.check("the resume names only the plain schedule, which has skipped the boot",
+            '"chronos schedule trigger plain"' in err and "trigger boot" not in err, err)
+    c.check("the entry runs after the pause", checks.poll_for(
+        lambda: w.json("schedule", "get", "boot").get("recent_runs", [])[2:], 20))
+    c.equal("once", (w.dir / "boots").read_text("ascii"), "\n" * 3)
+    w.run("plain")
+    c.equal("a trigger ends that warning", w.cli("cluster", "resume")[2], "")
     w.stop_worker(signal.SIGKILL)
     w.start_worker()
     code, _, err = w.cli("schedule", "create", "x", "--cron", "@reboot", "--", "true")

@@ -70,6 +70,29 @@ def test_hanging_host(c, w):
     c.check("the history still names it", "on web2" in first and f" {hanging} " in first, first)
 
 
+def test_drained_host(c, w):
+    def run():
+        """Runs the schedule, and returns the number of its consecutive failures."""
+        count = len(w.json("schedule", "get", "patch").get("recent_runs", []))
+        w.cli("schedule", "trigger", "patch")
+        checks.wait_for(lambda: w.json("schedule", "get", "patch").get("recent_runs", [])[count:], 20)
+        return int(w.json("schedule", "get", "patch").get("consecutive_failures", 0))
+
+    path, _ = w.hang("fail-patch")
+    w.cli("schedule", "create", "patch", "--cron", "@manual", "--on", "each", "--shell",
+          f"case $PWD in */web2/*) [ ! -e {path} ];; esac")
+    c.equal("the run fails on web2", run(), 1)
+    w.cli("worker", "drain", "web2")
+    c.equal("a run without web2 is no recovery", run(), 1)
+    c.check("why names web2", "succeeds on these workers: web2" in w.cluster.cli("why", "patch")[1])
+    w.cli("worker", "undrain", "web2")
+    w.cli("worker", "drain", "web1")
+    path.unlink()
+    c.equal("a success on web2 is one, even without web1", run(), 0)
+    w.cli("worker", "undrain", "web1")
+    w.cli("schedule", "delete", "patch")
+
+
 def test_slot_limit(c, w):
     path, wait = w.hang("hang-slots")
     w.cli("schedule", "create", "hangs", "--cron", "@manual", "--overlap", "allow", "--host", "web1", "--shell", wait)
@@ -114,5 +137,5 @@ def test_dead_host(c, w):
 
 if __name__ == "__main__":
     world = Isolation()
-    checks.run(*checks.bind(world, test_hanging_host, test_slot_limit, test_dead_host),
+    checks.run(*checks.bind(world, test_hanging_host, test_drained_host, test_slot_limit, test_dead_host),
                on_failure=world.cluster.print_logs)

@@ -204,7 +204,7 @@ static int64_t first_ms(const struct fsm *f) {
 }
 
 int64_t fsm_due_ms(const struct fsm *f) {
-    const int64_t due_ms = MIN(first_ms(f), deadlines_due_ms(f));
+    const int64_t due_ms = MIN(MIN(first_ms(f), deadlines_due_ms(f)), schedules_boots_due_ms(f));
 
     return f->after.unprocessed_count > 0 ? 0 : MIN(due_ms, task_pauses_due_ms(f));
 }
@@ -353,6 +353,10 @@ int apply_due_jobs(struct fsm *f, struct apply *a, const void *item, struct fsm_
     }
     for (; r == 0 && n < FSM_DUE_MAX && deadlines_due_ms(f) <= a->now_ms; n++) {
         r = deadlines_judge_first(f, a);
+        res->changed = true;
+    }
+    if (r == 0 && schedules_boots_due_ms(f) <= a->now_ms) {
+        r = schedules_start_boots(f, a);
         res->changed = true;
     }
     return r == 0 ? task_pauses_expire(f, a) : r;

@@ -70,6 +70,35 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
     return 0;
 }
 
+int each_update_failing(struct fsm *f, struct slice spec, struct slice id, bool failed,
+                        struct slice *io_ids) {
+    _cleanup_(buf_done) struct buf requirements = {.max = FSM_RECORD_BYTES_MAX};
+    const struct slice old = *io_ids;
+    uint8_t *ids = arena_alloc(&f->arena, old.len + id.len + 1);
+    struct fsm_job asks = {0};
+    size_t len = 0, count = 0;
+    int r = ids ? host_requirements_load(&asks, spec, JOB_ROLE_PLAIN, &requirements) : -ENOMEM;
+
+    if (r < 0)
+        return r;
+    /* The last round, at the end of the old list, handles @id. */
+    for (size_t at = 0; at <= old.len && count < FSM_EACH_MAX;) {
+        const uint8_t *end = at < old.len ? memchr(old.data + at, ' ', old.len - at) : NULL;
+        const struct slice x = end ? slice_of(old.data + at, (size_t) (end - old.data) - at) : id;
+        const struct fsm_worker *w = x.len > 0 ? workers_find(f, x) : NULL;
+
+        at = end ? at + x.len + 1 : SIZE_MAX;
+        if (!w || !is_able(w, &asks, spec) || (end ? slice_equal(x, id) : !failed))
+            continue;
+        memcpy(ids + len, x.data, x.len);
+        len += x.len;
+        ids[len++] = ' ';
+        count++;
+    }
+    *io_ids = slice_of(ids, len);
+    return 0;
+}
+
 int each_begin(struct fsm *f, struct slice spec, const struct each_overlap *overlap,
                struct each *ret) {
     int r;

@@ -63,6 +63,8 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
     rec->paused = s->on;
     rec->paused_until_ms = s->on ? s->until_ms : 0;
     rec->pause_reason = s->on ? reason : slice_of("", 0);
+    if (schedule_is_left_to_cron(rec))
+        rec->deferred_boot_s = 0;
     return schedule_store(f, a, FSM_SCHEDULE_STATE);
 }
 

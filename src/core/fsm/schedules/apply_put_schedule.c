@@ -217,6 +217,8 @@ static int replace(struct fsm *f, struct apply *a, const struct item_put_schedul
         f->work->view = NULL;
         return r;
     }
+    if (!slice_equal(rec->boot_worker, s->boot_worker))
+        rec->deferred_boot_s = 0;
     r = drop_postponed(f, a, s->spec);
     /* Only the host knows what has become of the ticks that it starts, and reports that later. */
     if (r == 0 && (s->new_generation || follows_anew(rec, s, &after)))

@@ -164,6 +164,25 @@ static void add_job(const struct fsm *f, struct each_ended *e, const struct reco
     e->began_ms = earlier(e->began_ms, began_of(f, rec));
 }
 
+int each_note_worker(struct fsm *f, const struct record_job *rec) {
+    struct record_schedule *s = &f->work->rec;
+    const bool failed = rec->state == (int32_t) S_FAILED && !rec->own_values;
+    const bool succeeded =
+        rec->state == (int32_t) S_COMPLETED && (!rec->own_values || s->params_required);
+    struct slice id = {0};
+    struct record_job_spec spec;
+
+    if (f->feature_level < FSM_VERDICT_LEVEL || !s->on_each) {
+        s->failing_workers = id;
+        return 0;
+    }
+    /* A job has no host if no worker matched when it was created. */
+    if ((failed || succeeded) &&
+        record_decode(&record_shape_job_spec, record_job_options(rec), &spec, NULL) >= 0)
+        id = spec.host.len > 0 ? spec.host : rec->worker_id;
+    return each_update_failing(f, s->job, id, failed, &s->failing_workers);
+}
+
 bool each_is_open(const struct record_schedule *rec, uint64_t job_seq) {
     struct wire_reader r = wire_reader_of(rec->each_open);
     struct each_tick t;

@@ -362,8 +362,8 @@ static int add_run(struct fsm *f, const struct fsm_run *run) {
     return pack_runs(f, &runs);
 }
 
-/* Returns the schedule's health after its newest run, @run, has finished. A run that skipped a busy
- * worker (@is_partial) does not end a failure, because that worker may be the failing one. A
+/* Returns the schedule's health after its newest run, @run, has finished. A run that omitted a busy
+ * or failing worker (@is_partial) does not end a failure, because a busy one may be failing too. A
  * daemon never succeeds, so a run that its host has stopped (@is_stopped) ends one instead. */
 static struct health_change change_by(const struct fsm *f, const struct fsm_run *run,
                                       bool is_partial, bool is_stopped) {
@@ -418,8 +418,10 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     }
     if (r == 0)
         r = add_run(f, &run);
-    if (r == 0 && f->work->rec.on_each && f->work->rec.consecutive_failures > 0)
+    if (r == 0 && f->work->rec.on_each && f->work->rec.consecutive_failures > 0) {
         r = history_skipped_workers(f, a, end->first, &is_partial);
+        is_partial = is_partial || f->work->rec.failing_workers.len > 0;
+    }
     c = change_by(f, &run, is_partial, is_stopped);
     c.at_ms = run.ended_ms;
     c.before_ms = health_last_failed(f, /* skip= */ 1, &failed) ? failed.ended_ms : 0;
@@ -484,6 +486,10 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
         r = keep_line(f, rec);
     if (counts_as_success(f, run))
         count_failures(f, runs, at, &c);
+    if (c.failures == 0 && s->failing_workers.len > 0) {
+        c.failures = s->consecutive_failures;
+        c.broken_since_ms = s->broken_since_ms;
+    }
     c.stall = stall_run_ended(f, a, run, /* is_retry= */ true);
     if (s->consecutive_failures > 0 && c.failures == 0)
         c.kind = HEALTH_FIXED;

@@ -96,6 +96,7 @@ struct schedule_set {
     struct u64map troubled;      /* the subset of unwell that is failing or late */
     struct u64map at_boot;       /* seq -> struct fsm_schedule, for @reboot schedules */
     struct u64map by_host;       /* the same for the schedules that their hosts start */
+    struct u64map deferred;      /* the subset of at_boot whose boot waits for a pause */
 };
 
 /* Reads the next @count numbers of a packed field. Returns 0, WIRE_END or ERR_PROTO. */
@@ -256,6 +257,8 @@ int each_add(struct fsm *f, uint64_t first, uint64_t count) _must_check_;
 /* Records that the job @job_seq of f->work has finished, and describes its run in @ret. */
 int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
                    struct run_end *ret) _must_check_;
+/* Updates ScheduleRecord.failing_workers after @rec, a job of f->work or a retry, has finished. */
+int each_note_worker(struct fsm *f, const struct record_job *rec) _must_check_;
 /* Returns true if @job_seq belongs to an unfinished run of @rec that has several jobs. */
 bool each_is_open(const struct record_schedule *rec, uint64_t job_seq);
 /* Records that the retry of @job_seq has completed while other jobs of its run are unfinished. */
@@ -460,9 +463,11 @@ int retries_cancel_waiting(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_boot.c -------------------- */
 
-/* Returns 1 if the host of the loaded @reboot schedule defers its job during a pause, 0 if not, or
- * -ENOMEM. */
-int schedule_boot_waits_on_host(struct fsm *f) _must_check_;
+/* Returns 1 if a pause only defers the boot of the loaded @reboot schedule, 0 if it skips the boot,
+ * or -ENOMEM. */
+int schedule_boot_survives_pause(struct fsm *f) _must_check_;
+/* Returns true if the pause of @rec means that cron has the entry, or that its line is disabled. */
+bool schedule_is_left_to_cron(const struct record_schedule *rec);
 
 /* ---- schedule_host_start.c: f->work if its host starts it -------------------- */
 

@@ -136,6 +136,7 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
 }
 
 static void count_start(struct schedule_work *w, int32_t cause) {
+    w->rec.deferred_boot_s = 0; /* any run counts as the run of the current boot */
     w->rec.fired++;
     w->rec.runs_counted += !schedules_by_hand(cause);
 }
@@ -407,6 +408,13 @@ static int skip_stopped_entry(struct fsm *f, struct apply *a, int64_t tick_s, in
     return r < 0 ? r : 1;
 }
 
+static bool has_pending_job(const struct fsm *f) {
+    for (size_t i = 0; i < f->work->open_count; i++)
+        if (fsm_job_find(f, f->work->open[i])->state == S_PENDING)
+            return true;
+    return false;
+}
+
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) {
     struct schedule_work *w = f->work;
@@ -420,11 +428,14 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t tri
     ASSERT(w->rec.overlap >= 0 && w->rec.overlap <= (int32_t) OVERLAP(ALLOW));
     w->trigger = trigger;
     if (!schedules_by_hand(cause)) {
-        r = cause == (int32_t) REASON(BOOT) ? schedule_boot_waits_on_host(f) : 0;
+        r = cause == (int32_t) REASON(BOOT) ? schedule_boot_survives_pause(f) : 0;
         if (r < 0)
             return r;
         if (r == 0 && schedule_paused_at(f, &w->rec, at_ms))
             return skip(f, a, tick_s, cause, REASON(PAUSED));
+        /* A job that still waits, for example in a drain, will run in this boot. */
+        if (r > 0 && w->rec.deferred_boot_s != 0 && has_pending_job(f))
+            return skip(f, a, tick_s, cause, REASON(OVERLAP));
         /* The runs of earlier boots are over, and the host starts only one job for this boot. */
         ignore_overlap = ignore_overlap || r > 0;
         if (used_up(w))
@@ -502,6 +513,8 @@ static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec
     struct run_end end;
     int r = schedule_remove_open(f->work, a, job_seq);
 
+    if (r == 0)
+        r = each_note_worker(f, rec);
     if (r < 0)
         return r;
     health_open_failure(f, rec);

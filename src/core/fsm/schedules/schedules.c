@@ -73,6 +73,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     (void) u64map_del(&f->schedule_set->troubled, s->seq);
     (void) u64map_del(&f->schedule_set->at_boot, s->seq);
     (void) u64map_del(&f->schedule_set->by_host, s->seq);
+    (void) u64map_del(&f->schedule_set->deferred, s->seq);
     deadlines_forget(f, s->seq);
     schedules_set_slot_limit(f, s, &(struct record_schedule){0});
     *s = (struct fsm_schedule){.next = f->schedule_set->unused};
@@ -103,6 +104,7 @@ void schedules_free_all(struct fsm *f) {
     u64map_done(&f->schedule_set->troubled);
     u64map_done(&f->schedule_set->at_boot);
     u64map_done(&f->schedule_set->by_host);
+    u64map_done(&f->schedule_set->deferred);
     deadlines_free(f);
     free(f->schedule_set);
 }
@@ -204,6 +206,8 @@ int schedules_list(struct fsm *f, struct fsm_schedule *s) {
         r = keep_in(&f->schedule_set->troubled, s, s->broken || s->late);
     if (r == 0)
         r = keep_in(&f->schedule_set->by_host, s, s->host != 0);
+    if (r == 0)
+        r = keep_in(&f->schedule_set->deferred, s, s->boot_deferred);
     return r < 0 ? r : keep_in(&f->schedule_set->at_boot, s, s->boot_worker != 0);
 }
 

@@ -101,6 +101,13 @@ static void state_problems(struct explanation *x, const struct fsm_schedule *s,
         explain_state(x, SITUATION(FAILING),
                       "is failing: %" PRIu64 " runs in a row have failed since %s",
                       rec->consecutive_failures, explain_time(x, rec->broken_since_ms));
+    if (rec->consecutive_failures > 0 && rec->failing_workers[0] != '\0')
+        explain_detail(x, "It recovers when it succeeds on these workers: %.*s",
+                       (int) MIN(strlen(rec->failing_workers) - 1, (size_t) 200),
+                       rec->failing_workers);
+    if (rec->deferred_boot_s != 0)
+        explain_detail(x, "Its run for the boot at %s starts when the pause has ended",
+                       explain_time(x, rec->deferred_boot_s * 1000));
     if (rec->open_failures > 0)
         explain_state(x, SITUATION(FAILING),
                       "is failing: runs with their own parameter values have %s, which \"chronos "
