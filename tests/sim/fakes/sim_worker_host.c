@@ -1,7 +1,7 @@
 /* The host of a simulated worker: its labels and abilities, and what happens to jobs on it. */
 #include "sim/checkers/checker_model.h"
 #include "sim/fakes/sim_cron.h"
-#include "sim/models/job_model.h"
+#include "sim/models/schedule_model.h"
 #include "sim/sim_internal.h"
 
 #include <inttypes.h>
@@ -134,12 +134,19 @@ static bool fails(struct world *w, const struct sim_attempt *a) {
            (sim_has(w, SIM_MANUAL_RETRIES) && rng_chance(&w->rng, 150));
 }
 
+/* Returns true if @a is the first worker's part of a run on each worker. */
+static bool patches_host(const struct sim_worker *wk, const struct sim_attempt *a) {
+    const struct model_job *j = u64map_get(&wk->world->checker.schedules->jobs, a->seq);
+
+    return wk->slot == 0 && j && j->on_each && j->many;
+}
+
 /* Returns true if the job of @a reboots its host. Some jobs do so in most of their attempts. */
 static bool reboots(const struct sim_worker *wk, const struct sim_attempt *a) {
     struct world *w = wk->world;
 
-    return sim_has(w, SIM_REBOOTS) && wk->tells_gone && !w->healing && a->seq % 8 == 5 &&
-           rng_chance(&w->rng, 900);
+    return sim_has(w, SIM_REBOOTS) && wk->tells_gone && !w->healing &&
+           (a->seq % 8 == 5 || patches_host(wk, a)) && rng_chance(&w->rng, 900);
 }
 
 void sim_worker_draw_outcome(struct sim_worker *wk, struct sim_attempt *a) {
@@ -163,7 +170,7 @@ void sim_worker_draw_outcome(struct sim_worker *wk, struct sim_attempt *a) {
         a->reason = FAILURE(INTERRUPTED);
         a->started = rng_chance(&w->rng, 900);
         /* The host usually stays up, because a world is too short for five reboots. */
-        if (rng_chance(&w->rng, 60))
+        if (rng_chance(&w->rng, patches_host(wk, a) ? 800 : 60))
             sim_worker_stop(wk);
     } else if (!w->healing && rng_chance(&w->rng, 20)) {
         a->outcome = OUTCOME(RELEASED);
