@@ -154,6 +154,7 @@ static uint64_t record_run(struct schedule_model *m, struct model_schedule *s, c
     if (corrects && j && j->state < JM_STATE(COMPLETED)) {
         sim_count(m->world, SIM_STAT_HOST_TAKEOVERS);
         old->host_run = x->run;
+        old->drained = l.drained;
         old->news = true;
         return j->seq;
     }
