@@ -35,6 +35,7 @@ from .._worker import FATAL, LOST_STOP
 from ._broker import Broker
 
 TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
+REFILL_PAUSE = 0.02  # A worker with enough tasks delays its next poll by at most this many seconds.
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
@@ -110,6 +111,7 @@ class Session:
         self.inbox = Inbox()
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
         self.expects_start = False  # If true, outcomes wait up to TICK to share the commit of the next STARTED.
+        self.reserve = math.inf  # A worker that holds more attempts than this has no immediate need for new ones.
         self._broker = broker
         self._endpoints = broker.new_endpoints()
         self._transport = AsyncTransport(self._endpoints)
@@ -191,7 +193,7 @@ class Session:
     async def _serve(self) -> None:
         # If Celery 5.2 sees no second named thread, its signal handlers raise an exception at an arbitrary point.
         threading.current_thread().name = "chronos-session"
-        self._has_reports = asyncio.Event()
+        self._has_reports, self._needs_refill = asyncio.Event(), asyncio.Event()
         self._loop = asyncio.get_running_loop()
         setattr(self._loop, "getaddrinfo", _resolve)
         lifelines = Lifelines(self._endpoints, lambda: self._cursor, lambda: None)
@@ -224,12 +226,21 @@ class Session:
             await asyncio.wait([poll])
             if not poll.cancelled() and (response := poll.result()):
                 self._accept(response, sent)
+                if response["assignments"] and len(self.held) > self.reserve:
+                    await self._pause()
         self._poll = None
         while self._reports:
             await asyncio.sleep(0.01)
         body = to_json({**self._offer, "cursor": self._cursor, "leaving": True})
         while await self._send("/v1/workers/poll", body, TRY_TIMEOUT) is None:
             pass
+
+    async def _pause(self) -> None:
+        """Lets more slots become free. Otherwise short tasks would need a poll and a commit for every one or two."""
+        self._needs_refill.clear()
+        timer = asyncio.get_running_loop().call_later(REFILL_PAUSE, self._needs_refill.set)
+        await self._needs_refill.wait()
+        timer.cancel()
 
     def _accept(self, response: dict[str, Any], sent: float) -> None:
         for assignment in response["assignments"]:
@@ -262,6 +273,8 @@ class Session:
                 for result in response["results"]:
                     if done := self._reports.popleft()[1]:
                         self.inbox.post(done, not result["stale"])
+                if len(self.held) <= self.reserve:
+                    self._needs_refill.set()
 
     def is_overdue(self, attempt: Attempt) -> bool:
         """Returns True if the cluster may soon give an attempt's job to another worker."""

@@ -216,6 +216,7 @@ class Tasks:
     def _admit(self) -> None:
         pool = self._consumer.pool
         capacity = max(pool.num_processes if self.can_kill else pool.limit, 1)
+        self.session.reserve = 2 * capacity  # Each place in the pool needs a task and its successor.
         for _ in range(min(capacity - len(self._admitted), len(self._waiting))):
             attempt = self._waiting.popleft()
             self._admitted.add(attempt)
