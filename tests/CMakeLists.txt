@@ -10,6 +10,7 @@ target_include_directories(chronos_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 # The in-memory store and the recount are as hot as the state machine, which is also optimized under ASan.
 if(CHRONOS_SANITIZE MATCHES address AND CMAKE_BUILD_TYPE STREQUAL Debug)
   set_source_files_properties(sim/fakes/kv_mem.c sim/fakes/kv_table.c sim/checkers/fsm_check.c
+    sim/checkers/fsm_check_schedules.c sim/checkers/index_check.c sim/checkers/ready_queues_check.c
     PROPERTIES COMPILE_OPTIONS -O1)
 endif()
 add_executable(chronos-sim ${sim_main})
