@@ -180,7 +180,8 @@ static void write_own_pause(struct writer *w, int64_t until_ms, const char *reas
 }
 
 /* Two boots in a pause give a migrated entry one job, which also serves a later boot while it
- * waits. A trigger replaces a deferred boot. A pause that leaves the entry to cron drops it. */
+ * waits. A trigger replaces a deferred boot, and its pending job serves the next one. A pause that
+ * leaves the entry to cron drops a deferred boot. */
 static void write_migrated_reboots(struct writer *w) {
     const uint64_t seq = write_migrated_entry(w);
     int64_t boot_s;
@@ -205,6 +206,10 @@ static void write_migrated_reboots(struct writer *w) {
     write_own_pause(w, 0, "");
     write_host_boot(w);
     write_end(w, write_start(w, write_trigger(w, seq, NULL)->job_seq, HOST), "");
+    assert_int_equal(schedule(w, seq)->deferred_boot_s, 0);
+    run = write_trigger(w, seq, NULL)->job_seq;
+    write_host_boot(w);
+    write_end(w, write_start(w, run, HOST), "");
     assert_int_equal(schedule(w, seq)->deferred_boot_s, 0);
     write_host_boot(w);
     write_own_pause(w, 0, IMPORT_PAUSE_REASON);

@@ -515,7 +515,7 @@ void schedule_model_boot(struct schedule_model *m,
                      strstr(job_model_worker(m->job_model, x->worker_id)->abilities, "cron_waits");
         s->boot_id = x->boot_id;
         s->deferred_boot_s = is_migrated ? tick_s : 0;
-        if (!is_migrated || !model_paused(m, s, m->now_ms))
+        if (!is_migrated || !model_paused(m, s, m->now_ms) || model_has_pending_job(m, s))
             decide_boot(m, s, tick_s, is_migrated || host_waits);
     }
 }

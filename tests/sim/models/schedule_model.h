@@ -353,6 +353,7 @@ bool model_finished(const struct model_schedule *s);
 /* schedule_run.c: what becomes of a tick, and of the runs. */
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                   uint64_t trigger, int cause, bool ignore_overlap);
+bool model_has_pending_job(const struct schedule_model *m, const struct model_schedule *s);
 void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
                       int64_t last_s, uint64_t count, int reason);
 /* Does the same for ticks whose postponement a pause has prevented. */

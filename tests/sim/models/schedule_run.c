@@ -587,7 +587,7 @@ bool model_finished(const struct model_schedule *s) {
     return s->max_runs > 0 && promised_runs(s) >= s->max_runs;
 }
 
-static bool has_pending_job(const struct schedule_model *m, const struct model_schedule *s) {
+bool model_has_pending_job(const struct schedule_model *m, const struct model_schedule *s) {
     for (size_t i = 0; i < s->open_count; i++)
         if (job_model_find(m->job_model, s->open[i])->state < S_RUNNING)
             return true;
@@ -642,7 +642,7 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
         skip(m, s, tick_s, cause, TICK_REASON(PAUSED));
         return;
     }
-    if (cause == TICK_REASON(BOOT) && s->deferred_boot_s != 0 && has_pending_job(m, s)) {
+    if (cause == TICK_REASON(BOOT) && s->deferred_boot_s != 0 && model_has_pending_job(m, s)) {
         skip(m, s, tick_s, cause, TICK_REASON(OVERLAP));
         return;
     }

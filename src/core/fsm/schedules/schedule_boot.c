@@ -84,7 +84,10 @@ static int decide(struct fsm *f, struct apply *a, const void *arg) {
     if (!spec)
         return -ENOMEM;
     rec->deferred_boot_s = cron_entry_is_migrated(spec) ? tick_s : 0;
-    return rec->deferred_boot_s != 0 ? decide_deferred(f, a, NULL) : decide_boot(f, a, tick_s);
+    /* A pending job serves this boot. It could start during the pause, so the check cannot wait. */
+    if (rec->deferred_boot_s == 0 || schedule_has_pending_job(f))
+        return decide_boot(f, a, tick_s);
+    return decide_deferred(f, a, NULL);
 }
 
 int schedules_worker_registered(struct fsm *f, struct apply *a, const struct item_register *x) {

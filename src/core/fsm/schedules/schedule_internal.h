@@ -439,6 +439,8 @@ int backstop_run_cancelled(struct fsm *f, struct apply *a) _must_check_;
 /* Decides whether a tick that is eligible to run is started, buffered or skipped. */
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) _must_check_;
+/* Returns true if a job of the loaded schedule is pending. */
+bool schedule_has_pending_job(const struct fsm *f);
 /* Creates the job of the tick @o, which its host has started. Sets o->job_seq, unless the schedule
  * has too many open runs. */
 int schedule_record_start(struct fsm *f, struct apply *a, struct outcome *o) _must_check_;

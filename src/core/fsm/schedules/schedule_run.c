@@ -408,7 +408,7 @@ static int skip_stopped_entry(struct fsm *f, struct apply *a, int64_t tick_s, in
     return r < 0 ? r : 1;
 }
 
-static bool has_pending_job(const struct fsm *f) {
+bool schedule_has_pending_job(const struct fsm *f) {
     for (size_t i = 0; i < f->work->open_count; i++)
         if (fsm_job_find(f, f->work->open[i])->state == S_PENDING)
             return true;
@@ -434,7 +434,7 @@ int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t tri
         if (r == 0 && schedule_paused_at(f, &w->rec, at_ms))
             return skip(f, a, tick_s, cause, REASON(PAUSED));
         /* A job that still waits, for example in a drain, will run in this boot. */
-        if (r > 0 && w->rec.deferred_boot_s != 0 && has_pending_job(f))
+        if (r > 0 && w->rec.deferred_boot_s != 0 && schedule_has_pending_job(f))
             return skip(f, a, tick_s, cause, REASON(OVERLAP));
         /* The runs of earlier boots are over, and the host starts only one job for this boot. */
         ignore_overlap = ignore_overlap || r > 0;
