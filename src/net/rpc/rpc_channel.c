@@ -111,6 +111,8 @@ static void try_next(struct rpc_channel *ch, const char *why) {
         }
         why = strerror(r);
     }
+    if (r != 0 || ch->found.count == 0) /* this attempt has reached no server */
+        ch->turned_away = false;
     channel_fail(ch, why);
 }
 
@@ -129,7 +131,6 @@ static void channel_connect(struct rpc_channel *ch) {
     channel_set_state(ch, RPC_CHANNEL_RESOLVING);
     ch->found = (struct resolver_result){0};
     ch->next = 0;
-    ch->turned_away = false;
     if (resolver_parse_numeric(&ch->addr, &ch->found.addresses[0])) {
         ch->found.count = 1;
         try_next(ch, /* why= */ "");

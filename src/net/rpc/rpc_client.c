@@ -245,12 +245,16 @@ static bool call_read(struct rpc_stream *s) {
 /* A call that still waits for a connection says what became of the last one. */
 static void call_expire(struct rpc_stream *s) {
     struct errtext e = {"Deadline Exceeded"};
+    struct answer a = {0};
 
-    if (!s->stream.conn && s->channel->state == RPC_CHANNEL_RESOLVING)
+    if (!s->stream.conn && s->channel->state == RPC_CHANNEL_RESOLVING) {
         errtext_set(&e, "Deadline Exceeded: DNS has not resolved %.80s", s->channel->addr.host);
-    else if (!s->stream.conn && s->channel->why[0] != '\0')
+    } else if (!s->stream.conn && s->channel->why[0] != '\0') {
         errtext_set(&e, "Deadline Exceeded: %s", s->channel->why);
-    call_fail(s, RPC_DEADLINE_EXCEEDED, e.s);
+        a.res.turned_away = s->channel->turned_away;
+    }
+    answer_set(&a, RPC_DEADLINE_EXCEEDED, e.s);
+    call_answer(s, &a);
 }
 
 static void call_look(struct rpc_stream *s) {

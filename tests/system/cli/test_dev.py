@@ -9,6 +9,7 @@ import pathlib
 import re
 import signal
 import socket
+import subprocess
 import urllib.request
 
 from tests.system.lib import checks, processes
@@ -103,5 +104,16 @@ def test_private(c: checks.Checks) -> None:
     dev.stop()
 
 
+def test_slow_rejection(c: checks.Checks) -> None:
+    """The server closes the first connection, and does not accept the next one before the command's time is over."""
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(60)
+        command = processes.start([BIN, "status", "-a", f"127.0.0.1:{server.getsockname()[1]}", "--timeout", "1500ms"],
+                                  stderr=subprocess.PIPE, text=True)
+        server.accept()[0].close()
+        errors = command.communicate(timeout=60)[1]
+    c.check("the advice survives a last try that times out", "--base-port" in errors, errors)
+
+
 if __name__ == "__main__":
-    checks.run(test_banner, test_private)
+    checks.run(test_banner, test_private, test_slow_rejection)
