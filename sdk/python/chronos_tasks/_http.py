@@ -219,7 +219,8 @@ def is_transient(error: ApiError) -> bool:
 
 
 def connection_error(node: Node, error: OSError) -> ApiError:
-    return Unreachable("UNAVAILABLE", f"{node.authority}: {str(error) or type(error).__name__}")
+    advice = "; if the CA is private, set CHRONOS_TLS_CA" if isinstance(error, ssl.SSLCertVerificationError) else ""
+    return Unreachable("UNAVAILABLE", f"{node.authority}: {str(error) or type(error).__name__}{advice}")
 
 
 def _left(deadline: float) -> float:

@@ -88,8 +88,7 @@ class Broker:
         try:
             return self._client._run(self._client._calls._send("POST", path, to_json(request), wait_ms / 1000))
         except Unavailable as error:
-            advice = "; if the CA is private, set CHRONOS_TLS_CA" * ("CERTIFICATE_VERIFY_FAILED" in error.message)
-            raise Disconnected(error.message + advice) from None
+            raise Disconnected(error.message) from None
         except ApiError as error:
             raise Rejected(error.code, error.message, error.reason) from None
 
