@@ -35,8 +35,12 @@ async def wait(awaitable):
 @contextlib.asynccontextmanager
 async def task_group(library):
     """Yields a function that starts a child."""
-    async with asyncio.TaskGroup() if library == "asyncio" else anyio.create_task_group() as group:
-        yield (lambda child: group.create_task(child())) if library == "asyncio" else group.start_soon
+    if library == "asyncio":
+        async with asyncio.TaskGroup() as group:
+            yield lambda child: group.create_task(child())
+    else:
+        async with anyio.create_task_group() as nursery:
+            yield nursery.start_soon
 
 
 async def join_first():
@@ -189,7 +193,7 @@ async def finish():
 @app.on_process_start
 async def set_task_factory():
     if os.environ["LOOP"] == "eager tasks":
-        asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
+        asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory"))
 
 
 if os.environ["LOOP"] == "uvloop":

@@ -47,9 +47,9 @@ def run_cases(c, python, loop, library):
     leader.cancel()
     leader.wait(WAIT_S)
     (directory / "gate").touch()
-    infos = [submit("share").wait(WAIT_S) for _ in range(2)]
+    later = [submit("share").wait(WAIT_S) for _ in range(2)]
     c.equal(f"{name}: a later job that finds the cancelled work runs again, and the next one has a new process",
-            [(info.result, info.attempt) for info in infos], [(True, 2), (True, 1)])
+            [(info.result, info.attempt) for info in later], [(True, 2), (True, 1)])
     (directory / "gate").unlink()
 
     leader = submit("lead")
