@@ -238,7 +238,7 @@ static void warn_about_old_state(const struct restore_values *v, const struct ol
             names->jobs.len ? (const char *) names->jobs.data : "", names->schedule_count,
             (int) names->schedules.len,
             names->schedules.len ? (const char *) names->schedules.data : "",
-            backup->state->feature_level >= FSM_RESTORE_LEVEL && !v->clock_is_right
+            !v->clock_is_right
                 ? "Later ticks may or may not have run. The history shows them as \"no record\"."
                 : "Later ticks can be reported as missed although the old cluster ran them. A "
                   "backfill would repeat those.");

@@ -122,7 +122,7 @@ def test_restore(c: Checks, w: Fixture) -> None:
             checks.poll_for(lambda: ledger.exists() and ledger.read_text() == "ran\n" * len(WORKERS), 60))
 
 
-def test_unknown_ticks(c: Checks, w: Fixture) -> None:
+def test_unknown_ticks(c: Checks, w: Fixture, level: int = 7) -> None:
     """The hourly schedules have two ticks between the backup and the restore, and one during a later outage."""
     def ticks(name: str) -> list[str]:
         return [t["reason"][12:] for t in w.json("schedule", "history", name)["ticks"] for _ in range(int(t["count"]))]
@@ -131,9 +131,9 @@ def test_unknown_ticks(c: Checks, w: Fixture) -> None:
         w.node.kill()
         clock.set(hour + 60 * minute - time.time())
 
-    backup, receiver, hour = w.dir / "ticks.backup", Receiver(), (time.time() // 3600 + 1) * 3600
+    backup, receiver, hour = w.dir / f"ticks{level}.backup", Receiver(), (time.time() // 3600 + 1) * 3600
     clock = clocks.Clock(w.cluster.directory)
-    with mock.patch.dict(os.environ, clock.environment):
+    with mock.patch.dict(os.environ, clock.environment, CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=str(level)):
         go_to(10)
         replace_node(w)
         w.cli("notify", "create", "hook", "--webhook", receiver.url)
@@ -152,7 +152,8 @@ def test_unknown_ticks(c: Checks, w: Fixture) -> None:
         c.equal("a policy that catches up runs the newest tick", ticks("once"), ["CATCH_UP", "UNRECORDED"])
         checks.wait_for(lambda: receiver.requests, 30)
         body = receiver.requests[0].body
-        c.check("the notification does not guess", b"may not have run" in body and b'"UNRECORDED"' in body, body)
+        if level >= 7:
+            c.check("the notification does not guess", b"may not have run" in body and b'"UNRECORDED"' in body, body)
         for names in (), ("skip",):
             out = w.cluster.cli("check", *names)[1]
             c.check("neither does check", "skip: 2 ticks may not have run" in out and "did not run" not in out, out)
@@ -166,14 +167,29 @@ def test_unknown_ticks(c: Checks, w: Fixture) -> None:
         w.cli(*advice[1].split(), "--ignore-overlap")
         c.equal("the advised command runs them", ticks("skip"), ["BACKFILL"] * 2 + ["UNRECORDED"] * 2)
 
+        if level < 7:
+            w.cli("cluster", "finalize")
         go_to(210)
         w.cluster.start()
         checks.wait_for(lambda: len(ticks("old")) == len(ticks("off")) == 3, 30)
         c.equal("later ticks have their usual reasons", (ticks("old")[0], ticks("off")[0]), ("WINDOW", "PAUSED"))
 
+        w.cli("backup", "create", f"{backup}.later")
+        go_to(220)
+        replace_node(w, f"{backup}.later")
+        go_to(270)
+        w.cluster.start()
+        checks.wait_for(lambda: len(ticks("off")) == 4, 30)
+        c.equal("a restore that loses no tick changes no reason", ticks("off")[:2], ["PAUSED"] * 2)
+
+
+def test_unknown_ticks_during_a_hold(c: Checks, w: Fixture) -> None:
+    test_unknown_ticks(c, w, level=6)
+
 
 if __name__ == "__main__":
     world = Fixture(1, workers=False, flags=("--worker.lease", "10m", "--worker.lost_after", "10m",
                                              "--notify.allow_addresses", "127.0.0.1"))
-    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore, test_unknown_ticks),
+    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore, test_unknown_ticks,
+                            test_unknown_ticks_during_a_hold),
                on_failure=world.cluster.print_logs)

@@ -76,17 +76,6 @@ int fsm_read_schedule(struct fsm *f, uint64_t seq, struct arena *arena,
                              (ProtobufCMessage **) (void *) ret);
 }
 
-int fsm_read_tick(struct fsm *f, uint64_t seq, uint64_t ordinal, struct arena *arena,
-                  Chronos__Internal__V1__TickRecord **ret) {
-    uint8_t key[RECORD_TICK_KEY_BYTES];
-
-    ASSERT(f);
-    ASSERT(ret);
-    return store_read_record(f, record_tick_key(seq, ordinal, key),
-                             &chronos__internal__v1__tick_record__descriptor, arena,
-                             (ProtobufCMessage **) (void *) ret);
-}
-
 /* One record to @each. @value: of the schedule. */
 static int visit(struct fsm *f, struct slice value, struct arena *arena, each_fn *each, void *arg) {
     const Chronos__Internal__V1__ScheduleRecord *rec;

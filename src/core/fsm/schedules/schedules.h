@@ -139,7 +139,8 @@ int64_t fsm_schedule_paused_until_ms(const struct fsm *f, const struct fsm_sched
 /* Its record, unpacked into @arena. 0, FSM_READ_NOT_FOUND, ERR_CORRUPT, -ENOMEM, kv. */
 int fsm_read_schedule(struct fsm *f, uint64_t seq, struct arena *arena,
                       Chronos__Internal__V1__ScheduleRecord **ret) _must_check_;
-/* One line of a schedule's history; those kept are record.first_ordinal <= n < next_ordinal. */
+/* Reads one line of a schedule's history; those kept are record.first_ordinal <= n < next_ordinal.
+ * Ticks that may have run before a restore have the reason UNRECORDED, at every feature level. */
 int fsm_read_tick(struct fsm *f, uint64_t seq, uint64_t ordinal, struct arena *arena,
                   Chronos__Internal__V1__TickRecord **ret) _must_check_;
 /* These return the number of the current revision, which is 0 below FSM_REVISIONS_LEVEL, and that
