@@ -7,6 +7,7 @@ import sys
 import time
 
 from celery import Celery, signals
+from celery.worker.control import control_command
 
 DIRECTORY = os.environ["APP_DIRECTORY"]
 app = Celery("shop", broker=os.environ["APP_BROKER"], backend=f"file://{DIRECTORY}/results")
@@ -157,3 +158,19 @@ def program(key):
         hold(key)
         process.kill()
     return key
+
+
+@control_command()
+def lose_response(_, method="CancelJobList"):
+    """Makes the worker lose the response to its next call of an API method."""
+    session = sys.modules["chronos_tasks.celery._worker"].current._commands
+
+    async def call(name, original=session.call, **request):
+        response = await original(name, **request)
+        if name == method:
+            del session.call
+            raise ConnectionResetError
+        return response
+
+    session.call = call
+    return method

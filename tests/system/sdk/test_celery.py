@@ -200,6 +200,9 @@ def test_cluster_pause(c, w):
     w.cluster.must("cluster", "pause")
     try:
         c.require("a worker replies during a pause of the cluster", inspect.ping() == {"main@test": {"ok": "pong"}})
+        c.equal("it also does if the response to its cancellation of the command is lost",
+                (w.app.control.broadcast("lose_response", reply=True, timeout=SECONDS), inspect.ping()),
+                ([{"main@test": "CancelJobList"}], {"main@test": {"ok": "pong"}}))
         ids = [random.Random(n).randbytes(1000).hex() for n in range(30)]
         w.app.control.revoke(ids, destination=["main@test"], reply=True, timeout=SECONDS)
         c.check("a large command and a large reply arrive whole", set(ids) <= set(inspect.revoked()["main@test"]))

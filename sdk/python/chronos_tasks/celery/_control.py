@@ -9,6 +9,7 @@ import collections
 import contextlib
 import socket
 import time
+from collections.abc import AsyncIterator
 from typing import Any
 
 from kombu import serialization
@@ -73,25 +74,37 @@ def _revoke_waiting(broker: Broker, control_queue: str, job: dict[str, Any]) -> 
                 raise
 
 
-async def sweep(session: Session, queue: str) -> list[tuple[str, Message]]:
-    """Cancels the commands that the cluster will not assign. Returns this worker's, as job ids and messages.
+async def sweep(session: Session, queue: str, claims: dict[str, int]) -> None:
+    """Cancels the commands that the cluster will not assign, and adds this worker's to `claims`.
 
     Those are the commands for this worker during a pause, and those for dead workers, which must not count as failures.
     """
     page = await session.call("ListJobs", queue=queue, task=TASK, states=["JOB_STATE_PENDING"], page_size=1000)
     if not page["jobs"]:
-        return []
+        return
     status, own = await session.call("GetClusterStatus"), _selector(session.worker_id)
     served = {_selector(worker["id"]) for worker in status["workers"] if worker["is_alive"]}
     served = served - {own} if status["work_paused"] else served | {own}
-    specs = {job["id"]: job["spec"] for job in reversed(page["jobs"]) if job["spec"]["require"] not in served}
-    cancelled = (await session.call("CancelJobList", job_ids=list(specs)))["pending_job_ids"] if specs else ()
-    commands = []
-    for job_id, spec in specs.items():
-        if job_id in cancelled and spec["require"] == own:  # A job that has been assigned meanwhile arrives by a poll.
+    if jobs := [job for job in reversed(page["jobs"]) if job["spec"]["require"] not in served]:
+        claims.update({job["id"]: job["attempt"] for job in jobs if job["spec"]["require"] == own})
+        await session.call("CancelJobList", job_ids=[job["id"] for job in jobs])
+
+
+async def take(session: Session, claims: dict[str, int]) -> AsyncIterator[tuple[str, Message]]:
+    """Yields the job id and message of each claimed command that has been cancelled, even if the response was lost.
+
+    `claims` has the number of attempts of each job. A job that has been assigned since then arrives by a poll.
+    """
+    for job_id in list(claims):
+        try:
+            job = (await session.call("GetJob", job_id=job_id))["job"]
+        except ApiError as error:
+            if error.code == "NOT_FOUND":
+                del claims[job_id]
+            raise
+        if job["finished_at_ms"] and claims.pop(job_id) == job["attempt"]:
             with contextlib.suppress(ValueError):  # The job is not a command.
-                commands.append((job_id, unpack(spec["task"]["input"])))
-    return commands
+                yield job_id, unpack(job["spec"]["task"]["input"])
 
 
 def _selector(worker_id: str) -> str:
@@ -99,7 +112,7 @@ def _selector(worker_id: str) -> str:
 
 
 def submit_reply(broker: Broker, queue: str, job_id: str, reply: dict[str, Any] | None) -> None:
-    """Stores the reply to a command that sweep() has returned, in a job that never runs."""
+    """Stores the reply to a command that take() has returned, in a job that never runs."""
     try:
         if reply:
             spec = {"task": {"name": TASK, "input": reply}, "queue": queue, "labels": {REPLY_LABEL: job_id},

@@ -58,6 +58,7 @@ class Worker:
         self.tasks = Tasks(broker, self._consumer)
         _check(controller, self.tasks.can_kill)
         self._command_queue = safe_name(self._consumer.app.control.mailbox.exchange.name)
+        self._claims: dict[str, int] = {}  # The commands that this worker is taking during a pause.
         self._commands: Session = Session(
             broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)}, receive=self._route,
             cancel=lambda _: None, kill=lambda _: None, upkeep=self._sweep, upkeep_interval=_control.SWEEP_INTERVAL)
@@ -101,7 +102,8 @@ class Worker:
             self._obey(message, lambda reply: self._commands.end(attempt, "COMPLETED", result=reply))
 
     async def _sweep(self) -> None:
-        for job_id, message in await _control.sweep(self._commands, self._command_queue):
+        await _control.sweep(self._commands, self._command_queue, self._claims)
+        async for job_id, message in _control.take(self._commands, self._claims):
             message["properties"]["delivery_tag"] = job_id
             self._commands.inbox.post(self._obey, message, functools.partial(
                 _control.submit_reply, self._broker, self._command_queue, job_id))
