@@ -41,6 +41,7 @@ BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets n
 # message would cost more than a short handler does.
 BULK_ATTEMPTS = 32
 BULK_INTERVAL = 0.001
+BLOCKED_CHECKS_MAX = 60  # An overdue call of on_success may block the event loop for this many grace periods in a row.
 STOP_INTERVAL = 0.5  # The signal to stop is repeated at this interval until a synchronous child has seen it.
 START_TIMEOUT = 120.0
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
@@ -326,18 +327,27 @@ class Child:
     def end_overdue(self, attempt: Attempt, now: float) -> None:
         """Kills the process because the attempt has ignored a request to stop.
 
-        A call of on_success must not make jobs run again. If jobs share its process, the kill follows their end.
+        A call of on_success must not make jobs run again. If jobs share its process, the kill follows their end, unless
+        the call blocks the event loop. Each signal makes the process record the attempt that occupies the loop.
         """
-        if self.pool.is_async and "result" in attempt.assignment and any(
-                "result" not in other.assignment for other in self.attempts.values()):
+        if not (self.pool.is_async and "result" in attempt.assignment and any(
+                "result" not in other.assignment for other in self.attempts.values())):
+            self.kill()
+        elif (checks := attempt.assignment.get("blocked_checks", 0)) >= BLOCKED_CHECKS_MAX:
+            if not self.killed:
+                log.warning("killing handler process %d, because an on_success function of job %s blocks its event "
+                            "loop; make blocking calls in a plain def function", self.pid, attempt.key[0])
+            self.kill()
+        else:
+            is_blocking = _child.STOP.unpack_from(self._stop)[0] == attempt.number
+            attempt.assignment["blocked_checks"] = checks + 1 if is_blocking else 0
+            self._signal()
             attempt.kill_at = now + attempt.assignment["kill_grace_ms"] / 1000
             if not attempt.assignment.get("is_overdue"):
                 attempt.assignment["is_overdue"] = True
                 log.warning("an on_success function of job %s has not stopped, or the event loop is blocked; handler "
                             "process %d is replaced when its running jobs have ended", attempt.key[0], self.pid)
             self.retire()
-        else:
-            self.kill()
 
     def kill(self) -> None:
         """Kills the process and the processes that its handlers started, except detached background work."""

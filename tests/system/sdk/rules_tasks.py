@@ -9,13 +9,16 @@ import threading
 import time
 from os import posix_spawnp
 
-from chronos_tasks import App, Final, _worker, context, shared
+from chronos_tasks import App, Final, _pool, _worker, context, shared
 
 app = App()
 cache, pools, lookups, futures, programs = [], [], [], [], []
 turns = {}
 if "SUCCESS_MS" in os.environ:
     _worker.SUCCESS_LIMITS["run_timeout_ms"] = int(os.environ["SUCCESS_MS"])
+if "BLOCKED_CHECKS" in os.environ:
+    _pool.BLOCKED_CHECKS_MAX = int(os.environ["BLOCKED_CHECKS"])
+    _worker.SUCCESS_LIMITS["kill_grace_ms"] = 100
 
 
 def note(*words):
@@ -80,6 +83,21 @@ async def block_loop():
     while "reported" not in pathlib.Path("ledger").read_text(encoding="ascii"):
         await asyncio.sleep(0.02)
     return os.getpid()
+
+
+async def block(*_):
+    threading.Event().wait()
+
+
+@app.task(on_success=block)
+async def complete_and_block():
+    """Has an on_success function that blocks the event loop permanently."""
+
+
+@app.task
+async def wait_once():
+    if context().attempt == 1:
+        await await_turn("never")
 
 
 class SlowFinalizer:

@@ -111,8 +111,17 @@ def test_faulty_on_success(c):
                 or "onSuccess failed" in worker.log(), worker.log())
 
 
+def test_blocking_on_success(c):
+    worker = Worker("python", SUCCESS_MS="200", BLOCKED_CHECKS="3")
+    jobs = worker.started("wait_once"), worker.submit("complete_and_block")
+    c.equal("if on_success blocks the event loop permanently, only the other job runs again",
+            [(info.state, info.attempt) for info in map(finished, jobs)], [("completed", 2), ("completed", 1)])
+    c.check("a warning names the cause", f"of job {jobs[1].id} blocks its event loop" in worker.log(), worker.log())
+    worker.stop()
+
+
 def test_slow_on_success(c):
-    worker = Worker("python", SUCCESS_MS="200")
+    worker = Worker("python", SUCCESS_MS="200", BLOCKED_CHECKS="3")
     job, second = worker.started("block_loop"), worker.started("complete_second")
     first = worker.submit("complete_first")
     finished(second)
@@ -333,4 +342,4 @@ if __name__ == "__main__":
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
                test_neighbours_of_a_stop, test_own_cancellation, test_last_attempt, test_program_of_a_failure,
                test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options,
-               test_stop_in_finalizer, test_slow_on_success)
+               test_stop_in_finalizer, test_slow_on_success, test_blocking_on_success)
