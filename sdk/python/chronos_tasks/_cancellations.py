@@ -1,30 +1,29 @@
 """Traces the cancellations that an async process causes, to distinguish them from those that a job causes itself.
 
-A cancelled future schedules its callbacks at once, through call_soon() of its loop. The tracer observes those calls,
-and attributes the cancellation to the worker in these cases:
+The tracer observes every call of cancel() on a future or task, whether or not anything awaits it. It attributes the
+cancellation to the worker in these cases:
 
 - The calling code is the worker, a stopped attempt, or a callback of a future that has been traced.
-- The future is a task that has been reached, or the calling code is such a task and is handling a CancelledError. A
-  task has been reached if its last CancelledError came from the worker or from a future that has been traced.
-- The future is a task that a stopped attempt awaits. If it was ready to run, its cancel() has scheduled nothing.
+- The calling code is handling a CancelledError that came from the worker or from a future that has been traced.
 
-A task that awaits a future after its cancellation schedules nothing, so it receives a marked exception instead. The
-other exceptions are unchanged, because a message alters the behavior of the task groups of anyio 3. A future that is
-cancelled while it has no callbacks is not observed. All code here runs in the thread of the event loop.
+The same applies to set_exception() with a CancelledError. The tracer follows a cancellation to the future's callbacks
+and awaiters through call_soon() of the loop. A task that awaits the future later schedules nothing, so it receives a
+marked exception instead. The other exceptions have no message, because a message alters the behavior of the task groups
+of anyio 3. The wrappers run in any thread, but they trace only the futures of the handlers' event loop.
 """
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
+import ctypes
 import functools
 import gc
 import sys
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Any
 
-from ._handler import current
+from ._handler import Context, current
 from ._shared import is_sharing
 
 
@@ -35,12 +34,6 @@ class _Mark(str):
 def _is_marked(error: BaseException | None) -> bool:
     return isinstance(error, asyncio.CancelledError) and (
         hasattr(error, "_chronos_mark") or any(isinstance(part, _Mark) for part in error.args))
-
-
-def _is_stopped(variables: Mapping[contextvars.ContextVar[Any], Any]) -> bool:
-    """Returns True if these context variables are those of a stopped attempt."""
-    attempt = variables.get(current)
-    return bool(attempt and attempt.stop_reason and not variables.get(is_sharing))
 
 
 def _stored_errors(future: asyncio.Future[Any]) -> list[asyncio.CancelledError]:
@@ -57,74 +50,131 @@ def _mark(future: asyncio.Future[Any]) -> None:
             setattr(future, "_cancel_message", _Mark(message))
 
 
+def _ignore(_: object) -> None:
+    pass
+
+
+def _wrap_method(owner: type, name: str, wrapper: Callable[..., object]) -> None:
+    """Passes the calls of a method to `wrapper`, with the original function as the first argument."""
+    original = getattr(owner, name)
+
+    @functools.wraps(original)
+    def method(*args: Any, **options: Any) -> object:
+        return wrapper(original, *args, **options)
+
+    try:
+        setattr(owner, name, method)
+    except TypeError:
+        # The classes that CPython implements in C reject assignments. A subclass would miss the futures that
+        # libraries create directly, and would slow down every await.
+        gc.get_referents(vars(owner))[0][name] = method
+        ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyType_Modified", ctypes.pythonapi))(owner)
+
+
 class Tracer:
-    """Observes the event loop from a call of cancel() until a call of stop(). At other times, it costs nothing."""
+    """Observes the event loop from the first call of cancel() on, because its effects can be delayed indefinitely."""
 
     def __init__(self) -> None:
-        self._schedule: Callable[..., asyncio.Handle] | None = None  # The loop's own call_soon(), while it is replaced.
-        self._traced: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()  # It includes the reached tasks.
+        self._loop: asyncio.AbstractEventLoop | None = None
+        # A task is traced while its last cancellation is one that the worker has caused.
+        self._traced: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
+        # For a traced task that has received a call of cancel(), this is the attempt that made the call, if any.
+        self._callers: weakref.WeakKeyDictionary[asyncio.Future[Any], Context | None] = weakref.WeakKeyDictionary()
         self._is_spreading = False  # It is true while the worker or a callback of a traced future runs.
 
-    @property
-    def is_active(self) -> bool:
-        return self._schedule is not None
+    def install(self) -> None:
+        """Wraps the methods that cancel. Call it before the application can store one of them as a callback."""
+        _wrap_method(asyncio.Task, "cancel", self._cancel_task)
+        _wrap_method(asyncio.Future, "cancel", self._cancel_future)
+        _wrap_method(asyncio.Future, "set_exception", self._set_exception)
 
     def cancel(self, task: asyncio.Future[Any]) -> bool:
         """Cancels a task on behalf of the worker. Returns False if it has already finished."""
-        if not self.is_active:
-            loop = task.get_loop()
+        if not self._loop:
+            self._loop = loop = task.get_loop()
             with contextlib.suppress(AttributeError):  # A loop without attributes cannot be observed.
-                schedule = loop.call_soon
-                setattr(loop, "call_soon", functools.partial(self._call_soon, schedule))
-                self._schedule = schedule
-        # cancel() passes the request on to the awaited tasks. One that is ready to run schedules nothing.
-        awaited: list[object] = [task]
-        reached = set()
-        for future in awaited:
-            if isinstance(future, asyncio.Future) and not (future.done() or future in reached):
-                reached.add(future)
-                awaited += [getattr(future, "_fut_waiter", None), *getattr(future, "_children", ())]
-        self._traced.update(reached)
+                setattr(loop, "call_soon", functools.partial(self._call_soon, loop.call_soon))
         return bool(self._spread(task.cancel))
 
-    def stop(self) -> None:
-        setattr(asyncio.get_running_loop(), "call_soon", self._schedule)
-        self._schedule = None
+    def is_lost(self, task: asyncio.Future[Any], owner: Context) -> bool:
+        """Returns True if the worker has caused a task's cancellation, unless its owner chose to cancel it."""
+        return task.cancelled() and self._has_traced(task) and self._callers.get(task) is not owner
 
-    def has_traced(self, future: asyncio.Future[Any]) -> bool:
-        """Returns True if the worker has caused the cancellation of this future."""
+    def mark_handled_error(self) -> None:
+        """Marks the current exception if the worker has caused it, because other jobs may raise it again."""
+        if isinstance(error := sys.exc_info()[1], asyncio.CancelledError) and self._is_cause():
+            setattr(error, "_chronos_mark", True)
+
+    def _has_traced(self, future: asyncio.Future[Any]) -> bool:
         return future in self._traced or any(map(_is_marked, _stored_errors(future)))
+
+    def _observes(self, future: asyncio.Future[Any]) -> bool:
+        return self._loop is not None and not future.done() and future.get_loop() is self._loop
+
+    def _cancel_task(self, cancel: Callable[..., bool], task: asyncio.Task[Any], *args: Any, **options: Any) -> bool:
+        if self._observes(task):
+            if self._is_cause():
+                self._reach(task)
+                self._callers[task] = current.get(None)
+            else:
+                self._traced.discard(task)
+        return cancel(task, *args, **options)
+
+    def _cancel_future(self, cancel: Callable[..., object], future: asyncio.Future[Any], *args: Any,
+                       **options: Any) -> object:
+        is_traced = self._observes(future) and self._is_cause()
+        result = cancel(future, *args, **options)
+        if is_traced:
+            self._trace(future)
+        return result
+
+    def _set_exception(self, store: Callable[..., None], future: asyncio.Future[Any], exception: object) -> object:
+        if exception is asyncio.CancelledError or isinstance(exception, asyncio.CancelledError):
+            return self._cancel_future(store, future, exception)
+        return store(future, exception)
+
+    def _reach(self, task: asyncio.Task[Any]) -> None:
+        self._traced.add(task)
+        task.remove_done_callback(_ignore)
+        task.add_done_callback(_ignore)  # Without a callback, the task would end unobserved.
+
+    def _trace(self, future: asyncio.Future[Any]) -> None:
+        self._traced.add(future)
+        _mark(future)
 
     def _call_soon(self, schedule: Callable[..., asyncio.Handle], callback: Callable[..., object], *args: Any,
                    **options: Any) -> asyncio.Handle:
+        self.mark_handled_error()  # The caller may be waking a task to which it passes the exception.
         # gather() stores a CancelledError instead of cancelling its future.
         if not (args and isinstance(future := args[0], asyncio.Future) and (
                 future.cancelled() or isinstance(future._exception, asyncio.CancelledError))):
             return schedule(callback, *args, **options)
-        if self.has_traced(future) or self._is_cause(future.get_loop()) or (
-                isinstance(future, asyncio.Task) and _is_stopped(options.get("context") or {})):
-            self._traced.add(future)
-            if isinstance(future, asyncio.Task):
-                _mark(future)
-            else:  # Its present awaiters wake first.
-                schedule(schedule, _mark, future)
+        if self._has_traced(future) or self._is_cause():
+            self._trace(future)
         return schedule(self._deliver, callback, *args, **options)
 
     def _deliver(self, callback: Callable[..., object], future: asyncio.Future[Any], *args: Any) -> object:
-        """Runs a callback of a cancelled future. By now, all its callbacks have been observed."""
-        is_traced = future in self._traced
-        if isinstance(task := getattr(callback, "__self__", None), asyncio.Task):
-            # If the task handles the exception, the cancellations that it then causes are its own.
-            (self._traced.add if is_traced else self._traced.discard)(task)
-        elif is_traced:
-            return self._spread(callback, future, *args)
-        return callback(future, *args)
+        """Runs a callback of a cancelled future."""
+        task = getattr(callback, "__self__", None)
+        if future not in self._traced:
+            if isinstance(task, asyncio.Task):
+                self._traced.discard(task)
+            return callback(future, *args)
+        if isinstance(mark := getattr(future, "_cancel_message", None), _Mark):
+            setattr(future, "_cancel_message", str(mark) or None)  # Only the awaiters without a callback need it.
+        try:
+            if not isinstance(task, asyncio.Task):
+                return self._spread(callback, future, *args)
+            self._reach(task)  # If the task handles the exception, its later cancellations are its own.
+            return callback(future, *args)
+        finally:
+            _mark(future)
 
-    def _is_cause(self, loop: asyncio.AbstractEventLoop) -> bool:
+    def _is_cause(self) -> bool:
         """Returns True if the calling code acts because of a cancellation by the worker."""
-        error = sys.exc_info()[1]
-        return (self._is_spreading or _is_stopped(contextvars.copy_context()) or _is_marked(error)
-                or isinstance(error, asyncio.CancelledError) and asyncio.current_task(loop) in self._traced)
+        error, attempt = sys.exc_info()[1], current.get(None)
+        return bool(self._is_spreading or attempt and attempt.stop_reason and not is_sharing.get() or _is_marked(error)
+                    or isinstance(error, asyncio.CancelledError) and asyncio.current_task(self._loop) in self._traced)
 
     def _spread(self, callback: Callable[..., object], *args: Any) -> object:
         self._is_spreading = True

@@ -459,6 +459,7 @@ class _AsyncProcess(_Process):
                 ending = await execute_async(task, context)
             context._reject_late_result()
         except BaseException as error:
+            tracer.mark_handled_error()
             ending, out_of_memory = _ending(error, context)
         current.reset(token)
         self._handling.remove(context)
@@ -472,8 +473,6 @@ class _AsyncProcess(_Process):
         if not is_kept and (context.stop_reason or isinstance(ending, dict)):
             await self._clean_up(context, _may_repeat(context, ending))
         del self._running[number], self._contexts[number]
-        if tracer.is_active and not any(other._saw_stop or other._disturbed_by for other in self._contexts.values()):
-            tracer.stop()
         cause = self._exhaustion(out_of_memory)
         if context._has_lost_task and not (context._saw_stop or context._disturbed_by):
             cause = cause or STALE_WORK  # The work was cancelled before this attempt, so later ones would find it too.
@@ -611,6 +610,7 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
 
 async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
     """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
+    tracer.install()
     for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value

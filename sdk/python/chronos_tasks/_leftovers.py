@@ -162,7 +162,7 @@ def _is_anyio_child(task: asyncio.Future[Any]) -> bool:
 
 def _end_group_child(attempt: Context, task: asyncio.Future[Any]) -> None:
     """Marks the attempt if its group's child has been cancelled with another job, which the group ignores."""
-    if task.cancelled() and not was_asked_to_cancel(task) and tracer.has_traced(task):
+    if tracer.is_lost(task, attempt):
         attempt._has_lost_task = True
 
 

@@ -53,21 +53,43 @@ async def join_last():
     await work["joint"]
 
 
+async def borrow():
+    await (await work["lent"])
+
+
+async def lend():
+    """Lets the leader await this child, so that the leader's stop calls its cancel()."""
+    work["lent"].set_result(asyncio.current_task())
+    await asyncio.sleep(3600)
+
+
 @app.task
 async def lead(library):
     """Waits for its stop inside task groups, which must pass the CancelledError on."""
     loop = asyncio.get_running_loop()
     work.update(task=asyncio.create_task(asyncio.sleep(3600)), future=loop.create_future())
     with shared():
-        work.update(busy=asyncio.create_task(spin()), joint=asyncio.create_task(spin()), joined=asyncio.Event())
+        work.update(busy=asyncio.create_task(spin()), joint=asyncio.create_task(spin()), joined=asyncio.Event(),
+                    unawaited=asyncio.create_task(spin()))
+    work.update({name: asyncio.Future() for name in ("idle", "bound", "failed", "raced", "lent")})
+    work["ended"] = asyncio.Event()
+    work["raced"].add_done_callback(lambda _: None)
+    cancel_bound = work["bound"].cancel
     try:
         async with task_group(library) as start, task_group(library) as start_inner:
             start(join_last)
+            start(borrow)
             start_inner(asyncio.Event().wait)
             note("waiting")
             await work["busy"]
-    except asyncio.CancelledError:
+    except asyncio.CancelledError as error:
         note("cancelled")
+        work.update(error=error, new=asyncio.Future())
+        work["ended"].set()
+        for name in ("idle", "new", "raced", "unawaited"):
+            work[name].cancel()
+        loop.call_soon(cancel_bound)
+        work["failed"].set_exception(asyncio.CancelledError())
         await asyncio.sleep(0.01)
         work["future"].cancel("the leader has gone")
         raise
@@ -76,6 +98,43 @@ async def lead(library):
 async def await_late(name):
     await await_gate()
     await work[name]
+
+
+async def race():
+    """Awaits a future after its cancellation, but before its callbacks have run."""
+    await work["ended"].wait()
+    await work["raced"]
+
+
+async def raise_stored():
+    await work["ended"].wait()
+    raise work["error"]
+
+
+async def cancel_own_future(start):
+    await await_gate()
+    own = asyncio.Future()
+    own.cancel()
+    start(lambda: wait(own))
+
+
+async def cancel_own_child(start):
+    """Cancels a child while it handles the cancellation of the leader's task."""
+    async def sleep():
+        children.append(asyncio.current_task())
+        await asyncio.sleep(3600)
+
+    children = []
+    start(sleep)
+    try:
+        await work["task"]
+    except asyncio.CancelledError:
+        children[0].cancel()
+
+
+async def give_up():
+    await await_gate()
+    raise asyncio.CancelledError
 
 
 async def relay():
@@ -132,8 +191,19 @@ BODIES = {
     "busy task of both groups": child(join_first),
     "late task": child(lambda: await_late("task")),
     "late future": child(lambda: await_late("future")),
+    "idle future": child(lambda: await_late("idle")),
+    "future of the cleanup": child(lambda: await_late("new")),
+    "bound method": child(lambda: await_late("bound")),
+    "set_exception": child(lambda: await_late("failed")),
+    "unawaited busy task": child(lambda: await_late("unawaited")),
+    "race": child(race),
+    "stored error": child(raise_stored),
+    "lent child": child(lend),
     "relay": child(relay),
     "child in shared()": start_in_shared,
+    "own idle future": cancel_own_future,
+    "own child": cancel_own_child,
+    "own exception": child(give_up),
     "own task": cancel_own,
     "own shield": lambda start: cancel_own(start, asyncio.shield),
     "own gather": lambda start: cancel_own(start, asyncio.gather),
@@ -160,17 +230,27 @@ async def follow(library, case):
             await BODIES[case](start)
 
 
+async def clean_up_slowly():
+    try:
+        await asyncio.sleep(0 if os.path.exists("gate") else 3600)
+    finally:
+        await await_gate()
+
+
 @app.task
 async def share(library):
     """Awaits shared work in a task group. The work ends only if it is cancelled, unless the gate was open before."""
     if "shared" not in work:
         with shared():
-            work["shared"] = asyncio.create_task(asyncio.sleep(0 if os.path.exists("gate") else 3600))
+            work["shared"] = asyncio.create_task(clean_up_slowly())
     done = []
 
     async def use():
         note("sharing")
-        done.append(await work["shared"])
+        try:
+            done.append(await asyncio.shield(work["shared"]))
+        finally:
+            work["shared"].cancel()  # It ends after the stopped attempt.
 
     async with task_group(library) as start:
         start(use)

@@ -21,8 +21,10 @@ HERE = pathlib.Path(__file__).resolve().parent
 CURRENT = os.environ.get("SDK_PYTHON", str(ROOT / "build/django6/bin/python"))
 WAIT_S = 60
 REPEATED = ("task", "shield", "gather", "wait_for", "future", "busy task", "busy task of both groups", "late task",
-            "late future", "relay", "child in shared()")
-KEPT = ("own task", "own shield", "own gather", "own late task", "own task after a recovery", "group of a shared task")
+            "late future", "relay", "child in shared()", "idle future", "future of the cleanup", "bound method",
+            "set_exception", "unawaited busy task", "race", "stored error", "lent child")
+KEPT = ("own task", "own shield", "own gather", "own late task", "own task after a recovery", "group of a shared task",
+        "own idle future", "own child", "own exception")
 IMPORTS = {"asyncio": "from asyncio import TaskGroup", "anyio": "import anyio"}
 
 
