@@ -1,5 +1,6 @@
 // One attempt in the process that runs its handler.
 import { format } from 'node:util';
+import { isInAbandonedHandler, markAbandoned } from './awaited';
 import type { Context, Outcome } from './context';
 import { current } from './current';
 import { type StopCause, Stopped } from './errors';
@@ -23,6 +24,13 @@ export interface Link {
   /** Delivers the pending requests to stop, without waiting for the event loop. */
   readStops(): void;
   log(message: string): void;
+}
+
+/** The services that an abandoned attempt needs from its runner. */
+interface Abandonment {
+  readonly endLeftovers: () => void;
+  /** Returns true if the process runs other attempts, whose callbacks the handler can call. */
+  readonly hasNeighbors: () => boolean;
 }
 
 /** Returns true if the cluster will not retry a failure. A `delayMs` other than 0 replaces that of the retry policy. */
@@ -135,8 +143,9 @@ export class Attempt {
   isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
-  /** While an abandoned handler is still running, this function is called after it has started a subprocess or thread. */
-  private endLate: (() => void) | undefined;
+  private abandonment: Abandonment | undefined;
+  /** It is fulfilled when an asynchronous handler has ended. */
+  private settled: Promise<void> | undefined;
   private readonly graceMs: number;
   private started: Leftovers | undefined;
   /** It is created on demand, because it costs more than the rest of a short attempt. */
@@ -165,7 +174,7 @@ export class Attempt {
     return (this.controller ??= new AbortController()).signal;
   }
 
-  /** The subprocesses and threads that the handler has started. It is undefined once the handler has ended too. */
+  /** The subprocesses and threads that the handler has started. After the attempt, only `onLateStart` keeps it defined. */
   get leftovers(): Leftovers | undefined {
     return this.ended && !this.onLateStart ? undefined : (this.started ??= new Leftovers());
   }
@@ -175,8 +184,17 @@ export class Attempt {
     return this.started !== undefined;
   }
 
+  /** If the calling code belongs to the abandoned handler and to no other attempt, this function ends its programs. */
   get onLateStart(): (() => void) | undefined {
-    return this.isRunning ? this.endLate : undefined;
+    const { abandonment } = this;
+    return this.isRunning && abandonment && !abandonment.hasNeighbors() && isInAbandonedHandler() ? abandonment.endLeftovers : undefined;
+  }
+
+  /** This is true if the attempt was stopped, and its job can get another one. */
+  get mayBeRepeated(): boolean {
+    const reason: unknown = this.controller?.signal.reason;
+    if (!(reason instanceof Stopped) || this.isFailing) return false;
+    return reason.cause === 'timeout' ? !isLast(this.assignment) : reason.cause !== 'cancelled';
   }
 
   /** This is true if the handler was interrupted, so that some of its work may still be in progress. */
@@ -261,11 +279,12 @@ export class Attempt {
     this.abort(new Stopped(cause));
   }
 
-  /** Stops waiting for a handler that was asked to stop. `endLeftovers` is called now and after each later start. */
-  abandon(cause: StopCause, endLeftovers: () => void): void {
+  /** Stops waiting for a handler that was asked to stop, and ends its programs. */
+  abandon(cause: StopCause, abandonment: Abandonment): void {
     this.stop(cause);
-    this.endLate = endLeftovers;
-    endLeftovers();
+    this.abandonment = abandonment;
+    if (this.settled) markAbandoned(this.settled);
+    abandonment.endLeftovers();
     this.reject?.(this.signal.reason);
   }
 
@@ -353,7 +372,7 @@ export class Attempt {
       this.controller?.signal.throwIfAborted();
       result = handler();
       if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function') {
-        Promise.resolve(result).then(onResult, onError);
+        this.settled = Promise.resolve(result).then(onResult, onError);
         return;
       }
     } catch (error) {

@@ -42,6 +42,8 @@ interface Held {
   abandonAt: number;
   /** If true, the grace period has passed, and the main thread has been asked to kill the handler's programs. */
   isAbandoned: boolean;
+  /** If true, the handler has ended, and the main thread sends its outcome by the end of the grace period. */
+  isDeferred: boolean;
   /** If true, the attempt no longer belongs to the worker and gets no report. */
   stale: boolean;
 }
@@ -138,6 +140,7 @@ export class Attempts {
         timedOut: undefined,
         abandonAt: Infinity,
         isAbandoned: false,
+        isDeferred: false,
         stale: false,
       });
     }
@@ -197,6 +200,7 @@ export class Attempts {
     else if (event.type === 'process') held.pid = event.pid;
     else if (event.type === 'tagged') held.tag = event.tag;
     else if (event.type === 'kept') this.exemptFromTimeout(held);
+    else if (event.type === 'deferred') held.isDeferred = true;
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
     else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
     else this.release(held, "the handler's process ended before the job started");
@@ -305,7 +309,7 @@ export class Attempts {
     const problem = `the handler of ${nameOf(held)} is still running although ${STOP_MESSAGES[cause]}`;
     const action = this.options.isIsolated ? 'killing its process' : 'its result will be discarded';
     this.toMain({ type: 'abandon', serial: held.serial, cause });
-    this.toMain({ type: 'log', message: `${problem}; ${action}. Make it observe ctx.signal.` });
+    if (!held.isDeferred) this.toMain({ type: 'log', message: `${problem}; ${action}. Make it observe ctx.signal.` });
     held.isAbandoned = true;
   }
 

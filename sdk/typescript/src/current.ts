@@ -12,7 +12,7 @@ export interface CurrentAttempt {
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
   readonly startedAt: number;
   readonly ended: boolean;
-  readonly wasInterrupted: boolean;
+  readonly isRunning: boolean;
   readonly leftovers: Leftovers | undefined;
   readonly onLateStart: (() => void) | undefined;
   fail(error: unknown): boolean;
@@ -20,10 +20,13 @@ export interface CurrentAttempt {
   waitFor<T>(promise: Promise<T>): Promise<T>;
 }
 
-/** @internal `attempt` is absent in the test helpers, which leave the process's output and errors alone. */
+/**
+ * @internal `attempt` is absent in the test helpers, which leave the process's output and errors alone.
+ * The store is null inside `shared`.
+ */
 export const current = sharedByCopies(
   'current',
-  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt } | undefined>(),
+  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt } | null | undefined>(),
 );
 
 /** Returns the context of the handler that is calling, for example to add the job's id to log records. */
@@ -36,5 +39,5 @@ export function currentContext(): Context | undefined {
  * worker treats them like those of `onProcessStart`, so a stopped attempt does not end them. `start` has no current context.
  */
 export function shared<Result>(start: () => Result): Result {
-  return current.run(undefined, start);
+  return current.run(null, start);
 }

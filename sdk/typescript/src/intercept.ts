@@ -58,9 +58,9 @@ function adopt(started: Started): void {
   const leftovers = attempt?.leftovers;
   leftovers?.add(started);
   if (leftovers) observe(started);
-  if (attempt && started instanceof ChildProcess) recordOrigin(started, attempt);
   // The handler can still call `unref` before the next tick.
   if (attempt?.onLateStart) process.nextTick(attempt.onLateStart);
+  if (current.getStore() !== null) recordOrigin(started, attempt);
 }
 
 interface SpawnOptions {

@@ -15,12 +15,19 @@ export const LACKS_CHANNELS = process.versions.node.startsWith('18.');
 
 /** The subprocesses and threads on which `unref` was called. Libraries do so for those that many callers share. */
 export const unreferenced = sharedByCopies('unreferenced', () => new WeakSet());
+/** The subprocesses and threads that the worker has ended. Their exit events follow later. */
+export const terminated = sharedByCopies('terminated', () => new WeakSet());
 
 /** This limits the searches for programs that keep starting others. */
 const SEARCHES_MAX = 20;
 /** An attempt remembers this many subprocesses that have exited, whose programs may still run. */
 const EXITED_MAX = 10_000;
 export const tagOf = sharedByCopies('tagOf', () => new WeakMap<Started, string>());
+
+/** Returns the name of a subprocess or thread for the log. */
+export function nameOf(started: Started): string {
+  return started instanceof ChildProcess ? `subprocess ${started.pid} (${started.spawnfile})` : 'a thread';
+}
 
 /** Returns the prefix of the tags of an attempt's subprocesses. `processTag` is the tag of its handler's process. */
 export function attemptTag(processTag: string, serial: number): string {
@@ -120,6 +127,7 @@ export class Leftovers {
     let threads = 0;
     for (const started of this.running) {
       if (keeps?.(started)) continue;
+      terminated.add(started);
       if (started instanceof ChildProcess) {
         if (started.pid) pids.push(started.pid);
         const tag = tagOf.get(started);

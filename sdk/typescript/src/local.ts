@@ -1,21 +1,36 @@
 // Runs handlers on the event loop of the worker's own process.
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { Attempt } from './attempt';
+import type { Outcome } from './context';
+import { sharedByCopies } from './copies';
 import type { StopCause } from './errors';
 import { keepAsHelper } from './helpers';
 import { intercept } from './intercept';
-import { Leftovers, unreferenced } from './leftovers';
+import { Leftovers, nameOf, unreferenced } from './leftovers';
 import { type ProcessHooks, settlesWithin, SUCCESS_HOOKS_MS } from './middleware';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
 import { type Assignment, NO_SERIAL } from './shared';
-import { warnOfStrays } from './strays';
+import { BIND_ADVICE, straysOf, warnOfStrays } from './strays';
+
+/** This limits the wait for the strays of a stopped attempt, because they can be permanent programs of other jobs. */
+const STRAYS_WAIT_MS = 5000;
+
+/** The running attempts of each worker in this process. */
+const workers = sharedByCopies('localAttempts', () => new Set<ReadonlyMap<number, Attempt>>());
+
+/** Returns true if this process runs an attempt that has not been asked to stop. */
+function hasHealthyAttempts(): boolean {
+  return [...workers].some((running) => [...running.values()].some((attempt) => !attempt.ended && !attempt.wasInterrupted));
+}
 
 export class LocalRunner implements Runner {
   private readonly running = new Map<number, Attempt>();
   /** The helpers of stopped handlers. They end with the worker, because nothing else may be left to end them. */
   private readonly helpers = new Leftovers();
   private readonly successCalls = new Set<Promise<void>>();
+  /** The functions that report the stopped attempts which wait for their strays. */
+  private readonly deferred = new Map<number, () => void>();
 
   constructor(
     private readonly registry: Registry,
@@ -25,6 +40,7 @@ export class LocalRunner implements Runner {
     private readonly hooks: ProcessHooks,
   ) {
     intercept(host.capturesLogs);
+    workers.add(this.running);
     hooks.start().then(host.setCapacity.bind(host, concurrency), host.fail.bind(host));
   }
 
@@ -45,7 +61,8 @@ export class LocalRunner implements Runner {
       if (kills) this.endLeftovers(attempt);
       const isKept = attempt.hasPrograms && !attempt.wasInterrupted;
       if (isKept) this.host.post({ type: 'kept', serial });
-      if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput || isKept);
+      if (attempt.wasInterrupted && this.killLeftovers !== false && this.running.has(serial)) this.finishStopped(attempt, outcome);
+      else if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput || isKept);
     });
     return attempt;
   }
@@ -55,9 +72,12 @@ export class LocalRunner implements Runner {
   }
 
   abandon(serial: number, cause: StopCause): void {
+    this.deferred.get(serial)?.();
     const attempt = this.running.get(serial);
+    if (!attempt) return;
     this.running.delete(serial);
-    attempt?.abandon(cause, this.endLeftovers.bind(this, attempt));
+    attempt.abandon(cause, { endLeftovers: this.endLeftovers.bind(this, attempt), hasNeighbors: hasHealthyAttempts });
+    if (this.killLeftovers !== false) warnOfStrays(attempt);
   }
 
   reportSuccess(assignment: Assignment, result: string): void {
@@ -73,11 +93,34 @@ export class LocalRunner implements Runner {
 
   async close(): Promise<void> {
     for (const serial of this.running.keys()) this.abandon(serial, 'shutdown');
+    workers.delete(this.running);
     // The middleware of the abandoned attempts runs first.
     await nextIteration();
     await Promise.all(this.successCalls);
     await this.hooks.exit(this.host.log.bind(this.host));
     this.helpers.end((started) => unreferenced.has(started));
+  }
+
+  /** Reports a stopped attempt. If a retry can follow, the attempt first waits for its strays, and keeps its slot. */
+  private finishStopped(attempt: Attempt, outcome: Outcome<string>): void {
+    const { serial } = attempt;
+    const strays = straysOf(attempt);
+    let timer: NodeJS.Timeout | undefined;
+    const finish = (): void => {
+      if (!this.running.delete(serial)) return;
+      clearTimeout(timer);
+      this.deferred.delete(serial);
+      warnOfStrays(attempt);
+      this.host.finish(serial, outcome, attempt.hasOutput);
+    };
+    if (strays.length > 0 && attempt.mayBeRepeated && !(outcome.outcome === 'failed' && outcome.final)) {
+      this.deferred.set(serial, finish);
+      this.host.post({ type: 'deferred', serial });
+      timer = setTimeout(finish, STRAYS_WAIT_MS);
+      void Promise.all(strays.map(({ exited }) => exited)).then(finish);
+    } else {
+      finish();
+    }
   }
 
   /** Ends the attempt's own subprocesses and threads, as far as the option allows. */
@@ -88,14 +131,13 @@ export class LocalRunner implements Runner {
       const isUnreferenced = unreferenced.has(started);
       if (!isUnreferenced && (this.killLeftovers || !keepAsHelper(started))) return false;
       if (!isUnreferenced) this.helpers.add(started);
-      const name = 'spawnfile' in started ? `subprocess ${started.pid} (${started.spawnfile})` : 'a thread';
       const role = isUnreferenced ? 'because unref() was called' : 'as a shared helper';
       const advice = 'if jobs share it, start it inside shared(), and otherwise end it when the signal aborts';
-      if (attempt.wasInterrupted) this.host.log(`kept ${name} of the stopped task ${task} ${role}; ${advice}`);
+      if (attempt.wasInterrupted) this.host.log(`kept ${nameOf(started)} of the stopped task ${task} ${role}; ${advice}`);
       return true;
     });
-    const advice = 'start those that jobs share inside shared()';
-    if (hasKilled) this.host.log(`killed the subprocesses and threads that task ${task} left running; ${advice}`);
-    if (attempt.wasInterrupted) warnOfStrays(attempt);
+    if (!hasKilled) return;
+    const advice = `start those that jobs share inside shared(); if another job started one of them, ${BIND_ADVICE}`;
+    this.host.log(`killed the subprocesses and threads that task ${task} left running; ${advice}`);
   }
 }

@@ -152,6 +152,7 @@ class Poller {
       case 'process':
       case 'tagged':
       case 'kept':
+      case 'deferred':
       case 'output':
       case 'failed':
       case 'timedOut':

@@ -124,6 +124,8 @@ export type AttemptEvent =
   | { type: 'tagged'; serial: number; tag: string }
   /** The handler has ended before any request to stop, so its programs continue. */
   | { type: 'kept'; serial: number }
+  /** The stopped handler has ended, and its outcome follows after a wait for programs that it may have started. */
+  | { type: 'deferred'; serial: number }
   /** The attempt's process ended before it called the handler. */
   | { type: 'unstarted'; serial: number }
   /** The handler has started or stopped waiting for another job. */

@@ -1,34 +1,64 @@
-// Finds subprocesses that a stopped attempt may have started in the asynchronous context of another attempt. This happens
-// if jobs share a queue of functions or a connection with callbacks. The worker cannot distinguish such a subprocess from
-// the background work of the other attempt, so it only warns. Thread: the main thread.
-import type { ChildProcess } from 'node:child_process';
+// Tracks the subprocesses and threads whose owner is uncertain. If jobs share a queue of functions or a connection with
+// callbacks, one job's code runs in the asynchronous context of another. A stray of an attempt is a subprocess or thread
+// that started during that attempt outside its context and outside `shared`. It can equally be other work, so the
+// worker waits for it and warns, but never kills it. Thread: the main thread.
+import { ChildProcess } from 'node:child_process';
 import { sharedByCopies } from './copies';
 import type { CurrentAttempt } from './current';
-import { unreferenced } from './leftovers';
+import { nameOf, type Started, terminated, unreferenced } from './leftovers';
 
-interface Origin {
-  readonly owner: CurrentAttempt;
+export const BIND_ADVICE = 'wrap the callbacks of shared queues and connections in AsyncResource.bind(), or use the option isolate';
+/** A warning names at most this many strays. */
+const NAMES_MAX = 10;
+
+export interface Origin {
+  readonly started: Started;
+  /** The attempt in whose context it started, if any. */
+  readonly attempt: CurrentAttempt | undefined;
   readonly startedAt: number;
+  readonly exited: Promise<unknown>;
 }
 
-/** The running subprocesses of all attempts, including finished ones. */
-const origins = sharedByCopies('origins', () => new Map<ChildProcess, Origin>());
+/** The running subprocesses and threads, except those that are declared as shared. */
+const origins = sharedByCopies('origins', () => new Set<Origin>());
+/** The abandoned attempts that have caused a warning. A connection can keep their context for all later jobs. */
+const warned = new WeakSet<CurrentAttempt>();
 
-/** Records a subprocess that is being started in the context of `owner`. */
-export function recordOrigin(child: ChildProcess, owner: CurrentAttempt): void {
-  const startedAt = performance.now();
-  child.once('spawn', () => origins.set(child, { owner, startedAt })).once('exit', () => origins.delete(child));
+function continues(origin: Origin): boolean {
+  return origins.has(origin) && !terminated.has(origin.started) && !unreferenced.has(origin.started);
 }
 
-/** Warns once of each running subprocess that started after `stopped` did, and whose attempt has finished without a stop. */
-export function warnOfStrays(stopped: CurrentAttempt): void {
-  for (const [child, { owner, startedAt }] of origins) {
-    if (startedAt < stopped.startedAt || !owner.ended || owner.wasInterrupted || unreferenced.has(child)) continue;
-    origins.delete(child);
-    stopped.link.log(
-      `subprocess ${child.pid} (${child.spawnfile}) continues, because it started in the context of the finished job ` +
-        `${owner.context.jobId}; if the stopped job ${stopped.context.jobId} started it through a shared queue or ` +
-        'connection, wrap the callback in AsyncResource.bind(), or use the option isolate',
+/** Records a subprocess or thread that is being started in the context of `attempt`, and warns if that is abandoned. */
+export function recordOrigin(started: Started, attempt: CurrentAttempt | undefined): void {
+  const exited = new Promise((resolve) => started.once('exit', resolve));
+  const origin = { started, attempt, startedAt: performance.now(), exited };
+  const isAbandoned = attempt?.ended && attempt.isRunning;
+  origins.add(origin);
+  started.once('exit', () => origins.delete(origin));
+  process.nextTick(() => {
+    // A subprocess that fails to start has no exit event.
+    if (started instanceof ChildProcess && !started.pid) origins.delete(origin);
+    if (!isAbandoned || !continues(origin) || warned.has(attempt)) return;
+    warned.add(attempt);
+    attempt.link.log(
+      `${nameOf(started)} started in the context of the abandoned job ${attempt.context.jobId}, and continues because ` +
+        `other code may own it; make the handler observe its signal, and ${BIND_ADVICE}`,
     );
-  }
+  });
+}
+
+/** Returns the running strays of an attempt that is ending. */
+export function straysOf(stopped: CurrentAttempt): Origin[] {
+  return [...origins].filter((origin) => origin.attempt !== stopped && origin.startedAt >= stopped.startedAt && continues(origin));
+}
+
+/** Warns of the running strays of an attempt that is about to be reported. */
+export function warnOfStrays(stopped: CurrentAttempt): void {
+  const names = straysOf(stopped).map(({ started, attempt }) => `${nameOf(started)} in ${attempt ? `job ${attempt.context.jobId}` : 'no job'}`);
+  if (names.length === 0) return;
+  if (names.length > NAMES_MAX) names.splice(NAMES_MAX, Infinity, `and ${names.length - NAMES_MAX} more`);
+  stopped.link.log(
+    `programs that started while the stopped job ${stopped.context.jobId} ran continue in other contexts: ` +
+      `${names.join(', ')}; if the stopped job started one of them, ${BIND_ADVICE}`,
+  );
 }

@@ -19,6 +19,7 @@ import itertools
 import json
 import os
 import pathlib
+import random
 import shutil
 import signal
 import sys
@@ -46,8 +47,12 @@ ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
 THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group", "directgroup"), ("strictpool",), ("flight",), ("task",),
           ("background", "daemon"))
+# Only TypeScript runs the jobs with these steps. The last two start a program in a callback of a shared connection.
+CALLBACK_STEPS = {"connect", "callback", "brief"}
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
-FIXED = ("worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
+FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; job 1 any callback deaf recovers",
+         "worker loop; job 1 any brief hang recovers",
+         "worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
          "job 1 any shell,grow hang-return recovers; job 2 any session,nap1 return",
          "worker loop; job 2 any pool,loop gather recovers; job 1 listed pool,nap3 final recovers; "
          "job 0 any pool,nap8 return recovers; job 1 any direct return recovers",
@@ -70,6 +75,14 @@ def generate_waves(rng):
             "job 0 any open return"]
 
 
+def generate_callbacks(rng: random.Random) -> list[str]:
+    """Returns jobs that start programs in the callbacks of a connection, which a job or the application opens."""
+    opener = rng.choice(("connect deaf", "connect deaf", "connect hang", "connect return", "connect,nap8 return",
+                         "nap0 return"))
+    users = ("callback,nap3 return", "brief hang", rng.choice(("callback deaf", "callback hang", "brief hang-raise")))
+    return ["settle", f"job 0 any {opener}", *(f"job 1 any {user} recovers" for user in rng.sample(users, 2))]
+
+
 def generate(rng):
     if rng.random() < 0.04:
         return generate_waves(rng)
@@ -90,7 +103,7 @@ def generate(rng):
                         + " recovers" * (rng.random() < 0.5) + " once" * (rng.random() < 0.2))
         if rng.random() < 0.12:
             sequence.append("settle")
-    return sequence
+    return sequence + (generate_callbacks(rng) if rng.random() < 0.3 else [])
 
 
 class Run:
@@ -103,6 +116,7 @@ class Run:
         (self.directory / "ledger").touch()
         self.has_processes = sdk == "python" or kind == "processes"  # Otherwise handlers run in the worker itself.
         self.has_asyncio = sdk == "python" and kind != "processes"
+        self.has_callbacks = sdk == "typescript"
         self.config = {"kind": kind, "queue": f"q{number}", "timeout_ms": TIMEOUT_MS, "released": bool(RELEASE),
                        "memory": MEMORY_MIB[sdk] * ("memory" in limits and self.has_processes),
                        "jobs": 2 * ("jobs" in limits and self.has_processes),
@@ -120,6 +134,8 @@ class Run:
         return (self.directory / "log").read_text(errors="replace")
 
     def op_job(self, retries, policy, steps, ending, *flags):
+        if CALLBACK_STEPS & set(steps.split(",")) and not self.has_callbacks:
+            return
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
         omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool"] * (not self.has_asyncio)
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
@@ -136,6 +152,9 @@ class Run:
             kill_grace_ms=200 if ending == "deaf" else LONG_MS)
         job.id = api.submit(spec).job_id
         self.jobs.append(job)
+        # "Subprocesses": a stop kills the programs that have started in the attempt's context until then.
+        if "connect" in job.steps and ending in oracle.TIMED:
+            self.op_pause()
 
     def _has_settled(self):
         waiting = {entry.job for entry in self.ledger() if entry.word == "waiting"}

@@ -198,8 +198,12 @@ def _programs(h, job, own, lost):
         # A pool may be shared, and a thread may start its program after the failure.
         must_end = program.attempt in stopped or program.attempt in failed and program.detail not in ("helper", "shell")
         if entry.word == "alive" and must_end and program.attempt < entry.attempt:
+            # "Callbacks that jobs share": the wait for a program in another job's context is bounded.
+            if program.detail == "callback" and h.shares_process:
+                if not re.search(rf"stopped job {job.id} .*subprocess {program.pid}\b", h.log):
+                    yield "Exclusive: a callback's program continued without a warning", f"process {program.pid}"
             # "Background work" and "Subprocesses": a process that jobs share keeps a presumed helper, with a warning.
-            if program.detail != "helper" or not h.shares_process:
+            elif program.detail != "helper" or not h.shares_process:
                 yield f"Exclusive: a program overlapped the retry ({program.detail})", f"process {program.pid}"
             elif not re.search(rf"kept .*\b{program.pid}\b", h.log):
                 yield "Exclusive: a helper was kept without a warning", f"process {program.pid}"

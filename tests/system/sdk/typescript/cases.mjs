@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import fs, { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { createServer as createWebServer } from 'node:http';
 import { createRequire, syncBuiltinESMExports } from 'node:module';
@@ -13,7 +13,7 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Worker as Thread } from 'node:worker_threads';
-import { App, BatchError, Client, currentContext, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
+import { App, BatchError, Client, currentContext, Final, JobFailed, shared, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
 import { capture, eager, run, runBatch } from 'chronos-tasks/testing';
 import { blockUntil, cli, isGone, listen, until, withApp } from './support.mjs';
 
@@ -585,8 +585,41 @@ withApp('a stop warns of a program that started in the context of another job', 
     await job.cancel().then(() => job.wait());
     if (isBound) await until(() => isGone(child.pid));
     else assert.ok(!isGone(child.pid) && child.kill());
-    assert.equal(logs.filter((message) => message.startsWith(`subprocess ${child.pid} (sleep) continues`)).length, isBound ? 0 : 1);
+    assert.equal(logs.filter((message) => message.includes(`subprocess ${child.pid} (sleep) in job`)).length, isBound ? 0 : 1);
   }
+});
+
+withApp('the wait for a program in another context ends with the grace period, and omits shared ones', async ({ task, start, logs }) => {
+  const launch = () => spawn('sleep', ['600']);
+  const launchOutside = AsyncResource.bind(launch);
+  let children;
+  const hang = task('hang', async (_, { signal }) => {
+    if (children) return;
+    children = [launchOutside(), shared(launch)];
+    await once(signal, 'abort');
+  });
+  start();
+  await hang.call(null, { runTimeoutMs: 300, killGraceMs: 1000, retry: { times: 5, delayMs: 1 } });
+  assert.deepEqual(children.map((child) => child.kill()), [true, true]);
+  assert.deepEqual(children.map(({ pid }) => logs.join().includes(`subprocess ${pid} `)), [true, false]);
+  assert.doesNotMatch(logs.join(), /is still running/);
+});
+
+withApp('an abandoned handler loses only the later programs that no other code can own', async ({ task, start, logs }) => {
+  const events = new EventEmitter();
+  const launch = async () => (await once(spawn('sleep', ['0.3']), 'exit'))[1];
+  const call = (event) => new Promise((resolve) => events.emit(event, () => resolve(launch())));
+  const deaf = task('deaf', async () => {
+    events.on('socket', AsyncResource.bind((callback) => callback()));
+    for (;;) (await once(events, 'handler'))[0]();
+  });
+  const healthy = task('healthy', call);
+  start();
+  await assert.rejects(deaf.call(null, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
+  assert.deepEqual([await healthy.call('socket'), await healthy.call('handler'), await call('socket')], [null, null, null]);
+  assert.equal(logs.filter((message) => message.includes('in the context of the abandoned job')).length, 1);
+  events.emit('handler', () => void once(spawn('sleep', ['600']), 'exit').then(([, signal]) => events.emit('exit', signal)));
+  assert.deepEqual(await once(events, 'exit'), ['SIGKILL']);
 });
 
 withApp('a shared subprocess survives an exception, and with killLeftovers off also a stop', async ({ task, start }) => {

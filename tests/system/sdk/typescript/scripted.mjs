@@ -1,5 +1,6 @@
 // The TypeScript worker of test_workers_generated.py, and the counterpart of scripted_tasks.py. Each job performs the
 // steps of its input, and writes to the ledger. The argument is the worker's configuration as JSON.
+import { AsyncResource } from 'node:async_hooks';
 import { exec, execFile, execSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
@@ -11,7 +12,11 @@ const SIGKILL_BIT = 0x100n;
 const app = new sdk.App();
 const cache = [];
 const pools = {};
-let sharedProgram;
+const callbacks = [];
+/** Like a connection, this timer calls the callbacks of all jobs in the context that has created it. */
+const connect = () => setInterval(() => callbacks.splice(0).forEach((callback) => callback()), 20);
+const outsideJobs = new AsyncResource('application');
+let sharedProgram, connection;
 
 /** The only error that the tasks with retryOn retry. */
 class Unreachable extends Error {}
@@ -54,10 +59,21 @@ function startProgram(way, { jobId, attempt }) {
   ways[way]();
 }
 
+/** Starts a program in a callback of the connection. A brief program ends soon after its job's stop. */
+async function startInCallback(way, { jobId, attempt, signal }) {
+  connection ??= outsideJobs.runInAsyncScope(connect);
+  const child = await new Promise((resolve) => callbacks.push(() => resolve(spawn('sleep', [config.sleep], { stdio: 'ignore' }))));
+  appendFileSync('ledger', `program ${jobId} ${attempt} ${child.pid} ${way}\n`);
+  if (way !== 'brief') return;
+  void Promise.resolve(signal.aborted || once(signal, 'abort')).then(() => sleep(500)).then(() => child.kill('SIGKILL'));
+}
+
 async function perform(step, context) {
   const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
   else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
+  else if (step === 'connect') connection ??= connect();
+  else if (step === 'callback' || step === 'brief') await startInCallback(step, context);
   else if (step === 'open') appendFileSync('gate', '');
   else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
