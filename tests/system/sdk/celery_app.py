@@ -15,6 +15,9 @@ app.conf.update(result_chord_retry_interval=0.1, worker_lost_wait=0.5, worker_pr
                 result_chord_join_timeout=600, broker_read_url=os.environ["APP_BROKER"],
                 broker_transport_options={"global_keyprefix": "shop"},
                 beat_schedule={"often": {"task": "early", "args": ["beat"], "schedule": 1}})
+if INSPECT_TIMEOUT := os.environ.get("APP_INSPECT_TIMEOUT"):  # A starting worker waits only a second for the others.
+    inspect = app.control.inspect
+    app.control.inspect = lambda **options: inspect(**{**options, "timeout": int(INSPECT_TIMEOUT)})
 
 
 def note(word, key):

@@ -251,6 +251,18 @@ def test_revoke_race(c, w):
             ("SubmitJob",))
 
 
+def test_new_worker(c, w):
+    w.app.control.revoke("sent-later", reply=True, timeout=SECONDS)
+    worker = w.start("new", "-P", "solo", "-Q", "new", APP_INSPECT_TIMEOUT=str(SECONDS))
+    result = w.tasks.add.apply_async((1, 1), queue="new", task_id="sent-later")
+    c.equal("a new worker copies the revoked ids from the others", w.job(result).state, "cancelled")
+    worker.terminate()
+    worker.wait(SECONDS)
+    ids = [random.Random(1).randbytes(300_000).hex()]
+    c.equal("a rejection of that exchange does not raise",
+            raised(lambda: w.app.control.inspect().hello("new@test", ids)), None)
+
+
 def test_warm_shutdown(c, w):
     running = [w.tasks.early.delay(key) for key in ("one", "two")]
     w.await_start("one"), w.await_start("two")
@@ -258,6 +270,9 @@ def test_warm_shutdown(c, w):
     w.job(admitted, "running")
     prefetched = w.tasks.early.delay("prefetched")
     w.job(prefetched, "running")
+    revoked = w.tasks.early.delay("revoked")
+    checks.wait_for(lambda: revoked.id in str(w.app.control.inspect(timeout=SECONDS).reserved()), SECONDS, 0.2)
+    w.app.control.revoke(revoked.id, reply=True, timeout=SECONDS)
     w.open("one")
     w.job(prefetched, "pending")
     w.open("two")
@@ -266,6 +281,7 @@ def test_warm_shutdown(c, w):
     c.equal("and has returned the others",
             [w.job(result, "pending", "failed").state for result in (admitted, prefetched)], ["pending"] * 2)
     c.equal("without starting them", w.ledger("start", "shutdown") + w.ledger("start", "prefetched"), [])
+    c.equal("it has discarded a revoked one", (revoked.state, w.jobs(revoked)[0].state), ("REVOKED", "cancelled"))
     c.equal("it has left the cluster", [x["id"] for x in w.call("GetClusterStatus")["workers"] if x["is_alive"]], [])
 
 
@@ -363,6 +379,6 @@ if __name__ == "__main__":
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
                             test_eta_and_revoke, test_queue_operations, test_full_queue, test_repeated_deferral,
-                            test_cluster_pause, test_revoke_race, test_consumer_restart, test_warm_shutdown,
-                            test_unsupported_settings, test_token),
+                            test_cluster_pause, test_revoke_race, test_consumer_restart, test_new_worker,
+                            test_warm_shutdown, test_unsupported_settings, test_token),
                test_unusable_cluster, test_killed_worker, on_failure=world.print_logs)

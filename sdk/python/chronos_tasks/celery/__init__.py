@@ -16,6 +16,7 @@ from typing import Any
 
 from celery._state import _get_active_apps
 from celery.exceptions import ImproperlyConfigured
+from celery.worker.consumer import Mingle
 from kombu.common import maybe_declare
 from kombu.transport import virtual
 
@@ -174,3 +175,7 @@ class Transport(virtual.Transport):
                 self._inboxes[descriptor].run()
         else:
             raise socket.timeout()
+
+
+# In this step, a starting worker copies the revoked ids from the other workers. Celery skips it for an unknown driver.
+Mingle.compatible_transports.add(Transport.driver_type)

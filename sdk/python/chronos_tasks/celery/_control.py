@@ -49,9 +49,15 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
     for worker in status["workers"]:
         listens = worker["is_alive"] and TASK in worker["tasks"] and safe_name(exchange) in worker["queues"]
         if listens and (not nodes or worker["labels"].get(NODE_LABEL) in nodes):
-            jobs.append(broker.submit({
-                "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
-                "queue": safe_name(exchange), "require": _selector(worker["id"]), "max_attempts": MAX_ATTEMPTS}))
+            try:
+                jobs.append(broker.submit({
+                    "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
+                    "queue": safe_name(exchange), "require": _selector(worker["id"]), "max_attempts": MAX_ATTEMPTS}))
+            except ApiError as error:
+                if command["method"] != "hello":  # A worker sends this as it starts, and would exit after an error.
+                    raise
+                log.warning("cannot copy the revoked ids from worker %s, so revoked tasks may run: %s", worker["id"],
+                            error)
     if reply_to := command.get("reply_to"):
         awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs, SWEEP_INTERVAL * status["work_paused"]
     for job in waiting:

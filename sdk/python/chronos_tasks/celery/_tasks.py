@@ -124,9 +124,14 @@ class Tasks:
             self.session.inbox.post(self.offer)
 
     def release(self, queue: str) -> None:
-        """Returns the unstarted attempts of a queue to the cluster."""
+        """Returns the unstarted attempts of a queue to the cluster, except those that have been revoked."""
         for attempt in self.session.attempts():
             if not attempt.started and attempt.assignment["queue"] == queue:
+                try:
+                    if attempt.request:
+                        attempt.request.revoked()  # This ends a revoked attempt, which the next worker might run.
+                except Exception:
+                    log.exception("cannot record the revocation of task %s", attempt.request.id)
                 self.session.end(attempt, "RELEASED")
 
     def _flush(self) -> None:
