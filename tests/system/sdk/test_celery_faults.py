@@ -159,11 +159,21 @@ def test_stalled_loop(c, w):
 
 def test_stubborn_task(c, w):
     worker = start_worker(w, "-c", "1", "-Q", "stubborn")
+    stopping = start_worker(w, "-c", "1", "-Q", "stopping")
+    running = w.tasks.late.apply_async(("stopping",), queue="stopping")
+    stopping_pid = w.await_start("stopping")
+    prefetched = w.tasks.add.apply_async((1, 1), queue="stopping")
+    w.job(prefetched, "running")
+    stopping.terminate()
+    w.job(prefetched, "pending")
+    w.client.job(w.jobs(running)[0].id).cancel()
     result = w.tasks.stubborn.apply_async(("stubborn",), queue="stubborn")
     pid = w.await_start("stubborn")
     w.client.job(w.jobs(result)[0].id).cancel()
     checks.wait_for(lambda: not processes.alive(pid), SECONDS)
     c.equal("a cancelled task that ignores SIGTERM is killed", w.job(result).state, "cancelled")
+    c.equal("so is one whose worker is in a warm shutdown", (stopping.wait(SECONDS), processes.alive(stopping_pid)),
+            (0, False))
     stop_worker(worker)
 
 

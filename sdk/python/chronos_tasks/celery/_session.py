@@ -101,8 +101,8 @@ class Inbox:
 
 
 class Session:
-    """`cancel` is called in Celery's loop, and the other functions in the session's thread. `kill` must end a started
-    task at once. `upkeep` is called every `upkeep_interval` seconds."""
+    """The functions are called in the session's thread. `kill` must end a started task at once. `upkeep` is called
+    every `upkeep_interval` seconds."""
 
     def __init__(self, broker: Broker, name: str, labels: dict[str, str], *, receive: Callable[[Attempt], None],
                  cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None],
@@ -256,7 +256,7 @@ class Session:
                 self._abandon(attempt)
             elif attempt and not attempt.cancelled:
                 attempt.cancelled = True
-                self.inbox.post(self._cancel, attempt)
+                self._cancel(attempt)
         self.worker_id, self._cursor, self._confirmed = response["worker_id"], response["cursor"], sent
         self._heartbeat, self._lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
 
@@ -286,7 +286,7 @@ class Session:
             await asyncio.sleep(TICK)
             self.send_reports()
             for attempt in self.attempts():
-                if attempt.kill_at < lease_time():
+                if attempt.started and attempt.kill_at < lease_time():
                     attempt.kill_at = math.inf
                     self._kill(attempt)
                 if self.is_overdue(attempt):

@@ -365,6 +365,12 @@ class Tasks:
     # Stopping
 
     def _cancel(self, attempt: Attempt) -> None:
+        """Stops a cancelled task. It runs in the session's thread, because Celery's loop ends in a warm shutdown."""
+        if self.can_kill:
+            attempt.kill_at = lease_time() + attempt.assignment["kill_grace_ms"] / 1000
+        self.session.inbox.post(self._revoke, attempt)
+
+    def _revoke(self, attempt: Attempt) -> None:
         if not (request := attempt.request) or attempt.tag not in self.session.held:
             return
         state.revoked.add(request.id)
@@ -372,7 +378,6 @@ class Tasks:
             request.revoked()
         elif self.can_kill:
             request.terminate(self._consumer.pool)
-            attempt.kill_at = lease_time() + attempt.assignment["kill_grace_ms"] / 1000
         else:
             log.warning("task %s was cancelled, but only the prefork pool can stop it", request.id)
 
