@@ -159,7 +159,7 @@ valgrind:
 	@tools/valgrind.sh
 
 limits:
-	@$(INSTALL)
+	@$(INSTALL) limits
 	@$(CONFIGURE)
 	@cmake --build --preset release --target chronos test_worker_limits
 	@tools/vm.sh $(BUILD)/tests/test_worker_limits
@@ -198,6 +198,8 @@ test-portable:
 image:
 	@tools/packages.sh image
 	@ENGINE='$(ENGINE)' tools/image.sh
+
+test-image test-kubernetes: export CONTAINERS_CONF ?= $(CURDIR)/tests/image/containers.conf
 
 test-image: image
 	@$(INSTALL) test test-all test-image

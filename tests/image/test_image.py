@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 from tests.system.lib import checks
@@ -16,6 +17,11 @@ from tests.system.lib import checks
 if os.geteuid() != 0:
     checks.skip_script("only root can run Podman in a private network namespace")
 if "CHRONOS_TEST_IMAGE" not in os.environ:
+    compose = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache", "chronos-compose")
+    if not (compose / "bin/docker-compose").exists() and shutil.which("micromamba"):
+        subprocess.run(["micromamba", "create", "--yes", "--quiet", "--prefix", compose, "--override-channels",
+                        "--channel", "conda-forge", "docker-compose"], check=True)
+    os.environ["PATH"] = f"{compose}/bin:{os.environ['PATH']}"
     os.environ["CHRONOS_TEST_IMAGE"] = "yes"
     checks.restart_in_namespaces("--net")
 
