@@ -8,11 +8,10 @@
 set -euo pipefail
 [[ $# -gt 0 ]] || { sed -n '2,7s/^# \{0,1\}//p' "$0"; exit 2; }
 if [[ $1 == --arm64 ]]; then
-    # The clock counts instructions, so the tests' deadlines do not depend on the speed of the emulation.
-    qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72 -accel tcg -icount 'shift=0,sleep=off')
+    qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72)
     console=ttyAMA0 seconds=3600
 else
-    qemu=(qemu-system-x86_64 -cpu max -accel 'tcg,thread=multi' -smp 2)
+    qemu=(qemu-system-x86_64 -cpu max)
     console=ttyS0 seconds=600
 fi
 for program in "${qemu[0]}" busybox cpio; do
@@ -86,7 +85,6 @@ cat >"$root/init" <<'INIT'
 /busybox ln -s fd/1 /dev/stdout
 /busybox ln -s fd/2 /dev/stderr
 /busybox hostname vm
-/busybox mount -t tmpfs tmp /tmp
 /busybox chmod 1777 /tmp
 /busybox mount -t cgroup2 cgroup /sys/fs/cgroup
 /busybox ifconfig lo up
@@ -99,8 +97,9 @@ INIT
 chmod +x "$root/init"
 (cd "$root" && find . | cpio -o -H newc --quiet) >"$work/initrd"
 
-# Emulation also works on a host that is itself a virtual machine.
-timeout --foreground "$seconds" "${qemu[@]}" -m 3072 -nographic -no-reboot -net none \
-    -kernel "$kernel" -initrd "$work/initrd" -append "console=$console quiet panic=-1" </dev/null |
+# Emulation also works on a host that is itself a virtual machine. The clock counts instructions, so the tests'
+# deadlines depend neither on the speed of the emulation nor on the host's load.
+timeout --foreground "$seconds" "${qemu[@]}" -accel tcg -icount shift=0,sleep=off -m 3072 -nographic -no-reboot \
+    -net none -kernel "$kernel" -initrd "$work/initrd" -append "console=$console quiet panic=-1" </dev/null |
     sed -u 's/\r//' | tee "$work/output"
 exit "$(sed -n 's/^exit code: //p' "$work/output" | tail -n 1 | grep . || echo 1)"
