@@ -16,6 +16,13 @@ ok() { # NAME COMMAND...: the command must succeed
     fi
 }
 
+# Like ok, for a command that has checks of its own. Any of them can fail, so its whole output is printed.
+suite() { # NAME COMMAND...
+    local status=0
+    (set -o pipefail && "${@:2}" 2>&1 | sed -u 's/^/    /') || status=$?
+    ok "$1" test "$status" -eq 0
+}
+
 no() { ! "$@"; }
 
 within() { # SECONDS COMMAND...: the limit is for an idle machine, and grows with the load

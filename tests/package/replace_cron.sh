@@ -173,7 +173,9 @@ removal() {
     ok "the node is repaired" on 10 'sed -i /^bakup/d /etc/chronos/chronos.yaml; systemctl restart chronos'
     ok "a long entry starts" within 90 on 10 'rm /root/started && rm /etc/cron.d/long'
     ok "the package is purged during its run" says 'jobs are still running' on 10 dpkg -P chronos
-    ok "which leaves nothing in systemd" says none on 10 'find /etc/systemd /run -maxdepth 3 -name "chronos*" | grep . || echo none'
+    # The copy of the worker's claim stays until the next boot, so that a kept or restored directory repeats no run.
+    ok "which leaves nothing in systemd" says none on 10 'find /etc/systemd /run -maxdepth 3 -name "chronos*" |
+        grep -vxE "/run/chronos-cron-[0-9a-f]{16}(\.version)?" || echo none'
     ok "cron runs the entries" next_minute 10 cron
     ok "a new installation takes over" on 10 'dpkg -i /root/*.deb && chronos cron enable --yes'
     ok "and runs the entries" next_minute 10 chronos
@@ -247,7 +249,7 @@ leaves() {
         systemctl enable --now chronos chronos-worker"
     ok "and replaces cron" on 14 chronos cron enable --yes
     ok "its entries run" next_minute 14 chronos
-    ok "its removal names the host" says 'server14, the host of node 2' on 13 chronos cluster remove 2
+    ok "its removal warns about the crontabs" says 'the host of node 2 runs its crontabs' on 13 chronos cluster remove 2
     ok "the entries can still go back to cron" on 14 'chronos cron disable && systemctl disable --now chronos chronos-worker'
     ok "which runs them" next_minute 14 cron
     ok "the worker is forgotten" within 90 on 13 chronos worker forget worker-server14

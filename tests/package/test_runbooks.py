@@ -71,7 +71,7 @@ class Machines(Servers):
 
 
 class World(operations.Runbooks, Machines):
-    pass
+    type = Machines.type  # A real host has its own /etc/systemd.
 
 
 if __name__ == "__main__":

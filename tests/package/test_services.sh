@@ -14,7 +14,7 @@ work=$(mktemp -d)
 root=$work/root
 export CHRONOS_HOSTS=$work/hosts
 trap 'tools/hosts.sh down; rm -rf --one-file-system "$work"' EXIT
-tools/dist.py --build "$build" --out "$work/new" tar deb rpm >/dev/null
+tools/dist.py --build "$build" --out "$work/new" --xz-level 0 tar deb rpm >/dev/null
 
 prepare() { # RELEASE KIND
     local previous packages=(procps libcurl4 tzdata)
@@ -26,7 +26,7 @@ prepare() { # RELEASE KIND
         previous=$(dirname "$(tools/previous_release.sh)")
         "$previous/../tools/dist.py" --build "$previous" --out "$root/test/old" deb >/dev/null
     else
-        tools/dist.py --build "$build" --out "$root/test/old" --version 0.0.1 "$2" >/dev/null
+        tools/dist.py --build "$build" --out "$root/test/old" --xz-level 0 --version 0.0.1 "$2" >/dev/null
     fi
     [[ $2 != deb ]] || packages=(procps "/test/old/$(basename "$root"/test/old/*.deb)")
     [[ $2 != rpm ]] || packages+=(rpm)
@@ -64,7 +64,7 @@ downgrade() {
     tools/hosts.sh init "$work"/old/*.deb cron
     cp "$work"/new/*.deb tests/package/{checks,downgrade}.sh "$shared/"
     tools/hosts.sh up 1
-    ok "the crontabs survive a downgrade" tools/hosts.sh run 1 'bash /shared/downgrade.sh /root/*.deb /shared/*.deb'
+    suite "the crontabs survive a downgrade" tools/hosts.sh run 1 'bash /shared/downgrade.sh /root/*.deb /shared/*.deb'
     tools/hosts.sh down
 }
 
@@ -74,8 +74,8 @@ held_upgrade() {
     "$old/../tools/dist.py" --build "$old" --out "$work/previous" deb >/dev/null
     tools/hosts.sh init "$work"/previous/*.deb cron exim4-daemon-light
     cp "$work"/new/*.deb "$CHRONOS_HOSTS/shared/"
-    ok "a single server returns from a held upgrade" tests/package/held_upgrade.sh 1
-    ok "so do three nodes" tests/package/held_upgrade.sh 2 3 4
+    suite "a single server returns from a held upgrade" tests/package/held_upgrade.sh 1
+    suite "so do three nodes" tests/package/held_upgrade.sh 2 3 4
     tools/hosts.sh down
 }
 
@@ -83,7 +83,7 @@ for part; do
     echo "== $part"
     if [[ $part == runbooks ]]; then
         tools/hosts.sh init "$work"/new/*.deb
-        ok "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
+        suite "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
         tools/hosts.sh down
     elif [[ $part == downgrade ]]; then
         downgrade
@@ -91,7 +91,7 @@ for part; do
         held_upgrade
     elif [[ $part == cron ]]; then
         tools/hosts.sh init "$work"/new/*.deb cron exim4-daemon-light
-        ok "Chronos replaces cron" tests/package/replace_cron.sh
+        suite "Chronos replaces cron" tests/package/replace_cron.sh
         tools/hosts.sh down
     else
         prepare "${part%:*}" "${part#*:}"
