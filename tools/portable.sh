@@ -87,7 +87,7 @@ in_machine() {
         util-linux procps passwd libc-bin libpam-modules tzdata)
     rsync -a --delete --delete-excluded --exclude={'*.a',/usr/include,/usr/share/{doc,man,locale},modules} "$tree/" "$root/"
     mkdir -p "$root/test/bin"
-    tools/dist.py --build build/arm64 --out "$root/test" tar >/dev/null
+    cp build/dist/chronos-*-linux-arm64.tar.gz "$root/test/"
     cp tests/package/{checks,smoke}.sh "$root/test/"
     for name in chronos chronos-keeper; do aarch64-linux-gnu-strip -o "$root/test/$name" "build/arm64/$name"; done
     for name; do aarch64-linux-gnu-strip -o "$root/test/bin/test_$name" "build/arm64/tests/test_$name"; done
@@ -106,8 +106,10 @@ arm64() {
     local pattern=${1:-^(unit|golden)} name selected=() status=0
 
     make --no-print-directory dist ARCH=arm64 ONLY='tar deb rpm'
-    cmake --build --preset arm64
     QEMU_LD_PREFIX=$(tools/sysroot.sh)
+    # `make dist` builds a copy of the sources, without the tests.
+    CHRONOS_SYSROOT=$QEMU_LD_PREFIX cmake --preset arm64 --log-level=WARNING
+    cmake --build --preset arm64
     # qemu's default CPU has pointer authentication, which is very slow to emulate.
     export QEMU_LD_PREFIX QEMU_CPU=cortex-a72
     compare_simulators
