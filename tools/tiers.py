@@ -41,6 +41,8 @@ def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
     for name, count in collections.Counter(test.name for test in tests).items():
         if count > 1:
             sys.exit(f"Two tests are named {name}. Rename one of their files.")
+    # In a source archive or a shallow clone, one skipped test replaces all tests of a release.
+    unlisted = ("released.", "held.") if named(tests, f"released.{suite.releases()[0].version}") else ()
     tiers: dict[Task, str] = {}
     for tier, *patterns in map(str.split, table):
         if tier not in TIERS or not patterns:
@@ -48,7 +50,7 @@ def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
         for pattern in patterns:
             if pattern == "@changed":
                 found = changed_released(tests)
-            elif not (found := named(tests, pattern)):
+            elif not (found := named(tests, pattern)) and not pattern.startswith(unlisted):
                 sys.exit(f"{TABLE}: no test matches {pattern}. Correct or remove it.")
             tiers.update(dict.fromkeys(found, tier))
     for test in tests:

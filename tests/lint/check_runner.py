@@ -148,6 +148,13 @@ class RunnerTest(unittest.TestCase):
         for table, error in ((["ci a"], "b has no tier"), (["ci * c"], "no test matches c"), (["all *"], "with all")):
             self.assertRaisesRegex(SystemExit, error, tiers.assign, tests, table)
 
+    def test_the_table_applies_without_the_git_history(self):
+        step, table = self.task("step", "true"), ["ci *", "release held.* released.*.tarball"]
+        with mock.patch("suite.released_scripts", return_value=None):
+            tests = list(suite.released_tests(step, step, step))
+        self.assertEqual(list(tiers.assign(tests, table)), tests)
+        self.assertRaisesRegex(SystemExit, "no test matches held", tiers.assign, [step], table)
+
     def test_a_released_script_runs_if_it_or_its_support_code_has_changed(self):
         files = {"tests/system/a/test_http.py": "from tests.system.lib import checks\n",
                  "tests/system/a/test_plain.py": "from tests.system.lib import checks\nx = wait_for(1)\n",
