@@ -3,7 +3,7 @@
 The tracer observes every call of cancel() on a future or task, whether or not anything awaits it. It attributes the
 cancellation to the worker in these cases:
 
-- The calling code is the worker, a stopped attempt, or a callback of a future that has been traced.
+- The calling code is the worker, a stopped attempt that has not ended, or a callback of a traced future.
 - The calling code is handling a CancelledError that came from the worker or from a future that has been traced.
 
 The same applies to set_exception() with a CancelledError. The tracer follows a cancellation to the future's callbacks
@@ -23,8 +23,11 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
+from ._calls import log
 from ._handler import Context, current
 from ._shared import is_sharing
+
+_Method = Callable[..., object]
 
 
 class _Mark(str):
@@ -54,21 +57,18 @@ def _ignore(_: object) -> None:
     pass
 
 
-def _wrap_method(owner: type, name: str, wrapper: Callable[..., object]) -> None:
-    """Passes the calls of a method to `wrapper`, with the original function as the first argument."""
+def _wrap_method(owner: type, name: str, wrap: Callable[[_Method], _Method]) -> None:
+    """Replaces a method with the function that `wrap` returns for it."""
     original = getattr(owner, name)
-
-    @functools.wraps(original)
-    def method(*args: Any, **options: Any) -> object:
-        return wrapper(original, *args, **options)
-
+    method = functools.wraps(original)(wrap(original))
     try:
         setattr(owner, name, method)
     except TypeError:
         # The classes that CPython implements in C reject assignments. A subclass would miss the futures that
         # libraries create directly, and would slow down every await.
+        clear_caches = ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyType_Modified", ctypes.pythonapi))
         gc.get_referents(vars(owner))[0][name] = method
-        ctypes.PYFUNCTYPE(None, ctypes.py_object)(("PyType_Modified", ctypes.pythonapi))(owner)
+        clear_caches(owner)
 
 
 class Tracer:
@@ -84,9 +84,14 @@ class Tracer:
 
     def install(self) -> None:
         """Wraps the methods that cancel. Call it before the application can store one of them as a callback."""
-        _wrap_method(asyncio.Task, "cancel", self._cancel_task)
-        _wrap_method(asyncio.Future, "cancel", self._cancel_future)
-        _wrap_method(asyncio.Future, "set_exception", self._set_exception)
+        try:
+            _wrap_method(asyncio.Task, "cancel", self._wrap_task_cancel)
+            _wrap_method(asyncio.Future, "cancel", self._wrap_future_cancel)
+            _wrap_method(asyncio.Future, "set_exception", self._wrap_set_exception)
+        except Exception as error:
+            log.warning("cannot trace all asyncio cancellations on this version of Python (%r); a job whose task group "
+                        "awaits the work of a stopped job can complete without that work; upgrade chronos-tasks, or "
+                        "start the tasks that jobs share inside shared()", error)
 
     def cancel(self, task: asyncio.Future[Any]) -> bool:
         """Cancels a task on behalf of the worker. Returns False if it has already finished."""
@@ -111,27 +116,36 @@ class Tracer:
     def _observes(self, future: asyncio.Future[Any]) -> bool:
         return self._loop is not None and not future.done() and future.get_loop() is self._loop
 
-    def _cancel_task(self, cancel: Callable[..., bool], task: asyncio.Task[Any], *args: Any, **options: Any) -> bool:
-        if self._observes(task):
-            if self._is_cause():
-                self._reach(task)
-                self._callers[task] = current.get(None)
-            else:
-                self._traced.discard(task)
-        return cancel(task, *args, **options)
+    def _wrap_task_cancel(self, original: _Method) -> _Method:
+        # cancel() recurses through a chain of tasks, so it may use only one level of the recursion limit for each.
+        # On Python 3.11, a call of the original with *args would use a second one.
+        def cancel(task: asyncio.Task[Any], msg: object = None) -> object:
+            if self._observes(task):
+                if self._is_cause():
+                    self._reach(task)
+                    self._callers[task] = current.get(None)
+                else:
+                    self._traced.discard(task)
+            return original(task, msg)
+        return cancel
 
-    def _cancel_future(self, cancel: Callable[..., object], future: asyncio.Future[Any], *args: Any,
-                       **options: Any) -> object:
-        is_traced = self._observes(future) and self._is_cause()
-        result = cancel(future, *args, **options)
-        if is_traced:
-            self._trace(future)
-        return result
+    def _wrap_future_cancel(self, original: _Method) -> _Method:
+        def cancel(future: asyncio.Future[Any], *args: Any, **options: Any) -> object:
+            is_traced = self._observes(future) and self._is_cause()
+            result = original(future, *args, **options)
+            if is_traced:
+                self._trace(future)
+            return result
+        return cancel
 
-    def _set_exception(self, store: Callable[..., None], future: asyncio.Future[Any], exception: object) -> object:
-        if exception is asyncio.CancelledError or isinstance(exception, asyncio.CancelledError):
-            return self._cancel_future(store, future, exception)
-        return store(future, exception)
+    def _wrap_set_exception(self, original: _Method) -> _Method:
+        cancel = self._wrap_future_cancel(original)
+
+        def set_exception(future: asyncio.Future[Any], exception: object) -> object:
+            if exception is asyncio.CancelledError or isinstance(exception, asyncio.CancelledError):
+                return cancel(future, exception)
+            return original(future, exception)
+        return set_exception
 
     def _reach(self, task: asyncio.Task[Any]) -> None:
         self._traced.add(task)
@@ -173,7 +187,9 @@ class Tracer:
     def _is_cause(self) -> bool:
         """Returns True if the calling code acts because of a cancellation by the worker."""
         error, attempt = sys.exc_info()[1], current.get(None)
-        return bool(self._is_spreading or attempt and attempt.stop_reason and not is_sharing.get() or _is_marked(error)
+        # A connection keeps the context of an ended attempt, and runs the callbacks of later jobs in it.
+        is_stopping = attempt and attempt.stop_reason and not attempt._is_abandoned and not is_sharing.get()
+        return bool(self._is_spreading or is_stopping or _is_marked(error)
                     or isinstance(error, asyncio.CancelledError) and asyncio.current_task(self._loop) in self._traced)
 
     def _spread(self, callback: Callable[..., object], *args: Any) -> object:

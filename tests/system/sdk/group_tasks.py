@@ -1,7 +1,9 @@
 """The worker of test_task_groups.py. The job `lead` owns work that the children of the jobs `follow` await."""
 import asyncio
 import contextlib
+import ctypes
 import os
+import sys
 
 from chronos_tasks import App, context, shared
 
@@ -132,6 +134,17 @@ async def cancel_own_child(start):
         children[0].cancel()
 
 
+async def cancel_own_chain(start):
+    """Cancels a chain of tasks in which each awaits the previous one. cancel() recurses through all of them."""
+    await await_gate()
+    last = asyncio.Future()
+    for _ in range(600 if sys.version_info >= (3, 11) else 400):
+        last = asyncio.create_task(wait(last))
+    start(lambda: wait(last))
+    await asyncio.sleep(0.01)
+    last.cancel()
+
+
 async def give_up():
     await await_gate()
     raise asyncio.CancelledError
@@ -203,6 +216,7 @@ BODIES = {
     "child in shared()": start_in_shared,
     "own idle future": cancel_own_future,
     "own child": cancel_own_child,
+    "own chain": cancel_own_chain,
     "own exception": child(give_up),
     "own task": cancel_own,
     "own shield": lambda start: cancel_own(start, asyncio.shield),
@@ -276,6 +290,8 @@ async def set_task_factory():
         asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory"))
 
 
+if os.environ["LOOP"] == "untraceable":
+    del ctypes.pythonapi  # The SDK needs it to wrap the methods of asyncio.
 if os.environ["LOOP"] == "uvloop":
     import uvloop
     asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())

@@ -24,14 +24,14 @@ REPEATED = ("task", "shield", "gather", "wait_for", "future", "busy task", "busy
             "late future", "relay", "child in shared()", "idle future", "future of the cleanup", "bound method",
             "set_exception", "unawaited busy task", "race", "stored error", "lent child")
 KEPT = ("own task", "own shield", "own gather", "own late task", "own task after a recovery", "group of a shared task",
-        "own idle future", "own child", "own exception")
+        "own idle future", "own child", "own chain", "own exception")
 IMPORTS = {"asyncio": "from asyncio import TaskGroup", "anyio": "import anyio"}
 
 
-def run_cases(c, python, loop, library):
+def start_worker(python, loop, library):
+    """Returns the worker, its directory, and a function that submits a job to it."""
     directory = pathlib.Path(temporary_directory())
-    ledger = directory / "ledger"
-    ledger.touch()
+    (directory / "ledger").touch()
     env = {"PYTHONPATH": f"{ROOT / 'sdk/python'}:{HERE}", "CHRONOS_ADDRESS": cluster.addresses, "LOOP": loop}
     with open(directory / "log", "wb") as log:
         worker = processes.start([python, "-B", "-m", "chronos_tasks", "group_tasks", "-p", "1", "-q", directory.name],
@@ -41,6 +41,12 @@ def run_cases(c, python, loop, library):
         return client.submit(sdk.JobRequest.task(task, {"library": library, **value}, queue=directory.name,
                                                  kill_grace=600))
 
+    return worker, directory, submit
+
+
+def run_cases(c, python, loop, library):
+    worker, directory, submit = start_worker(python, loop, library)
+    ledger = directory / "ledger"
     name = f"{python}, {loop}, groups of {library}"
     errors = {submit("fail_after_task").wait(WAIT_S).error for _ in range(2)}
     c.equal(f"{name}: a finished task does not cause the replacement of its process", len(errors), 1)
@@ -82,7 +88,21 @@ def test_groups(c):
                 run_cases(c, python, loop, library)
 
 
+def test_untraceable(c):
+    worker, directory, submit = start_worker(sys.executable, "untraceable", "asyncio")
+    job = submit("follow", case="own task")
+    wait_for(lambda: "waiting" in (directory / "ledger").read_text(), WAIT_S)
+    c.equal("a worker that cannot wrap the methods of asyncio logs one warning",
+            (directory / "log").read_text().count("cannot trace all asyncio cancellations"), 1)
+    job.cancel()
+    c.equal("it stops a job", job.wait(WAIT_S).state, "cancelled")
+    (directory / "gate").touch()
+    c.equal("it completes a job", submit("share").wait(WAIT_S).result, True)
+    worker.terminate()
+    worker.wait(WAIT_S)
+
+
 if __name__ == "__main__":
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     client = sdk.Client(cluster.addresses, token="")
-    checks.run(test_groups)
+    checks.run(test_groups, test_untraceable)
