@@ -26,13 +26,6 @@ export interface Link {
   log(message: string): void;
 }
 
-/** The services that an abandoned attempt needs from its runner. */
-interface Abandonment {
-  readonly endLeftovers: () => void;
-  /** Returns true if the process runs other attempts, whose callbacks the handler can call. */
-  readonly hasNeighbors: () => boolean;
-}
-
 /** Returns true if the cluster will not retry a failure. A `delayMs` other than 0 replaces that of the retry policy. */
 function isLast({ retry_delay_ms: retryMs = 0, ends_at_ms: endsAtMs = Infinity }: Assignment, delayMs = 0): boolean {
   return retryMs < 0 || Date.now() + (delayMs || retryMs) >= endsAtMs;
@@ -143,7 +136,8 @@ export class Attempt {
   isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
-  private abandonment: Abandonment | undefined;
+  /** If the handler has been abandoned, this function ends its subprocesses and threads. */
+  private endLate: (() => void) | undefined;
   /** It is fulfilled when an asynchronous handler has ended. */
   private settled: Promise<void> | undefined;
   private readonly graceMs: number;
@@ -184,16 +178,15 @@ export class Attempt {
     return this.started !== undefined;
   }
 
-  /** If the calling code belongs to the abandoned handler and to no other attempt, this function ends its programs. */
+  /** If the abandoned handler calls or awaits the calling code, this function ends the handler's programs. */
   get onLateStart(): (() => void) | undefined {
-    const { abandonment } = this;
-    return this.isRunning && abandonment && !abandonment.hasNeighbors() && isInAbandonedHandler() ? abandonment.endLeftovers : undefined;
+    return this.isRunning && this.endLate && isInAbandonedHandler() ? this.endLate : undefined;
   }
 
-  /** This is true if the attempt was stopped, and its job can get another one. */
-  get mayBeRepeated(): boolean {
+  /** This is true if the attempt was stopped, and its job can get another one even after a delayed report. */
+  get mayBeRepeatedLater(): boolean {
     const reason: unknown = this.controller?.signal.reason;
-    if (!(reason instanceof Stopped) || this.isFailing) return false;
+    if (!(reason instanceof Stopped) || this.isFailing || this.assignment.ends_at_ms !== undefined) return false;
     return reason.cause === 'timeout' ? !isLast(this.assignment) : reason.cause !== 'cancelled';
   }
 
@@ -280,11 +273,11 @@ export class Attempt {
   }
 
   /** Stops waiting for a handler that was asked to stop, and ends its programs. */
-  abandon(cause: StopCause, abandonment: Abandonment): void {
+  abandon(cause: StopCause, endLeftovers: () => void): void {
     this.stop(cause);
-    this.abandonment = abandonment;
+    this.endLate = endLeftovers;
     if (this.settled) markAbandoned(this.settled);
-    abandonment.endLeftovers();
+    endLeftovers();
     this.reject?.(this.signal.reason);
   }
 

@@ -2,7 +2,6 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { Attempt } from './attempt';
 import type { Outcome } from './context';
-import { sharedByCopies } from './copies';
 import type { StopCause } from './errors';
 import { keepAsHelper } from './helpers';
 import { intercept } from './intercept';
@@ -15,14 +14,6 @@ import { BIND_ADVICE, straysOf, warnOfStrays } from './strays';
 
 /** This limits the wait for the strays of a stopped attempt, because they can be permanent programs of other jobs. */
 const STRAYS_WAIT_MS = 5000;
-
-/** The running attempts of each worker in this process. */
-const workers = sharedByCopies('localAttempts', () => new Set<ReadonlyMap<number, Attempt>>());
-
-/** Returns true if this process runs an attempt that has not been asked to stop. */
-function hasHealthyAttempts(): boolean {
-  return [...workers].some((running) => [...running.values()].some((attempt) => !attempt.ended && !attempt.wasInterrupted));
-}
 
 export class LocalRunner implements Runner {
   private readonly running = new Map<number, Attempt>();
@@ -40,7 +31,6 @@ export class LocalRunner implements Runner {
     private readonly hooks: ProcessHooks,
   ) {
     intercept(host.capturesLogs);
-    workers.add(this.running);
     hooks.start().then(host.setCapacity.bind(host, concurrency), host.fail.bind(host));
   }
 
@@ -76,7 +66,7 @@ export class LocalRunner implements Runner {
     const attempt = this.running.get(serial);
     if (!attempt) return;
     this.running.delete(serial);
-    attempt.abandon(cause, { endLeftovers: this.endLeftovers.bind(this, attempt), hasNeighbors: hasHealthyAttempts });
+    attempt.abandon(cause, this.endLeftovers.bind(this, attempt));
     if (this.killLeftovers !== false) warnOfStrays(attempt);
   }
 
@@ -93,7 +83,6 @@ export class LocalRunner implements Runner {
 
   async close(): Promise<void> {
     for (const serial of this.running.keys()) this.abandon(serial, 'shutdown');
-    workers.delete(this.running);
     // The middleware of the abandoned attempts runs first.
     await nextIteration();
     await Promise.all(this.successCalls);
@@ -101,7 +90,7 @@ export class LocalRunner implements Runner {
     this.helpers.end((started) => unreferenced.has(started));
   }
 
-  /** Reports a stopped attempt. If a retry can follow, the attempt first waits for its strays, and keeps its slot. */
+  /** Reports a stopped attempt. If a retry can follow and the job has no total timeout, it first waits for its strays in its slot. */
   private finishStopped(attempt: Attempt, outcome: Outcome<string>): void {
     const { serial } = attempt;
     const strays = straysOf(attempt);
@@ -113,7 +102,7 @@ export class LocalRunner implements Runner {
       warnOfStrays(attempt);
       this.host.finish(serial, outcome, attempt.hasOutput);
     };
-    if (strays.length > 0 && attempt.mayBeRepeated && !(outcome.outcome === 'failed' && outcome.final)) {
+    if (strays.length > 0 && attempt.mayBeRepeatedLater && !(outcome.outcome === 'failed' && outcome.final)) {
       this.deferred.set(serial, finish);
       this.host.post({ type: 'deferred', serial });
       timer = setTimeout(finish, STRAYS_WAIT_MS);

@@ -605,10 +605,25 @@ withApp('the wait for a program in another context ends with the grace period, a
   assert.doesNotMatch(logs.join(), /is still running/);
 });
 
-withApp('an abandoned handler loses only the later programs that no other code can own', async ({ task, start, logs }) => {
+withApp('a job with a total timeout does not wait for a program in another context', async ({ task, start, logs }) => {
+  const launchOutside = AsyncResource.bind(() => spawn('sleep', ['600']));
+  let child;
+  const hang = task('hang', async (_, { signal }) => {
+    if (child) return;
+    child = launchOutside();
+    await once(signal, 'abort');
+    // If the worker waited, the program would end before the report and cause no warning.
+    setTimeout(() => child.kill(), 1000);
+  });
+  start();
+  await hang.call(null, { runTimeoutMs: 300, totalTimeoutMs: 600_000, retry: { times: 5, delayMs: 1 } });
+  assert.ok(logs.join().includes(`subprocess ${child.pid} `));
+});
+
+withApp('an abandoned handler loses only the later programs whose start it calls or awaits', async ({ task, start, logs }) => {
   const events = new EventEmitter();
-  const launch = async () => (await once(spawn('sleep', ['0.3']), 'exit'))[1];
-  const call = (event) => new Promise((resolve) => events.emit(event, () => resolve(launch())));
+  const launch = async (event) => (await once(spawn('sleep', [event === 'handler' ? '600' : '0.3']), 'exit'))[1];
+  const call = (event) => new Promise((resolve) => events.emit(event, () => resolve(launch(event))));
   const deaf = task('deaf', async () => {
     events.on('socket', AsyncResource.bind((callback) => callback()));
     for (;;) (await once(events, 'handler'))[0]();
@@ -616,10 +631,9 @@ withApp('an abandoned handler loses only the later programs that no other code c
   const healthy = task('healthy', call);
   start();
   await assert.rejects(deaf.call(null, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
-  assert.deepEqual([await healthy.call('socket'), await healthy.call('handler'), await call('socket')], [null, null, null]);
+  assert.deepEqual([await healthy.call('socket'), await call('socket')], [null, null]);
   assert.equal(logs.filter((message) => message.includes('in the context of the abandoned job')).length, 1);
-  events.emit('handler', () => void once(spawn('sleep', ['600']), 'exit').then(([, signal]) => events.emit('exit', signal)));
-  assert.deepEqual(await once(events, 'exit'), ['SIGKILL']);
+  assert.deepEqual([await healthy.call('handler'), await call('handler')], ['SIGKILL', 'SIGKILL']);
 });
 
 withApp('a shared subprocess survives an exception, and with killLeftovers off also a stop', async ({ task, start }) => {
