@@ -5,6 +5,7 @@ The argument is the worker's configuration as JSON. typescript/scripted.mjs is t
 import asyncio
 import concurrent.futures
 import contextlib
+import contextvars
 import json
 import os
 import pathlib
@@ -25,6 +26,7 @@ STOPS = (sdk.Stopped, asyncio.CancelledError)
 app = sdk.App()
 pools, shared_programs = {}, []
 cache: list[object] = []
+connections: list[contextvars.Context] = []  # A connection runs all callbacks in the context that has opened it.
 
 
 class Unreachable(Exception):
@@ -179,6 +181,13 @@ async def lead_flight(seconds):
     flight.set_result(None)
 
 
+async def listen() -> None:
+    """Cancels a child of the job's own task group in a callback of the last connection."""
+    async with asyncio.TaskGroup() as group:
+        child = group.create_task(asyncio.sleep(FOREVER_S))
+        asyncio.get_running_loop().call_soon(child.cancel, context=connections[-1] if connections else None)
+
+
 async def perform(step):
     if step.startswith("nap"):
         await sleep(int(step[3:]) / 10)
@@ -188,6 +197,10 @@ async def perform(step):
         await join(look_up())
     elif step == "flight":
         await (join(pools[step]) if step in pools and not pools[step].done() else lead_flight(0.6))
+    elif step == "connect":
+        connections.append(contextvars.copy_context())
+    elif step == "listen":
+        await listen()
     elif step == "open":
         pathlib.Path("gate").touch()
     elif step == "task":

@@ -47,11 +47,13 @@ ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
 THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group", "directgroup"), ("strictpool",), ("flight",), ("task",),
           ("background", "daemon"))
-# Only TypeScript runs the jobs with these steps. The last two start a program in a callback of a shared connection.
-CALLBACK_STEPS = {"connect", "callback", "brief"}
+# Only TypeScript runs the jobs with these steps. The first two start a program in a callback of a shared connection,
+# and the last starts one in an abandoned handler.
+TYPESCRIPT_STEPS = {"callback", "brief", "overrun"}
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; job 1 any callback deaf recovers",
          "worker loop; job 1 any brief hang recovers",
+         "worker loop; job 0 any connect hang; job 0 any listen return; job 1 any overrun deaf recovers",
          "worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
          "job 1 any shell,grow hang-return recovers; job 2 any session,nap1 return",
          "worker loop; job 2 any pool,loop gather recovers; job 1 listed pool,nap3 final recovers; "
@@ -76,11 +78,12 @@ def generate_waves(rng):
 
 
 def generate_callbacks(rng: random.Random) -> list[str]:
-    """Returns jobs that start programs in the callbacks of a connection, which a job or the application opens."""
+    """Returns jobs that use the callbacks of a connection, which a job or the application opens."""
     opener = rng.choice(("connect deaf", "connect deaf", "connect hang", "connect return", "connect,nap8 return",
                          "nap0 return"))
     users = ("callback,nap3 return", "brief hang", rng.choice(("callback deaf", "callback hang", "brief hang-raise")))
-    return ["settle", f"job 0 any {opener}", *(f"job 1 any {user} recovers" for user in rng.sample(users, 2))]
+    chosen = [*rng.sample(users, 2), "listen return", *["overrun deaf"] * (rng.random() < 0.5)]
+    return ["settle", f"job 0 any {opener}", *(f"job 1 any {user} recovers" for user in chosen)]
 
 
 def generate(rng):
@@ -116,7 +119,7 @@ class Run:
         (self.directory / "ledger").touch()
         self.has_processes = sdk == "python" or kind == "processes"  # Otherwise handlers run in the worker itself.
         self.has_asyncio = sdk == "python" and kind != "processes"
-        self.has_callbacks = sdk == "typescript"
+        self.is_typescript = sdk == "typescript"
         self.config = {"kind": kind, "queue": f"q{number}", "timeout_ms": TIMEOUT_MS, "released": bool(RELEASE),
                        "memory": MEMORY_MIB[sdk] * ("memory" in limits and self.has_processes),
                        "jobs": 2 * ("jobs" in limits and self.has_processes),
@@ -134,10 +137,11 @@ class Run:
         return (self.directory / "log").read_text(errors="replace")
 
     def op_job(self, retries, policy, steps, ending, *flags):
-        if CALLBACK_STEPS & set(steps.split(",")) and not self.has_callbacks:
+        if TYPESCRIPT_STEPS & set(steps.split(",")) and not self.is_typescript:
             return
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
-        omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool"] * (not self.has_asyncio)
+        omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool", "listen"] * (not self.has_asyncio)
+        omitted += ["connect"] * (not self.has_asyncio and not self.is_typescript)
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
                          [step for step in steps.split(",") if step not in omitted],
                          "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)

@@ -2,7 +2,7 @@
 // steps of its input, and writes to the ledger. The argument is the worker's configuration as JSON.
 import { AsyncResource } from 'node:async_hooks';
 import { exec, execFile, execSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import { EventEmitter, once } from 'node:events';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
@@ -13,6 +13,7 @@ const app = new sdk.App();
 const cache = [];
 const pools = {};
 const callbacks = [];
+const retries = new EventEmitter();
 /** Like a connection, this timer calls the callbacks of all jobs in the context that has created it. */
 const connect = () => setInterval(() => callbacks.splice(0).forEach((callback) => callback()), 20);
 const outsideJobs = new AsyncResource('application');
@@ -68,12 +69,27 @@ async function startInCallback(way, { jobId, attempt, signal }) {
   void Promise.resolve(signal.aborted || once(signal, 'abort')).then(() => sleep(500)).then(() => child.kill('SIGKILL'));
 }
 
+/** The first attempt ignores its stop, and starts a program when its retry runs in the same process. */
+async function overrun({ jobId, attempt, failures }) {
+  if (failures > 0) {
+    retries.emit(jobId);
+    await sleep(0);
+    return;
+  }
+  note('deaf');
+  await once(retries, jobId);
+  const child = spawn('sleep', [config.sleep], { stdio: 'ignore' });
+  appendFileSync('ledger', `program ${jobId} ${attempt} ${child.pid} overrun\n`);
+  await new Promise(() => {});
+}
+
 async function perform(step, context) {
   const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
   else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
   else if (step === 'connect') connection ??= connect();
   else if (step === 'callback' || step === 'brief') await startInCallback(step, context);
+  else if (step === 'overrun') await overrun(context);
   else if (step === 'open') appendFileSync('gate', '');
   else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
