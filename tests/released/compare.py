@@ -12,7 +12,7 @@ BREAKS = ("changed default", "releases disagree")  # These classes can harm a pr
 CLASSES = ("reworded text", "internal detail", "corrected wrong result", *BREAKS)
 REQUIRED = {"releases": list, "check": str, "shows": str, "class": str, "reason": str}
 OPTIONAL = {"part": str, "aborts": str, "omits": str, "timing": bool, "regex": bool, "way_back": str,
-            "no_way_back": str}
+            "no_way_back": str, "only": str}
 STABLE_SINCE = "0.6.0"  # The defaults of this release and of later ones never change.
 TOTAL = re.compile(r"^\d+ passed, (\d+) failed", re.M)
 # The failures of a script that does not use checks.py. The last form is an uncaught assertion in Node.js.
@@ -42,6 +42,7 @@ class Difference:
     aborts: str
     timing: bool
     omits: str = ""
+    only: str = ""
 
     def matches(self, failure: Failure) -> bool:
         pattern = r"\S+".join(map(re.escape, self.check.split("{}")))
@@ -82,6 +83,8 @@ def fault_of(test: str, entry: dict[str, Any], tests: Mapping[str, Collection[st
             return f"{key} is unknown, empty or of the wrong type"
     if not entry["check"].replace("{}", "").strip():
         return "it must name one check"
+    if entry.get("only", "held") not in ("held", "finalized"):
+        return 'only must be "held" or "finalized"'
     if "omits" in entry and "part" not in entry:
         return "omits needs a part"
     try:
@@ -107,7 +110,7 @@ def parse(text: str, tests: Mapping[str, Collection[str] | None]) -> list[Differ
                 raise ValueError(f"the entry {entry.get('check', '')!r} of {test} is malformed: {fault}")
             differences.append(Difference(test, tuple(entry["releases"]), entry.get("part", ""), entry["check"],
                                           shown(entry), entry.get("aborts", ""), entry.get("timing", False),
-                                          entry.get("omits", "")))
+                                          entry.get("omits", ""), entry.get("only", "")))
     return differences
 
 

@@ -56,9 +56,11 @@ def main() -> int:
     scripts = suite.released_scripts(release) or {}
     if name not in scripts:
         sys.exit(f"Release {release.version} has no test {name}. `tools/run_tests.py released --list` lists them.")
-    expected = [entry for entry in differences() if entry.test == name and release.version in entry.releases]
+    is_held = "CHRONOS_SERVER_CLUSTER_HOLD_LEVEL" in os.environ
+    expected = [entry for entry in differences() if entry.test == name and release.version in entry.releases
+                and entry.only in ("", "held" if is_held else "finalized")]
     root = tree.prepare(release.version, release.commit)
-    log = root / "build" / f"{name}{'.held' if 'CHRONOS_SERVER_CLUSTER_HOLD_LEVEL' in os.environ else ''}.log"
+    log = root / "build" / f"{name}{'.held' if is_held else ''}.log"
     print(f"The output of {scripts[name]} is in {log}", flush=True)
     code = run_script(root, root / scripts[name], log, {entry.part: entry.omits for entry in expected if entry.omits})
     output = log.read_text("utf-8", "replace")
