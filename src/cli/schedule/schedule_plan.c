@@ -221,6 +221,12 @@ static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *
     s->redefined = b.len > 0;
     if (s->redefined)
         s->changes = schedule_spec_changes(stored->spec, visible, p->arena);
+    if (s->pause == SCHEDULE_PAUSE_ON && schedule_own_pause(stored) == SCHEDULE_PAUSE_ON &&
+        stored->paused_until_ms != 0)
+        text_warn(
+            "%s has \"paused: true\", but its current pause ends at %s; to keep it paused, "
+            "run \"chronos schedule pause %s\"",
+            s->name, text_time_zoned(stored->paused_until_ms, (char[32]){0}), s->name);
     compare_pause(p, s, schedule_own_pause(stored), &b);
     r = compare_owner(p, s, stored, &b);
     if (b.len > 0) {

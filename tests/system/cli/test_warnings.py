@@ -46,6 +46,23 @@ def lacks(c: checks.Checks, name: str, text: str, *parts: str) -> None:
     c.check(name, not any(part in text for part in parts), text)
 
 
+def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
+    definition = "schedules:\n- {name: retired, cron: '@yearly', labels: {team: a}, paused: true, job: {noop: true}}\n"
+    w.warnings("schedule", "apply", "-f", "-", stdin=definition)
+    for pause in (("schedule", "pause", "retired"), ("schedule", "pause", "--label", "team=a"),
+                  ("queue", "pause", "mail"), ("queue", "pause", "mail", "--task", "send")):
+        w.cli(*pause, "--reason", "under repair")
+        has(c, f"{pause}: an end for an indefinite pause", w.warnings(*pause, "--until", "2h"),
+            "already paused until further notice", "under repair")
+        has(c, "an earlier end", w.warnings(*pause, "--until", "1h"), "already paused until 2")
+        lacks(c, "a later end", w.warnings(*pause, "--until", "3h"), "already paused")
+    for options in (), ("--check",):
+        has(c, "a file that pauses a schedule whose pause will end",
+            w.warnings("schedule", "apply", "-f", "-", *options, stdin=definition), "chronos schedule pause retired")
+    lacks(c, "the advised command", w.warnings("schedule", "pause", "retired"), "paused")
+    lacks(c, "the file afterwards", w.warnings("schedule", "apply", "-f", "-", stdin=definition), "paused")
+
+
 def test_retries(c: checks.Checks, w: Warnings) -> None:
     submit = ("job", "submit", "--wait", "--max-attempts", "3")
     has(c, "--max-attempts does not retry a failure", w.warnings(*submit, "--", "false"), "use --retry")
@@ -191,4 +208,5 @@ def test_settings(c: checks.Checks, w: Warnings) -> None:
 
 world = Warnings()
 checks.run(*checks.bind(world, test_retries, test_environment, test_time_zone, test_overlap, test_old_definitions,
-                        test_private_addresses, test_settings), on_failure=lambda: world.cluster.print_logs(3))
+                        test_shorter_pause, test_private_addresses, test_settings),
+           on_failure=lambda: world.cluster.print_logs(3))
