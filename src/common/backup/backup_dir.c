@@ -101,8 +101,10 @@ int backup_dir_check(const char *dir, const char *data_dir, struct errtext *rete
     struct stat st;
 
     if (!realpath(dir, path) || stat(path, &st) < 0) {
-        errtext_set(reterr, "%.256s: %s; create the directory or mount its file system", dir,
-                    strerror(errno));
+        errtext_set(reterr,
+                    "%.256s: %s; create the directory or mount its file system. The packaged "
+                    "service cannot see /home, /root, /tmp or /var/tmp",
+                    dir, strerror(errno));
         return ERR_CONFIG;
     }
     if (!S_ISDIR(st.st_mode)) {

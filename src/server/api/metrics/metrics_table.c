@@ -109,7 +109,8 @@ const struct metric metrics_table[] = {
      "Unhealthy schedules, which \"chronos check\" reports: those that are failing or late, have "
      "an alarm, have missed ticks, or have had no success for several ticks."},
     {"chronos_schedules_info", "schedule,queue", "gauge", METRIC_LEADER,
-     "Always 1. Join it to another series of a schedule to get the queue."},
+     "Always 1. Join it to another series of a schedule to get the queue. For a workflow, it is "
+     "the queue of the first step."},
     {"chronos_schedule_broken_since_timestamp_seconds", "schedule", "gauge", METRIC_LEADER,
      "Time since which the schedule has been failing. It is absent otherwise."},
     {"chronos_schedule_late", "schedule", "gauge", METRIC_LEADER,
