@@ -496,6 +496,24 @@ def test_restore(c: checks.Checks, w: World) -> None:
     w.expect(c, "one", since, ["MISSED"] * 10)
     w.minute(2)
 
+    # The host knows that these ticks did not run, although they were due before the restore.
+    w.expect(c, "one", since, ["MISSED"] * 10 + ["COMPLETED"])
+    since = w.now_ms()
+    w.worker.terminate()
+    w.worker.wait(30)
+    w.must("backup", "create", f"{backup}.later")
+    w.node.kill()
+    w.offset += 600
+    w.clock.set(w.offset)
+    shutil.rmtree(w.node.data_dir)
+    code, _, err = cli("restore", f"{backup}.later", "--data-dir", w.node.data_dir, "--node-id", "1",
+                       "--peer-address", w.node.peer_address, env=w.clock.environment)
+    c.require("the later backup is restored", code == 0, err)
+    w.start_worker()
+    w.node.start()
+    w.expect(c, "one", since, ["MISSED"] * 10)
+    w.minute(2)
+
 
 def test_paused_restore(c: checks.Checks, w: World) -> None:
     since = w.now_ms()
