@@ -91,6 +91,11 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
     return pages.exit_code;
 }
 
+/* Returns the only node whose drain can apply to @w. */
+static uint64_t node_of(const Chronos__V1__WorkerStatus *w) {
+    return w->home_node_id ? w->home_node_id : w->node_id;
+}
+
 bool drain_covers(const Chronos__V1__SetDrainRequest *req,
                   const Chronos__V1__GetClusterStatusResponse *s,
                   const Chronos__V1__WorkerStatus *w) {
@@ -100,7 +105,7 @@ bool drain_covers(const Chronos__V1__SetDrainRequest *req,
         return strcmp(w->id, req->worker_id) == 0;
     for (size_t i = 0; i < s->n_nodes; i++)
         is_applied = is_applied || (s->nodes[i]->id == req->node_id && s->nodes[i]->draining);
-    return w->node_id == req->node_id &&
+    return node_of(w) == req->node_id &&
            !(is_applied && (strcmp(w->state, "live") == 0 || strcmp(w->state, "held_off") == 0));
 }
 
@@ -132,7 +137,7 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
     for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
         if (d->has_started && !drain_covers(req, s, s->workers[i]))
             forget_worker(d, s->workers[i]->id);
-        else if (s->workers[i]->node_id == req->node_id && s->workers[i]->running > 0)
+        else if (node_of(s->workers[i]) == req->node_id && s->workers[i]->running > 0)
             r = look_at_worker(d, s->workers[i]->id);
     }
     return r;

@@ -264,6 +264,7 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     w->own_draining = rec.draining;
     w->own_drain_until_ms = rec.drain_until_ms;
     w->resumed_ms = rec.resumed_ms;
+    w->home_node_id = rec.home_node_id;
     r = workers_set_labels(w, value);
     if (r == 0)
         r = workers_set_work(w, rec.tasks, rec.queues, rec.poll_hash);

@@ -2,7 +2,8 @@
  *
  * Each stored field of level 7 is set in at least one record when the level's last entry is
  * applied. Two rules are absent, because no log entry can restore a state: RUN_ON_EACH includes the
- * workers that a restore awaits, and the ticks before a restore are recorded as UNRECORDED. */
+ * workers that a restore awaits, and the ticks before a restore are recorded as UNRECORDED or have
+ * TickRecord.confirmed. */
 #include "golden/level_7/level_7.h"
 
 #include "chronos/v1/access_service.pb-c.h"
@@ -86,6 +87,27 @@ static void write_limited_start(struct writer *w) {
     write_attempt(w, put_spec(w, "submit_limited", spec), "");
 }
 
+/* A worker keeps the drain of its host's node when it moves to another node. */
+static void write_drained_move(struct writer *w) {
+    Chronos__Internal__V1__RegisterWorkerItem item = registration("mover", FSM_LOCAL_WORD);
+
+    item.node_id = 3;
+    write_worker(w, item);
+    item = registration("unmarked", ""); /* as a node of release 0.5.0 registers a remote worker */
+    item.node_id = 3;
+    write_worker(w, item);
+    put_ok(w, "drain_other_node", cmd_drain(3, "", true, 3600000, w->now_ms));
+    item = registration("unmarked", FSM_REMOTE_WORD);
+    item.hello = 2;
+    write_worker(w, item);
+    assert_false(worker(w, "unmarked")->draining);
+    item = registration("mover", FSM_REMOTE_WORD);
+    item.hello = 2;
+    write_worker(w, item);
+    assert_true(worker(w, "mover")->draining);
+    assert_int_equal(worker(w, "mover")->home_node_id, 3);
+}
+
 void write_level_7(struct writer *w) {
     write_finalize(w);
     write_work_right(w);
@@ -95,4 +117,5 @@ void write_level_7(struct writer *w) {
     write_level_7_jobs(w);
     write_level_7_notifications(w);
     write_limited_start(w);
+    write_drained_move(w);
 }

@@ -85,6 +85,7 @@ static void check_worker(const struct fsm *f, struct slice id, const struct reco
     ASSERT(w->own_draining == rec->draining);
     ASSERT(w->own_drain_until_ms == rec->drain_until_ms);
     ASSERT(w->resumed_ms == rec->resumed_ms);
+    ASSERT(w->home_node_id == rec->home_node_id);
 }
 
 static void check_node_record(const struct fsm *f, uint64_t id, const struct record_node *rec) {

@@ -91,9 +91,14 @@ static struct jm_node *find_node(const struct job_model *m, uint64_t id) {
     return NULL;
 }
 
+const struct jm_node *job_model_host_node(const struct job_model *m, const struct jm_worker *w) {
+    return find_node(m, m->level >= 6 && strstr(w->abilities, "remote") ? w->host_node_id
+                                                                        : w->node_id);
+}
+
 bool job_model_drains(const struct job_model *m, const struct jm_worker *w, int64_t *ret_until_ms) {
-    const struct jm_node *n = find_node(m, w->node_id);
-    bool through_node = n && n->draining && !(m->level >= 6 && strstr(w->abilities, "remote"));
+    const struct jm_node *n = job_model_host_node(m, w);
+    bool through_node = n && n->draining;
 
     *ret_until_ms = w->draining ? w->drain_until_ms : 0;
     if (through_node)
@@ -406,6 +411,11 @@ bool job_model_config(struct job_model *m, uint64_t index, const uint64_t *ids, 
         }
         n->member = true;
     }
+    for (struct jm_worker *w = m->workers; w; w = w->next)
+        if (w->host_node_id != 0 && !find_node(m, w->host_node_id)->member) {
+            w->host_node_id = 0;
+            m->workers_changed_index = m->index;
+        }
     return end(m, o);
 }
 

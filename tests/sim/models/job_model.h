@@ -399,6 +399,7 @@ struct jm_worker {
     struct jm_worker *next;   /* by id */
     char id[FSM_WORKER_NAME_BYTES_MAX + 1];
     uint64_t incarnation, node_id, registered_index, hello, directory, start;
+    uint64_t host_node_id; /* the member on its host, as known before it last registered, or 0 */
     uint32_t slots, running;
     uint32_t unslotted;       /* the running jobs with by_host */
     uint64_t described_index; /* the last entry that set its capabilities */
@@ -613,6 +614,8 @@ const struct jm_output *job_model_output(const struct job_model *m, uint64_t ind
 const struct jm_worker *job_model_worker(const struct job_model *m, const char *id);
 /* By itself or through its node; *ret_until_ms 0 when not. */
 bool job_model_drains(const struct job_model *m, const struct jm_worker *w, int64_t *ret_until_ms);
+/* Returns the node whose drain applies to @w, or NULL. */
+const struct jm_node *job_model_host_node(const struct job_model *m, const struct jm_worker *w);
 uint64_t job_model_hash(const void *data, size_t len);
 uint64_t jm_text_hash(const char *s);
 /* Returns @items, or a larger copy with room for the element @count. */

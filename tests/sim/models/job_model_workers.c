@@ -354,6 +354,10 @@ struct jm_result jm_register(struct job_model *m,
     int code = !w && strchr(x->worker_id, '~') ? FSM_STALE : FSM_OK;
     const bool is_reinstalled = w && w->directory != x->directory;
     const struct jm_host *host = jm_host_find(m, x->worker_id);
+    const struct jm_node *home =
+        w && (strstr(w->abilities, "local") || strstr(w->abilities, "remote"))
+            ? job_model_host_node(m, w)
+            : NULL;
     bool again = false;
 
     if (x->worker_id[0] == '\0' || x->slots == 0 || x->slots > SLOTS_MAX)
@@ -387,6 +391,10 @@ struct jm_result jm_register(struct job_model *m,
         describe(m, w, x);
     w->incarnation = x->incarnation;
     w->node_id = x->node_id;
+    w->host_node_id =
+        m->level >= 7 && home && home->member && home->id != x->node_id && !is_reinstalled
+            ? home->id
+            : 0;
     w->slots = x->slots;
     w->lost = w->stopped = false;
     w->registered_index = m->index;

@@ -80,6 +80,30 @@ def test_only_node(c: checks.Checks) -> None:
     check_drain(c, w, own=["node1", "service"], far_node=[1])
 
 
+def test_stopped_node(c: checks.Checks) -> None:
+    """The drains of a node apply to its host's worker after that has moved, until the node is removed."""
+    w = Cluster(3, workers=False)
+    with open(f"{w.directory}/own.log", "ab") as log:  # The nodes share a host, so only this id belongs to node 1.
+        processes.start([BIN, "worker", "--node", w.nodes[0].address, "--id", "node1",
+                         "--data-dir", f"{w.directory}/own"], stdout=log, stderr=log)
+    checks.wait_for(lambda: status_of(w, "node1") == (1, "live"), 20)
+    w.must("cluster", "drain", "1", "--wait")
+    w.nodes[0].kill()
+    checks.wait_for(lambda: status_of(w, "node1")[0] > 1, 30)
+    c.equal("the moved worker is still drained", status_of(w, "node1")[1], "draining")
+
+    w.must("cluster", "undrain", "1")
+    job = run_until_gate(c, w, "node1")
+    code, out, err = w.cli("cluster", "drain", "1", "--timeout", "1s", "--wait", "-o", "json", seconds=60)
+    c.check("a later drain stops its job", code == 1 and f'"{job}"' in out, (code, out, err))
+    job = w.must("job", "submit", "--host", "node1", "--", "true").strip()
+    why = w.must("why", job)
+    c.check("the advice names the node of its host", '"chronos cluster undrain 1"' in why, why)
+    w.must("cluster", "remove", "1")
+    c.equal("the removal of the node ends the drain", w.cli("job", "wait", job, seconds=60)[0], 0)
+    w.stop()
+
+
 def test_unreported_run(c: checks.Checks) -> None:
     """A run that was assigned to a silent worker has no known start or duration."""
     w = Cluster(1, workers=False, flags=("--worker.lease", "3s", "--worker.heartbeat_interval", "300ms"))
@@ -103,4 +127,4 @@ if __name__ == "__main__":
     if not os.environ.get("CHRONOS_TEST_HOST"):  # this also grants the right to create the workers' namespaces
         os.environ["CHRONOS_TEST_HOST"] = "yes"
         checks.restart_in_namespaces("--uts")
-    checks.run(test_moves, test_only_node, test_unreported_run)
+    checks.run(test_moves, test_only_node, test_stopped_node, test_unreported_run)

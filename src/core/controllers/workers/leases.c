@@ -581,6 +581,7 @@ static bool leases_status(struct replica *r, struct arena *a,
         chronos__v1__worker_status__init(st);
         st->id = arena_strdup(a, w->id);
         st->node_id = w->node_id;
+        st->home_node_id = w->home_node_id;
         st->slots = w->slots;
         st->running = w->running;
         st->last_heartbeat_ms = age_ms(r, w->id);

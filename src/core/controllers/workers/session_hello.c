@@ -462,6 +462,7 @@ static void await_formation(struct worker_session *s, const Chronos__V1__WorkerH
 void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
     /* The oldest workers have no directory, and are recognized by their empty abilities. */
     const bool is_marked = s->is_uncertified && (h->abilities[0] || h->directory != 0);
+    const char *place = "";
 
     if (s->state != SESSION_NEW) {
         worker_session_end(s, CODE_FAILED_PRECONDITION,
@@ -491,8 +492,11 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
     s->draining = h->draining;
     s->level = h->level;
     s->is_remote = session_is_remote(s, h);
-    if (asprintf(&s->abilities, "%s%s%s%s%s", h->abilities,
-                 s->is_remote && h->abilities[0] ? " " : "", s->is_remote ? FSM_REMOTE_WORD : "",
+    if (s->is_remote)
+        place = h->abilities[0] ? " " FSM_REMOTE_WORD : FSM_REMOTE_WORD;
+    else if (s->node_host[0] && h->abilities[0])
+        place = " " FSM_LOCAL_WORD;
+    if (asprintf(&s->abilities, "%s%s%s%s", h->abilities, place,
                  is_marked && (h->abilities[0] || s->is_remote) ? " " : "",
                  is_marked ? FSM_UNCERTIFIED_WORD : "") < 0)
         s->abilities = NULL;

@@ -8,6 +8,7 @@
 #include "core/fsm/access/access_shared.h"
 #include "core/fsm/cluster/cluster_internal.h"
 #include "core/fsm/store.h"
+#include "core/fsm/workers/workers_shared.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -105,6 +106,8 @@ static int take_config(struct fsm *f, struct apply *a, struct slice bytes) {
             continue;
         n->removed = true;
         r = nodes_put(f, n);
+        if (r == 0)
+            r = workers_review_node(f, a, n);
     }
     if (r == 0 && now->caller && f->feature_level >= FSM_AUDIT_LEVEL) {
         a->caller = caller_of(now->caller);

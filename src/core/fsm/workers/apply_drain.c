@@ -9,7 +9,7 @@
 static int drain_node(struct fsm *f, struct apply *a, const struct item_drain *s, int64_t until_ms,
                       struct fsm_result *res) {
     struct fsm_node *n = nodes_find(f, s->node_id);
-    int r = 0;
+    int r;
 
     if (!n) {
         res->code = FSM_NOT_FOUND;
@@ -23,8 +23,7 @@ static int drain_node(struct fsm *f, struct apply *a, const struct item_drain *s
         return 0;
     n->draining = s->on;
     n->drain_until_ms = until_ms;
-    for (struct fsm_worker *w = f->workers_first; w && r == 0; w = w->next)
-        r = w->node_id == n->id ? workers_review_drain(f, a, w) : 0;
+    r = workers_review_node(f, a, n);
     return r < 0 ? r : nodes_put(f, n);
 }
 

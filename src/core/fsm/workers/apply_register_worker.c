@@ -16,6 +16,7 @@
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_internal.h"
+#include "base/words.h"
 
 #include <errno.h>
 
@@ -249,6 +250,29 @@ static int register_again(struct fsm *f, struct apply *a, struct fsm_worker *w,
     return workers_put_again(f, a, w);
 }
 
+/* Returns the id of the member that is known to run on the host of @w, or 0. After a restore, the
+ * same id can belong to another host. */
+static uint64_t known_home(const struct fsm *f, const struct fsm_worker *w) {
+    const struct fsm_node *n = workers_home_node(f, w);
+
+    if (f->feature_level < FSM_STOPS_LEVEL || !n || n->removed ||
+        w->registered_index < f->begun_index)
+        return 0;
+    return w->abilities && words_have(w->abilities, ' ', FSM_LOCAL_WORD, strlen(FSM_LOCAL_WORD))
+               ? n->id
+               : w->home_node_id;
+}
+
+/* Sets the node of @w. If @w has moved from the node @home_id to another host's, it remembers that.
+ */
+static void take_node(const struct fsm *f, struct fsm_worker *w, uint64_t node_id,
+                      uint64_t home_id) {
+    w->node_id = node_id;
+    w->home_node_id = 0;
+    if (home_id != node_id && !workers_home_node(f, w))
+        w->home_node_id = home_id;
+}
+
 static int register_item(struct fsm *f, struct apply *a, const struct item_register *s,
                          struct slice raw, const struct named *n, struct fsm_result *res) {
     struct fsm_worker *w = workers_find(f, s->worker_id);
@@ -257,6 +281,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
                                                               : HELLO_NEW;
     bool apart = leaves_some(w, s, n);
     const bool is_reinstalled = w && w->directory != s->directory;
+    const uint64_t home_id = w && !is_reinstalled ? known_home(f, w) : 0;
     int r = 0;
 
     if (order == HELLO_AGAIN)
@@ -294,7 +319,7 @@ static int register_item(struct fsm *f, struct apply *a, const struct item_regis
     if (r < 0)
         return r;
     w->incarnation = s->incarnation;
-    w->node_id = s->node_id;
+    take_node(f, w, s->node_id, home_id);
     w->slots = s->slots; /* may be fewer than are running: then it gets nothing until they end */
     w->lost = w->stopped = false;
     w->silent_since_ms = 0;

@@ -7,6 +7,8 @@
 
 /* The node adds this word to the abilities of a worker that runs on another host. */
 #define FSM_REMOTE_WORD "remote"
+/* It adds this one for a worker of its own host. Nodes before release 0.6.0 add neither. */
+#define FSM_LOCAL_WORD "local"
 
 struct fsm_worker {
     char *id;
@@ -26,7 +28,8 @@ struct fsm_worker {
     int64_t drain_until_ms;
     bool own_draining; /* the part of it that is the worker's own and stays when its node's ends */
     int64_t own_drain_until_ms;
-    int64_t resumed_ms; /* see WorkerRecord */
+    int64_t resumed_ms;    /* see WorkerRecord */
+    uint64_t home_node_id; /* see WorkerRecord */
     uint64_t registered_index;
     uint64_t hello;            /* the newest of this incarnation; 0: it does not count them */
     uint64_t directory;        /* of its process; 0: it did not tell */

@@ -208,6 +208,7 @@ int workers_put(struct fsm *f, struct apply *a, const struct fsm_worker *w, stru
     rec.draining = w->own_draining;
     rec.drain_until_ms = w->own_drain_until_ms;
     rec.resumed_ms = w->resumed_ms;
+    rec.home_node_id = w->home_node_id;
     rec.hello = w->hello;
     rec.directory = w->directory;
     rec.start = w->start;
@@ -348,7 +349,7 @@ const struct fsm_node *workers_home_node(const struct fsm *f, const struct fsm_w
     const bool is_remote = f->feature_level >= FSM_REMOTE_LEVEL && w->abilities &&
                            words_have(w->abilities, ' ', FSM_REMOTE_WORD, strlen(FSM_REMOTE_WORD));
 
-    return is_remote ? NULL : nodes_find(f, w->node_id);
+    return nodes_find(f, is_remote ? w->home_node_id : w->node_id);
 }
 
 void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w) {
@@ -376,4 +377,20 @@ int workers_review_drain(struct fsm *f, struct apply *a, struct fsm_worker *w) {
     workers_refresh_drain(f, w);
     f->output.workers_changed = true;
     return was_draining && !w->draining ? workers_note_resume(f, a, w) : 0;
+}
+
+int workers_review_node(struct fsm *f, struct apply *a, const struct fsm_node *n) {
+    int r = 0;
+
+    for (struct fsm_worker *w = f->workers_first; w && r == 0; w = w->next) {
+        const bool has_left = w->home_node_id == n->id;
+
+        if (has_left && n->removed) {
+            w->home_node_id = 0;
+            r = workers_put_again(f, a, w);
+        }
+        if (r == 0 && (has_left || w->node_id == n->id))
+            r = workers_review_drain(f, a, w);
+    }
+    return r;
 }

@@ -22,6 +22,8 @@ void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w);
 /* Does the same, and notes the end of a drain. @w must have a record. Returns 0 or a negative
  * error. */
 int workers_review_drain(struct fsm *f, struct apply *a, struct fsm_worker *w) _must_check_;
+/* Does the same for the workers of @n, whose drain or membership has changed. */
+int workers_review_node(struct fsm *f, struct apply *a, const struct fsm_node *n) _must_check_;
 /* Stores that a stop of the crontab entries of @w ends now. Returns 0 or a negative error. */
 int workers_note_resume(struct fsm *f, struct apply *a, struct fsm_worker *w) _must_check_;
 /* Rewrites the record of @w from its current state in memory. */

@@ -285,7 +285,8 @@ void explain_drain(struct explanation *x, Chronos__V1__Situation situation, cons
     explain_state(x, situation, "%s because worker %s is drained", what, w->id);
     explain_detail(x, "To end the drain, run \"chronos %s\"",
                    w->own_draining ? explain_text(x, "worker undrain %s", w->id)
-                                   : explain_text(x, "cluster undrain %" PRIu64, w->node_id));
+                                   : explain_text(x, "cluster undrain %" PRIu64,
+                                                  w->home_node_id ? w->home_node_id : w->node_id));
 }
 
 static bool state_no_match(const struct waiting *w) {
