@@ -15,8 +15,8 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-portable
 [[ $(id -u) -eq 0 ]] || { echo "tools/portable.sh: only root can create a root file system" >&2; exit 2; }
 mkdir -p "$cache"
 # These tests run on an emulated machine with a real kernel. qemu-user 7.2 rejects PR_SET_CHILD_SUBREAPER, turns
-# clone(CLONE_VM | CLONE_VFORK) into fork(), and reports no memory use in /proc/self/stat.
-NEED_KERNEL=(os_small spawn worker_{jobs,keepers,limits,node,reconnect,users})
+# clone(CLONE_VM | CLONE_VFORK) into fork(), reports no memory use in /proc/self/stat, and aborts at a stack overflow.
+NEED_KERNEL=(crash os_small spawn worker_{jobs,keepers,limits,node,reconnect,users})
 
 # Runs a command in the directory /src of the root file system $1. The mounts and any remaining
 # processes disappear when the command exits.
