@@ -5,7 +5,7 @@ MUTANTS = [
      "res->code = r == STORE_NOT_FOUND ? FSM_NOT_FOUND : FSM_TERMINAL;",
      "res->code = FSM_NOT_FOUND;"),
     ("answer-node-drain-not-told", "src/core/fsm/workers/apply_drain.c",
-     "w->node_id == n->id ? workers_review_drain(f, a, w) : 0;", "((void) a, 0);"),
+     "workers_review_node(f, a, n);", "((void) a, 0);"),
     ("answer-events-lose-one", "src/core/node/events.c",
      "for (size_t i = 0; i < out->events_count; i++) {",
      "for (size_t i = 0; i < out->events_count - (out->events_count > 3); i++) {"),

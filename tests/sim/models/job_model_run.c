@@ -536,6 +536,7 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
                                bool from_host) {
     struct jm_job *j = u64map_get(&m->jobs, x->job_seq);
     bool is_known = m->level >= FSM_TASKS_LEVEL || x->outcome != OUTCOME(SNOOZED);
+    const Chronos__Internal__V1__UpdateJobStatus *sent = x;
     Chronos__Internal__V1__UpdateJobStatus stopped;
     int to, reason = 0;
 
@@ -557,7 +558,7 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
     }
     to = is_known ? report_leads_to(m, j, x, &reason) : 0;
     if (to == 0)
-        return note_report(m, x, FSM_REFUSED);
+        return note_report(m, sent, FSM_REFUSED);
     if (is_counted(m, j, x))
         count_interruption(m, j);
     if (to == JM_STATE(COMPLETED))
@@ -575,7 +576,7 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
         to = JM_STATE(PENDING);
     else if (to == JM_STATE(FAILED) && jm_again(m, j, reason, x)) {
         jm_move(m, j, JM_STATE(PENDING), false);
-        return note_report(m, x, FSM_OK);
+        return note_report(m, sent, FSM_OK);
     }
     if (to == JM_STATE(PENDING)) {
         j->released++;
@@ -601,7 +602,7 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
                    (reason == REASON_IS(WORKER_LOST) || reason == REASON_IS(INTERRUPTED));
     }
     jm_move(m, j, to, false);
-    return note_report(m, x, FSM_OK);
+    return note_report(m, sent, FSM_OK);
 }
 
 struct jm_result jm_update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x) {
