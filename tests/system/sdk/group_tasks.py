@@ -74,7 +74,7 @@ async def lead(library):
         work.update(busy=asyncio.create_task(spin()), joint=asyncio.create_task(spin()), joined=asyncio.Event(),
                     unawaited=asyncio.create_task(spin()))
     work.update({name: asyncio.Future() for name in ("idle", "bound", "failed", "raced", "lent")})
-    work["ended"] = asyncio.Event()
+    work.update(ended=asyncio.Event())
     work["raced"].add_done_callback(lambda _: None)
     cancel_bound = work["bound"].cancel
     try:

@@ -158,7 +158,7 @@ class Run:
         self.jobs.append(job)
         # "Subprocesses": a stop kills the programs that have started in the attempt's context until then.
         if "connect" in job.steps and ending in oracle.TIMED:
-            self.op_pause()
+            return self.op_pause()  # As after the operation "pause", the oracle reports a job that never finishes.
 
     def _has_settled(self):
         waiting = {entry.job for entry in self.ledger() if entry.word == "waiting"}

@@ -49,7 +49,8 @@ function Nodes({ s, reload }: { s: ClusterStatus; reload: () => void }) {
         String(n.id),
         String(n.id),
         <State state={nodeState(n)} />,
-        [...new Set(s.workers.filter((w) => (w.home_node_id || w.node_id) === n.id && w.host).map((w) => w.host))].join(', ') || '-',
+        [...new Set(s.workers.filter((w) => (w.home_node_id || w.node_id) === n.id && w.host).map((w) => w.host))].join(', ') ||
+          '-',
         n.membership,
         n.client_address || '-',
         n.applied_index,
