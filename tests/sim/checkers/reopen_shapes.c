@@ -461,7 +461,7 @@ SAME_NAME(worker_next, struct fsm_worker, next, id)
 SHAPE(worker_shape,
     TEXT(id), SAME(id_hash), SAME(incarnation), SAME(node_id), SAME(slots), SAME(running),
     SAME(unslotted), SAME(ephemeral), SAME(max_jobs), SAME(jobs_taken),
-    SAME(lost), SAME(draining), SAME(drain_until_ms), SAME(own_draining), SAME(own_drain_until_ms),
+    SAME(lost), SAME(draining), SAME(own_draining), SAME(drain_until_ms), SAME(own_drain_until_ms),
     SAME(resumed_ms),
     SAME(home_node_id),
     SAME(registered_index), SAME(hello), SAME(directory), SAME(start), SAME(tells_gone),

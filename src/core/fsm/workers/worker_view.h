@@ -25,8 +25,8 @@ struct fsm_worker {
     /* By an operator, itself or through its node: gets no new work. With both the earlier time.
      * What is running then is to be released; 0 when not draining. */
     bool draining;
-    int64_t drain_until_ms;
     bool own_draining; /* the part of it that is the worker's own and stays when its node's ends */
+    int64_t drain_until_ms;
     int64_t own_drain_until_ms;
     int64_t resumed_ms;    /* see WorkerRecord */
     uint64_t home_node_id; /* see WorkerRecord */
