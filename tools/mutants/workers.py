@@ -115,4 +115,6 @@ MUTANTS = [
      {"says": "test_failover_during_hello", "by": ["test_node_hosts"]}),
     ("demand-ignores-running-jobs-of-a-key", "src/core/fsm/queues/demand.c",
      "max_running_per_key : 0, l->running)", "max_running_per_key : 0, 0)", {"says": "the demand of queue"}),
+    ("worker-forgets-the-node-of-its-host", "src/core/fsm/workers/apply_register_worker.c",
+     "w->home_node_id = home_id;", "w->home_node_id = 0;", {"says": "is not as it must be"}),
 ]

@@ -547,6 +547,7 @@ static void compare_workers(struct world *w, struct sim_node *n) {
             k->draining != job_model_drains(m, x, &until_ms) || k->drain_until_ms != until_ms ||
             k->own_draining != x->draining || k->own_drain_until_ms != x->drain_until_ms ||
             k->tells_gone != x->tells_gone || k->apart != x->old_process ||
+            k->home_node_id != (strstr(x->abilities, "remote") ? x->host_node_id : 0) ||
             k->stopped != x->stopped || k->unslotted != x->unslotted ||
             k->ephemeral != x->ephemeral || k->max_jobs - k->jobs_taken != x->jobs_left) {
             sim_fail(w, "node %u at %llu: worker %s is not as it must be (runs %u on %u slots)",
