@@ -157,7 +157,8 @@ def test_service_status(c, w):
             return status
         w.cluster.start_worker("told", prefix=["env", f"NOTIFY_SOCKET={w.dir}/notify"])
         c.check("systemd learns of the connection", wait_for("told is connected to"))
-        w.cluster.stop()
+        for node in w.cluster.nodes:
+            node.kill()
         c.check("and of its loss", wait_for("told is not connected"))
 
 
