@@ -322,15 +322,3 @@ bool cli_confirm(const char *command, const char *flag) {
     cli_error("%s: nothing was changed", command);
     return false;
 }
-
-void cli_warn_of_shorter_pause(const char *name, int64_t until_ms, int64_t was_until_ms,
-                               const char *reason) {
-    char was[32], now[32];
-
-    if (until_ms != 0 && (was_until_ms == 0 || was_until_ms > until_ms))
-        text_warn(
-            "%s was already paused until %s, and now resumes at %s; pause it again to keep "
-            "the longer pause%s%s",
-            name, was_until_ms ? text_time_zoned(was_until_ms, was) : "further notice",
-            text_time_zoned(until_ms, now), reason[0] ? ", whose reason was: " : "", reason);
-}

@@ -150,10 +150,6 @@ int text_parse_time(const char *s, int64_t now_ms, bool ahead, int64_t *ret_ms,
 /* What option @name was given, a time: see text_parse_time. 0, or the exit code after printing why.
  */
 int cli_time(const char *name, const char *text, bool ahead, int64_t *ret_ms) _must_check_;
-/* Warns if the new end @until_ms has shortened the pause of @name, which had the end @was_until_ms
- * and @reason. An end of 0 means none. */
-void cli_warn_of_shorter_pause(const char *name, int64_t until_ms, int64_t was_until_ms,
-                               const char *reason);
 
 /* Now, in milliseconds since 1970 UTC. */
 int64_t cli_now_ms(void);

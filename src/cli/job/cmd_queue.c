@@ -282,38 +282,19 @@ struct pause_values {
     const char *until, *reason, *task;
 };
 
-/* Warns if @until_ms has shortened the pause that the queue @old or its @task had. */
-static void warn_of_shorter_pause(const Chronos__V1__Queue *old, const char *task,
-                                  int64_t until_ms) {
-    if (!task && old->paused)
-        cli_warn_of_shorter_pause(old->name, until_ms, old->paused_until_ms, old->pause_reason);
-    for (size_t i = 0; task && i < old->n_tasks; i++)
-        if (old->tasks[i]->paused && strcmp(old->tasks[i]->task, task) == 0)
-            cli_warn_of_shorter_pause(task, until_ms, old->tasks[i]->paused_until_ms,
-                                      old->tasks[i]->pause_reason);
-}
-
-/* Sends @req for each of @names, which it stores in the request's field *name. @until_ms is the end
- * of a timed pause, or 0. Returns the exit code of the first failure, or 0. */
+/* Sends @req for each of @names, which it stores in the request's field *name. Returns the exit
+ * code of the first failure, or 0. */
 static int change_each(const struct pause_values *v, const ProtobufCMessage *req, char **name,
-                       char **names, size_t count, int64_t until_ms) {
+                       char **names, size_t count) {
     _cleanup_(client_freep) struct client *c = NULL;
     int worst = cli_connect(&v->common, &c);
     bool has_changed = false;
 
     for (size_t i = 0; c && i < count; i++) {
-        Chronos__V1__GetQueueRequest get = CHRONOS__V1__GET_QUEUE_REQUEST__INIT;
-        _cleanup_(cli_reply_freep) Chronos__V1__GetQueueResponse *old = NULL;
-        struct client_error e;
-        bool has_old;
         int r;
 
-        get.name = *name = names[i];
-        get.period = CHRONOS__V1__ACTIVITY_PERIOD__ACTIVITY_PERIOD_HOUR; /* lists the tasks */
-        has_old = until_ms != 0 && cli_try(c, &get.base, &old, &e) == 0 && old->queue;
+        *name = names[i];
         r = change(c, names[i], req, v->common.output);
-        if (r == 0 && has_old)
-            warn_of_shorter_pause(old->queue, v->task, until_ms);
         worst = worst == EXIT_CODE_OK ? r : worst;
         has_changed = has_changed || r == 0;
     }
@@ -333,8 +314,8 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     task.task = (char *) (uintptr_t) v->task;
     task.until_ms = req.until_ms;
     if (r == 0 && v->task)
-        return change_each(v, &task.base, &task.name, rest, rest_count, req.until_ms);
-    return r == 0 ? change_each(v, &req.base, &req.name, rest, rest_count, req.until_ms) : r;
+        return change_each(v, &task.base, &task.name, rest, rest_count);
+    return r == 0 ? change_each(v, &req.base, &req.name, rest, rest_count) : r;
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
@@ -343,8 +324,8 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
     Chronos__V1__ResumeTaskRequest task = CHRONOS__V1__RESUME_TASK_REQUEST__INIT;
 
     task.task = (char *) (uintptr_t) v->task;
-    return v->task ? change_each(v, &task.base, &task.name, rest, rest_count, 0)
-                   : change_each(v, &req.base, &req.name, rest, rest_count, 0);
+    return v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
+                   : change_each(v, &req.base, &req.name, rest, rest_count);
 }
 
 static const char *const selectors[] = {"task", NULL};

@@ -76,7 +76,6 @@ struct pausing {
     size_t count;
     int worst;
     int64_t confirm_end_ms;
-    int64_t until_ms; /* the end of a timed pause, or 0 */
 };
 
 /* @request has its name set already; @name "" = all. */
@@ -88,6 +87,8 @@ static int send_pause(struct client *c, const char *name, const char *done,
 
     if (r != 0)
         return r;
+    for (size_t i = 0; i < res->n_warnings; i++)
+        text_warn("%s", res->warnings[i]);
     if (output == CLI_JSON)
         return cli_print_message(&res->base);
     printf("%s %s%s", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
@@ -140,18 +141,10 @@ static void await_hosts(struct pausing *p, char **names, size_t count) {
 }
 
 static void pause_named(struct pausing *p, const char *name) {
-    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *old = NULL;
-    struct client_error e;
-    const bool was_paused = p->until_ms != 0 && name[0] &&
-                            schedule_try_get(p->client, name, &old, &e) == 0 &&
-                            schedule_own_pause(old->schedule) == SCHEDULE_PAUSE_ON;
     int r;
 
     *p->name = (char *) (uintptr_t) name;
     r = send_pause(p->client, name, p->done, p->request, p->v->common.output);
-    if (r == 0 && was_paused)
-        cli_warn_of_shorter_pause(name, p->until_ms, old->schedule->paused_until_ms,
-                                  old->schedule->pause_reason);
     p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
     p->count++;
 }
@@ -201,7 +194,6 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
 
     if (v->all && v->drop_buffered)
         return cli_usage("--drop-buffered cannot be combined with --all");
-    p.until_ms = req.until_ms;
     req.drop_buffered = v->drop_buffered;
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
     return r == 0 ? pause_each(&p, rest, rest_count) : r;

@@ -50,12 +50,19 @@ def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
     definition = "schedules:\n- {name: retired, cron: '@yearly', labels: {team: a}, paused: true, job: {noop: true}}\n"
     w.warnings("schedule", "apply", "-f", "-", stdin=definition)
     for pause in (("schedule", "pause", "retired"), ("schedule", "pause", "--label", "team=a"),
+                  ("schedule", "pause", "--all"),
                   ("queue", "pause", "mail"), ("queue", "pause", "mail", "--task", "send")):
         w.cli(*pause, "--reason", "under repair")
         has(c, f"{pause}: an end for an indefinite pause", w.warnings(*pause, "--until", "2h"),
             "already paused until further notice", "under repair")
         has(c, "an earlier end", w.warnings(*pause, "--until", "1h"), "already paused until 2")
         lacks(c, "a later end", w.warnings(*pause, "--until", "3h"), "already paused")
+    w.cli("schedule", "resume", "--all")
+    for wider, option in ("schedule", ("--all",)), ("cluster", ()):
+        w.cli(wider, "pause", *option)
+        lacks(c, f"{wider} pause: a later end", w.warnings("schedule", "pause", "retired", "--until", "4h"), "already")
+        has(c, "an earlier end", w.warnings("schedule", "pause", "retired", "--until", "1h"), "already paused until 2")
+        w.cli(wider, "resume", *option)
     for options in (), ("--check",):
         has(c, "a file that pauses a schedule whose pause will end",
             w.warnings("schedule", "apply", "-f", "-", *options, stdin=definition), "chronos schedule pause retired")

@@ -104,7 +104,10 @@ export function QueueButtons({ queue, edit, reload }: { queue: Queue; edit: () =
   const { name, paused, pending } = queue;
   const pause = async (): Promise<void> => {
     const text = 'Its jobs do not start during the pause. Running jobs continue, and new jobs are still accepted.';
-    await askToPause({ title: `Pause queue ${name}?`, text, label: 'Pause' }, (how) => call('PauseQueue', { name, ...how }));
+    await askToPause({ title: `Pause queue ${name}?`, text, label: 'Pause' }, async (how) => {
+      const { warnings } = await call('PauseQueue', { name, ...how });
+      if (warnings.length > 0) tell(`Queue ${name} is paused.${warningsText(warnings)}`, { isError: true });
+    });
     reload();
   };
   const resume = async (): Promise<void> => {

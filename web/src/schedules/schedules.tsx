@@ -129,7 +129,10 @@ const bulkActions: BulkAction<Schedule>[] = [
     isPause: true,
     applies: (s) => !s.paused && !s.finished && mayControl(s.spec),
     batch: 1,
-    run: ([name], _, how) => call('PauseSchedule', { name, ...how }).then(() => []),
+    run: async ([name], warnings, how) => {
+      for (const warning of (await call('PauseSchedule', { name, ...how })).warnings) warnings.add(warning);
+      return [];
+    },
   },
   {
     verb: 'Resume',

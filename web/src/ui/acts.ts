@@ -77,8 +77,12 @@ export async function pause(name: string, after: () => void): Promise<void> {
     text: 'Its ticks are skipped during the pause. Active runs continue.',
     label: 'Pause',
   };
-  if (!(await askToPause(question, (how) => call('PauseSchedule', { name, ...how })))) return;
-  tell(`${name} is paused. Its ticks will be skipped.`, { undo: () => void resume(name, after).catch(tellError) });
+  let warnings: string[] = [];
+  if (!(await askToPause(question, async (how) => ({ warnings } = await call('PauseSchedule', { name, ...how }))))) return;
+  tell(
+    `${name} is paused. Its ticks will be skipped.${warningsText(warnings)}`,
+    warnings.length > 0 ? { isError: true } : { undo: () => void resume(name, after).catch(tellError) },
+  );
   after();
 }
 

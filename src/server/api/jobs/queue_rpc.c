@@ -7,6 +7,7 @@
 #include "server/api/access/access.h"
 #include "server/api/jobs/queue_activity.h"
 #include "server/api/notify/notify_rule.h"
+#include "server/api/pause_warning.h"
 
 #include "chronos/generated/queue_api_copies.h"
 
@@ -107,6 +108,7 @@ static int add_activity(struct api *a, Chronos__V1__ActivityPeriod period,
 struct target {
     char queue[FSM_QUEUE_BYTES_MAX + 1];
     char task[FSM_TALLY_TASK_BYTES_MAX + 1]; /* "" for the queue itself */
+    struct errtext shortened;                /* a warning, or "" */
 };
 
 /* Returns a sentence if a name in @t may be misspelled, and NULL otherwise. */
@@ -123,11 +125,11 @@ static const char *task_warning(struct api *a, const struct target *t, bool has_
 }
 
 static void on_changed(struct api_call *call, const struct replica_proposed *res) {
-    const struct target *t = call->data;
+    struct target *t = call->data;
     const struct fsm_result *result = api_accepted(call, res);
     Chronos__V1__SetQueueResponse resp = CHRONOS__V1__SET_QUEUE_RESPONSE__INIT;
     struct view v;
-    char *warning;
+    char *warning, *warnings[2];
     int r;
 
     if (!result)
@@ -142,8 +144,11 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
     warning = (char *) (uintptr_t) (t->task[0] ? task_warning(call->api, t,
                                                               result->changed) /* only read */
                                                : cron_rpc_queue_warning(call->api, t->queue));
-    resp.warnings = &warning;
-    resp.n_warnings = warning != NULL;
+    resp.warnings = warnings;
+    if (warning)
+        warnings[resp.n_warnings++] = warning;
+    if (t->shortened.s[0])
+        warnings[resp.n_warnings++] = t->shortened.s;
     resp.queue = &v.queue;
     resp.index = res->index;
     api_answer(call, &resp.base);
@@ -162,6 +167,22 @@ static bool reject_dot_name(struct api_call *call, const char *name) {
     return true;
 }
 
+/* Sets t->shortened if @until_ms precedes the end of the current pause of @t. */
+static void note_shortened(struct api *a, struct target *t, int64_t until_ms) {
+    struct fsm *f = replica_fsm(a->replica);
+    const struct fsm_queue *q = fsm_queue_find(f, t->queue);
+    const struct fsm_backlog *b =
+        q && t->task[0] ? bytesmap_get(&q->tasks, slice_of_text(t->task)) : NULL;
+    Chronos__Internal__V1__QueueRecord *rec;
+
+    if (b && b->paused)
+        pause_warning(t->task, until_ms, b->paused_until_ms, b->pause_reason, &t->shortened);
+    else if (q && !t->task[0] && fsm_queue_paused(q, replica_wall(a->replica).ms))
+        pause_warning(t->queue, until_ms, q->limits.paused_until_ms,
+                      fsm_read_queue(f, t->queue, &a->scratch, &rec) == 0 ? rec->pause_reason : "",
+                      &t->shortened);
+}
+
 static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_QUEUE, set_queue, body);
     struct target *t;
@@ -172,9 +193,9 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
                  "until_ms: must be in the future, or 0 to pause until resumed");
         return;
     }
-    if (reject_dot_name(call, body->name))
+    if (reject_dot_name(call, body->name) || (body->paused_until_ms != 0 && api_look_again(call)))
         return;
-    call->data = t = malloc(sizeof(*t));
+    call->data = t = calloc(1, sizeof(*t));
     call->data_free = free;
     if (!t) {
         api_fail_memory(call);
@@ -182,6 +203,7 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
     }
     (void) snprintf(t->queue, sizeof(t->queue), "%s", body->name);
     (void) snprintf(t->task, sizeof(t->task), "%s", body->task);
+    note_shortened(call->api, t, body->paused_until_ms);
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_changed);
 }

@@ -3,7 +3,9 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/codec/wire.h"
+#include "server/api/pause_warning.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #define FIELD_NAME 1 /* of PauseScheduleRequest and ResumeScheduleRequest */
@@ -48,9 +50,13 @@ void handle_delete_schedule(struct api_call *call, void *request) {
 static void on_paused(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__PauseScheduleResponse resp = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
     const struct fsm_result *result = schedule_rpc_result(call, res, "name");
+    struct errtext *shortened = call->data;
+    char *warning = shortened && shortened->s[0] ? shortened->s : NULL;
 
     if (!result)
         return;
+    resp.warnings = &warning;
+    resp.n_warnings = warning != NULL;
     resp.index = res->index;
     resp.changed = result->changed;
     resp.dropped_ticks = (uint32_t) result->ordinals;
@@ -83,6 +89,27 @@ static int check_target(struct api_call *call, const char *name) {
     return 0;
 }
 
+/* Stores in call->data the warning for a pause that @req shortens. Returns false if the call has
+ * failed or will be restarted. */
+static bool note_shortened(struct api_call *call, const Chronos__V1__PauseScheduleRequest *req) {
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s = NULL;
+    struct fsm_schedules_pause all;
+
+    if (api_look_again(call) || (req->name[0] && schedule_rpc_find(call, req->name, &s, &rec) != 0))
+        return false;
+    call->data = calloc(1, sizeof(struct errtext));
+    call->data_free = free;
+    if (!call->data)
+        return api_fail_memory(call);
+    fsm_schedules_pause(replica_fsm(call->api->replica), &all);
+    if (s && s->paused)
+        pause_warning(req->name, req->until_ms, s->paused_until_ms, rec->pause_reason, call->data);
+    else if (!s && all.paused)
+        pause_warning("every schedule", req->until_ms, all.until_ms, all.reason, call->data);
+    return true;
+}
+
 void handle_pause_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PauseScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
@@ -98,6 +125,8 @@ void handle_pause_schedule(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT, "drop_buffered: requires the name of a schedule");
         return;
     }
+    if (req->until_ms != 0 && !note_shortened(call, req))
+        return;
     body.name = req->name;
     body.on = true;
     body.drop_buffered = req->drop_buffered;
