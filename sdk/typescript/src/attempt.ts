@@ -136,7 +136,7 @@ export class Attempt {
   isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
-  /** If the handler has been abandoned, this function ends its subprocesses and threads. */
+  /** If it is defined, this function ends the subprocesses and threads that the abandoned handler starts. */
   private endLate: (() => void) | undefined;
   /** It is fulfilled when an asynchronous handler has ended. */
   private settled: Promise<void> | undefined;
@@ -272,11 +272,13 @@ export class Attempt {
     this.abort(new Stopped(cause));
   }
 
-  /** Stops waiting for a handler that was asked to stop, and ends its programs. */
-  abandon(cause: StopCause, endLeftovers: () => void): void {
+  /** Stops waiting for a handler that was asked to stop, and ends its programs. `endsLate` includes those that it starts later. */
+  abandon(cause: StopCause, endLeftovers: () => void, endsLate: boolean): void {
     this.stop(cause);
-    this.endLate = endLeftovers;
-    if (this.settled) markAbandoned(this.settled);
+    if (endsLate) {
+      this.endLate = endLeftovers;
+      if (this.settled) markAbandoned(this.settled);
+    }
     endLeftovers();
     this.reject?.(this.signal.reason);
   }

@@ -66,7 +66,8 @@ export class LocalRunner implements Runner {
     const attempt = this.running.get(serial);
     if (!attempt) return;
     this.running.delete(serial);
-    attempt.abandon(cause, this.endLeftovers.bind(this, attempt));
+    // An abandoned handler can still start a shared helper, or run another job's function from a queue.
+    attempt.abandon(cause, this.endLeftovers.bind(this, attempt), this.killLeftovers === true);
     if (this.killLeftovers !== false) warnOfStrays(attempt);
   }
 

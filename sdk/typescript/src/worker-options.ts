@@ -43,7 +43,7 @@ export interface WorkerOptions {
   /**
    * Without `isolate`, the worker kills the subprocesses and threads of a handler that it stops, except those that it
    * recognizes as shared helpers. If this is true, it makes no such exception, and also kills those of a handler that
-   * throws. If it is false, it kills none.
+   * throws and those that an abandoned handler starts later. If it is false, it kills none.
    */
   killLeftovers?: boolean | undefined;
   /**

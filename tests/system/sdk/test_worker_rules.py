@@ -27,12 +27,12 @@ WAIT_S = 25
 class Worker:
     """A worker with a queue and a directory of its own. `kind` is "python", "typescript" or "isolated"."""
 
-    def __init__(self, kind, *arguments, drain_s=3600, **variables):
+    def __init__(self, kind, *arguments, drain_s=3600, options=None, **variables):
         self.directory = pathlib.Path(temporary_directory())
         self.queue = self.directory.name
         (self.directory / "ledger").touch()
         options = {"queues": [self.queue], "drainTimeoutMs": 1000 * drain_s, "isolate": kind == "isolated",
-                   "concurrency": 1}
+                   "concurrency": 1, **(options or {})}
         command = ([sys.executable, "-B", "-m", "chronos_tasks", "rules_tasks", "-p", "1", "-q", self.queue,
                     "--drain-timeout", str(drain_s), *arguments] if kind == "python" else
                    ["node", HERE / "typescript/rules.mjs", node_sdk.SDK / "dist/index.mjs", json.dumps(options)])
@@ -140,7 +140,7 @@ def test_slow_on_success(c):
 
 def test_late_program(c):
     for kind in ("python", "typescript"):
-        worker = Worker(kind)
+        worker = Worker(kind, options={"killLeftovers": True})
         others = [worker.started("hold")] if kind == "python" else []  # It keeps the process and its threads alive.
         job = worker.started("start_late", kill_grace=600 if others else 0.1)
         job.cancel()

@@ -6,6 +6,7 @@ handlers write a ledger, which workers_oracle.py judges. A slow machine can brea
 seconds, and a process above max_memory has EXIT_WAIT_S to exit. The operations are:
 
     worker KIND [memory] [jobs]     KIND is "processes", "loop" or "uvloop"; the words set max_memory and max_jobs
+    worker KIND kills               sets killLeftovers in TypeScript
     job RETRIES POLICY STEP,... ENDING [recovers] [once]    submits a job that overlaps others; "once" is max_attempts=1
     pause                           waits until the last job has finished, or the worker takes no more jobs
     settle                          ends the step "gate" unless a job has the step "open", and waits for all jobs
@@ -48,12 +49,14 @@ ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve
 THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group", "directgroup"), ("strictpool",), ("flight",), ("task",),
           ("background", "daemon"))
 # Only TypeScript runs the jobs with these steps. The first two start a program in a callback of a shared connection,
-# and the last starts one in an abandoned handler.
-TYPESCRIPT_STEPS = {"callback", "brief", "overrun"}
+# and the others start one in an abandoned handler.
+TYPESCRIPT_STEPS = {"callback", "brief", "overrun", "drain"}
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; job 1 any callback deaf recovers",
          "worker loop; job 1 any brief hang recovers",
          "worker loop; job 0 any connect hang; job 0 any listen return; job 1 any overrun deaf recovers",
+         "worker loop kills; job 1 any overrun deaf recovers",
+         "worker loop; job 0 any drain deaf; job 0 any callback,nap3 return",
          "worker loop memory jobs; job 2 any sharedpool,helper,grow,nap1 crash recovers; settle; "
          "job 1 any shell,grow hang-return recovers; job 2 any session,nap1 return",
          "worker loop; job 2 any pool,loop gather recovers; job 1 listed pool,nap3 final recovers; "
@@ -79,7 +82,7 @@ def generate_waves(rng):
 
 def generate_callbacks(rng: random.Random) -> list[str]:
     """Returns jobs that use the callbacks of a connection, which a job or the application opens."""
-    opener = rng.choice(("connect deaf", "connect deaf", "connect hang", "connect return", "connect,nap8 return",
+    opener = rng.choice(("connect deaf", "drain deaf", "connect hang", "connect return", "connect,nap8 return",
                          "nap0 return"))
     users = ("callback,nap3 return", "brief hang", rng.choice(("callback deaf", "callback hang", "brief hang-raise")))
     chosen = [*rng.sample(users, 2), "listen return", *["overrun deaf"] * (rng.random() < 0.5)]
@@ -122,7 +125,7 @@ class Run:
         self.is_typescript = sdk == "typescript"
         self.config = {"kind": kind, "queue": f"q{number}", "timeout_ms": TIMEOUT_MS, "released": bool(RELEASE),
                        "memory": MEMORY_MIB[sdk] * ("memory" in limits and self.has_processes),
-                       "jobs": 2 * ("jobs" in limits and self.has_processes),
+                       "jobs": 2 * ("jobs" in limits and self.has_processes), "kills": "kills" in limits,
                        "sleep": f"3600.{os.getpid()}0{number}", "module": str(SDK_ROOT / "typescript/dist/index.mjs")}
         self.jobs, self.cancelled = [], set()
         env = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": cluster.addresses, "PYTHONPATH": str(base)}
@@ -157,7 +160,7 @@ class Run:
         job.id = api.submit(spec).job_id
         self.jobs.append(job)
         # "Subprocesses": a stop kills the programs that have started in the attempt's context until then.
-        if "connect" in job.steps and ending in oracle.TIMED:
+        if {"connect", "drain"} & set(job.steps) and ending in oracle.TIMED:
             return self.op_pause()  # As after the operation "pause", the oracle reports a job that never finishes.
 
     def _has_settled(self):
@@ -197,7 +200,8 @@ class Run:
         if not poll_for(lambda: self.worker.poll() is not None, WAIT_S, 0.1) or self.jobs and self.worker.returncode:
             return [generated.Violation("the worker did not exit normally", str(self.worker.returncode))]
         return oracle.judge(oracle.History(self.jobs, self.ledger(), self.log(), self.config["kind"] != "processes",
-                                           self.config["jobs"], not RELEASE, oversized, self.has_asyncio))
+                                           self.config["jobs"], not RELEASE, oversized, self.has_asyncio,
+                                           self.config["kills"]))
 
     def close(self):
         """Ends the worker and the programs that may outlive it."""

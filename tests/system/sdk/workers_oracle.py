@@ -56,6 +56,7 @@ class History:
     has_on_success: bool
     oversized: list[int]  # These processes exceeded max_memory, and did not exit while the worker was idle.
     has_asyncio: bool = False  # It is true for async Python handlers, whose known programs also end after a failure.
+    kills_leftovers: bool = False  # This is the option killLeftovers of TypeScript.
 
 
 def parse(text):
@@ -202,6 +203,10 @@ def _programs(h, job, own, lost):
             if program.detail == "callback" and h.shares_process:
                 if not re.search(rf"stopped job {job.id} .*subprocess {program.pid}\b", h.log):
                     yield "Exclusive: a callback's program continued without a warning", f"process {program.pid}"
+            # The same section: an abandoned handler can run the functions of other jobs, so killing is an option.
+            elif program.detail == "overrun" and h.shares_process and not h.kills_leftovers:
+                if not re.search(rf"subprocess {program.pid}\b.* abandoned job {job.id}", h.log):
+                    yield "Exclusive: a late program continued without a warning", f"process {program.pid}"
             # "Background work" and "Subprocesses": a process that jobs share keeps a presumed helper, with a warning.
             elif program.detail != "helper" or not h.shares_process:
                 yield f"Exclusive: a program overlapped the retry ({program.detail})", f"process {program.pid}"

@@ -620,7 +620,24 @@ withApp('a job with a total timeout does not wait for a program in another conte
   assert.ok(logs.join().includes(`subprocess ${child.pid} `));
 });
 
-withApp('an abandoned handler loses only the later programs whose start it calls or awaits', async ({ task, start, logs }) => {
+withApp('a helper that an abandoned handler starts serves later jobs', async ({ task, start, logs }) => {
+  const events = new EventEmitter();
+  let helper;
+  const deaf = task('deaf', async () => {
+    await once(events, 'resume');
+    helper = spawn('cat');
+    events.emit('started');
+    await once(helper, 'exit');
+  });
+  const ask = task('ask', async () => (helper.stdin.end('hello'), (await once(helper, 'exit'))[0]));
+  start();
+  await assert.rejects(deaf.call(null, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
+  await Promise.all([once(events, 'started'), events.emit('resume')]);
+  assert.equal(await ask.call(null, { runTimeoutMs: 60_000, killGraceMs: 50 }), 0);
+  assert.match(logs.join(), /in the context of the abandoned job/);
+});
+
+withApp('with killLeftovers, an abandoned handler loses only the later programs whose start it calls or awaits', async ({ task, start, logs }) => {
   const events = new EventEmitter();
   const launch = async (event) => (await once(spawn('sleep', [event === 'handler' ? '600' : '0.3']), 'exit'))[1];
   const call = (event) => new Promise((resolve) => events.emit(event, () => resolve(launch(event))));
@@ -629,7 +646,7 @@ withApp('an abandoned handler loses only the later programs whose start it calls
     for (;;) (await once(events, 'handler'))[0]();
   });
   const healthy = task('healthy', call);
-  start();
+  start({ killLeftovers: true });
   await assert.rejects(deaf.call(null, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
   assert.deepEqual([await healthy.call('socket'), await call('socket')], [null, null]);
   assert.equal(logs.filter((message) => message.includes('in the context of the abandoned job')).length, 1);

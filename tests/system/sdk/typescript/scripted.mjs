@@ -83,6 +83,16 @@ async function overrun({ jobId, attempt, failures }) {
   await new Promise(() => {});
 }
 
+/** The handler ignores its stop, and calls the callbacks of all jobs, as the first user of a hand-written queue does. */
+async function drain() {
+  connection ??= 'drained by a handler';
+  note('deaf');
+  for (;;) {
+    await sleep(20);
+    for (const callback of callbacks.splice(0)) callback();
+  }
+}
+
 async function perform(step, context) {
   const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
@@ -90,6 +100,7 @@ async function perform(step, context) {
   else if (step === 'connect') connection ??= connect();
   else if (step === 'callback' || step === 'brief') await startInCallback(step, context);
   else if (step === 'overrun') await overrun(context);
+  else if (step === 'drain') await drain();
   else if (step === 'open') appendFileSync('gate', '');
   else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
@@ -151,7 +162,7 @@ if (!config.released) {
 for (const [name, options] of Object.entries(policies)) app.task(name, { ...options, ...hooks }, play);
 app.onProcessExit(() => note('exit', '-', { jobId: '-', attempt: 0 }));
 const limits = { maxJobs: config.jobs || undefined, maxMemoryMiB: config.memory || undefined };
-const options = { queues: [config.queue], drainTimeoutMs: 3_600_000 };
+const options = { queues: [config.queue], drainTimeoutMs: 3_600_000, killLeftovers: config.kills || undefined };
 if (config.kind === 'uvloop') {
   // Node.js has one kind of event loop, so these sequences test an embedded worker instead.
   const worker = app.start(options);
