@@ -163,6 +163,24 @@ def program(key):
     return key
 
 
+@signals.celeryd_after_setup.connect
+def disturb_mingle(instance, **_):
+    """Makes calls fail in the worker's mingle step. APP_MINGLE_ERRORS lists them in order, as METHOD:CODE."""
+    if not (errors := [entry.split(":") for entry in os.environ.get("APP_MINGLE_ERRORS", "").split()]):
+        return
+    broker, module = instance.app.connection_for_read().transport.broker, sys.modules["chronos_tasks.celery._broker"]
+    broker.check()  # Only the first check reads the cluster's status.
+
+    def call(method, *args, original=broker.call, **request):
+        if errors and errors[0][0] == method:
+            code = errors.pop(0)[1]
+            note("error", instance.hostname)
+            raise module.Disconnected("no leader") if code == "UNAVAILABLE" else module.Rejected(code, "injected", "")
+        return original(method, *args, **request)
+
+    broker.call = call
+
+
 @control_command()
 def lose_response(_, method="CancelJobList"):
     """Makes the worker lose the response to its next call of an API method."""

@@ -263,6 +263,24 @@ def test_new_worker(c, w):
             raised(lambda: w.app.control.inspect().hello("new@test", ids)), None)
 
 
+def test_mingle_errors(c, w):
+    cases = {"status": "GetClusterStatus:INTERNAL", "reply": "GetJob:NOT_FOUND",
+             "outage": "GetClusterStatus:UNAVAILABLE SubmitJob:UNAVAILABLE GetJob:UNAVAILABLE"}
+    w.app.control.revoke(list(cases), reply=True, timeout=SECONDS)
+    for name, errors in cases.items():
+        worker = w.start(name, "-P", "solo", "-Q", name, APP_MINGLE_ERRORS=errors, APP_INSPECT_TIMEOUT=str(SECONDS))
+        result = w.tasks.add.apply_async((1, 1), queue=name, task_id=name)
+        checks.wait_for(lambda: worker.poll() is not None or w.jobs(result)[0].finished, SECONDS, 0.1)
+        c.equal(f"a worker starts despite {errors}", (worker.poll(), len(w.ledger("error", f"{name}@test"))),
+                (None, len(errors.split())))
+        if name == "outage":
+            c.equal("it copies the revoked ids after the outage", w.jobs(result)[0].state, "cancelled")
+        else:
+            c.check("it logs a warning", "revoked tasks may run" in (w.directory / f"{name}.log").read_text())
+        worker.terminate()
+        worker.wait(SECONDS)
+
+
 def test_warm_shutdown(c, w):
     running = [w.tasks.early.delay(key) for key in ("one", "two")]
     w.await_start("one"), w.await_start("two")
@@ -380,5 +398,5 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
                             test_eta_and_revoke, test_queue_operations, test_full_queue, test_repeated_deferral,
                             test_cluster_pause, test_revoke_race, test_consumer_restart, test_new_worker,
-                            test_warm_shutdown, test_unsupported_settings, test_token),
+                            test_mingle_errors, test_warm_shutdown, test_unsupported_settings, test_token),
                test_unusable_cluster, test_killed_worker, on_failure=world.print_logs)

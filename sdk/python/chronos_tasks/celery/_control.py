@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import collections
 import contextlib
+import dataclasses
 import socket
 import time
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from kombu import serialization
@@ -29,9 +30,29 @@ SUFFIX = ".pidbox"  # The names of Kombu's exchanges and queues for commands and
 WAIT_MS = 50
 SWEEP_INTERVAL = 1.0  # A worker looks for waiting commands at this interval in seconds.
 
-# By reply queue, the jobs whose replies are awaited, and the seconds by which a pause can delay them. Kombu sends and
-# collects on different connections.
-awaited: dict[str, tuple[collections.deque[str], float]] = {}
+
+@dataclasses.dataclass
+class Replies:
+    """The awaited replies to one command."""
+
+    is_hello: bool  # A starting worker sends this command to copy the revoked ids from the others.
+    jobs: collections.deque[str] = dataclasses.field(default_factory=collections.deque)
+    delay: float = 0  # A pause can delay the replies by this many seconds.
+    outage: Disconnected | None = None  # This error has interrupted the sending of `hello`.
+
+
+awaited: dict[str, Replies] = {}  # The key is the reply queue. Kombu sends and collects on different connections.
+
+
+@contextlib.contextmanager
+def _tolerate_in_hello(replies: Replies, source: str) -> Iterator[None]:
+    """Logs and suppresses an ApiError if the command is `hello`, because the starting worker would exit."""
+    try:
+        yield
+    except ApiError as error:
+        if not replies.is_hello:
+            raise
+        log.warning("cannot copy the revoked ids from %s, so revoked tasks may run: %s", source, error)
 
 
 def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes) -> None:
@@ -44,22 +65,27 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
     if command["method"] == "revoke" and not (nodes or command.get("pattern")):
         for task_id in dict.fromkeys(maybe_list(command["arguments"]["task_id"]) or ()):
             waiting += broker.pending("ListJobs", "jobs", labels={ID_LABEL: safe_name(str(task_id))})
-    jobs: collections.deque[str] = collections.deque()
-    status = broker.call("GetClusterStatus")
-    for worker in status["workers"]:
-        listens = worker["is_alive"] and TASK in worker["tasks"] and safe_name(exchange) in worker["queues"]
-        if listens and (not nodes or worker["labels"].get(NODE_LABEL) in nodes):
-            try:
-                jobs.append(broker.submit({
-                    "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
-                    "queue": safe_name(exchange), "require": _selector(worker["id"]), "max_attempts": MAX_ATTEMPTS}))
-            except ApiError as error:
-                if command["method"] != "hello":  # A worker sends this as it starts, and would exit after an error.
-                    raise
-                log.warning("cannot copy the revoked ids from worker %s, so revoked tasks may run: %s", worker["id"],
-                            error)
+    replies, workers = Replies(command["method"] == "hello"), []
+    try:
+        with _tolerate_in_hello(replies, "the other workers"):
+            status = broker.call("GetClusterStatus")
+            workers, replies.delay = status["workers"], SWEEP_INTERVAL * status["work_paused"]
+        for worker in workers:
+            listens = worker["is_alive"] and TASK in worker["tasks"] and safe_name(exchange) in worker["queues"]
+            if listens and (not nodes or worker["labels"].get(NODE_LABEL) in nodes):
+                with _tolerate_in_hello(replies, f"worker {worker['id']}"):
+                    replies.jobs.append(broker.submit({
+                        "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
+                        "queue": safe_name(exchange), "require": _selector(worker["id"]),
+                        "max_attempts": MAX_ATTEMPTS}))
+    except Disconnected as error:
+        if not replies.is_hello:
+            raise
+        # Here Kombu would retry once and then raise OperationalError, which stops the worker. If next_reply() raises
+        # the error instead, Celery reconnects and sends the command again.
+        replies.outage = error
     if reply_to := command.get("reply_to"):
-        awaited["{routing_key}.{exchange}".format(**reply_to)] = jobs, SWEEP_INTERVAL * status["work_paused"]
+        awaited["{routing_key}.{exchange}".format(**reply_to)] = replies
     for job in waiting:
         _revoke_waiting(broker, safe_name(exchange), job)
 
@@ -130,21 +156,23 @@ def submit_reply(broker: Broker, queue: str, job_id: str, reply: dict[str, Any] 
 
 def next_reply(broker: Broker, queue: str, deadline: float) -> Message:
     """Returns a reply. Raises socket.timeout at the deadline, or as soon as all workers have replied."""
-    jobs, delay = awaited[queue]
-    while jobs and time.monotonic() < deadline + delay:
-        job = broker.call("GetJob", WAIT_MS, job_id=jobs[0])["job"]
-        reply, is_swept = job.get("result"), job["state"] == "JOB_STATE_CANCELLED"
-        if is_swept:
-            replies = broker.call("ListJobs", queue=job["spec"]["queue"], labels={REPLY_LABEL: job["id"]},
-                                  created_after_ms=job["created_at_ms"])["jobs"]
-            reply = replies and replies[0]["spec"]["task"]["input"]
-        if not reply and (is_swept or not job["finished_at_ms"]):
-            time.sleep(WAIT_MS / 1000 * is_swept)  # GetJob does not wait for a finished job.
-            jobs.rotate(-1)
-            continue
-        jobs.popleft()
-        if reply:
-            return unpack(reply)
-        if job["failure_message"]:
-            log.warning("worker %s did not reply to a command: %s", job["worker_id"], job["failure_message"])
+    replies = awaited[queue]
+    if replies.outage:
+        raise replies.outage
+    while replies.jobs and time.monotonic() < deadline + replies.delay:
+        job_id = replies.jobs.popleft()
+        with _tolerate_in_hello(replies, f"the reply to job {job_id}"):
+            job = broker.call("GetJob", WAIT_MS, job_id=job_id)["job"]
+            reply, is_swept = job.get("result"), job["state"] == "JOB_STATE_CANCELLED"
+            if is_swept:
+                found = broker.call("ListJobs", queue=job["spec"]["queue"], labels={REPLY_LABEL: job["id"]},
+                                    created_after_ms=job["created_at_ms"])["jobs"]
+                reply = found and found[0]["spec"]["task"]["input"]
+            if reply:
+                return unpack(reply)
+            if is_swept or not job["finished_at_ms"]:
+                time.sleep(WAIT_MS / 1000 * is_swept)  # GetJob does not wait for a finished job.
+                replies.jobs.append(job_id)
+            elif job["failure_message"]:
+                log.warning("worker %s did not reply to a command: %s", job["worker_id"], job["failure_message"])
     raise socket.timeout()
