@@ -303,6 +303,24 @@ def test_warm_shutdown(c, w):
     c.equal("it has left the cluster", [x["id"] for x in w.call("GetClusterStatus")["workers"] if x["is_alive"]], [])
 
 
+def test_shutdown_without_backend(c, w):
+    (results := w.directory / "lost-results").mkdir()
+    worker = w.start("backend", "-c", "1", "-Q", "backend", CELERY_RESULT_BACKEND=f"file://{results}")
+    w.tasks.early_work.apply_async(("backend", 3600), queue="backend")
+    w.await_start("backend")
+    revoked, other = (w.tasks.add.apply_async((1, 1), queue="backend") for _ in range(2))
+    checks.wait_for(lambda: other.id in str(w.app.control.inspect(timeout=SECONDS).reserved()), SECONDS, 0.2)
+    w.app.control.revoke(revoked.id, reply=True, timeout=SECONDS)
+    results.rename(w.directory / "moved-results")
+    worker.terminate()
+    w.job(other, "pending")
+    w.open("backend")
+    c.equal("a worker exits while its result backend is down", worker.wait(SECONDS), 0)
+    c.check("it logs the error", "cannot record the revocation" in (w.directory / "backend.log").read_text())
+    c.equal("it discards a revoked task, and returns the other one", [w.jobs(r)[0].state for r in (revoked, other)],
+            ["cancelled", "pending"])
+
+
 def test_unsupported_settings(c, w):
     argv, env = w.command("worker", "-P", "solo", CELERY_RESULT_BACKEND="rpc://")
     code, out, err = processes.run(argv, SECONDS, env=env)
@@ -398,5 +416,6 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
                             test_eta_and_revoke, test_queue_operations, test_full_queue, test_repeated_deferral,
                             test_cluster_pause, test_revoke_race, test_consumer_restart, test_new_worker,
-                            test_mingle_errors, test_warm_shutdown, test_unsupported_settings, test_token),
+                            test_mingle_errors, test_warm_shutdown, test_shutdown_without_backend,
+                            test_unsupported_settings, test_token),
                test_unusable_cluster, test_killed_worker, on_failure=world.print_logs)

@@ -132,6 +132,8 @@ class Tasks:
                         attempt.request.revoked()  # This ends a revoked attempt, which the next worker might run.
                 except Exception:
                     log.exception("cannot record the revocation of task %s", attempt.request.id)
+                    if attempt.request.id in state.revoked:  # If the backend fails, Celery omits task_revoked.
+                        self.revoked(attempt.tag, bool(attempt.request.maybe_expire()))
                 self.session.end(attempt, "RELEASED")
 
     def _flush(self) -> None:
