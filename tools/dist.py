@@ -1,4 +1,4 @@
-#!/usr/bin/env python3
+#!/usr/bin/python3
 """Packs an existing build as a tarball, a Debian package and an RPM, with its symbols and the packages of the SDKs.
 
 The same build gives the same files, because their dates are those of the commit. The paths are printed.
@@ -7,6 +7,7 @@ The same build gives the same files, because their dates are those of the commit
 import argparse
 import dataclasses
 import email.utils
+import functools
 import gzip
 import hashlib
 import json
@@ -19,6 +20,7 @@ import sys
 import tempfile
 from collections.abc import Callable
 
+import manual_pages
 import notices
 import sbom
 import source_archive
@@ -74,6 +76,10 @@ class Release:
         for page in top.glob("share/man/*/*"):
             write(page.with_name(f"{page.name}.gz"), gzip.compress(page.read_bytes(), mtime=0))
             page.unlink()
+        # Like the site, a download has every file that the manual links to. The paths are those of the repository.
+        for path in linked_files():
+            if not (copy := top / "share/doc/chronos" / path.relative_to(ROOT)).exists():
+                write(copy, path.read_bytes())
         return notices.write(top / LICENSES, self.sysroot)
 
     def normalize(self, root: pathlib.Path) -> None:
@@ -91,6 +97,12 @@ def write(path: pathlib.Path, content: str | bytes, mode: int = 0o644) -> None:
 
 def files_in(root: pathlib.Path) -> list[pathlib.Path]:
     return sorted(path for path in root.rglob("*") if path.is_file())
+
+
+@functools.cache
+def linked_files() -> list[pathlib.Path]:
+    """Returns the files of the repository that can be reached from the manual."""
+    return sorted(path for path in manual_pages.all_paths(manual_pages.render_all()) if path.is_file())
 
 
 def maintainer() -> str:

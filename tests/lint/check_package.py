@@ -12,8 +12,11 @@ import subprocess
 import sys
 import tarfile
 import tempfile
+import urllib.parse
 import zipfile
 from collections.abc import Iterator
+
+from check_docs import prose
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 COMMANDS = 20  # At least this many commands have a manual page.
@@ -25,13 +28,22 @@ FILES = ("lib/systemd/system/chronos.service", "lib/systemd/system/chronos-worke
          "share/man/man1/chronos-job.1.gz", "share/bash-completion/completions/chronos",
          "share/fish/vendor_completions.d/chronos.fish", "share/doc/chronos/examples/chronos.yaml",
          "share/licenses/chronos/LICENSE", "share/licenses/chronos/BUNDLED.txt",
-         "share/licenses/chronos/common/LGPL-2.1")
+         "share/licenses/chronos/common/LGPL-2.1", "share/doc/chronos/docs/README.md")
 NOTICES = {"llhttp": "Fedor Indutny", "preact": "Jason Miller", "glibc": "Lesser General", "rocksdb": "Facebook"}
 
 
 def output(*command: object, cwd: pathlib.Path = ROOT) -> str:
     return subprocess.check_output([str(word) for word in command], cwd=cwd, text=True,
                                    env={**os.environ, "LC_ALL": "C"})
+
+
+def check_links(top: pathlib.Path) -> Iterator[str]:
+    """Every relative link of a Markdown file must lead to a file or directory of the same download."""
+    for page in sorted(top.rglob("*.md")):
+        for link in re.findall(r"\]\((?![a-z]+:)([^)#\s]+)", prose(page.read_text(encoding="utf-8"))):
+            target = (page.parent / urllib.parse.unquote(link)).resolve()
+            if not target.exists() or not target.is_relative_to(top.resolve()):
+                yield f"{page} links to {link}, which is not in the download"
 
 
 def check_tree(top: pathlib.Path, program: str, zsh: str) -> Iterator[str]:
@@ -48,6 +60,7 @@ def check_tree(top: pathlib.Path, program: str, zsh: str) -> Iterator[str]:
     for name, text in NOTICES.items():
         if text not in (top / f"share/licenses/chronos/{name}.txt").read_text(encoding="utf-8"):
             yield f"{top} lacks the notice of {name}"
+    yield from check_links(top)
 
 
 def check_symbols(build: pathlib.Path, program: pathlib.Path) -> Iterator[str]:

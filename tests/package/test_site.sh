@@ -14,7 +14,7 @@ offline() { unshare --map-root-user --net sh -ec 'ip link set lo up; exec "$@"' 
 # Builds a manual that has only an index with the given text.
 small_manual() { # TEXT
     mkdir -p "$work"/{docs,tools}
-    cp -r tools/{manual_site.py,site_theme} "$work/tools/"
+    cp -r tools/{manual_pages.py,manual_site.py,site_theme} "$work/tools/"
     printf '# Index\n\n%s\n' "$1" >"$work/docs/README.md"
     tools/python "$work/tools/manual_site.py" "$work/site"
 }
