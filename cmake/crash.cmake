@@ -12,6 +12,13 @@ if(NOT CHRONOS_SANITIZE AND NOT CMAKE_C_FLAGS MATCHES coverage)
     -Wl,--eh-frame-hdr,--wrap=__register_frame_info,--wrap=__deregister_frame_info)
   target_sources(chronos-keeper-pam PRIVATE main/old_glibc.c)
   target_link_options(chronos-keeper-pam PRIVATE -static-libgcc -Wl,--wrap=_dl_find_object)
+  if(CMAKE_C_COMPILER_ID STREQUAL "Clang")
+    # CMake then selects LLVM's tools, which reject the section .rela.plt of a static program from GNU ld.
+    find_program(GNU_OBJCOPY objcopy REQUIRED)
+    find_program(GNU_STRIP strip REQUIRED)
+    set(CMAKE_OBJCOPY ${GNU_OBJCOPY})
+    set(CMAKE_STRIP ${GNU_STRIP})
+  endif()
   # The keepers are embedded without their symbols, which `make dist` takes from these files.
   foreach(keeper chronos-keeper chronos-keeper-pam)
     add_custom_command(TARGET ${keeper} POST_BUILD VERBATIM
