@@ -35,6 +35,7 @@ static char *read_link(const char *dir, const char *name, const char *prefix, st
     if (!f || !fgets(line, sizeof(line), f) || strstr(line, prefix) != line)
         return NULL;
     line[strcspn(line, "\r\n")] = '\0';
+    /* cppcheck-suppress resourceLeak; _cleanup_ closes the file */
     return path[0] == '/' ? TEXT(arena, "%s", path) : TEXT(arena, "%s/%s", dir, path);
 }
 

@@ -85,7 +85,7 @@ static void cancel_list(struct sim_node *n) {
     Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__CancelJobItem *items[ORDERED_MAX];
     const struct job_model *m = n->world->checker.model->jobs;
-    uint64_t seqs[ORDERED_MAX];
+    uint64_t seqs[ORDERED_MAX] = {0};
 
     for (const struct jm_job *j = m->live; j && body.n_items < ORDERED_MAX; j = j->live_next)
         if (j->spec.unique_waits)
