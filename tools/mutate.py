@@ -37,6 +37,8 @@ SLICE_S = 100  # of an unchanged tree a few; after that it is asked whether it s
 OTHERS_MAX = 20  # failures by other rules than the bug's own, until its own is given up
 DYING_S = 20  # a seed takes milliseconds: who does not end within this after Ctrl-C never ends
 CLEAN_SEEDS = 200
+CLEAN_TEST_S = 1800
+test_limits_s = {}  # The time limit of each test, derived from its duration on the unchanged tree.
 stop = threading.Event()
 guilty = {}  # seeds at which the unchanged tree fails, and how: they convict nobody
 
@@ -153,7 +155,9 @@ def check_clean(tree, tests):
     if code != 0 and not stop.is_set():
         sys.exit("the unchanged tree fails already:\n" + out[-4000:])
     for t in tests:
+        started = time.monotonic()
         found = run_test(tree, t)
+        test_limits_s[t] = 60 + 5 * (time.monotonic() - started)
         if found and not stop.is_set():
             sys.exit("the unchanged tree fails already: " + found)
 
@@ -242,7 +246,7 @@ def run_test(tree, line):
     """What a test binary with its arguments found; None when it passes."""
     words = line.split()
     command = [tree + "/build/tests/" + words[0]] + words[1:]
-    code, out, late = run(command, timeout=60, cwd=tree)
+    code, out, late = run(command, timeout=test_limits_s.get(line, CLEAN_TEST_S), cwd=tree)
     if code == 0 and not late:
         return None
     failed = re.search(r"\[  FAILED  \] (?!\d|tests)(\S+)", out)
