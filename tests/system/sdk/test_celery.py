@@ -251,13 +251,19 @@ def test_revoke_race(c, w):
             ("SubmitJob",))
 
 
+def stop_new_worker(w, worker, name):
+    """Stops a worker once it has registered. Otherwise its first poll could arrive after it has left."""
+    checks.wait_for(lambda: worker.poll() is not None or w.app.control.ping([f"{name}@test"], SECONDS), SECONDS, 0.1)
+    worker.terminate()
+    worker.wait(SECONDS)
+
+
 def test_new_worker(c, w):
     w.app.control.revoke("sent-later", reply=True, timeout=SECONDS)
     worker = w.start("new", "-P", "solo", "-Q", "new", APP_INSPECT_TIMEOUT=str(SECONDS))
     result = w.tasks.add.apply_async((1, 1), queue="new", task_id="sent-later")
     c.equal("a new worker copies the revoked ids from the others", w.job(result).state, "cancelled")
-    worker.terminate()
-    worker.wait(SECONDS)
+    stop_new_worker(w, worker, "new")
     ids = [random.Random(1).randbytes(300_000).hex()]
     c.equal("a rejection of that exchange does not raise",
             raised(lambda: w.app.control.inspect().hello("new@test", ids)), None)
@@ -277,8 +283,7 @@ def test_mingle_errors(c, w):
             c.equal("it copies the revoked ids after the outage", w.jobs(result)[0].state, "cancelled")
         else:
             c.check("it logs a warning", "revoked tasks may run" in (w.directory / f"{name}.log").read_text())
-        worker.terminate()
-        worker.wait(SECONDS)
+        stop_new_worker(w, worker, name)
 
 
 def test_warm_shutdown(c, w):
