@@ -6,9 +6,12 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #define PAGE_SIZE 1000
 #define COMMAND_BYTES 200
+#define APPLY_POLL_MS 50
+#define APPLY_TRIES_MAX 40
 
 struct drain_job {
     struct drain_job *next;
@@ -96,17 +99,23 @@ static uint64_t node_of(const Chronos__V1__WorkerStatus *w) {
     return w->home_node_id ? w->home_node_id : w->node_id;
 }
 
+/* Returns true if @s reflects the drain @req of a node. A new leader may not have applied it. */
+static bool is_applied(const Chronos__V1__SetDrainRequest *req,
+                       const Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < s->n_nodes; i++)
+        if (s->nodes[i]->id == req->node_id)
+            return s->nodes[i]->draining;
+    return false;
+}
+
 bool drain_covers(const Chronos__V1__SetDrainRequest *req,
                   const Chronos__V1__GetClusterStatusResponse *s,
                   const Chronos__V1__WorkerStatus *w) {
-    bool is_applied = false; /* a new leader may not have applied the drain yet */
-
     if (req->node_id == 0)
         return strcmp(w->id, req->worker_id) == 0;
-    for (size_t i = 0; i < s->n_nodes; i++)
-        is_applied = is_applied || (s->nodes[i]->id == req->node_id && s->nodes[i]->draining);
     return node_of(w) == req->node_id &&
-           !(is_applied && (strcmp(w->state, "live") == 0 || strcmp(w->state, "held_off") == 0));
+           !(is_applied(req, s) &&
+             (strcmp(w->state, "live") == 0 || strcmp(w->state, "held_off") == 0));
 }
 
 /* Removes the jobs of @worker, which the drain has turned out to spare. */
@@ -132,8 +141,16 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
         j->running = false;
     if (req->node_id == 0)
         return look_at_worker(d, req->worker_id);
-    if (cli_try(d->client, &ask.base, &s, &e) != 0)
-        return cli_fail("drain", &e);
+    /* Only an applied drain shows whom it spares. The wait is bounded, because of an undrain. */
+    for (unsigned tries = 1;; tries++) {
+        if (cli_try(d->client, &ask.base, &s, &e) != 0)
+            return cli_fail("drain", &e);
+        if (!d->has_started || is_applied(req, s) || tries == APPLY_TRIES_MAX)
+            break;
+        cli_reply_freep(&s);
+        s = NULL;
+        (void) usleep(APPLY_POLL_MS * 1000);
+    }
     for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
         if (d->has_started && !drain_covers(req, s, s->workers[i]))
             forget_worker(d, s->workers[i]->id);
