@@ -143,7 +143,8 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
         if (counts[i] == 0)
             continue;
         metrics_word(&chronos__v1__health_reason__descriptor, i, name + strlen(name));
-        verdict_add(v, VERDICT_SOURCE(SCHEDULES), name, SEVERITY(INFO) + status, counts[i]);
+        verdict_add(v, VERDICT_SOURCE(SCHEDULES), name,
+                    (Chronos__V1__Severity) (SEVERITY(INFO) + status), counts[i]);
         unhealthy += counts[i];
     }
     if (unhealthy > VERDICT_UNHEALTHY_MAX)
