@@ -35,6 +35,7 @@ MUTANTS = [
      caught("keeps its tasks beyond its lease")),
     ("tasks-late-assignment-keeps-timer", RESPONSE, "p->is_late && p->registration.late_token == 0", "false",
      {"says": "test_late_assignment", "by": ["test_node_polls"]}),
+    # The model finishes the job, and finds that its record lacks the size of a finished job.
     ("tasks-recorded-start-is-repeated", "src/core/fsm/jobs/jobs.c",
-     "rec.max_attempts || rec.start_recorded", "rec.max_attempts", caught(MODEL)),
+     "rec.max_attempts || rec.start_recorded", "rec.max_attempts", caught(MODEL + "|counts for only 0 bytes")),
 ]
