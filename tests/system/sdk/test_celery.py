@@ -7,6 +7,7 @@ that do are in test_celery_faults.py.
 import datetime
 import os
 import random
+import signal
 import time
 import unittest.mock
 
@@ -286,6 +287,16 @@ def test_mingle_errors(c, w):
         stop_new_worker(w, worker, name)
 
 
+def test_mingle_timeout(c, w):
+    w.worker.send_signal(signal.SIGSTOP)
+    try:
+        worker = w.start("alone", "-P", "solo", "-Q", "alone")
+        stop_new_worker(w, worker, "alone")
+    finally:
+        w.worker.send_signal(signal.SIGCONT)
+    c.check("a missing reply causes a warning", "no reply in time" in (w.directory / "alone.log").read_text())
+
+
 def test_warm_shutdown(c, w):
     running = [w.tasks.early.delay(key) for key in ("one", "two")]
     w.await_start("one"), w.await_start("two")
@@ -421,6 +432,6 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
                             test_eta_and_revoke, test_queue_operations, test_full_queue, test_repeated_deferral,
                             test_cluster_pause, test_revoke_race, test_consumer_restart, test_new_worker,
-                            test_mingle_errors, test_warm_shutdown, test_shutdown_without_backend,
+                            test_mingle_errors, test_mingle_timeout, test_warm_shutdown, test_shutdown_without_backend,
                             test_unsupported_settings, test_token),
                test_unusable_cluster, test_killed_worker, on_failure=world.print_logs)

@@ -175,4 +175,7 @@ def next_reply(broker: Broker, queue: str, deadline: float) -> Message:
                 replies.jobs.append(job_id)
             elif job["failure_message"]:
                 log.warning("worker %s did not reply to a command: %s", job["worker_id"], job["failure_message"])
+    if replies.is_hello and replies.jobs:
+        log.warning("cannot copy the revoked ids from %d of the workers, so revoked tasks may run: no reply in time",
+                    len(replies.jobs))
     raise socket.timeout()
