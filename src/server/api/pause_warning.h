@@ -1,4 +1,5 @@
-/* The warning for a pause that replaces a longer one. Thread: the event loop. */
+/* The warning for a pause that replaces a longer one. Callers read the local state, because a read
+ * barrier would give a pause the error codes of a read. Thread: the event loop. */
 #pragma once
 
 #include "base/err.h"

@@ -1,6 +1,6 @@
 /* All schedules: those that need attention first, then the others by name, as many as fit on a page. */
 import { useMemo } from 'preact/hooks';
-import { pause, resume, trigger } from '../ui/acts';
+import { pause, pauseSchedule, resume, trigger } from '../ui/acts';
 import { withoutColours } from '../ui/ansi';
 import { call, caller, isScoped, may } from '../api/api';
 import { Bars, Legend, recentBars, runLink, summary } from '../ui/bars';
@@ -130,7 +130,7 @@ const bulkActions: BulkAction<Schedule>[] = [
     applies: (s) => !s.paused && !s.finished && mayControl(s.spec),
     batch: 1,
     run: async ([name], warnings, how) => {
-      for (const warning of (await call('PauseSchedule', { name, ...how })).warnings) warnings.add(warning);
+      for (const warning of await pauseSchedule({ name, ...how })) warnings.add(warning);
       return [];
     },
   },

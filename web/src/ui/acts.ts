@@ -71,6 +71,12 @@ export async function trigger(title: string, spec: ScheduleSpec, initial: Record
   return '';
 }
 
+/* Pauses a schedule, and returns the node's warnings. Release 0.6.0 omits that field. */
+export async function pauseSchedule(request: Methods['PauseSchedule'][0]): Promise<string[]> {
+  const response: { warnings?: string[] } = await call('PauseSchedule', request);
+  return response.warnings ?? [];
+}
+
 export async function pause(name: string, after: () => void): Promise<void> {
   const question = {
     title: `Pause ${name}?`,
@@ -78,7 +84,7 @@ export async function pause(name: string, after: () => void): Promise<void> {
     label: 'Pause',
   };
   let warnings: string[] = [];
-  if (!(await askToPause(question, async (how) => ({ warnings } = await call('PauseSchedule', { name, ...how }))))) return;
+  if (!(await askToPause(question, async (how) => (warnings = await pauseSchedule({ name, ...how }))))) return;
   tell(
     `${name} is paused. Its ticks will be skipped.${warningsText(warnings)}`,
     warnings.length > 0 ? { isError: true } : { undo: () => void resume(name, after).catch(tellError) },

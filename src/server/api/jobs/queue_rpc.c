@@ -193,7 +193,7 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
                  "until_ms: must be in the future, or 0 to pause until resumed");
         return;
     }
-    if (reject_dot_name(call, body->name) || (body->paused_until_ms != 0 && api_look_again(call)))
+    if (reject_dot_name(call, body->name))
         return;
     call->data = t = calloc(1, sizeof(*t));
     call->data_free = free;

@@ -3,6 +3,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/codec/wire.h"
+#include "server/api/access/access.h"
 #include "server/api/pause_warning.h"
 
 #include <stdlib.h>
@@ -89,25 +90,21 @@ static int check_target(struct api_call *call, const char *name) {
     return 0;
 }
 
-/* Stores in call->data the warning for a pause that @req shortens. Returns false if the call has
- * failed or will be restarted. */
-static bool note_shortened(struct api_call *call, const Chronos__V1__PauseScheduleRequest *req) {
+/* Sets @ret if @req shortens the current pause. */
+static void note_shortened(struct api_call *call, const Chronos__V1__PauseScheduleRequest *req,
+                           struct errtext *ret) {
+    struct fsm *f = replica_fsm(call->api->replica);
     Chronos__Internal__V1__ScheduleRecord *rec;
-    const struct fsm_schedule *s = NULL;
+    const struct fsm_schedule *s;
     struct fsm_schedules_pause all;
 
-    if (api_look_again(call) || (req->name[0] && schedule_rpc_find(call, req->name, &s, &rec) != 0))
-        return false;
-    call->data = calloc(1, sizeof(struct errtext));
-    call->data_free = free;
-    if (!call->data)
-        return api_fail_memory(call);
-    fsm_schedules_pause(replica_fsm(call->api->replica), &all);
-    if (s && s->paused)
-        pause_warning(req->name, req->until_ms, s->paused_until_ms, rec->pause_reason, call->data);
-    else if (!s && all.paused)
-        pause_warning("every schedule", req->until_ms, all.until_ms, all.reason, call->data);
-    return true;
+    fsm_schedules_pause(f, &all);
+    if (!req->name[0] && all.paused)
+        pause_warning("every schedule", req->until_ms, all.until_ms, all.reason, ret);
+    else if (req->name[0] && fsm_schedule_find(f, slice_of_text(req->name), &s) == 0 && s->paused &&
+             fsm_read_schedule(f, s->seq, &call->api->scratch, &rec) == 0 &&
+             access_sees_schedule(access_token(call), rec))
+        pause_warning(req->name, req->until_ms, s->paused_until_ms, rec->pause_reason, ret);
 }
 
 void handle_pause_schedule(struct api_call *call, void *request) {
@@ -125,8 +122,13 @@ void handle_pause_schedule(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT, "drop_buffered: requires the name of a schedule");
         return;
     }
-    if (req->until_ms != 0 && !note_shortened(call, req))
+    call->data = calloc(1, sizeof(struct errtext));
+    call->data_free = free;
+    if (!call->data) {
+        api_fail_memory(call);
         return;
+    }
+    note_shortened(call, req, call->data);
     body.name = req->name;
     body.on = true;
     body.drop_buffered = req->drop_buffered;
