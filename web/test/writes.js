@@ -129,7 +129,7 @@ async function ofSchedules() {
   await twice('schedule DeleteSchedule', press('Delete schedule'), 'run was deleted');
   await visit('schedules?find=renamed');
   await page.getByLabel('Select renamed').check();
-  await twice('schedules PauseSchedule', press('Pause', 'Pause 1 schedule'), '1 schedule paused');
+  await twice('acts PauseSchedule', press('Pause', 'Pause 1 schedule'), '1 schedule paused');
   await see(page.getByLabel('Resume: renamed'));
   await page.getByLabel('Select renamed').check();
   await twice('schedules ResumeSchedule', press('Resume', 'Resume 1 schedule'), '1 schedule resumed');
