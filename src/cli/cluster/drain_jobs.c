@@ -141,7 +141,8 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
         j->running = false;
     if (req->node_id == 0)
         return look_at_worker(d, req->worker_id);
-    /* Only an applied drain shows whom it spares. The wait is bounded, because of an undrain. */
+    /* The status identifies the unaffected workers only after the drain is applied. The wait is
+     * bounded, because another client can end the drain. */
     for (unsigned tries = 1;; tries++) {
         if (cli_try(d->client, &ask.base, &s, &e) != 0)
             return cli_fail("drain", &e);
