@@ -332,12 +332,15 @@ static int search(struct search *s, uint64_t *io_seq, const struct visit *v) {
     }
 }
 
-static int open_cursors(struct search *s) {
+static int open_cursors(struct search *s, uint64_t seq, uint64_t end_seq) {
+    /* The range must include the first seek, and a scan may have moved @seq beyond @end_seq. */
+    const uint64_t end_piece = end_seq == 0 ? PIECE_NONE : MAX(seq, end_seq) / FIND_SET_JOBS + 1;
+
     for (size_t i = 0; i < s->count; i++) {
         struct cursor *c = &s->cursors[i];
         uint8_t first[INDEX_KEY_BYTES], end[INDEX_KEY_BYTES];
         const struct kv_range set = {index_key(c->term, 0, first),
-                                     index_key(c->term, PIECE_NONE, end)};
+                                     index_key(c->term, end_piece, end)};
         int r = store_seen(s->f, s->f->kv->ops->iter_open(s->f->kv, &set, &c->it));
 
         if (r < 0)
@@ -392,6 +395,7 @@ int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bo
     int r;
 
     ASSERT(*io_seq > 0);
+    ASSERT(ascending || q->end_seq == 0);
     add_query(&s, q);
     if (s.clauses == 0) { /* a scan of the records would pass over every removed job */
         s.count = 0;
@@ -407,7 +411,7 @@ int fsm_find_jobs(struct fsm *f, const struct fsm_query *q, uint64_t *io_seq, bo
         *io_seq = covered;
     }
     if (*io_seq >= covered) {
-        r = open_cursors(&s);
+        r = open_cursors(&s, *io_seq, q->end_seq);
         if (r == 0)
             r = search(&s, io_seq, &v);
         close_cursors(&s);
@@ -425,15 +429,19 @@ static int take_first(void *arg, uint64_t seq, const struct record_job *rec) {
     return 1;
 }
 
-int fsm_next_job(struct fsm *f, uint64_t seq, struct fsm_creation *ret) {
+static int next_job(struct fsm *f, const struct fsm_query *q, uint64_t seq,
+                    struct fsm_creation *ret) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX / 2}; /* for one record */
     int r = FSM_FIND_MORE;
 
     *ret = (struct fsm_creation){.seq = f->next_seq, .ms = INT64_MAX};
     while (r == FSM_FIND_MORE)
-        r = fsm_find_jobs(f, &(struct fsm_query){0}, &seq, /* ascending= */ true, &arena,
-                          take_first, ret);
+        r = fsm_find_jobs(f, q, &seq, /* ascending= */ true, &arena, take_first, ret);
     return MIN(r, 0);
+}
+
+int fsm_next_job(struct fsm *f, uint64_t seq, struct fsm_creation *ret) {
+    return next_job(f, &(struct fsm_query){0}, seq, ret);
 }
 
 int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) {
@@ -441,11 +449,12 @@ int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) {
 
     if (f->clock_steps_ms != 0)
         return FSM_TIMES_UNSURE;
-    /* Job numbers have gaps, so each probe of the binary search reads the next job. */
+    /* Job numbers have gaps, so each probe of the binary search reads the next job. A probe
+     * stops near `last`, or each would pass over the same deleted pieces of the index again. */
     while (first < last) {
         const uint64_t middle = first + (last - first) / 2;
         struct fsm_creation next;
-        int r = fsm_next_job(f, middle, &next);
+        int r = next_job(f, &(struct fsm_query){.end_seq = last}, middle, &next);
 
         if (r < 0)
             return r;

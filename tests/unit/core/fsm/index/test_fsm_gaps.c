@@ -2,6 +2,7 @@
 #include "unit/core/fsm/fsm_fixture.h"
 
 #include "core/fsm/index/find.h"
+#include "core/fsm/index/index_shared.h"
 #include "core/fsm/jobs/retention.h"
 #include "core/fsm/schedules/schedules.h"
 
@@ -17,11 +18,14 @@ static const uint64_t kept[] = {1, 16384, 16385, 58000, JOBS};
 
 static const struct kv_ops *real_ops;
 static struct kv_ops ranged_ops;
+static uint64_t end_piece; /* the bound of the last cursor of the job index */
 
 static int open_ranged(struct kv *kv, const struct kv_range *range, struct kv_iter **ret) {
     assert_non_null(range);
     if (range->first.data[0] == 'j')
         assert_true(get_be64(range->end.data + 1) - get_be64(range->first.data + 1) < JOBS / 3);
+    if (range->end.len == INDEX_KEY_BYTES)
+        end_piece = get_be64(range->end.data + INDEX_KEY_BYTES - 8);
     return real_ops->iter_open(kv, range, ret);
 }
 
@@ -94,8 +98,15 @@ static void test_gaps(void **state) {
                      FSM_FIND_END);
     assert_int_equal(found, ARRAY_LEN(kept));
 
-    assert_int_equal(fsm_first_created(x.f, start_ms + 30000, &seq), 0);
-    assert_in_range(seq, kept[2] + 1, kept[3]);
+    /* The probes narrow, so they do not all pass over the deleted pieces of the same gap. */
+    for (size_t i = 0; i < 2 * ARRAY_LEN(kept); i++) {
+        const size_t older = (i + 1) / 2;
+
+        assert_int_equal(fsm_first_created(x.f, start_ms + (int64_t) (kept[i / 2] + i % 2), &seq),
+                         0);
+        assert_int_equal(seq, older == 0 ? 1 : kept[older - 1] + 1);
+        assert_in_range(end_piece, 1, seq / FIND_SET_JOBS + 2);
+    }
     assert_int_equal(fsm_scan_schedules(x.f, slice_of("", 0), &arena, expect_none, NULL), 0);
     x.kv->ops = real_ops;
     fixture_end(&x);
