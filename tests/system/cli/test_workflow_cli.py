@@ -63,13 +63,13 @@ def changes(text):
 
 
 class Follower:
-    """`chronos workflow follow` in the background, on a pipe or on a terminal with `rows` rows."""
+    """A command that follows a run in the background, on a pipe or on a terminal with `rows` rows."""
 
-    def __init__(self, run, address, rows=0):
+    def __init__(self, run, address, rows=0, command=("follow",)):
         self.fd, theirs = pty.openpty() if rows else os.pipe()
         if rows:
             fcntl.ioctl(theirs, termios.TIOCSWINSZ, struct.pack("HHHH", rows, 80, 0, 0))
-        self.process = processes.start([BIN, "workflow", "follow", run, "-a", address], stdout=theirs,
+        self.process = processes.start([BIN, "workflow", *command, run, "-a", address], stdout=theirs,
                                        stderr=subprocess.STDOUT, env={**os.environ, "TERM": "xterm"})
         os.close(theirs)
         self.data = b""
@@ -153,8 +153,9 @@ def test_files(c, w):
 
 def test_failure_and_rerun(c, w):
     fixed = pathlib.Path(w.directory, "fixed")
+    followed, wait = gate(w, "followed")
     steps = [step("dump", 'echo "dumped $DB"'), step("index", "true", "dump"),
-             step("verify", f"test -e {fixed} || {{ printf 'bad \\033[2J sum\\n'; exit 3; }}", "dump"),
+             step("verify", f"test -e {fixed} || {{ printf 'bad \\033[2J sum\\n'; exit 3; }}; {wait}", "dump"),
              step("publish", "true", "index", "verify"), step("cleanup", "true", "publish", when="all_done")]
     define(w, "diamond", *steps)
     c.equal("a workflow that has not run is not found", w.cli("workflow", "get", "diamond")[0], 3)
@@ -183,7 +184,10 @@ def test_failure_and_rerun(c, w):
             words)
 
     fixed.touch()
-    code, out, _ = w.cli("workflow", "rerun", "diamond", "--follow")
+    follower = Follower("diamond", w.addresses, command=("rerun", "--follow"))
+    wait_for(lambda: changes(follower.read()), 30)  # A step that ends earlier is shown only in its final state.
+    followed.touch()
+    code, out = follower.finish(), follower.read()
     c.equal("a rerun prints each change once", (code, changes(out)), (0, [("dump", "Reused"), ("index", "Reused")] + [
         (name, state) for name in ("verify", "publish", "cleanup") for state in ("Running", "Completed")]))
     second = get(w, "diamond")["id"]
