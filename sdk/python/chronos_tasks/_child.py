@@ -64,8 +64,8 @@ from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_
                        execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
-from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
-                         was_asked_to_cancel)
+from ._leftovers import (EXITS, Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group,
+                         wait_while, was_asked_to_cancel)
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -608,13 +608,32 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
     _run_exit_hooks(hooks)
 
 
-async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
-    """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
+def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
+    """Runs attempts concurrently until the parent shuts down the socket. It then ends the process.
+
+    An exit in a job's task ends only that task. Anything else that stops the loop is a crash. asyncio.run() would
+    instead cancel all handlers, and their jobs would fail.
+    """
+    loop = asyncio.new_event_loop()
+    asyncio.set_event_loop(loop)
+    started: asyncio.Future[_AsyncProcess] = loop.create_future()
+    main = loop.create_task(_serve_async(channel, alerts, stop, program, started))
+    while True:
+        try:
+            return loop.run_until_complete(main)
+        except EXITS as error:
+            if not (started.done() and started.result().leftovers.has_ended_task(error)):
+                raise
+
+
+async def _serve_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program,
+                       started: asyncio.Future[_AsyncProcess]) -> None:
     tracer.install()
     for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value
     process = _AsyncProcess(channel, alerts, program)
+    started.set_result(process)
     process.leftovers.track_tasks(asyncio.get_running_loop())
     process.leftovers.track_forks()
     signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))
@@ -629,7 +648,7 @@ async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mm
         with logging_failure("on_process_exit"):
             if inspect.isawaitable(value := hook()):
                 await value
-    leave(0, process.leftovers.kept)  # asyncio.run() would wait for the threads that handlers have left.
+    leave(0, process.leftovers.kept)
 
 
 def leave(code: int, kept: Container[int] = ()) -> None:

@@ -176,7 +176,7 @@ class Child:
             if self.crashes:
                 _child.report_crashes(self.crashes, self.pool.program)
             elif self.pool.is_async:
-                asyncio.run(_child.run_async(channel, alerts, self._stop, self.pool.program))
+                _child.run_async(channel, alerts, self._stop, self.pool.program)
             else:
                 _child.run_sync(channel, self._tickets_out, alerts, self._stop, self.pool.program)
             _child.leave(0)

@@ -252,6 +252,12 @@ async def wait_for_stop(ending):
             raise
 
 
+async def exit_soon():
+    await sleep(0.05)
+    note("raise", "other")
+    sys.exit(0)
+
+
 async def end(ending):
     errors = {"raise": ("retried", Unreachable), "other": ("other", KeyError), "final": ("final", sdk.Final),
               "starve": ("memory", MemoryError), "raise-timed": ("retried", Unreachable)}
@@ -260,6 +266,8 @@ async def end(ending):
         raise errors[ending][1]
     if ending == "gather":
         await (fail_during_flight() if sdk.context().is_async else fail_soon())
+    elif ending == "exit":
+        await (asyncio.create_task(exit_soon()) if sdk.context().is_async else exit_soon())
     elif ending == "crash":
         note("crash")
         os.kill(os.getpid(), signal.SIGKILL)

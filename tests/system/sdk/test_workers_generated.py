@@ -42,8 +42,8 @@ LONG_MS = 3_600_000
 WAIT_S = 60
 EXIT_WAIT_S = 25  # A process above max_memory must exit after 5 seconds. Other replaced ones can remain for 5 minutes.
 WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared", "spawn", "fork")
-ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.7, "cancel": 1,
-           "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
+ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 0.5, "exit": 0.5, "final": 1, "starve": 0.5, "crash": 0.7,
+           "cancel": 1, "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
            "raise-timed": 2}
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
 THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group", "directgroup"), ("strictpool",), ("flight",), ("task",),
@@ -54,6 +54,7 @@ TYPESCRIPT_STEPS = {"callback", "brief", "overrun", "drain"}
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; job 1 any callback deaf recovers",
          "worker loop; job 1 any brief hang recovers",
+         *(f"worker {loop}; job 0 any nap8 return once; job 1 any nap1 exit recovers" for loop in ("loop", "uvloop")),
          "worker loop; job 0 any connect hang; job 0 any listen return; job 1 any overrun deaf recovers",
          "worker loop kills; job 1 any overrun deaf recovers",
          "worker loop; job 0 any drain deaf; job 0 any callback,nap3 return",

@@ -155,6 +155,8 @@ def _counted(h, job, own, lost):
         yield "Counted: a job completed although its handler did not return", ""
     if job.state == "failed" and job.ending not in TIMED and any(e.attempt not in excused for e in returned):
         yield "Counted: a job failed although its handler returned", ""
+    if (job.state, job.ending) == ("failed", "return") and not lost and all(s.startswith("nap") for s in job.steps):
+        yield "Counted: a job that shares no work failed because of another job", ""
 
 
 def _final(h, job, own, lost):
