@@ -138,6 +138,10 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
     /* In the request, 0 means no limit, so use the next millisecond instead. */
     if (req->created_before_ms == 0)
         req->created_before_ms = 1;
+    if (f->since && req->created_after_ms > req->created_before_ms)
+        fprintf(stderr, "warning: no job can match, because --since (%s) is after --until (%s)\n",
+                text_time_zoned(req->created_after_ms, (char[32]){0}),
+                text_time_zoned(req->created_before_ms, (char[32]){0}));
     return 0;
 }
 

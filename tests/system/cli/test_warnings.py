@@ -46,6 +46,13 @@ def lacks(c: checks.Checks, name: str, text: str, *parts: str) -> None:
     c.check(name, not any(part in text for part in parts), text)
 
 
+def test_reversed_range(c: checks.Checks, w: Warnings) -> None:
+    for command in (("job", "list"), ("job", "cancel", "--dry-run")):
+        has(c, f"{command}: a reversed range", w.warnings(*command, "--since", "2025-01-02", "--until", "2025-01-01"),
+            "--since (2025-01-02", "is after --until (2025-01-01")
+        c.equal("a proper range", w.warnings(*command, "--since", "2025-01-01", "--until", "2025-01-02"), "")
+
+
 def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
     definition = "schedules:\n- {name: retired, cron: '@yearly', labels: {team: a}, paused: true, job: {noop: true}}\n"
     w.warnings("schedule", "apply", "-f", "-", stdin=definition)
@@ -215,5 +222,5 @@ def test_settings(c: checks.Checks, w: Warnings) -> None:
 
 world = Warnings()
 checks.run(*checks.bind(world, test_retries, test_environment, test_time_zone, test_overlap, test_old_definitions,
-                        test_shorter_pause, test_private_addresses, test_settings),
+                        test_reversed_range, test_shorter_pause, test_private_addresses, test_settings),
            on_failure=lambda: world.cluster.print_logs(3))
