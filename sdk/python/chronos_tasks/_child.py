@@ -64,8 +64,8 @@ from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_
                        execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
-from ._leftovers import (EXITS, Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group,
-                         wait_while, was_asked_to_cancel)
+from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
+                         was_asked_to_cancel)
 
 LENGTH = struct.Struct("=I")
 TICKET = struct.Struct("=Q")
@@ -215,6 +215,7 @@ class _Process:
             threading.Thread(target=self._call_stop_hooks, args=(alerts,), name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
         self.leftovers = Leftovers(self._oldest_start)
+        self._pid = os.getpid()
         self._jobs = 0
         if program.capture_logs:
             _logs.Capture()
@@ -297,7 +298,6 @@ class _SyncProcess(_Process):
         self._stop = stop
         self._number = 0
         self._running: Context | None = None  # It is None while Stopped must not be raised.
-        self._pid = os.getpid()
         self.was_interrupted = False
 
     def check_stop(self, *_: object) -> None:
@@ -461,6 +461,8 @@ class _AsyncProcess(_Process):
         except BaseException as error:
             tracer.mark_handled_error()
             ending, out_of_memory = _ending(error, context)
+        if os.getpid() != self._pid:  # The handler forked, and its copy must not continue the other jobs.
+            os._exit(1)
         current.reset(token)
         self._handling.remove(context)
         self._cancelled.discard(context)
@@ -608,32 +610,13 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
     _run_exit_hooks(hooks)
 
 
-def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
-    """Runs attempts concurrently until the parent shuts down the socket. It then ends the process.
-
-    An exit in a job's task ends only that task. Anything else that stops the loop is a crash. asyncio.run() would
-    instead cancel all handlers, and their jobs would fail.
-    """
-    loop = asyncio.new_event_loop()
-    asyncio.set_event_loop(loop)
-    started: asyncio.Future[_AsyncProcess] = loop.create_future()
-    main = loop.create_task(_serve_async(channel, alerts, stop, program, started))
-    while True:
-        try:
-            return loop.run_until_complete(main)
-        except EXITS as error:
-            if not (started.done() and started.result().leftovers.has_ended_task(error)):
-                raise
-
-
-async def _serve_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program,
-                       started: asyncio.Future[_AsyncProcess]) -> None:
+async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
+    """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
     tracer.install()
     for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value
     process = _AsyncProcess(channel, alerts, program)
-    started.set_result(process)
     process.leftovers.track_tasks(asyncio.get_running_loop())
     process.leftovers.track_forks()
     signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))

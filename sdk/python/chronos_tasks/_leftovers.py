@@ -35,7 +35,6 @@ from ._logs import SHARED, owner_of, thread_owner, track_threads
 from ._tags import Tags
 
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
-EXITS = (SystemExit, KeyboardInterrupt)  # In a task, these also stop the event loop.
 KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to exit.
 RECORD_WAITS_MAX = 100
 POLL_INTERVAL = 0.02
@@ -254,11 +253,6 @@ def _note_fork() -> None:
         attempt._has_launched = True
 
 
-def _exception_of(task: asyncio.Future[Any]) -> object:
-    """Unlike task.exception(), this keeps the log message about an exception that is never retrieved."""
-    return getattr(task, "_exception", None)
-
-
 class Leftovers:
     """The owners of a handler process's threads, tasks and programs. Create it after the start hooks.
 
@@ -280,7 +274,6 @@ class Leftovers:
         self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
-        self._last_exit: BaseException | None = None  # uvloop can run a task's callbacks before it stops.
         self._shared_tasks: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
         self._is_starting_shared = False  # It is true during the eager first step of such a task.
         self._starting = threading.local()  # Its attribute `process` is true while multiprocessing starts one.
@@ -475,13 +468,7 @@ class Leftovers:
     def _end_task(self, task: asyncio.Future[Any]) -> None:
         attempt = self._tasks.pop(task)
         attempt._tasks.discard(task)
-        if isinstance(error := _exception_of(task), EXITS):
-            self._last_exit = error
         _end_anyio_child(attempt, task)
-
-    def has_ended_task(self, error: BaseException) -> bool:
-        """Returns True if the exit that has just stopped the event loop came from the task of an attempt."""
-        return error is self._last_exit or any(_exception_of(task) is error for task in self._tasks)
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""

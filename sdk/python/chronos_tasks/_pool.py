@@ -176,7 +176,10 @@ class Child:
             if self.crashes:
                 _child.report_crashes(self.crashes, self.pool.program)
             elif self.pool.is_async:
-                _child.run_async(channel, alerts, self._stop, self.pool.program)
+                # If SystemExit stops the loop, asyncio.run() would cancel all handlers, and thus fail their jobs.
+                loop = asyncio.new_event_loop()
+                asyncio.set_event_loop(loop)
+                loop.run_until_complete(_child.run_async(channel, alerts, self._stop, self.pool.program))
             else:
                 _child.run_sync(channel, self._tickets_out, alerts, self._stop, self.pool.program)
             _child.leave(0)

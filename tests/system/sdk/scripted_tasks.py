@@ -254,7 +254,7 @@ async def wait_for_stop(ending):
 
 async def exit_soon():
     await sleep(0.05)
-    note("raise", "other")
+    note("crash")
     sys.exit(0)
 
 
@@ -267,7 +267,7 @@ async def end(ending):
     if ending == "gather":
         await (fail_during_flight() if sdk.context().is_async else fail_soon())
     elif ending == "exit":
-        await (asyncio.create_task(exit_soon()) if sdk.context().is_async else exit_soon())
+        await asyncio.gather(exit_soon(), asyncio.sleep(FOREVER_S), return_exceptions=True)
     elif ending == "crash":
         note("crash")
         os.kill(os.getpid(), signal.SIGKILL)

@@ -42,7 +42,7 @@ LONG_MS = 3_600_000
 WAIT_S = 60
 EXIT_WAIT_S = 25  # A process above max_memory must exit after 5 seconds. Other replaced ones can remain for 5 minutes.
 WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", "shared", "spawn", "fork")
-ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 0.5, "exit": 0.5, "final": 1, "starve": 0.5, "crash": 0.7,
+ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.4, "exit": 0.3,
            "cancel": 1, "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
            "raise-timed": 2}
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
@@ -54,7 +54,7 @@ TYPESCRIPT_STEPS = {"callback", "brief", "overrun", "drain"}
 STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "cancelled"}
 FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; job 1 any callback deaf recovers",
          "worker loop; job 1 any brief hang recovers",
-         *(f"worker {loop}; job 0 any nap8 return once; job 1 any nap1 exit recovers" for loop in ("loop", "uvloop")),
+         *(f"worker {loop}; job 0 any nap8 return; job 1 any nap1 exit recovers" for loop in ("loop", "uvloop")),
          "worker loop; job 0 any connect hang; job 0 any listen return; job 1 any overrun deaf recovers",
          "worker loop kills; job 1 any overrun deaf recovers",
          "worker loop; job 0 any drain deaf; job 0 any callback,nap3 return",
@@ -146,11 +146,13 @@ class Run:
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
         omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool", "listen"] * (not self.has_asyncio)
         omitted += ["connect"] * (not self.has_asyncio and not self.is_typescript)
+        exits = ending == "exit" and self.has_asyncio  # sys.exit() in an asyncio task is another way to crash.
+        ending = "crash" if ending == "exit" else ending
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
                          [step for step in steps.split(",") if step not in omitted],
                          "raise" if ending == "crash" and not self.has_processes else ending, "recovers" in flags)
         job.is_once = "once" in flags
-        plan = json.dumps({"steps": job.steps, "ending": job.ending, "recovers": job.recovers,
+        plan = json.dumps({"steps": job.steps, "ending": "exit" if exits else job.ending, "recovers": job.recovers,
                            "is_timed": ending in oracle.TIMED})
         spec = rpc.job_pb.JobSpec(
             task=rpc.job_pb.Task(name=job.policy, input=plan), queue=self.config["queue"],

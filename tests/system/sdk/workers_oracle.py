@@ -155,7 +155,8 @@ def _counted(h, job, own, lost):
         yield "Counted: a job completed although its handler did not return", ""
     if job.state == "failed" and job.ending not in TIMED and any(e.attempt not in excused for e in returned):
         yield "Counted: a job failed although its handler returned", ""
-    if (job.state, job.ending) == ("failed", "return") and not lost and all(s.startswith("nap") for s in job.steps):
+    only_sleeps = job.ending == "return" and all(step.startswith("nap") for step in job.steps)
+    if job.state == "failed" and only_sleeps and not job.is_lost:
         yield "Counted: a job that shares no work failed because of another job", ""
 
 

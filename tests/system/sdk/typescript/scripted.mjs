@@ -127,7 +127,6 @@ function end(ending, context) {
     raise: () => raise('retried', new Unreachable()),
     'raise-timed': () => endings.raise(),
     other: () => raise('other', new TypeError()),
-    exit: () => endings.other(), // Only in Python is an exit an exception.
     starve: () => raise('other', new RangeError('Array buffer allocation failed')),
     final: () => raise('final', new sdk.Final('no such user')),
     gather: () => Promise.all([sleep(20).then(endings.raise), never]),
