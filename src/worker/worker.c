@@ -352,7 +352,7 @@ static void on_phase(uv_timer_t *t) {
         log_warn(w->log, "drain timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
         w->drained = true;
-        worker_stop_all(w, KEEPER_CAUSE_RELEASED, UINT64_MAX);
+        worker_stop_all(w, KEEPER_CAUSE_RELEASED, WORKER_RELEASE_GRACE_MS);
     } else if (w->phase == WORKER_DRAINING) {
         log_warn(w->log, "shutdown timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);

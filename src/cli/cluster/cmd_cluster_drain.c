@@ -167,7 +167,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         r = last_word(jobs, req, &warned);
         if (r != EXIT_CODE_OK)
             return r;
-        if (cli_now_ms() >= jobs->until_ms + jobs->grace_ms + WAIT_BEYOND_MS) {
+        if (cli_now_ms() >= jobs->until_ms + WAIT_BEYOND_MS) {
             fprintf(stderr, "chronos: drain: %s\n", lasts);
             return EXIT_CODE_UNAVAILABLE;
         }

@@ -74,7 +74,6 @@ static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
                      ? job->started_at_ms + job->spec->run_timeout_ms
                      : INT64_MAX;
     j->running = true;
-    d->grace_ms = MAX(d->grace_ms, job->spec->kill_grace_ms);
 }
 
 static int look_at_worker(struct drain_jobs *d, const char *worker) {

@@ -13,7 +13,6 @@ struct drain_jobs {
     struct drain_job *first;
     size_t count;
     int64_t until_ms; /* when the remaining attempts are stopped */
-    int64_t grace_ms; /* the longest time that one of them may then take to exit */
     bool has_started; /* the cluster has accepted the drain */
 };
 
