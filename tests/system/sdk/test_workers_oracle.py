@@ -28,6 +28,8 @@ CASES: list[tuple[str, str, str, str, dict]] = [
     ("Final: on_success did not run", "return", "completed", "start 1 7 -; return 1 7 -", CRASHED_ELSEWHERE),
     ("Counted: a job failed although", "return", "failed", "start 1 7 -; return 1 7 -; on_failure 1 7 -; exit 0 7 -",
      CRASHED_ELSEWHERE),
+    ("Counted: a job that shares no work", "return", "failed", "start 1 7 -; start 2 7 -; on_failure 2 7 -",
+     {"steps": ["nap1"]}),
     ("Spared: a job was charged", "return", "failed", "start 1 7 -; disconnected 1 7 -; on_failure 1 7 -",
      {**SEVERED, "failures": 0, "attempts": 1}),
     ("Spared: a job was charged", "return", "completed", "disconnected 1 7 -; return 2 8 -; on_success 2 8 2,completed",
@@ -73,7 +75,8 @@ def ledger_of(job, entries):
 
 def test_histories(c):
     for expected, ending, state, entries, facts in CASES:
-        job = oracle.Job(1, facts.get("policy", "any"), [], ending, False, "j", state, facts.get("failures", 2))
+        job = oracle.Job(1, facts.get("policy", "any"), facts.get("steps", ["pool"]), ending, False, "j", state,
+                         facts.get("failures", 2))
         jobs, ledger = [job], ledger_of(job, entries)
         job.attempts = facts.get("attempts", 0)
         job.is_once = job.is_lost = facts.get("is_lost", False)
