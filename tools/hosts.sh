@@ -6,6 +6,7 @@
 #   tools/hosts.sh up N...                 boot the hosts serverN at 10.0.0.N; a new host has DEB in /root
 #   tools/hosts.sh run N [COMMAND]         run a shell command as root on a host, or open a shell
 #   tools/hosts.sh outside PROGRAM...      run a program of this machine on the hosts' network, at 10.0.0.254
+#   tools/hosts.sh is-off N                succeed if the host has finished shutting down
 #   tools/hosts.sh kill N...               cut the power; `up` boots the host again
 #   tools/hosts.sh destroy N...            also erase the disk
 #   tools/hosts.sh down                    destroy all hosts and the network
@@ -185,6 +186,7 @@ done
 case ${1:-} in
 down) "$@" ;;
 archive | plain | init | fetch | up | run | outside | boot) [[ $# -ge 2 ]] || fail "$1 needs an argument"; "$@" ;;
+is-off) ! pid_of "$state/${2:?}/pid" >/dev/null ;;
 kill) for n in "${@:2}"; do power_off "$n"; done ;;
 destroy) for n in "${@:2}"; do power_off "$n"; rm -rf --one-file-system "${state:?}/${n:?}"; done ;;
 *) sed -n '2,/^set/s/^# \?//p' "$self" >&2; exit 2 ;;

@@ -28,7 +28,7 @@ early_in_minute() { while ((EPOCHSECONDS % 60 < 5 || EPOCHSECONDS % 60 > 20)); d
 reboot_host() {
     early_in_minute
     on "$1" systemctl poweroff
-    within 120 no on "$1" true && tools/hosts.sh up "$1"
+    within 120 tools/hosts.sh is-off "$1" && tools/hosts.sh up "$1"
 }
 
 # On the host $1, the next minute must have one run, by $2, and no earlier minute may have two. A second run would
