@@ -75,6 +75,7 @@ worker:
   lease: 15s
   lost_after: 2m                 # jobs of an unreachable worker are requeued after this time
   drain_timeout: 30s
+  # drain_grace: 1h              # lets the jobs that a drain stops use their whole kill_grace
   # data_dir: ./chronos-data/worker
   keep_jobs: false               # if true, running jobs survive a restart of the service
   # users: backup,deploy         # users that jobs may run as; requires root

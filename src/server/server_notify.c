@@ -10,8 +10,8 @@
 #include <string.h>
 
 #define LOOK_MS 1000
-/* Time allowed after the drain timeout for the worker to exit, and for the last calls and
- * writes. */
+/* Time allowed after the drain timeout for the worker to exit with the default grace period, and
+ * for the last calls and writes. */
 #define STOP_MORE_MS 30000
 
 /* Formats the status line, such as "node 1: leader, term 7". */
@@ -60,7 +60,9 @@ void server_notify_serving(struct server *s) {
 }
 
 void server_notify_stopping(struct server *s) {
-    uint64_t ms = (s->worker ? s->config.worker.drain_timeout_ms : 0) + STOP_MORE_MS;
+    const uint64_t worker_ms = s->config.worker.drain_timeout_ms + s->config.worker.drain_grace_ms -
+                               CONFIG_DRAIN_GRACE_MS_MIN;
+    const uint64_t ms = (s->worker ? worker_ms : 0) + STOP_MORE_MS;
 
     notify_send(&s->notify,
                 "STOPPING=1\nSTATUS=node %" PRIu64

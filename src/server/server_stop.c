@@ -12,9 +12,9 @@
 #include <string.h>
 #include <unistd.h>
 
-/* Beyond the drain, for the worker's own end: 2 s to end what it runs, 1.5 s to report. A worker
- * that is killed before would leave its attempts' grandchildren behind. */
-#define WORKER_GRACE_MS 4000
+/* The worker has this long after its drain and grace period, and needs 1.5 s to report. A worker
+ * that is killed earlier would leave its attempts' grandchildren behind. */
+#define WORKER_REPORT_MS 2000
 #define API_STOP_MS 1000
 #define TRANSFER_MS 700
 #define POLL_MS 5
@@ -109,7 +109,9 @@ static void handed_over(struct server *s) {
     }
     server_set_state(s, SERVER_STOPPING_WORKER);
     if (s->worker)
-        supervise_stop(s->worker, s->config.worker.drain_timeout_ms + WORKER_GRACE_MS,
+        supervise_stop(s->worker,
+                       s->config.worker.drain_timeout_ms + s->config.worker.drain_grace_ms +
+                           WORKER_REPORT_MS,
                        on_worker_stopped, s);
     else
         on_worker_stopped(s);

@@ -303,7 +303,7 @@ void worker_on_disconnected(struct worker *w) {
 static void enter_releasing(struct worker *w) {
     w->phase = WORKER_RELEASING;
     (void) uv_timer_stop(&w->phase_timer);
-    worker_stop_all(w, KEEPER_CAUSE_RELEASED, WORKER_RELEASE_GRACE_MS);
+    worker_stop_all(w, KEEPER_CAUSE_RELEASED, w->o.drain_grace_ms);
     worker_advance(w);
 }
 
@@ -352,7 +352,7 @@ static void on_phase(uv_timer_t *t) {
         log_warn(w->log, "drain timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
         w->drained = true;
-        worker_stop_all(w, KEEPER_CAUSE_RELEASED, WORKER_RELEASE_GRACE_MS);
+        worker_stop_all(w, KEEPER_CAUSE_RELEASED, w->o.drain_grace_ms);
     } else if (w->phase == WORKER_DRAINING) {
         log_warn(w->log, "shutdown timeout expired; releasing running jobs to other workers",
                  "attempts=%zu", w->by_ref.count);
@@ -422,6 +422,8 @@ void worker_stop(struct worker *w) {
         worker_advance(w);
     } else if (w->phase == WORKER_DRAINING) {
         enter_releasing(w);
+    } else if (w->phase == WORKER_RELEASING) {
+        worker_stop_all(w, KEEPER_CAUSE_RELEASED, WORKER_HURRIED_GRACE_MS);
     } else if (w->phase == WORKER_FLUSHING) {
         w->needs_consent = false;
     }

@@ -50,6 +50,7 @@ struct worker_options {
     const char *nodes_file;    /* see session_set_nodes_file(); NULL: none */
     const char *data_dir;      /* created when missing */
     uint64_t drain_ms;         /* how long running attempts may go on after worker_stop */
+    uint64_t drain_grace_ms;   /* limits the kill_grace of the attempts that a drain stops */
     uint64_t output_bytes_max; /* old outputs on disk; 0 = 1 GiB */
     size_t output_count_max;   /* 0 = 10,000 */
     int parent_fd;             /* -1, or a pipe whose end means that the parent is gone */
@@ -86,8 +87,9 @@ struct worker;
 int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **ret,
                struct errtext *reterr) _must_check_;
 /* Take no more work; let attempts finish for drain_ms; then end them and report RELEASED; wait a
- * bounded time for the acknowledgements. A second call skips what is left of the drain. With
- * keep_jobs attempts are left running instead, unless the host stops. */
+ * bounded time for the acknowledgements. A second call skips what is left of the drain, and a
+ * further one shortens the grace period. With keep_jobs attempts are left running instead, unless
+ * the host stops. */
 void worker_stop(struct worker *w);
 /* Its handles close asynchronously: run the loop until it is empty. NULL allowed; returns NULL. */
 /* The node that it is connected to, or tries next: "host:port". */

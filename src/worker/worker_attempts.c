@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -436,6 +437,11 @@ static void explain_release(struct worker *w, const struct held *h,
                             Chronos__V1__AttemptReport *io) {
     const bool is_entry = h->is_entry || cron_run_is_name(h->attempt->ref.job_id);
 
+    if (io->term_signal == SIGKILL)
+        log_warn(w->log,
+                 "killed a job that did not exit after SIGTERM; to allow a longer cleanup, raise "
+                 "worker.drain_grace (--grace) and the job's kill_grace",
+                 "job=%s drain_grace_ms=%" PRIu64, h->attempt->ref.job_id, w->o.drain_grace_ms);
     if (!w->drained || is_entry) {
         io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
         io->host_continues = host_continues(w);

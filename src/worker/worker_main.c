@@ -19,6 +19,7 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -34,7 +35,7 @@ struct worker_values {
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
     const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
     struct worker_containers containers;
-    uint64_t slots, drain_ms, output_keep, exit_when_idle_ms, max_jobs;
+    uint64_t slots, drain_ms, drain_grace_ms, output_keep, exit_when_idle_ms, max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
     bool keep_jobs, no_new_privileges, no_cron_guards, die_with_parent, ephemeral, await_node;
 };
@@ -52,6 +53,7 @@ struct main_options {
 
 struct main_loop {
     uv_loop_t loop;
+    const struct worker_options *options;
     struct worker *worker;
     struct certificate *certificate;
     struct notify notify;
@@ -218,6 +220,8 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->slots = c->worker.slots;
     if (config_file_sets(c, "worker.drain_timeout"))
         v->drain_ms = c->worker.drain_timeout_ms;
+    if (config_file_sets(c, "worker.drain_grace"))
+        v->drain_grace_ms = c->worker.drain_grace_ms;
     if (config_file_sets(c, "worker.keep_jobs"))
         v->keep_jobs = c->worker.keep_jobs;
     if (config_file_sets(c, "worker.no_new_privileges"))
@@ -260,6 +264,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .data_dir = v->data_dir,
                                     .token_file = v->token_file,
                                     .drain_ms = v->drain_ms,
+                                    .drain_grace_ms = v->drain_grace_ms,
                                     .output_bytes_max = v->output_keep,
                                     .die_with_parent = v->die_with_parent,
                                     .keep_jobs = v->keep_jobs,
@@ -292,11 +297,17 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
 
 /* --- running --- */
 
+#define STOP_MORE_MS 15000 /* for the last reports, after all jobs have exited */
+
 static void on_signal(uv_signal_t *s, int signum) {
     struct main_loop *m = (struct main_loop *) s->data;
 
     (void) signum;
     notify_send(&m->notify, "STOPPING=1");
+    /* The stop timeout of the packaged unit allows only for the default grace period. */
+    if (m->options->drain_grace_ms > CONFIG_DRAIN_GRACE_MS_MIN)
+        notify_send(&m->notify, "EXTEND_TIMEOUT_USEC=%" PRIu64,
+                    (m->options->drain_ms + m->options->drain_grace_ms + STOP_MORE_MS) * 1000);
     worker_stop(m->worker);
 }
 
@@ -342,6 +353,7 @@ static int run(struct main_loop *m, struct worker_options *o, const struct join_
     o->on_stopped = on_stopped;
     o->on_status = on_status;
     o->arg = m;
+    m->options = o;
     r = worker_new(&m->loop, o, &m->worker, e);
     if (r < 0) {
         m->certificate = certificate_free(m->certificate);
@@ -442,6 +454,9 @@ static const struct arg_option options[] = {
         "read the access token from this file at each connection (default: CHRONOS_TOKEN)"),
     {"drain", 0, ARG_DURATION, "TIME", "how long running jobs may continue after SIGTERM", "5s",
      NULL, AT(drain_ms), 0, 0},
+    {"grace", 0, ARG_DURATION, "TIME",
+     "upper limit for the --kill-grace of a job that a drain or shutdown stops", "2s", NULL,
+     AT(drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
     {"output-keep", 0, ARG_SIZE, "SIZE", "disk space for the output of finished jobs", "1GiB", NULL,
      AT(output_keep), 0, 0},
     {"forward-output", 0, ARG_TEXT, "stdout|FILE|off",

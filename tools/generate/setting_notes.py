@@ -49,6 +49,7 @@ NOTES = {
                     "connects to it.",
     "worker.lost_after": "It must be at least `worker.lease`. If you set only `worker.lease`, this setting gets the "
                          "same value. A job's own `lost_after` takes precedence.",
+    "worker.drain_grace": "See [Draining a worker](../guide/workers.md#draining-a-worker).",
     "worker.data_dir": "It applies to this node's own worker.",
     "worker.keep_jobs": "See [Restarting without interrupting "
                         "jobs](../guide/workers.md#restarting-without-interrupting-jobs).",

@@ -14,13 +14,12 @@
 
 #define WAIT_POLL_MS 200
 #define HEARTBEAT_WAIT_MS 15000
-#define LAST_WORD_MS 5000    /* before the attempts are ended; half of a shorter drain */
-#define WAIT_BEYOND_MS 30000 /* the drain's own end, reports and leadership included */
+#define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
 
 struct drain_values {
     struct cli_common common;
     const char *worker;
-    uint64_t drain_ms;
+    uint64_t drain_ms, wait_extra_ms;
     bool wait;
 };
 
@@ -123,7 +122,7 @@ static const char *what_lasts(const Chronos__V1__SetDrainRequest *req,
         return "the cluster has no leader, so the running jobs are unknown";
     for (size_t i = 0; i < s->n_workers; i++) {
         if (drain_covers(req, s, s->workers[i]) && s->workers[i]->running > 0)
-            return "attempts are still running; see \"chronos worker list\"";
+            return "attempts are still running; see \"chronos worker list\", or raise --wait-extra";
     }
     if (s->leader_id != req->node_id)
         return NULL;
@@ -149,7 +148,8 @@ static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest
     return r;
 }
 
-static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jobs *jobs) {
+static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jobs *jobs,
+                        int64_t extra_ms) {
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
 
@@ -167,7 +167,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         r = last_word(jobs, req, &warned);
         if (r != EXIT_CODE_OK)
             return r;
-        if (cli_now_ms() >= jobs->until_ms + WAIT_BEYOND_MS) {
+        if (cli_now_ms() >= jobs->until_ms + extra_ms) {
             fprintf(stderr, "chronos: drain: %s\n", lasts);
             return EXIT_CODE_UNAVAILABLE;
         }
@@ -217,7 +217,7 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     if (r == EXIT_CODE_OK)
         drain_jobs_warn(&jobs, /* last= */ false);
     if (r == EXIT_CODE_OK)
-        r = wait_drained(req, &jobs);
+        r = wait_drained(req, &jobs, (int64_t) v->wait_extra_ms);
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
@@ -278,6 +278,9 @@ static const struct arg_option drain_options[] = {
      "how long running attempts may continue before they are stopped", "30s", NULL,
      offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
     FLAG_OPTION("wait", 0, offsetof(struct drain_values, wait), "wait until the drain is complete"),
+    {"wait-extra", 0, ARG_DURATION, "TIME",
+     "how long --wait continues after --timeout, while stopped jobs exit", "30s", NULL,
+     offsetof(struct drain_values, wait_extra_ms), 0, 24ULL * 3600 * 1000},
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

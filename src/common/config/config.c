@@ -159,6 +159,9 @@ const struct arg_option config_options[] = {
     {"worker.drain_timeout", 0, ARG_DURATION, "TIME",
      "how long running attempts may continue when this node drains or stops", "30s", NULL,
      AT(worker.drain_timeout_ms), 0, DAY},
+    {"worker.drain_grace", 0, ARG_DURATION, "TIME",
+     "upper limit for the kill_grace of a job that a drain or shutdown stops", "2s", NULL,
+     AT(worker.drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
     STRING_OPTION("worker.data_dir", 0, "DIR", AT(worker.data_dir),
                   "directory for attempts and their output (default: node.data_dir/worker)"),
     {"worker.keep_jobs", 0, ARG_FLAG, NULL,
@@ -515,7 +518,7 @@ bool config_is_given(const struct config *c, const char *name) {
 
 const char *config_newer_settings(struct config *c) {
     static const char *const names[] = {"node.bootstrap_once", "cluster.hold_level",
-                                        "worker.no_cron_guards"};
+                                        "worker.drain_grace", "worker.no_cron_guards"};
     const char *list = "";
 
     for (size_t i = 0; list && i < ARRAY_LEN(names); i++)

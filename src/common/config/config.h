@@ -12,7 +12,9 @@
 #include "lib/args/args.h"
 
 #define CONFIG_MEMBERS_MAX 15
-#define CONFIG_NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
+#define CONFIG_NODE_ID_MAX 65535          /* 16 bits of it tell whose proposal an entry is */
+#define CONFIG_DRAIN_GRACE_MS_MIN 2000    /* also the default */
+#define CONFIG_DRAIN_GRACE_MS_MAX 3600000 /* the longest kill_grace of a job */
 #define CONFIG_LABELS_MAX 32
 #define CONFIG_TLS_HOSTS_MAX 4
 #define CONFIG_PKI_DIR "pki" /* in the data directory: certificates of the cluster's making */
@@ -112,7 +114,7 @@ struct config {
         uint64_t heartbeat_interval_ms;
         uint64_t lease_ms;
         uint64_t lost_after_ms;
-        uint64_t drain_timeout_ms;
+        uint64_t drain_timeout_ms, drain_grace_ms;
         const char *data_dir;
         bool keep_jobs;
         bool no_new_privileges, no_cron_guards;

@@ -91,7 +91,10 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
 
     if (w->lost)
         return;
-    if (w->draining)
+    if (w->draining && left_ms == 0)
+        explain_detail(x, "Its worker is draining, and the drain timeout has expired. The job %s",
+                       outcome);
+    else if (w->draining)
         explain_detail(x, "Its worker is draining. If the job is still running in %s, it %s",
                        explain_duration(x, left_ms / 1000 * 1000), outcome);
     else if (leases_draining(r, w))
