@@ -1,0 +1,24 @@
+#!/usr/bin/env tools/python
+"""If a Python handler forks and its copy returns, the copy exits without reporting a result."""
+import os
+import sys
+
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import ROOT, Cluster
+
+WAIT_S = 60
+
+
+def test_fork(c):
+    w = Cluster(1, workers=False)
+    env = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'tests/system/sdk'}:{ROOT / 'sdk/python'}",
+           "PYTHONDONTWRITEBYTECODE": "1", "CHRONOS_ADDRESS": w.addresses}
+    processes.start([sys.executable, "-m", "chronos_tasks", "forking_tasks", "-p", "1"], env=env)
+    for kind in ("sync", "async"):
+        _, output, errors = processes.run([sys.executable, "-m", "forking_tasks", kind], WAIT_S, env=env)
+        c.check(f"{kind}: the result comes from the original process", output == "original\n", output + errors)
+    w.stop()
+
+
+if __name__ == "__main__":
+    checks.run(test_fork)
