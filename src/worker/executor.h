@@ -33,6 +33,7 @@ struct attempt {
     enum keeper_cause cause;
     /* The executor sets these fields before it calls on_ended. */
     bool ran;               /* the job was started, which shows that the worker is healthy */
+    bool grace_expired;     /* it was killed because it outlasted its grace period */
     uint64_t output_stored; /* the size of the output file, or 0 if there is none */
     bool directory_left;    /* the worker must remove the attempt's directories in work_path */
 };

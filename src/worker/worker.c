@@ -1,6 +1,7 @@
 #include "worker/worker.h"
 
 #include "common/client/worker_dir.h"
+#include "common/config/config.h"
 #include "platform/os/clock.h"
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
@@ -422,8 +423,8 @@ void worker_stop(struct worker *w) {
         worker_advance(w);
     } else if (w->phase == WORKER_DRAINING) {
         enter_releasing(w);
-    } else if (w->phase == WORKER_RELEASING) {
-        worker_stop_all(w, KEEPER_CAUSE_RELEASED, WORKER_HURRIED_GRACE_MS);
+    } else if (w->phase == WORKER_RELEASING && w->o.drain_grace_ms > CONFIG_DRAIN_GRACE_MS_MIN) {
+        worker_stop_all(w, KEEPER_CAUSE_RELEASED, /* grace_ms_max= */ 0);
     } else if (w->phase == WORKER_FLUSHING) {
         w->needs_consent = false;
     }

@@ -88,7 +88,7 @@ int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **
                struct errtext *reterr) _must_check_;
 /* Take no more work; let attempts finish for drain_ms; then end them and report RELEASED; wait a
  * bounded time for the acknowledgements. A second call skips what is left of the drain, and a
- * further one shortens the grace period. With keep_jobs attempts are left running instead, unless
+ * further one ends a raised grace period. With keep_jobs attempts are left running instead, unless
  * the host stops. */
 void worker_stop(struct worker *w);
 /* Its handles close asynchronously: run the loop until it is empty. NULL allowed; returns NULL. */

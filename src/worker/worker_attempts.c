@@ -10,7 +10,6 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -437,7 +436,7 @@ static void explain_release(struct worker *w, const struct held *h,
                             Chronos__V1__AttemptReport *io) {
     const bool is_entry = h->is_entry || cron_run_is_name(h->attempt->ref.job_id);
 
-    if (io->term_signal == SIGKILL)
+    if (h->attempt->grace_expired)
         log_warn(w->log,
                  "killed a job that did not exit after SIGTERM; to allow a longer cleanup, raise "
                  "worker.drain_grace (--grace) and the job's kill_grace",

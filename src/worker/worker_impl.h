@@ -20,7 +20,6 @@
 
 /* Starting a process takes up to a millisecond: so many a turn, and heartbeats stay on time. */
 #define WORKER_STARTS_PER_TURN 8
-#define WORKER_HURRIED_GRACE_MS 2000
 #define WORKER_FLUSH_MS 1500
 #define WORKER_FORWARD_MS UINT64_C(500)  /* a stopping worker may always forward for this long */
 #define WORKER_STALL_MS UINT64_C(300000) /* after a voluntary exit: this long without progress */

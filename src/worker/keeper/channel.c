@@ -55,6 +55,7 @@ static struct keeper_state state_of(struct keeper *k, enum keeper_news news, int
               (k->reason.s[0] ? KEEPER_FLAG_REASON : 0) |
               (k->podman.recorded ? KEEPER_FLAG_CONTAINER_LEFT : 0) |
               (k->is_accepted ? KEEPER_FLAG_ACCEPTED : 0) | (k->has_mail ? KEEPER_FLAG_MAIL : 0) |
+              (k->grace_expired ? KEEPER_FLAG_GRACE_EXPIRED : 0) |
               (k->out_of_memory ? KEEPER_FLAG_OUT_OF_MEMORY : 0);
     memcpy(s.mail_problem, k->mail_problem, sizeof(s.mail_problem));
     memcpy(s.image_digest, k->podman.digest, sizeof(s.image_digest));

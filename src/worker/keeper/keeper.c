@@ -157,8 +157,10 @@ static void look(struct keeper *k) {
         end(k);
         return;
     }
-    if (k->phase == KEEPER_PHASE_TERMINATING && mono_reached(now, k->grace_end))
+    if (k->phase == KEEPER_PHASE_TERMINATING && mono_reached(now, k->grace_end)) {
+        k->grace_expired = true;
         move(k, KEEPER_EVENT_GRACE_OVER);
+    }
     if (k->phase != KEEPER_PHASE_KILLING)
         return; /* SIGCHLD or the end of the grace period triggers the next check */
     signal_all(k, SIGKILL);
@@ -200,6 +202,9 @@ void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
     struct mono grace_end = mono_add_ms(
         clock_mono(), MIN(MIN(k->plan.kill_grace_ms, grace_ms), UINT64_MAX / 4 / NS_PER_MS));
 
+    /* A limit of 0 also applies to the processes that have outlived the main process. */
+    if (before == KEEPER_PHASE_TERMINATING && grace_ms == 0)
+        k->grace_end = grace_end;
     /* If the main process has already exited, keep its result, unless the job is no longer assigned
      * to this worker. */
     if (before == KEEPER_PHASE_ENDED || (k->exited && cause != KEEPER_CAUSE_DISCARDED))

@@ -44,7 +44,8 @@ struct keeper {
     bool has_mail;
     char mail_problem[KEEPER_PROBLEM_BYTES];
     bool directory_left;
-    bool left_running; /* the attempt has ended, and processes that it started keep running */
+    bool grace_expired; /* processes remained at the end of the grace period */
+    bool left_running;  /* the attempt has ended, and processes that it started keep running */
 
     /* Monotonic deadlines. MONO_NEVER means not set. */
     struct mono run_end, grace_end;

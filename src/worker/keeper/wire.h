@@ -83,8 +83,9 @@ enum keeper_news {
 #define KEEPER_FLAG_CONTAINER_LEFT 32U /* the stopped container could not be removed */
 /* The command succeeded, but its result is invalid. A message takes the place of the result. */
 #define KEEPER_FLAG_BAD_RESULT 64U
-#define KEEPER_FLAG_ACCEPTED 128U /* the job counts its nonzero exit code as success */
-#define KEEPER_FLAG_MAIL 256U     /* the output was to be mailed; see mail_problem */
+#define KEEPER_FLAG_ACCEPTED 128U      /* the job counts its nonzero exit code as success */
+#define KEEPER_FLAG_MAIL 256U          /* the output was to be mailed; see mail_problem */
+#define KEEPER_FLAG_GRACE_EXPIRED 512U /* processes were killed at the end of the grace period */
 #define KEEPER_PROBLEM_BYTES 160
 
 struct keeper_state {

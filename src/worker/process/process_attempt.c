@@ -148,6 +148,7 @@ static void end(struct process_attempt *a) {
     ASSERT(a->state == ATTEMPT_ENDED);
     (void) uv_timer_stop(&a->timer);
     a->base.ran = a->said.pid != 0;
+    a->base.grace_expired = a->said.flags & KEEPER_FLAG_GRACE_EXPIRED;
     a->base.output_stored = a->said.output_stored;
     /* A keeper that was killed may have left the directory. */
     a->base.directory_left =

@@ -1,6 +1,7 @@
 #!/usr/bin/env tools/python
 """A drain or shutdown gives a job its kill_grace, up to worker.drain_grace."""
 import pathlib
+import shlex
 import signal
 import socket
 
@@ -17,7 +18,8 @@ def start(w, cleanup, kill_grace_ms=HOUR_MS):
     """Starts a job that runs `cleanup` after SIGTERM. Returns the file that the cleanup can create as $FILE."""
     path = pathlib.Path(w.directory, f"cleaned{kill_grace_ms}")
     line = f"FILE={path}; trap '{cleanup}; exit' TERM; touch $FILE.up; while :; do sleep 0.2; done"
-    w.nodes[0].client.submit(rpc.shell(line, kill_grace_ms=kill_grace_ms))
+    # The outer shell exits at SIGTERM, so the cleanup outlives the job's main process.
+    w.nodes[0].client.submit(rpc.shell(f"sh -c {shlex.quote(line)}; true", kill_grace_ms=kill_grace_ms))
     checks.wait_for(path.with_suffix(".up").exists, 30)
     return path
 
@@ -78,7 +80,7 @@ def test_impatient(c):
         c.check("the worker extends the stop timeout of systemd", extension > HOUR_MS * 1000, extension)
     checks.wait_for(lambda: b"shutdown timeout expired" in pathlib.Path(w.directory, "slow.log").read_bytes(), 30)
     worker.send_signal(signal.SIGTERM)
-    c.equal("another signal shortens the grace period", worker.wait(60), 0)
+    c.equal("another signal ends the grace period", worker.wait(60), 0)
     w.stop()
 
 
