@@ -183,8 +183,10 @@ class Child:
             else:
                 _child.run_sync(channel, self._tickets_out, alerts, self._stop, self.pool.program)
             _child.leave(0)
-        except BaseException:
+        except BaseException as error:
             traceback.print_exc()
+            if isinstance(error, SystemExit) and isinstance(error.code, int):
+                _child.leave(error.code)
         finally:
             _child.leave(1)
 

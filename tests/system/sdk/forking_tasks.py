@@ -1,4 +1,5 @@
-"""Handlers that fork, for test_python_fork.py. As a program, it runs the named task and prints its result."""
+"""Handlers that fork or exit, for test_python_fork.py. As a program, it runs the named task and prints its result."""
+import asyncio
 import os
 import sys
 
@@ -18,7 +19,14 @@ async def fork_async():
     return fork()
 
 
-TASKS = {"sync": app.task("sync")(fork), "async": app.task("async")(fork_async)}
+async def exit_in_task():
+    async def leave():
+        sys.exit(3)
+
+    await asyncio.gather(leave())
+
+
+TASKS = {"sync": app.task("sync")(fork), "async": app.task("async")(fork_async), "exit": app.task("exit")(exit_in_task)}
 
 if __name__ == "__main__":
     print(TASKS[sys.argv[1]].submit().result())

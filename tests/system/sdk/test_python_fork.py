@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""If a Python handler forks and its copy returns, the copy exits without reporting a result."""
+"""The forked copy of a Python handler reports no result, and an exit of the original reports its code."""
 import os
 import sys
 
@@ -17,6 +17,8 @@ def test_fork(c):
     for kind in ("sync", "async"):
         _, output, errors = processes.run([sys.executable, "-m", "forking_tasks", kind], WAIT_S, env=env)
         c.check(f"{kind}: the result comes from the original process", output == "original\n", output + errors)
+    errors = processes.run([sys.executable, "-m", "forking_tasks", "exit"], WAIT_S, env=env)[2]
+    c.check("an exit in an asyncio task keeps its code", "exited with code 3" in errors, errors)
     w.stop()
 
 
