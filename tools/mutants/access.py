@@ -6,8 +6,8 @@ STREAM_TEST = {"by": ["test_api_streams"], "says": "test_api_streams: test_"}
 MUTANTS = [
     ("stream-outlives-expired-token", ACCESS, "if (!t || !is_good(a, t) ||", "if (!t || t->revoked_ms > 0 ||",
      STREAM_TEST),
-    ("stream-outlives-enabling-authentication", ACCESS, "if (!t || !is_good(a, t) ||", "if ((t && !is_good(a, t)) ||",
-     STREAM_TEST),
+    ("stream-outlives-enabling-authentication", ACCESS, "if (!t || !is_good(a, t) ||",
+     "if (!t)\n            continue;\n        if (!is_good(a, t) ||", STREAM_TEST),
     ("stream-over-http-is-not-checked", ACCESS, "if (c->ended || !c->begun ||",
      "if (c->ended || c->web || !c->begun ||", STREAM_TEST),
     ("stream-of-admin-method-is-not-checked", ACCESS, "!c->begun || right == API_ANYBODY)",

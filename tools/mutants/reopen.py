@@ -31,7 +31,7 @@ MUTANTS = [
      "    r = schedules_list(l->f, s);\n", "    r = 0;\n", differs("unwell")),
     ("reopen-without-deadlines-of-broken-schedules", OPEN,
      "    if (r == 0)\n        r = deadlines_follow(", "    if (r == 0 && !s->broken)\n        r = deadlines_follow(",
-     differs("promises")),
+     differs("deadlines")),
     ("reopen-without-retention-of-queues", "src/core/fsm/queues/queue_record.c",
      "    retention_learn_queue(f, &l);\n", "", differs("shortest_stay_ms")),
     ("reopen-ready-jobs-unsorted", OPEN, "    backlogs_loaded(f);\n", "", differs("(?:commands|backlog)")),
