@@ -15,6 +15,7 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "failed", ending)           the job fails, and its on_failure functions start
                        (number, "timed out", ending)        the same after a time limit
+                       (number, "exited", ending)           an asyncio task of the attempt is ending the process
                        (number, "end", ending)
                        (number, "stopped", ending)          the end of an attempt that has received a request to stop
                        (number, "excused", cause)           the end of an attempt whose failure does not count
@@ -61,7 +62,7 @@ from ._calls import log
 from ._cancellations import tracer
 from ._errors import ChronosError
 from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_success_hooks_async, execute,
-                       execute_async, timeout_error)
+                       execute_async, is_excluded, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
 from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
@@ -494,6 +495,14 @@ class _AsyncProcess(_Process):
         if context.stop_reason != "timeout":  # Any other request has come too late for a handler that has ended.
             context.stop_reason = reason
 
+    def report_exit(self, error: BaseException) -> None:
+        """Names the attempt whose asyncio task has stopped the event loop, so that it fails without running again."""
+        for number, context in self._contexts.items() if os.getpid() == self._pid else ():
+            if not context.stop_reason and self.leftovers.has_stopped_loop(context):
+                current.set(context)
+                is_final = context._is_final or is_excluded(self._program.tasks[context.task], context, error)
+                self.send(number, "exited", raised(error, is_final))
+
     def _spoil(self) -> None:
         if not self._is_spoiled:
             self._is_spoiled = True
@@ -576,7 +585,7 @@ def _run_exit_hooks(hooks: Hooks) -> None:
 def needs_failure_hooks(task: Executable, context: Context) -> bool:
     """Returns True if a crash or a timeout fails the job, and its handler's process has not called on_failure."""
     return not context._assignment.get("has_called_hooks") and (
-        context._has_expired or context.is_last_attempt
+        context._has_expired or context.is_last_attempt or context._assignment.get("is_final", False)
         or context.stop_reason == "timeout" and not task._retries_timeouts)
 
 
@@ -610,13 +619,28 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
     _run_exit_hooks(hooks)
 
 
-async def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
+def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
     """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
+    started: list[_AsyncProcess] = []
+    # If SystemExit stops the loop, asyncio.run() would cancel all handlers, and thus fail their jobs.
+    loop = asyncio.new_event_loop()
+    asyncio.set_event_loop(loop)
+    try:
+        loop.run_until_complete(_serve(channel, alerts, stop, program, started.append))
+    except (SystemExit, KeyboardInterrupt) as error:
+        if started:
+            started[0].report_exit(error)
+        raise
+
+
+async def _serve(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program,
+                 on_start: Callable[[_AsyncProcess], None]) -> None:
     tracer.install()
     for hook in program.hooks.process_start:
         if inspect.isawaitable(value := hook()):
             await value
     process = _AsyncProcess(channel, alerts, program)
+    on_start(process)
     process.leftovers.track_tasks(asyncio.get_running_loop())
     process.leftovers.track_forks()
     signal.signal(STOP_SIGNAL, functools.partial(process.note_current, stop))

@@ -138,7 +138,7 @@ def retries_timeouts(name: str, retry_on: Callable[[BaseException], object]) -> 
                         f"{error!r}") from error
 
 
-def _is_excluded(task: Executable, context: Context, error: BaseException) -> bool:
+def is_excluded(task: Executable, context: Context, error: BaseException) -> bool:
     """Returns True if retry_on excludes the exception. An input for another version of the task is always retried."""
     if (retry_on := task._retry_on) is None:
         return False
@@ -168,7 +168,7 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         return timeout
     if context.stop_reason or isinstance(cause, Snooze):
         return None
-    context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
+    context._is_final = is_final(cause) or not isinstance(cause, Final) and is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)
     return error if context._is_final or is_last else None
 

@@ -166,6 +166,11 @@ def _end_group_child(attempt: Context, task: asyncio.Future[Any]) -> None:
         attempt._has_lost_task = True
 
 
+def _has_exited(task: asyncio.Future[Any]) -> bool:
+    # exception() would suppress asyncio's warning about an exception that was never retrieved.
+    return isinstance(getattr(task, "_exception", None), (SystemExit, KeyboardInterrupt))
+
+
 def _end_anyio_child(attempt: Context, task: asyncio.Future[Any]) -> None:
     if task.cancelled() and _is_anyio_child(task):
         _end_group_child(attempt, task)
@@ -274,6 +279,7 @@ class Leftovers:
         self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
+        self._exited: Context | None = None  # A task of this attempt has stopped the event loop.
         self._shared_tasks: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
         self._is_starting_shared = False  # It is true during the eager first step of such a task.
         self._starting = threading.local()  # Its attribute `process` is true while multiprocessing starts one.
@@ -468,7 +474,13 @@ class Leftovers:
     def _end_task(self, task: asyncio.Future[Any]) -> None:
         attempt = self._tasks.pop(task)
         attempt._tasks.discard(task)
+        if _has_exited(task):  # Unlike asyncio, uvloop runs this callback before it stops.
+            self._exited = attempt
         _end_anyio_child(attempt, task)
+
+    def has_stopped_loop(self, attempt: Context) -> bool:
+        """Returns True if a task of the attempt has raised an exception that stops the event loop."""
+        return attempt is self._exited or any(map(_has_exited, attempt._tasks))
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""

@@ -76,7 +76,7 @@ class Attempt:
         self.log_bytes = 0
         self.waits = 0  # The handler is waiting for this many jobs.
         self.waiting_since = 0.0
-        self.failure: Ending | None = None  # The attempt's ending, once its on_failure functions have started.
+        self.failure: Ending | None = None  # The ending from the message "failed" or "exited".
         self.is_final = False  # It is true if the attempt must not be retried after a timeout.
         self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
         self.excused: _child.Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
@@ -176,17 +176,12 @@ class Child:
             if self.crashes:
                 _child.report_crashes(self.crashes, self.pool.program)
             elif self.pool.is_async:
-                # If SystemExit stops the loop, asyncio.run() would cancel all handlers, and thus fail their jobs.
-                loop = asyncio.new_event_loop()
-                asyncio.set_event_loop(loop)
-                loop.run_until_complete(_child.run_async(channel, alerts, self._stop, self.pool.program))
+                _child.run_async(channel, alerts, self._stop, self.pool.program)
             else:
                 _child.run_sync(channel, self._tickets_out, alerts, self._stop, self.pool.program)
             _child.leave(0)
-        except BaseException as error:
+        except BaseException:
             traceback.print_exc()
-            if isinstance(error, SystemExit) and isinstance(error.code, int):
-                _child.leave(error.code)
         finally:
             _child.leave(1)
 
@@ -442,6 +437,8 @@ class Child:
                     subject.progress = body
                 elif kind == "failed":
                     subject.failure, subject.assignment["has_called_hooks"] = body, True
+                elif kind == "exited":
+                    subject.failure, subject.assignment["is_final"] = subject.failure or body, "final" in body
                 elif kind == "timed out":
                     subject.is_final, subject.assignment["has_called_hooks"] = "final" in body, True
                 else:

@@ -254,7 +254,7 @@ async def wait_for_stop(ending):
 
 async def exit_soon():
     await sleep(0.05)
-    note("crash")
+    note("crash", "exit")
     sys.exit(0)
 
 

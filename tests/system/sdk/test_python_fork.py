@@ -18,7 +18,7 @@ def test_fork(c):
         _, output, errors = processes.run([sys.executable, "-m", "forking_tasks", kind], WAIT_S, env=env)
         c.check(f"{kind}: the result comes from the original process", output == "original\n", output + errors)
     errors = processes.run([sys.executable, "-m", "forking_tasks", "exit"], WAIT_S, env=env)[2]
-    c.check("an exit in an asyncio task keeps its code", "exited with code 3" in errors, errors)
+    c.check("an exit in an asyncio task keeps its code", "SystemExit: 3" in errors, errors)
     w.stop()
 
 

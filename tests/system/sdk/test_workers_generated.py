@@ -55,6 +55,8 @@ STATES = {rpc.COMPLETED: "completed", rpc.FAILED: "failed", rpc.CANCELLED: "canc
 FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; job 1 any callback deaf recovers",
          "worker loop; job 1 any brief hang recovers",
          *(f"worker {loop}; job 0 any nap8 return; job 1 any nap1 exit recovers" for loop in ("loop", "uvloop")),
+         "worker loop; job 0 any nap8 return; job 0 any nap1 exit",
+         "worker loop; job 0 any nap8 return; job 1 listed nap1 exit",
          "worker loop; job 0 any connect hang; job 0 any listen return; job 1 any overrun deaf recovers",
          "worker loop kills; job 1 any overrun deaf recovers",
          "worker loop; job 0 any drain deaf; job 0 any callback,nap3 return",

@@ -94,7 +94,7 @@ def _may_lose_on_success(h, job):
 
 
 def _forbids_retry(job, entry):
-    if entry.word == "raise":
+    if entry.word == "raise" or (entry.word, entry.detail) == ("crash", "exit"):
         return entry.detail == "final" or job.policy != "any" and entry.detail != "retried"
     return job.policy == "filtered" and entry.word in ("stopped", "deaf")
 
@@ -132,6 +132,7 @@ def _counted(h, job, own, lost):
     # "Workers": a lack of memory in a shared process counts as the loss of that process.
     excused = {e.attempt for e in own if (e.pid in lost or e.detail == "memory") and _had_neighbours(h, job, e.pid)}
     excused |= _disturbed(h, job, own)
+    excused -= {e.attempt for e in own if (e.word, e.detail) == ("crash", "exit")}
     if len(charged := [e for e in runs if e.attempt not in excused]) > job.retries + 1:
         yield "Counted: a job ran more often than its retries allow", f"{len(charged)} runs"
     # After each excused run, the job shares its process with fewer jobs. With max_attempts=1, it does not run again.
