@@ -64,7 +64,7 @@ MUTANTS = [
     ("fsm-registration-counts-twice", "src/core/fsm/workers/apply_register_worker.c", "        return register_again(f, a, w, s, res);", "        order = HELLO_NEW;",
      {"says": "is not as it must be \\(runs"}),
     ("fsm-open-forgets-the-hello", "src/core/fsm/fsm_open.c", "    w->hello = rec.hello;\n", "",
-     {"says": "is not as it must be \\(runs"}),
+     {"says": r"after a reopen.*\.hello differs"}),
     ("fsm-unheld-attempt-kept", "src/core/fsm/workers/apply_register_worker.c", "            r = jobs_lose(f, a, j, shared, NULL);", "            r = names(&n->gone, j) ? jobs_lose(f, a, j, shared, NULL) : 0;",
      {"says": "transitions after"}),
     # No world of 8,000 shows it.
@@ -125,7 +125,7 @@ MUTANTS = [
      {"says": "must be job"}),
     ("fsm-open-forgets-what-holds-a-job", "src/core/fsm/fsm_open.c",
      "    j->holds = j->state == S_PENDING ? jobs_holds(&rec) : 0;\n", "",
-     {"says": "waits next, must be job|should not wait|assertion j->holds"}),
+     {"says": r"after a reopen.*\.holds differs"}),
     ("fsm-total-timeout-is-a-cancel", "src/core/fsm/jobs/retries.c",
      "    if (event == JOB_EVENT_REPORT_CANCELLED && rec->end_by_ms < 0) {", "    if (event == JOB_EVENT_COUNT) {",
      {"says": "must be job"}),

@@ -132,7 +132,7 @@ MUTANTS = [
     ("node-calls-numbered-anew-in-each-life", "src/core/node/replica.c", "    r->next_peer_call = r->incarnation >> 8;", "    r->next_peer_call = 0;",
      {"says": "test_late_answers", "by": ["test_node_peers"]}),
     ("node-replay-forgets-the-term-before", "src/core/node/replica.c", "    p->applied_bytes -= e->data ? e->data->len : 0;\n    p->prev_index = e->index;\n    p->prev_term = e->term;", "    p->applied_bytes -= e->data ? e->data->len : 0;\n    p->prev_index = e->index;",
-     {"says": "stopped: consensus: corrupt data|append_req .* which is not what it has|^test_node_snapshots", "else": ["test_node_snapshots"]}),
+     {"says": "log starts after index [0-9]+ with term 0|append_req .* which is not what it has"}),
     ("node-replay-keeps-all-bytes", "src/core/node/replica.c", "    while (rc == 0 && p->applied_bytes > p->r->o.raft.applied_bytes_kept)", "    while (rc == 0 && p->applied_bytes > p->r->o.raft.applied_bytes_kept * 1000)",
      {"says": "test_memory_of_large_entries", "by": ["test_node_snapshots"]}),
     # One node has to lose four plans in a life, each before it reaches another disk.
