@@ -58,7 +58,7 @@ MUTANTS = [
     ("fsm-time-runs-back", "src/core/fsm/fsm_apply.c", "        v.now_ms = MAX(f->last_now_ms, v.now_ms);", "        v.now_ms = MAX(1, v.now_ms);",
      {"says": "time goes back at"}),
     ("fsm-held-attempt-of-another-token", "src/core/fsm/workers/apply_register_worker.c", "    return token && *token == j->fencing_token;", "    return token;",
-     {"says": "transitions after"}),
+     {"says": "transitions after|test_register_held", "else": ["test_fsm_workers"]}),
     ("fsm-late-registration-counts", "src/core/fsm/workers/apply_register_worker.c", "    if (order != HELLO_NEW) {", "    if (order == HELLO_TAKEN) {",
      {"says": "is not as it must be \\(runs"}),
     ("fsm-registration-counts-twice", "src/core/fsm/workers/apply_register_worker.c", "        return register_again(f, a, w, s, res);", "        order = HELLO_NEW;",

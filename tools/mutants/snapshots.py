@@ -22,7 +22,7 @@ MUTANTS = [
      "    s->result = kv->ops->flush(kv);", "    s->result = s->taken % 3 == 1 ? 0 : kv->ops->flush(kv);"),
     ("snap-flush-misses-what-is-written-behind", "src/core/fsm/store.c",
      "    f->written_behind = behind;", "    f->written_behind = false;",
-     {"says": "the log starts after entry"}),
+     {"says": "the log starts after entry|test_flush_after_background_write", "else": ["test_fsm_reopen"]}),
     ("snap-view-without-write-back (M37)", "src/core/node/snapshot_view.c",
      "    rc = fsm_write_back(r->fsm);\n    if (rc == 0)\n        rc = header_write(r, v);", "    rc = header_write(r, v);"),
     ("snap-config-missing", "src/core/raft/snapshot.c",
@@ -60,7 +60,8 @@ MUTANTS = [
      "        to = MIN(to, transfers_hold(r));", "        to = MIN(to, to);",
      {"by": ["test_node_transfers"]}),
     ("snap-events-not-begun-anew", "src/core/node/snapshots.c", "    events_reset(r);\n", ""),
-    ("snap-sessions-not-begun-anew", "src/core/controllers/workers/worker_session.c", "                                           .jumped = sessions_jumped,\n", ""),
+    ("snap-sessions-not-begun-anew", "src/core/controllers/workers/worker_session.c", "                                           .jumped = sessions_jumped,\n", "",
+     {"else": ["test_node_sessions"]}),
     # Such a call ends at its deadline, as one that nobody knows the outcome of.
     ("snap-calls-not-told", "src/core/node/snapshots.c", "    proposals_skipped(r, s->install.index, s->install.term);\n", "",
      {"by": ["test_node_snapshots"]}),

@@ -46,7 +46,7 @@ MUTANTS = [
      "rec.updated_index <= index &&", "index > 0 &&", {"says": "receives the wrong inputs"}),
     ("whole-poll-misses-cancellation-after-cursor", "src/core/controllers/workers/poll_response.c",
      "rec.updated_index >= p->cursor.token", "rec.updated_index > p->cursor.token",
-     {"says": "has not received its cancellation"}),
+     {"says": "has not received its cancellation|test_cancellation_at_cursor", "else": ["test_node_polls"]}),
     ("whole-status-202-keeps-failures", "src/core/fsm/jobs/retries.c",
      "rec->failures = rec->excused_failures =", "rec->excused_failures =",
      caught("instants or failures|" + MODEL)),

@@ -195,12 +195,31 @@ static void test_audit_after_clock_step(void **state) {
     fixture_done(&x);
 }
 
+/* A flush covers a background write only after another write, even if nothing has changed since. */
+static void test_flush_after_background_write(_unused_ void **state) {
+    struct fixture x;
+    uint64_t applied;
+
+    fixture_world(&x, 1, 1, 3);
+    applied = fsm_applied_index(x.f);
+    assert_int_equal(fsm_write_behind(x.f), 0);
+    assert_int_equal(fsm_write_back(x.f), 0);
+    assert_int_equal(x.kv->ops->flush(x.kv), 0);
+    fixture_crash(&x, /* keep_unflushed= */ 0);
+    assert_int_equal(fsm_applied_index(x.f), applied);
+    fixture_done(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_difference_is_named),    cmocka_unit_test(test_rejected_registration),
-        cmocka_unit_test(test_stale_key_entry),        cmocka_unit_test(test_late_abilities),
-        cmocka_unit_test(test_repeated_start_failure), cmocka_unit_test(test_superseded_worker),
+        cmocka_unit_test(test_difference_is_named),
+        cmocka_unit_test(test_rejected_registration),
+        cmocka_unit_test(test_stale_key_entry),
+        cmocka_unit_test(test_late_abilities),
+        cmocka_unit_test(test_repeated_start_failure),
+        cmocka_unit_test(test_superseded_worker),
         cmocka_unit_test(test_audit_after_clock_step),
+        cmocka_unit_test(test_flush_after_background_write),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

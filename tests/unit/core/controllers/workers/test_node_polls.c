@@ -1,4 +1,4 @@
-/* The deadlines in the assignments of tasks.
+/* The deadlines in the assignments of tasks, and their cancellation.
  *
  * Goal: the cluster does not end an attempt while its assignment still allows the handler to run.
  * Method: a worker polls a single replica in simulated time, and never reports its task. */
@@ -21,7 +21,7 @@ static struct node_world w;
 
 struct response {
     char cursor[256];
-    size_t assignments;
+    size_t assignments, kills;
     int64_t lost_after_ms, limit_ms;
 };
 
@@ -32,6 +32,7 @@ static void on_response(void *arg, enum replica_status status, _unused_ const ch
     assert_int_equal(status, REPLICA_OK);
     (void) snprintf(r->cursor, sizeof(r->cursor), "%s", m->cursor);
     r->assignments = m->n_assignments;
+    r->kills = m->n_kill;
     if (m->n_assignments > 0) {
         r->lost_after_ms = m->assignments[0]->lost_after_ms;
         r->limit_ms = m->assignments[0]->run_timeout_ms + m->assignments[0]->kill_grace_ms;
@@ -119,10 +120,26 @@ static void test_late_assignment(_unused_ void **state) {
     node_world_close(&w);
 }
 
+/* The cancellation is the first entry after those that the cursor covers. */
+static void test_cancellation_at_cursor(_unused_ void **state) {
+    const struct response registered = begin(RUN_TIMEOUT_MS);
+    const struct response assigned = poll_once(registered.cursor);
+    const struct fsm *f = replica_fsm(w.nodes[0].replica);
+    const struct fsm_job *j = fsm_worker_first(f)->first_job;
+    struct answer a;
+
+    assert_int_equal(node_world_propose(&w, 0, log_cancel(j->seq), 0, MONO_NEVER, &a), 0);
+    node_world_run(&w, STEP_MS);
+    assert_int_equal(a.index, j->fencing_token + 1);
+    assert_int_equal(poll_once(assigned.cursor).kills, 1);
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_contact_deadline),
         cmocka_unit_test(test_late_assignment),
+        cmocka_unit_test(test_cancellation_at_cursor),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

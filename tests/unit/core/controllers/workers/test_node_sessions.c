@@ -1,4 +1,5 @@
 /* The node's half of the worker protocol: hello, assignments, reports, heartbeats, leases. */
+#include "unit/core/node/node_snapshot_fixture.h"
 #include "unit/core/node/node_stream.h"
 #include "unit/core/node/node_world.h"
 
@@ -687,6 +688,22 @@ static void test_old_worker(void **state) {
     }
 }
 
+/* Goal: installing a snapshot ends a session, which would miss the events that were skipped. */
+static void test_snapshot_ends_session(_unused_ void **state) {
+    struct node_world w;
+    struct stream s;
+    struct lag l;
+
+    lag_begin(&l, &w, 60);
+    stream_open(&s, w.nodes[l.follower].replica);
+    stream_hello(&s, "w", 1, 1);
+    lag_heal(&l);
+    lag_wait_equal(&l);
+    assert_non_null(strstr(s.end_text, "installed a snapshot"));
+    stream_close(&s);
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_hello_is_checked),
@@ -696,6 +713,7 @@ int main(void) {
         cmocka_unit_test(test_counted_hello_is_repeated),
         cmocka_unit_test(test_late_hello),
         cmocka_unit_test(test_late_hello_at_a_new_node),
+        cmocka_unit_test(test_snapshot_ends_session),
         cmocka_unit_test(test_reports),
         cmocka_unit_test(test_lease),
         cmocka_unit_test(test_hello_before_the_end),
