@@ -496,7 +496,7 @@ class _AsyncProcess(_Process):
             context.stop_reason = reason
 
     def report_exit(self, error: BaseException) -> None:
-        """Names the attempt whose asyncio task has stopped the event loop, so that it fails without running again."""
+        """Reports the attempt whose asyncio task has stopped the event loop as failed."""
         for number, context in self._contexts.items() if os.getpid() == self._pid else ():
             if not context.stop_reason and self.leftovers.has_stopped_loop(context):
                 current.set(context)

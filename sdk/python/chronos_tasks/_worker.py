@@ -88,7 +88,7 @@ def _encode_report(attempt: Attempt, ending: Ending) -> bytes:
 
 def _after_stop(attempt: Attempt, ending: Ending, retries_timeouts: bool) -> Ending:
     """Returns the ending to report for an attempt that was asked to stop."""
-    if attempt.failure:  # The request came while the on_failure functions were running.
+    if attempt.failure:  # The attempt had already failed when the request came.
         return attempt.failure
     output = "" if isinstance(ending, bytes) else ending.get("output", "")
     is_final = isinstance(ending, dict) and "final" in ending
