@@ -7,10 +7,10 @@ chronos_library(platform DEPS base LIBS PkgConfig::UV PkgConfig::OPENSSL Threads
 chronos_library(net DEPS platform lib LIBS PkgConfig::NGHTTP2 PkgConfig::ZLIB llhttp ${CMAKE_DL_LIBS})
 target_include_directories(chronos_net SYSTEM PUBLIC ${CURL_INCLUDE_DIRS}) # The library is loaded on demand.
 chronos_library(common DEPS net core)
-chronos_library(worker DEPS common)
+chronos_library(worker DEPS common EMBEDS worker/process/keeper_image.c)
 chronos_library(cli DEPS common)
 chronos_library(crontab DEPS cli)
-chronos_library(server DEPS worker common)
+chronos_library(server DEPS worker common EMBEDS server/api/http/dashboard_files.c)
 
 add_executable(chronos main/chronos.c main/cmd_schedule_group.c)
 set_target_properties(chronos PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR})
@@ -55,7 +55,7 @@ include(../cmake/crash.cmake)
 set_source_files_properties(worker/process/keeper_image.c PROPERTIES
   COMPILE_DEFINITIONS KEEPER_IMAGE_FILE="$<TARGET_FILE:chronos-keeper>"
   OBJECT_DEPENDS "${CMAKE_BINARY_DIR}/chronos-keeper;${CMAKE_BINARY_DIR}/chronos-keeper-pam")
-add_dependencies(chronos_worker chronos-keeper chronos-keeper-pam)
+add_dependencies(chronos_worker_embeds chronos-keeper chronos-keeper-pam)
 
 # Only those that tell it: another version compiles nothing else anew.
 set_source_files_properties(core/node/replica.c worker/worker_session.c cli/help/cmd_version.c cli/help/manual.c
@@ -73,6 +73,3 @@ add_custom_command(OUTPUT ${dashboard_files} COMMAND ${CMAKE_SOURCE_DIR}/web/bui
 add_custom_target(dashboard DEPENDS ${dashboard_files})
 set_source_files_properties(server/api/http/dashboard_files.c PROPERTIES
   COMPILE_DEFINITIONS DASHBOARD_DIRECTORY="${dashboard}" OBJECT_DEPENDS "${dashboard_files}")
-
-# Link-time optimization loses the symbols that these files define in assembly language.
-set_property(SOURCE worker/process/keeper_image.c server/api/http/dashboard_files.c APPEND PROPERTY COMPILE_OPTIONS -fno-lto)
