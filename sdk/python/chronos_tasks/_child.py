@@ -15,7 +15,6 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "failed", ending)           the job fails, and its on_failure functions start
                        (number, "timed out", ending)        the same after a time limit
-                       (number, "exited", ending)           an asyncio task of the attempt is ending the process
                        (number, "end", ending)
                        (number, "stopped", ending)          the end of an attempt that has received a request to stop
                        (number, "excused", cause)           the end of an attempt whose failure does not count
@@ -38,6 +37,7 @@ from __future__ import annotations
 
 import _thread
 import asyncio
+import contextlib
 import ctypes
 import functools
 import inspect
@@ -62,7 +62,7 @@ from ._calls import log
 from ._cancellations import tracer
 from ._errors import ChronosError
 from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_success_hooks_async, execute,
-                       execute_async, is_excluded, timeout_error)
+                       execute_async, timeout_error)
 from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
 from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
@@ -86,6 +86,7 @@ ZOMBIES_MAX = 100
 OVERSIZED = "reached max_memory"
 STARVED = "ran out of memory"
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
+EXITED = "called sys.exit() in an asyncio task or callback"
 STALE_WORK = "holds shared work that was cancelled with an earlier job; await such work through asyncio.shield()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
@@ -392,6 +393,7 @@ class _AsyncProcess(_Process):
         self._cancelled: set[Context] = set()  # Those of them that this process has cancelled.
         self.spared: list[Context] = []  # The failed attempts whose tasks continue until the last attempt has ended.
         self._is_spoiled = False  # It is true once an attempt has left work that ends, although others may need it.
+        self._exit_trace = ""  # The traceback of the exit that has stopped the event loop.
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
         self._has_unread_stop = True
@@ -461,6 +463,8 @@ class _AsyncProcess(_Process):
             context._reject_late_result()
         except BaseException as error:
             tracer.mark_handled_error()
+            if context._exit_excuse and isinstance(error, Stopped):  # Middleware has caught the cancellation.
+                context._excuse = context._exit_excuse
             ending, out_of_memory = _ending(error, context)
         if os.getpid() != self._pid:  # The handler forked, and its copy must not continue the other jobs.
             os._exit(1)
@@ -469,12 +473,18 @@ class _AsyncProcess(_Process):
         self._cancelled.discard(context)
         if self._has_unread_stop:
             self._read_timeout(context)
-        if context._disturbed_by and isinstance(ending, dict) and "output" in ending:
+        if context._exit_excuse == "" and isinstance(ending, dict) and "output" in ending:
+            ending["output"] += f"\nThe handler was cancelled, because its process {EXITED}:\n{self._exit_trace}"
+            if ending["message"] == "asyncio.exceptions.CancelledError":
+                ending["message"] += f" after {self._exit_trace.splitlines()[-1][:200]}"
+        elif context._disturbed_by and isinstance(ending, dict) and "output" in ending:
             ending["output"] = (f"The worker cancelled the asyncio tasks of job {context._disturbed_by} during this "
                                 f"attempt. If jobs share those tasks, start them inside shared().\n{ending['output']}")
         is_kept = self._keep(context, ending)
         if not is_kept and (context.stop_reason or isinstance(ending, dict)):
             await self._clean_up(context, _may_repeat(context, ending))
+        if context._exit_excuse and context._excuse and has_threads(context):
+            return  # The threads must not overlap the next attempt, so _finish() reports this one last.
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
         if context._has_lost_task and not (context._saw_stop or context._disturbed_by):
@@ -495,18 +505,44 @@ class _AsyncProcess(_Process):
         if context.stop_reason != "timeout":  # Any other request has come too late for a handler that has ended.
             context.stop_reason = reason
 
-    def report_exit(self, error: BaseException) -> None:
-        """Reports the attempt whose asyncio task has stopped the event loop as failed."""
-        for number, context in self._contexts.items() if os.getpid() == self._pid else ():
-            if not context.stop_reason and self.leftovers.has_stopped_loop(context):
-                current.set(context)
-                is_final = context._is_final or is_excluded(self._program.tasks[context.task], context, error)
-                self.send(number, "exited", raised(error, is_final))
+    def wind_down(self, loop: asyncio.AbstractEventLoop, error: BaseException) -> None:
+        """Cancels the tasks after an exit has stopped the event loop, and runs the loop until all handlers have ended.
 
-    def _spoil(self) -> None:
+        If the exit came from the task of an attempt, the other handlers are stopped and excused. Otherwise none is.
+        """
+        if os.getpid() != self._pid:
+            return
+        self._spoil(EXITED)
+        self._exit_trace = "".join(traceback.format_exception(type(error), error, error.__traceback__, -3))[-2048:]
+        owners, tasks = self.leftovers.exited_attempts(), asyncio.all_tasks(loop)
+        for number, context in self._contexts.items():
+            if context.stop_reason or context._is_failing or context not in self._handling or (
+                    "result" in context._assignment):  # A cancellation would interrupt its cleanup or its hooks.
+                tasks -= {self._running[number], *context._tasks}
+            elif context in owners or not owners:
+                context._exit_excuse = ""
+            else:
+                context._exit_excuse = EXITED
+                context._stop("shutdown")
+        for task in tasks:
+            task.cancel()
+        finish = loop.create_task(self._finish(tasks))
+        while not finish.done():
+            with contextlib.suppress(SystemExit, KeyboardInterrupt):  # A task group raises the exit again.
+                loop.run_until_complete(finish)
+
+    async def _finish(self, cancelled: set[asyncio.Task[Any]]) -> None:
+        """Waits for the handlers and tasks after an exit, and returns the remaining attempts to the parent."""
+        await wait_while(lambda: not all(task.done() for task in self._running.values()), math.inf)
+        await wait_while(lambda: not all(task.done() for task in cancelled), SPARED_CLEANUP)
+        for number, context in self._contexts.items():  # Those without an excuse were cancelled before their start.
+            self.send(number, "excused" if context._excuse else "declined", context._excuse or None)
+        await self.closed.wait()  # Until then, the parent may send attempts, which this process must decline.
+
+    def _spoil(self, cause: str = LEFTOVERS) -> None:
         if not self._is_spoiled:
             self._is_spoiled = True
-            self.send(0, "retire", LEFTOVERS)
+            self.send(0, "retire", cause)
 
     async def _clean_up(self, context: Context, may_repeat: bool) -> None:
         """Ends the work of a failed or stopped attempt. Other attempts may need it, so it ends only if it must."""
@@ -585,7 +621,7 @@ def _run_exit_hooks(hooks: Hooks) -> None:
 def needs_failure_hooks(task: Executable, context: Context) -> bool:
     """Returns True if a crash or a timeout fails the job, and its handler's process has not called on_failure."""
     return not context._assignment.get("has_called_hooks") and (
-        context._has_expired or context.is_last_attempt or context._assignment.get("is_final", False)
+        context._has_expired or context.is_last_attempt
         or context.stop_reason == "timeout" and not task._retries_timeouts)
 
 
@@ -622,14 +658,14 @@ def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
 def run_async(channel: socket.socket, alerts: socket.socket, stop: mmap.mmap, program: Program) -> None:
     """Runs attempts concurrently until the parent shuts down the socket. It then ends the process."""
     started: list[_AsyncProcess] = []
-    # If SystemExit stops the loop, asyncio.run() would cancel all handlers, and thus fail their jobs.
+    # If SystemExit stops the loop, asyncio.run() would cancel all handlers before any of them is excused.
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     try:
         loop.run_until_complete(_serve(channel, alerts, stop, program, started.append))
     except (SystemExit, KeyboardInterrupt) as error:
         if started:
-            started[0].report_exit(error)
+            started[0].wind_down(loop, error)
         raise
 
 

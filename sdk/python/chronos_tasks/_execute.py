@@ -138,7 +138,7 @@ def retries_timeouts(name: str, retry_on: Callable[[BaseException], object]) -> 
                         f"{error!r}") from error
 
 
-def is_excluded(task: Executable, context: Context, error: BaseException) -> bool:
+def _is_excluded(task: Executable, context: Context, error: BaseException) -> bool:
     """Returns True if retry_on excludes the exception. An input for another version of the task is always retried."""
     if (retry_on := task._retry_on) is None:
         return False
@@ -166,9 +166,10 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    if context.stop_reason or isinstance(cause, Snooze):
+    is_stopped_by_exit = context._exit_excuse and context.stop_reason == "shutdown"  # Only Final is not excused then.
+    if context.stop_reason and not is_stopped_by_exit or isinstance(cause, Snooze):
         return None
-    context._is_final = is_final(cause) or not isinstance(cause, Final) and is_excluded(task, context, error)
+    context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)
     return error if context._is_final or is_last else None
 

@@ -86,7 +86,7 @@ class Context:
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
                  "_has_neighbours", "_is_abandoned", "_has_launched", "_disturbed_by", "_excuse", "is_async",
-                 "stop_reason", "_tag", "_saw_stop", "_has_lost_task", "__weakref__")
+                 "stop_reason", "_tag", "_saw_stop", "_has_lost_task", "_exit_excuse", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -103,6 +103,7 @@ class Context:
         self._saw_stop = False  # It is true if another attempt's handler was cancelled while this one ran.
         self._has_lost_task = False  # It is true if a child of its task groups was cancelled with another job.
         self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
+        self._exit_excuse: str | None = None  # If an exit has stopped the event loop, excuse_for() returns this.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
         self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
@@ -333,6 +334,8 @@ def excuse_for(context: Context, error: BaseException, retries_timeouts: bool) -
     """Returns the event in a shared process because of which the job runs again without using a retry, or ""."""
     if any(map(is_final, leaves_of(error))):
         return ""
+    if context._exit_excuse is not None:
+        return context._exit_excuse
     if context._has_neighbours and not context.stop_reason and is_out_of_memory(error):
         return "ran out of memory"
     is_cancelled = not context.stop_reason and isinstance(error, asyncio.CancelledError)

@@ -279,7 +279,7 @@ class Leftovers:
         self._launches = 0  # The event loop is starting this many programs, which have no record yet.
         self._ties: dict[int, tuple[int, int]] = {}  # These pipes end the groups of subprocesses if this process dies.
         self._tasks: dict[asyncio.Future[Any], Context] = {}
-        self._exited: Context | None = None  # A task of this attempt has stopped the event loop.
+        self._exited: set[Context] = set()  # The tasks of these attempts have stopped the event loop.
         self._shared_tasks: weakref.WeakSet[asyncio.Future[Any]] = weakref.WeakSet()
         self._is_starting_shared = False  # It is true during the eager first step of such a task.
         self._starting = threading.local()  # Its attribute `process` is true while multiprocessing starts one.
@@ -475,12 +475,12 @@ class Leftovers:
         attempt = self._tasks.pop(task)
         attempt._tasks.discard(task)
         if _has_exited(task):  # Unlike asyncio, uvloop runs this callback before it stops.
-            self._exited = attempt
+            self._exited.add(attempt)
         _end_anyio_child(attempt, task)
 
-    def has_stopped_loop(self, attempt: Context) -> bool:
-        """Returns True if a task of the attempt has raised an exception that stops the event loop."""
-        return attempt is self._exited or any(map(_has_exited, attempt._tasks))
+    def exited_attempts(self) -> set[Context]:
+        """Returns the attempts whose tasks have raised an exception that stops the event loop."""
+        return self._exited | {owner for task, owner in self._tasks.items() if _has_exited(task)}
 
     def track_forks(self) -> None:
         """Records the programs of os.fork() and its relatives. A process that runs one attempt needs no record."""

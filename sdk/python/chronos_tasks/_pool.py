@@ -76,7 +76,7 @@ class Attempt:
         self.log_bytes = 0
         self.waits = 0  # The handler is waiting for this many jobs.
         self.waiting_since = 0.0
-        self.failure: Ending | None = None  # The ending from the message "failed" or "exited".
+        self.failure: Ending | None = None  # The attempt's ending, once its on_failure functions have started.
         self.is_final = False  # It is true if the attempt must not be retried after a timeout.
         self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
         self.excused: _child.Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
@@ -437,8 +437,6 @@ class Child:
                     subject.progress = body
                 elif kind == "failed":
                     subject.failure, subject.assignment["has_called_hooks"] = body, True
-                elif kind == "exited":
-                    subject.failure, subject.assignment["is_final"] = subject.failure or body, "final" in body
                 elif kind == "timed out":
                     subject.is_final, subject.assignment["has_called_hooks"] = "final" in body, True
                 else:

@@ -221,13 +221,19 @@ def _programs(h, job, own, lost):
             yield f"Spared: the program of a running job was killed ({program.detail})", f"process {program.pid}"
 
 
-def _tasks(_, job, own, lost):
+def _tasks(h, job, own, lost):
     disconnected = _disconnected(job, [e for e in own if e.pid not in lost])
     is_last = job.state == "failed" and job.attempts in disconnected and not job.is_lost
     if is_last or disconnected and job.failures > job.attempts - len(disconnected) - (job.state == "completed"):
         yield "Spared: a job was charged after another job's task was cancelled", ""
     if job.state == "completed" and job.attempts in disconnected:
         yield "Spared: a job completed although one of its calls was cancelled", ""
+    # "Workers": unless it is killed meanwhile, a process runs the finally blocks after sys.exit().
+    exited = {e.pid for e in h.ledger if (e.word, e.detail) == ("crash", "exit")}
+    exited -= {e.pid for e in h.ledger if e.word == "crash" and e.detail != "exit"}
+    unfinished = {e.attempt for e in own if e.word == "start" and e.pid in exited}
+    if unfinished - {e.attempt for e in own if e.word == "end"} and all(j.ending != "deaf" for j in h.jobs):
+        yield "Spared: an exit skipped a finally block", ""
     running = set()
     for entry in own:
         if (entry.word, entry.detail) == ("opened", "task") and entry.pid not in lost:
