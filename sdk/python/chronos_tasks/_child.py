@@ -15,6 +15,7 @@ The parent and a child exchange marshalled tuples on a socket, each preceded by 
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "failed", ending)           the job fails, and its on_failure functions start
                        (number, "timed out", ending)        the same after a time limit
+                       (number, "exited", True or False)    an exit has stopped the loop; True if it fails the attempt
                        (number, "end", ending)
                        (number, "stopped", ending)          the end of an attempt that has received a request to stop
                        (number, "excused", cause)           the end of an attempt whose failure does not count
@@ -63,7 +64,7 @@ from ._cancellations import tracer
 from ._errors import ChronosError
 from ._execute import (Executable, call_failure_hooks, call_success_hooks, call_success_hooks_async, execute,
                        execute_async, timeout_error)
-from ._handler import Context, Ending, Stopped, current, is_out_of_memory, raised
+from ._handler import EXITED, Context, Ending, Stopped, current, explain_exit, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure
 from ._leftovers import (Leftovers, cancel_tasks, has_threads, kill_descendants, own_children, tie_group, wait_while,
                          was_asked_to_cancel)
@@ -86,7 +87,6 @@ ZOMBIES_MAX = 100
 OVERSIZED = "reached max_memory"
 STARVED = "ran out of memory"
 LEFTOVERS = "left a thread, an asyncio task or a program running; start those that jobs share inside shared()"
-EXITED = "called sys.exit() in an asyncio task or callback"
 STALE_WORK = "holds shared work that was cancelled with an earlier job; await such work through asyncio.shield()"
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
@@ -393,7 +393,6 @@ class _AsyncProcess(_Process):
         self._cancelled: set[Context] = set()  # Those of them that this process has cancelled.
         self.spared: list[Context] = []  # The failed attempts whose tasks continue until the last attempt has ended.
         self._is_spoiled = False  # It is true once an attempt has left work that ends, although others may need it.
-        self._exit_trace = ""  # The traceback of the exit that has stopped the event loop.
 
     def note_current(self, stop: mmap.mmap, *_: object) -> None:
         self._has_unread_stop = True
@@ -463,8 +462,8 @@ class _AsyncProcess(_Process):
             context._reject_late_result()
         except BaseException as error:
             tracer.mark_handled_error()
-            if context._exit_excuse and isinstance(error, Stopped):  # Middleware has caught the cancellation.
-                context._excuse = context._exit_excuse
+            if context._is_bystander and isinstance(error, Stopped):  # Middleware has caught the cancellation.
+                context._excuse = EXITED
             ending, out_of_memory = _ending(error, context)
         if os.getpid() != self._pid:  # The handler forked, and its copy must not continue the other jobs.
             os._exit(1)
@@ -473,18 +472,14 @@ class _AsyncProcess(_Process):
         self._cancelled.discard(context)
         if self._has_unread_stop:
             self._read_timeout(context)
-        if context._exit_excuse == "" and isinstance(ending, dict) and "output" in ending:
-            ending["output"] += f"\nThe handler was cancelled, because its process {EXITED}:\n{self._exit_trace}"
-            if ending["message"] == "asyncio.exceptions.CancelledError":
-                ending["message"] += f" after {self._exit_trace.splitlines()[-1][:200]}"
+        if context._exit and isinstance(ending, dict) and "output" in ending:
+            ending = explain_exit(ending, context._exit)
         elif context._disturbed_by and isinstance(ending, dict) and "output" in ending:
             ending["output"] = (f"The worker cancelled the asyncio tasks of job {context._disturbed_by} during this "
                                 f"attempt. If jobs share those tasks, start them inside shared().\n{ending['output']}")
         is_kept = self._keep(context, ending)
         if not is_kept and (context.stop_reason or isinstance(ending, dict)):
             await self._clean_up(context, _may_repeat(context, ending))
-        if context._exit_excuse and context._excuse and has_threads(context):
-            return  # The threads must not overlap the next attempt, so _finish() reports this one last.
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
         if context._has_lost_task and not (context._saw_stop or context._disturbed_by):
@@ -506,24 +501,25 @@ class _AsyncProcess(_Process):
             context.stop_reason = reason
 
     def wind_down(self, loop: asyncio.AbstractEventLoop, error: BaseException) -> None:
-        """Cancels the tasks after an exit has stopped the event loop, and runs the loop until all handlers have ended.
+        """Cancels the tasks after an exit has stopped the event loop, and runs the loop until they have ended.
 
-        If the exit came from the task of an attempt, the other handlers are stopped and excused. Otherwise none is.
+        The attempt that owns the exited task fails, and the others are excused. If none owns it, all of them fail.
         """
         if os.getpid() != self._pid:
             return
         self._spoil(EXITED)
-        self._exit_trace = "".join(traceback.format_exception(type(error), error, error.__traceback__, -3))[-2048:]
         owners, tasks = self.leftovers.exited_attempts(), asyncio.all_tasks(loop)
         for number, context in self._contexts.items():
             if context.stop_reason or context._is_failing or context not in self._handling or (
                     "result" in context._assignment):  # A cancellation would interrupt its cleanup or its hooks.
                 tasks -= {self._running[number], *context._tasks}
             elif context in owners or not owners:
-                context._exit_excuse = ""
+                context._exit = error
             else:
-                context._exit_excuse = EXITED
+                context._is_bystander = True
                 context._stop("shutdown")
+            self._running[number].add_done_callback(functools.partial(self._decline_unstarted, number))
+            self.send(number, "exited", bool(context._exit))
         for task in tasks:
             task.cancel()
         finish = loop.create_task(self._finish(tasks))
@@ -531,13 +527,21 @@ class _AsyncProcess(_Process):
             with contextlib.suppress(SystemExit, KeyboardInterrupt):  # A task group raises the exit again.
                 loop.run_until_complete(finish)
 
+    def _decline_unstarted(self, number: int, task: asyncio.Task[None]) -> None:
+        if task.cancelled() and number in self._running:  # After its start, _run() handles every cancellation.
+            self._handling.discard(self._contexts.pop(number))
+            del self._running[number]
+            self.send(number, "declined", None)
+
     async def _finish(self, cancelled: set[asyncio.Task[Any]]) -> None:
-        """Waits for the handlers and tasks after an exit, and returns the remaining attempts to the parent."""
-        await wait_while(lambda: not all(task.done() for task in self._running.values()), math.inf)
-        await wait_while(lambda: not all(task.done() for task in cancelled), SPARED_CLEANUP)
-        for number, context in self._contexts.items():  # Those without an excuse were cancelled before their start.
-            self.send(number, "excused" if context._excuse else "declined", context._excuse or None)
-        await self.closed.wait()  # Until then, the parent may send attempts, which this process must decline.
+        """Waits for all attempts, and then for the same work as asyncio.run(). The parent limits the time."""
+        await self.closed.wait()
+        self.leftovers.discard()
+        while self.must_linger():
+            await asyncio.sleep(LINGER_INTERVAL)
+        await wait_while(lambda: not all(task.done() for task in cancelled), math.inf)
+        await asyncio.get_running_loop().shutdown_asyncgens()
+        await asyncio.get_running_loop().shutdown_default_executor()
 
     def _spoil(self, cause: str = LEFTOVERS) -> None:
         if not self._is_spoiled:
@@ -572,11 +576,11 @@ class _AsyncProcess(_Process):
     async def _await_cleanup(self, context: Context) -> None:
         """Kills a stopped attempt's programs, and waits for its threads, which may run further programs to clean up.
 
-        The threads and tasks of a lost attempt would overlap the next one. If they outlast the grace period, the
-        parent kills this process.
+        The threads and tasks of a lost attempt or a bystander would overlap the next one. If they outlast the grace
+        period, the parent kills this process.
         """
         await self.leftovers.await_records()
-        if context.stop_reason == "lost":
+        if context.stop_reason == "lost" or context._is_bystander:
             if self.leftovers.end_stopped(context, True):
                 self._spoil()
             await wait_while(lambda: context._tasks or has_threads(context), math.inf)

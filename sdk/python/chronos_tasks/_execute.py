@@ -166,7 +166,8 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    is_stopped_by_exit = context._exit_excuse and context.stop_reason == "shutdown"  # Only Final is not excused then.
+    # A bystander reaches this point only with Final, which fails its job.
+    is_stopped_by_exit = context._is_bystander and context.stop_reason == "shutdown"
     if context.stop_reason and not is_stopped_by_exit or isinstance(cause, Snooze):
         return None
     context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)

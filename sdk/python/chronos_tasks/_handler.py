@@ -16,6 +16,7 @@ from ._errors import ChronosError
 from ._jobs import Duration, to_ms
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
+EXITED = "called sys.exit() in an asyncio task or callback"
 MESSAGE_BYTES = 1024
 YEAR_MS = 365 * 86_400_000
 
@@ -86,7 +87,7 @@ class Context:
     __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
                  "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
                  "_has_neighbours", "_is_abandoned", "_has_launched", "_disturbed_by", "_excuse", "is_async",
-                 "stop_reason", "_tag", "_saw_stop", "_has_lost_task", "_exit_excuse", "__weakref__")
+                 "stop_reason", "_tag", "_saw_stop", "_has_lost_task", "_exit", "_is_bystander", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -103,7 +104,8 @@ class Context:
         self._saw_stop = False  # It is true if another attempt's handler was cancelled while this one ran.
         self._has_lost_task = False  # It is true if a child of its task groups was cancelled with another job.
         self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
-        self._exit_excuse: str | None = None  # If an exit has stopped the event loop, excuse_for() returns this.
+        self._exit: BaseException | None = None  # The exit that has stopped the event loop and fails this attempt.
+        self._is_bystander = False  # It is true if the handler was stopped because the task of another attempt exited.
         self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
         self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
@@ -332,10 +334,10 @@ def is_final(cause: BaseException) -> bool:
 
 def excuse_for(context: Context, error: BaseException, retries_timeouts: bool) -> str:
     """Returns the event in a shared process because of which the job runs again without using a retry, or ""."""
-    if any(map(is_final, leaves_of(error))):
+    if context._exit or any(map(is_final, leaves_of(error))):
         return ""
-    if context._exit_excuse is not None:
-        return context._exit_excuse
+    if context._is_bystander:
+        return EXITED
     if context._has_neighbours and not context.stop_reason and is_out_of_memory(error):
         return "ran out of memory"
     is_cancelled = not context.stop_reason and isinstance(error, asyncio.CancelledError)
@@ -363,3 +365,12 @@ def raised(error: BaseException, final: bool = False) -> dict[str, Any]:
     if isinstance(cause, RetryAfter):
         return failure(str(cause) or "the handler requested a retry", output=output, retry_after_ms=cause.delay_ms)
     return failure("".join(traceback.format_exception_only(type(cause), cause)).strip(), output=output, **fields)
+
+
+def explain_exit(ending: dict[str, Any], exit_error: BaseException) -> dict[str, Any]:
+    """Returns a failure with the exit that has cancelled the handler added to its texts."""
+    cause, message = raised(exit_error), ending["message"]
+    if message == "asyncio.exceptions.CancelledError":
+        message += f" after {cause['message']}"
+    output = f"{ending['output']}\nThe handler was cancelled, because its process {EXITED}:\n{cause['output']}"
+    return {**ending, **failure(message, output=output)}

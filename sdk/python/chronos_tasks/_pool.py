@@ -60,7 +60,8 @@ RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 
 class Attempt:
     __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
-                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused")
+                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused",
+                 "is_bystander")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -80,6 +81,7 @@ class Attempt:
         self.is_final = False  # It is true if the attempt must not be retried after a timeout.
         self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
         self.excused: _child.Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
+        self.is_bystander: bool | None = None  # After an exit in the event loop, it is false if that fails the attempt.
 
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
@@ -239,6 +241,16 @@ class Child:
         else:
             _child.STOP.pack_into(self._stop, 0, attempt.number, attempt.stop_reason.encode())
         self._signal()
+        self._call_stop_hooks(attempt)
+
+    def _note_exit(self, attempt: Attempt, fails: bool, now: float) -> None:
+        """Limits the cleanup of an attempt after an exit in the event loop, unless that exit fails it."""
+        attempt.is_bystander = not fails
+        if not (fails or attempt.stop_reason or "result" in attempt.assignment):
+            attempt.kill_at = now + attempt.assignment.get("kill_grace_ms", 0) / 1000
+            self._call_stop_hooks(attempt)
+
+    def _call_stop_hooks(self, attempt: Attempt) -> None:
         if self.pool.program.hooks.stop:
             with contextlib.suppress(OSError):
                 _gevent.raw(self._alerts).send(_child.TICKET.pack(attempt.number), socket.MSG_DONTWAIT)
@@ -269,13 +281,13 @@ class Child:
         ending = self.separate(attempt, body) if kind == "excused" else body
         if attempt.stop_reason == "timeout" and kind != "stopped":
             attempt.stop_reason = ""  # The handler is excused, or it ended before the request.
-        if attempt.stop_reason == "timeout":
-            self.pool.queue_hooks(attempt, "")  # A handler that has blocked the event loop has not called them.
+        if attempt.stop_reason == "timeout" or (attempt.stop_reason, kind) == ("expired", "excused"):
+            self.pool.queue_hooks(attempt, "")  # A handler that was excused or blocked the loop has not called them.
         self.pool.ended(attempt, ending)
 
     def _redirect(self, attempt: Attempt) -> None:
         """Passes an attempt that this process has not started to another one, unless it was stopped meanwhile."""
-        attempt.child, attempt.started = None, 0.0
+        attempt.child, attempt.started, attempt.kill_at, attempt.is_bystander = None, 0.0, math.inf, None
         if attempt.stop_reason:
             self._conclude(attempt, "end", RELEASED)
         else:
@@ -437,6 +449,8 @@ class Child:
                     subject.progress = body
                 elif kind == "failed":
                     subject.failure, subject.assignment["has_called_hooks"] = body, True
+                elif kind == "exited":
+                    self._note_exit(subject, body, now)
                 elif kind == "timed out":
                     subject.is_final, subject.assignment["has_called_hooks"] = "final" in body, True
                 else:
@@ -595,7 +609,8 @@ class Pool:
             if attempt.stop_reason == "timeout" and child.blocker not in (None, attempt) and (
                     not attempt.assignment.get("has_called_hooks")):
                 attempt.stop_reason = ""  # Its time passed while another handler was blocking the event loop.
-            if shared and not (attempt.stop_reason or attempt.failure):
+            is_excused = shared if attempt.is_bystander is None else attempt.is_bystander
+            if is_excused and not (attempt.stop_reason or attempt.failure):
                 self.ended(attempt, child.separate(attempt, exit_text))
             else:
                 message = f"the handler's process {exit_text}"

@@ -5,6 +5,7 @@ import contextlib
 import os
 import pathlib
 import subprocess
+import sys
 import threading
 import time
 from os import posix_spawnp
@@ -83,6 +84,29 @@ async def block_loop():
     while "reported" not in pathlib.Path("ledger").read_text(encoding="ascii"):
         await asyncio.sleep(0.02)
     return os.getpid()
+
+
+@app.task
+async def exit_in_task():
+    async def leave():
+        sys.exit(os.fsdecode(b"no file \xff\0"))
+
+    await asyncio.gather(leave())
+
+
+@app.task
+async def report_in_background():
+    asyncio.get_running_loop().run_in_executor(None, report, "wait", context())
+
+
+@app.task
+async def hang_in_cleanup():
+    if context().attempt == 1:
+        try:
+            await await_turn("never")
+        finally:
+            await asyncio.sleep(3600)
+    return context().failures
 
 
 async def block(*_):

@@ -318,6 +318,22 @@ def test_python_pools(c):
     worker.stop()
 
 
+def test_exit_in_task(c):
+    worker = Worker("python")
+    completed = worker.submit("report_in_background")
+    wait_for(lambda: worker.noted("hook"), WAIT_S)
+    finished(completed)
+    error = finished(worker.submit("exit_in_task")).error
+    c.check("the error names an exit whose text is not valid UTF-8", "SystemExit: no file ?" in error, error)
+    (worker.directory / "gate").touch()
+    c.check("the thread of a completed job outlasts the exit", poll_for(lambda: worker.noted("reported"), WAIT_S))
+    neighbour = worker.started("hang_in_cleanup", kill_grace=0.5)
+    owner = finished(worker.submit("exit_in_task"))
+    c.equal("kill_grace limits the cleanup of another job, which runs again without using a retry",
+            (owner.state, finished(neighbour).result), ("failed", 0))
+    worker.stop()
+
+
 def test_python_options(c):
     def error_of(**options):
         try:
@@ -342,4 +358,4 @@ if __name__ == "__main__":
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
                test_neighbours_of_a_stop, test_own_cancellation, test_last_attempt, test_program_of_a_failure,
                test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options,
-               test_stop_in_finalizer, test_slow_on_success, test_blocking_on_success)
+               test_stop_in_finalizer, test_slow_on_success, test_blocking_on_success, test_exit_in_task)
