@@ -522,7 +522,7 @@ class _AsyncProcess(_Process):
             self.send(number, "exited", bool(context._exit))
         for task in tasks:
             task.cancel()
-        finish = loop.create_task(self._finish(tasks))
+        finish = loop.create_task(self._finish(tasks, [c for c in self._contexts.values() if not c._exit]))
         while not finish.done():
             with contextlib.suppress(SystemExit, KeyboardInterrupt):  # A task group raises the exit again.
                 loop.run_until_complete(finish)
@@ -533,12 +533,17 @@ class _AsyncProcess(_Process):
             del self._running[number]
             self.send(number, "declined", None)
 
-    async def _finish(self, cancelled: set[asyncio.Task[Any]]) -> None:
-        """Waits for all attempts, and then for the same work as asyncio.run(). The parent limits the time."""
+    async def _finish(self, cancelled: set[asyncio.Task[Any]], others: list[Context]) -> None:
+        """Waits for all attempts, and then for the same work as asyncio.run(). The parent limits the time.
+
+        `others` are the attempts that the exit does not fail. Their threads would overlap their next attempts.
+        """
         await self.closed.wait()
         self.leftovers.discard()
         while self.must_linger():
             await asyncio.sleep(LINGER_INTERVAL)
+        if any(context.stop_reason and has_threads(context) for context in others):
+            return
         await wait_while(lambda: not all(task.done() for task in cancelled), math.inf)
         await asyncio.get_running_loop().shutdown_asyncgens()
         await asyncio.get_running_loop().shutdown_default_executor()
@@ -576,17 +581,19 @@ class _AsyncProcess(_Process):
     async def _await_cleanup(self, context: Context) -> None:
         """Kills a stopped attempt's programs, and waits for its threads, which may run further programs to clean up.
 
-        The threads and tasks of a lost attempt or a bystander would overlap the next one. If they outlast the grace
-        period, the parent kills this process.
+        The threads and tasks of a lost attempt would overlap the next one. If they outlast the grace period, the
+        parent kills this process.
         """
         await self.leftovers.await_records()
-        if context.stop_reason == "lost" or context._is_bystander:
+        if context.stop_reason == "lost":
             if self.leftovers.end_stopped(context, True):
                 self._spoil()
             await wait_while(lambda: context._tasks or has_threads(context), math.inf)
         elif self.leftovers.interrupt(context):
             self._spoil()
             await wait_while(lambda: has_threads(context), min(_grace(context, 3 / 4), CLEANUP_MAX))
+        if context._is_bystander:  # Its threads end with the process, which must first wait for the other handlers.
+            await wait_while(lambda: self._handling and has_threads(context), math.inf)
         await self.leftovers.await_records()
 
 

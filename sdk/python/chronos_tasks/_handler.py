@@ -16,7 +16,7 @@ from ._errors import ChronosError
 from ._jobs import Duration, to_ms
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
-EXITED = "called sys.exit() in an asyncio task or callback"
+EXITED = "raised SystemExit or KeyboardInterrupt in an asyncio task or callback"
 MESSAGE_BYTES = 1024
 YEAR_MS = 365 * 86_400_000
 
@@ -368,7 +368,7 @@ def raised(error: BaseException, final: bool = False) -> dict[str, Any]:
 
 
 def explain_exit(ending: dict[str, Any], exit_error: BaseException) -> dict[str, Any]:
-    """Returns a failure with the exit that has cancelled the handler added to its texts."""
+    """Returns the failure with a message and an output that name the exit that has cancelled the handler."""
     cause, message = raised(exit_error), ending["message"]
     if message == "asyncio.exceptions.CancelledError":
         message += f" after {cause['message']}"

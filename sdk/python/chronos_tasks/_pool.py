@@ -61,7 +61,7 @@ RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
 class Attempt:
     __slots__ = ("number", "assignment", "key", "received", "started", "child", "progress", "stop_reason", "kill_at",
                  "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused",
-                 "is_bystander")
+                 "fails_by_exit", "is_bystander")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.number = 0  # Child.send() sets it.
@@ -81,7 +81,8 @@ class Attempt:
         self.is_final = False  # It is true if the attempt must not be retried after a timeout.
         self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
         self.excused: _child.Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
-        self.is_bystander: bool | None = None  # After an exit in the event loop, it is false if that fails the attempt.
+        self.fails_by_exit = False  # It is true if an exit has stopped the event loop, and is charged to this attempt.
+        self.is_bystander = False  # It is true if such an exit leaves this attempt only its kill_grace.
 
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
@@ -245,8 +246,9 @@ class Child:
 
     def _note_exit(self, attempt: Attempt, fails: bool, now: float) -> None:
         """Limits the cleanup of an attempt after an exit in the event loop, unless that exit fails it."""
-        attempt.is_bystander = not fails
+        attempt.fails_by_exit = fails
         if not (fails or attempt.stop_reason or "result" in attempt.assignment):
+            attempt.is_bystander = True
             attempt.kill_at = now + attempt.assignment.get("kill_grace_ms", 0) / 1000
             self._call_stop_hooks(attempt)
 
@@ -282,12 +284,13 @@ class Child:
         if attempt.stop_reason == "timeout" and kind != "stopped":
             attempt.stop_reason = ""  # The handler is excused, or it ended before the request.
         if attempt.stop_reason == "timeout" or (attempt.stop_reason, kind) == ("expired", "excused"):
-            self.pool.queue_hooks(attempt, "")  # A handler that was excused or blocked the loop has not called them.
+            self.pool.queue_hooks(attempt, "")  # An excused or blocking handler has not called on_failure.
         self.pool.ended(attempt, ending)
 
     def _redirect(self, attempt: Attempt) -> None:
         """Passes an attempt that this process has not started to another one, unless it was stopped meanwhile."""
-        attempt.child, attempt.started, attempt.kill_at, attempt.is_bystander = None, 0.0, math.inf, None
+        attempt.child, attempt.started, attempt.kill_at = None, 0.0, math.inf
+        attempt.fails_by_exit = attempt.is_bystander = False
         if attempt.stop_reason:
             self._conclude(attempt, "end", RELEASED)
         else:
@@ -335,6 +338,11 @@ class Child:
             self.lingering.cancel()
             self.lingering, self.deadline = None, time.monotonic() + EXIT_TIMEOUT
             self.pool.changed()
+
+    def defers_kill(self, attempt: Attempt, now: float) -> bool:
+        """Returns True while an overdue bystander must wait for the exited attempt, or for a longer kill_grace."""
+        return attempt.is_bystander and not attempt.stop_reason and any(
+            other.fails_by_exit or other.is_bystander and now < other.kill_at for other in self.attempts.values())
 
     def end_overdue(self, attempt: Attempt, now: float) -> None:
         """Kills the process because the attempt has ignored a request to stop.
@@ -606,10 +614,10 @@ class Pool:
                         len(child.attempts), exit_text)
         for attempt in child.attempts.values():
             attempt.started = attempt.started or child.born
-            if attempt.stop_reason == "timeout" and child.blocker not in (None, attempt) and (
+            if attempt.stop_reason == "timeout" and (attempt.is_bystander or child.blocker not in (None, attempt)) and (
                     not attempt.assignment.get("has_called_hooks")):
-                attempt.stop_reason = ""  # Its time passed while another handler was blocking the event loop.
-            is_excused = shared if attempt.is_bystander is None else attempt.is_bystander
+                attempt.stop_reason = ""  # Its time passed after an exit, or while another handler blocked the loop.
+            is_excused = attempt.is_bystander or shared and not attempt.fails_by_exit
             if is_excused and not (attempt.stop_reason or attempt.failure):
                 self.ended(attempt, child.separate(attempt, exit_text))
             else:

@@ -549,7 +549,7 @@ class Session:
                 attempt.add_log(f"{message}\n".encode())
 
     def _check_limits(self, attempt: Attempt, now: float) -> None:
-        if attempt.child and now >= attempt.kill_at:
+        if attempt.child and now >= attempt.kill_at and not attempt.child.defers_kill(attempt, now):
             attempt.child.end_overdue(attempt, now)
             return
         limit, lost_after = (attempt.assignment.get(name, 0) / 1000 for name in ("run_timeout_ms", "lost_after_ms"))

@@ -91,7 +91,10 @@ async def exit_in_task():
     async def leave():
         sys.exit(os.fsdecode(b"no file \xff\0"))
 
-    await asyncio.gather(leave())
+    try:
+        await asyncio.gather(leave())
+    finally:
+        await asyncio.sleep(1)  # This cleanup outlasts the kill_grace of hang_in_cleanup().
 
 
 @app.task

@@ -327,10 +327,10 @@ def test_exit_in_task(c):
     c.check("the error names an exit whose text is not valid UTF-8", "SystemExit: no file ?" in error, error)
     (worker.directory / "gate").touch()
     c.check("the thread of a completed job outlasts the exit", poll_for(lambda: worker.noted("reported"), WAIT_S))
-    neighbour = worker.started("hang_in_cleanup", kill_grace=0.5)
+    neighbour = worker.started("hang_in_cleanup", kill_grace=0.1)
     owner = finished(worker.submit("exit_in_task"))
     c.equal("kill_grace limits the cleanup of another job, which runs again without using a retry",
-            (owner.state, finished(neighbour).result), ("failed", 0))
+            ("SystemExit" in owner.error, finished(neighbour).result), (True, 0))
     worker.stop()
 
 

@@ -56,6 +56,7 @@ FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; j
          "worker loop; job 1 any brief hang recovers",
          *(f"worker {loop}; job 0 any nap8 return; job 1 any nap1 exit recovers" for loop in ("loop", "uvloop")),
          "worker loop; job 0 any nap8 return; job 0 any nap1 exit",
+         "worker loop; job 0 any helper,nap8 return; job 0 any nap3 exit",
          "worker loop; job 0 any nap8 return; job 1 listed nap1 exit",
          "worker loop; job 0 any connect hang; job 0 any listen return; job 1 any overrun deaf recovers",
          "worker loop kills; job 1 any overrun deaf recovers",
