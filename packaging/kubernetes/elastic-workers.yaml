@@ -54,7 +54,7 @@ spec:
           seccompProfile: {type: RuntimeDefault}
         containers:
           - name: worker
-            image: chronos:0.7.0
+            image: chronos:0.8.0
             args: [worker]
             env:
               - name: CHRONOS_WORKER_ID

@@ -1,2 +1,2 @@
 """The version of the package, which is that of the Chronos release."""
-__version__ = "0.7.0"
+__version__ = "0.8.0"
