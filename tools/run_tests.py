@@ -256,7 +256,7 @@ def main() -> int:
     if args.tier == "release":
         results = [result for result in results if result.status != FAILED]
     done = {result.name for result in results}
-    tests = [t for t in tiers.select(suite.all_tests(), args.tier, args.only) if t.name not in done]
+    tests = [t for t in tiers.select(tiers.all_tests(), args.tier, args.only) if t.name not in done]
     if args.list:
         print("\n".join(test.name for test in tests))
         return 0

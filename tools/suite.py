@@ -1,6 +1,7 @@
-"""Lists every test of the project, with the builds and downloads that it needs.
+"""Lists the tests of today's tree, with the builds and downloads that they need.
 
-Tests are found by file name or through CMake, so adding one needs no change here.
+Tests are found by file name or through CMake, so adding one needs no change here. suite_compatibility.py and
+suite_platforms.py list the tests that involve earlier releases and other systems.
 tests/tiers.txt assigns them to tiers, and tools/run_tests.py runs them.
 """
 import dataclasses
@@ -116,6 +117,26 @@ def django6_step() -> Task:
     return Task("conda.django6", ["sh", "-c", script], Load.TIMED, is_test=False)
 
 
+class Steps:
+    """The steps that tests of several kinds need."""
+
+    def __init__(self) -> None:
+        # The program is built first, so that system tests run while the other tests are compiled.
+        self.program = build_step("program", "release")
+        self.release = build_step("release", "release", (self.program,))
+        self.django6 = django6_step()
+        self.web = npm_step(ROOT / "web", "./packages.sh all")
+        self.old_programs = {old.version: Task(f"old_program.{old.version}", ["tools/previous_release.sh", old.version],
+                                               is_test=False) for old in releases()}
+        self.previous = self.old_programs[releases()[0].version]
+
+
+def make_test(steps: Steps, name: str, *arguments: str) -> Task:
+    """Returns a test that runs a make target. It inherits no variable from an outer make."""
+    return Task(name, ["env", "-u", "MAKEFLAGS", "-u", "ONLY", "make", *arguments], Load.ALONE,
+                (steps.release, steps.web, steps.django6), ("all",))
+
+
 def script_command(path: pathlib.Path) -> list[str]:
     return [{".py": PYTHON, ".sh": "bash", ".js": "node"}[path.suffix], str(path)]
 
@@ -214,29 +235,6 @@ def released_scripts(release: Release) -> dict[str, str] | None:
     return system_scripts(listed.stdout.splitlines()) or None
 
 
-def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
-    """Yields the system tests of the releases. A missing release has one test, which reports a skip."""
-    for release in (release for release in releases() if release.has_suites):
-        found = released_scripts(release)
-        if found is None:
-            skip = f"SKIPPED the git history lacks release {release.version} ({release.commit}); fetch it"
-            yield Task(f"released.{release.version}", ["sh", "-c", f"echo '{skip}'; exit {EXIT_SKIPPED}"])
-        for name, script in (found or {}).items():
-            needs = (build, web) if name == "tarball" else (build, django6) if name in NEED_DJANGO6 else (build,)
-            # The purge in the released tarball tests notices the jobs of other tests.
-            load = Load.EXCLUSIVE if name in ("tarball", *NEED_QUIET_DISK) else Load.TIMED
-            yield Task(f"released.{release.version}.{name}",
-                       [*script_command(ROOT / "tests/released/run.py"), CHRONOS, release.version, name],
-                       load, needs, SYSTEM_TARGETS)
-
-
-def on_held_cluster(test: Task) -> Task:
-    """Returns the same test of the newest release, with nodes that hold the feature level of that release."""
-    _, level, _ = releases()[0].version.split(".")
-    return dataclasses.replace(test, name=f"held.{test.name.rpartition('.')[2]}",
-                               command=["env", f"CHRONOS_SERVER_CLUSTER_HOLD_LEVEL={level}", *test.command])
-
-
 def chaos_tests(build: Task) -> Iterator[Task]:
     """Yields the short chaos cases. The seed is fixed, so every run injects the same faults."""
     lines = output("tools/chaos.sh", CHRONOS, "--list").splitlines()
@@ -254,43 +252,19 @@ def tree_checks(build: Task, web: Task) -> Iterator[Task]:
                    targets=("all",) if name == "check.touched" else ("chronos", "chronos-sim", "print_tables"))
 
 
-def all_tests() -> list[Task]:
-    """Returns every test in the order in which to start them: the long ones come first."""
-    # The program is built first, so that system tests run while the other tests are compiled.
-    program = build_step("program", "release")
-    release = build_step("release", "release", (program,))
+def own_tests(steps: Steps) -> list[Task]:
+    """Returns the tests of today's tree in the order in which to start them: the long ones come first."""
+    program, release = steps.program, steps.release
     asan = build_step("asan", "asan")
     tsan = build_step("tsan", "tsan")
-    previous = Task("previous_release", ["tools/previous_release.sh"], is_test=False)
-    # This step only saves time in the exclusive test, which runs the same script and reports any failure.
-    previous_sdk = Task("previous_sdk", ["sh", "-c", 'old=$(tools/previous_release.sh) && '
-                                         '"${old%/build/chronos}/sdk/typescript/build.sh" || true'],
-                        needs=(previous,), is_test=False)
-    older = {release.version: Task(f"older_release.{release.version}", [*previous.command, release.version],
-                                   is_test=False) for release in releases()[1:]}
-    django6 = django6_step()
-    web = npm_step(ROOT / "web", "./packages.sh all")
 
     def simulator(name: str, *command: str) -> Task:
         return Task(f"sim.{name}", list(command), needs=(release,), targets=("chronos-sim",))
 
-    def upgrade(name: str, old: Task, *needs: Task) -> Task:
-        return Task(name, ["sh", "-c", f'old=$({shlex.join(old.command)}) && exec "$@" "$old"', "sh",
-                           *script_command(ROOT / "tests/upgrade/test_upgrade.py"), CHRONOS],
-                    Load.EXCLUSIVE, (program, old, *needs), ("chronos",))
-
-    def make(name: str, *arguments: str) -> Task:
-        """Returns a test that runs a make target. It inherits no variable from an outer make."""
-        return Task(name, ["env", "-u", "MAKEFLAGS", "-u", "ONLY", "make", *arguments], Load.ALONE,
-                    (release, web, django6), ("all",))
-
     units = list(cmake_tests(release))
-    system = list(system_tests(program, web, django6))
-    released = list(released_tests(program, web, django6))
+    system = list(system_tests(program, steps.web, steps.django6))
     return [
         *system,
-        *released,
-        *(on_held_cluster(test) for test in released if test.name.startswith(f"released.{releases()[0].version}.")),
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
         Task("model", ["model/run.sh"]),
         Task("coverage", ["tools/coverage.sh"]),
@@ -302,7 +276,7 @@ def all_tests() -> list[Task]:
         simulator("scenarios", "tests/sim/run_scenarios.sh", SIM),
         simulator("regressions", "tests/seeds/replay.sh", SIM),
         simulator("seeds", SIM, "--seeds", "1-300"),
-        *tree_checks(release, web),
+        *tree_checks(release, steps.web),
         *units,
         *(sanitized(test, "asan", asan) for test in units),
         *(sanitized(test, "tsan", tsan) for test in units
@@ -317,25 +291,11 @@ def all_tests() -> list[Task]:
              Load.EXCLUSIVE, (program,), ("chronos",)),
         Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.EXCLUSIVE,
              (program,), ("chronos",)),
-        upgrade("upgrade", previous, previous_sdk),
-        *(Task(name, ["sh", "-c", f'old=$({shlex.join(previous.command)}) && NODES={nodes} exec "$@" "$old"', "sh",
-                      *script_command(ROOT / "tests/upgrade/test_held_upgrade.py"), CHRONOS],
-               Load.TIMED, (program, previous), ("chronos",))
-          for name, nodes in (("held_upgrade.single", 1), ("held_upgrade.cluster", 3))),
-        *(upgrade(f"upgrade.{version}", step) for version, step in older.items()),
-        *(Task(f"package.{path.stem.removeprefix('test_')}", [*script_command(path), "build/release"],
-               Load.EXCLUSIVE, (program, previous, older["0.4.0"]), ("chronos",), timeout_s=3600)
-          for path in scripts("tests/package/test_*.sh")),
         # clang-tidy generates headers in build/release, so it must not run during the build.
         *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
           for name in LINTERS),
         Task("tidy.changed", ["tools/lint.sh", "tidy", releases()[0].commit], needs=(release,)),
         Task("tidy.deep", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
-        make("image.podman", "test-image"),
-        make("image.kubernetes", "test-kubernetes"),
-        make("portable.debian13", "test-portable", "ONLY=debian13"),
-        make("portable.arm64", "test-portable", "ONLY=arm64"),
-        make("limits", "limits"),
-        make("races", "races"),
-        make("mutant.all", "mutants"),
+        make_test(steps, "races", "races"),
+        make_test(steps, "mutant.all", "mutants"),
     ]

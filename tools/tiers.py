@@ -5,6 +5,8 @@ import pathlib
 import sys
 
 import suite
+import suite_compatibility
+import suite_platforms
 import unchanged
 from suite import ROOT, Task
 
@@ -17,6 +19,12 @@ def read_list(path: pathlib.Path) -> list[str]:
     """Returns the lines of a file, without comments and empty lines."""
     lines = (line.strip() for line in path.read_text(encoding="utf-8").splitlines())
     return [line for line in lines if line and not line.startswith("#")]
+
+
+def all_tests() -> list[Task]:
+    """Returns every test, in the order in which to start them."""
+    steps = suite.Steps()
+    return [*suite.own_tests(steps), *suite_compatibility.tests(steps), *suite_platforms.tests(steps)]
 
 
 def named(tests: list[Task], *globs: str) -> list[Task]:

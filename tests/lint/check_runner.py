@@ -14,6 +14,7 @@ sys.path.insert(0, str(ROOT / "tools"))
 
 import run_tests  # noqa: E402
 import suite  # noqa: E402
+import suite_compatibility  # noqa: E402
 import tiers  # noqa: E402
 import unchanged  # noqa: E402
 from run_tests import FAILED, PASSED, SKIPPED, Result  # noqa: E402
@@ -50,7 +51,7 @@ class RunnerTest(unittest.TestCase):
 
     def main(self, tests, *arguments):
         """Runs the command line with a journal. Returns its exit status."""
-        with mock.patch("suite.all_tests", return_value=tests), \
+        with mock.patch("tiers.all_tests", return_value=tests), \
                 mock.patch("run_tests.LOGS", self.directory), mock.patch("signal.signal"), \
                 mock.patch("sys.argv", ["run_tests.py", *arguments]), \
                 mock.patch.dict("os.environ", CHRONOS_TEST_JOURNAL=str(self.directory / "journal")):
@@ -150,8 +151,8 @@ class RunnerTest(unittest.TestCase):
 
     def test_the_table_applies_without_the_git_history(self):
         step, table = self.task("step", "true"), ["ci *", "release held.* released.*.tarball"]
-        with mock.patch("suite.released_scripts", return_value=None):
-            tests = list(suite.released_tests(step, step, step))
+        with mock.patch("suite_compatibility.released_scripts", return_value=None):
+            tests = list(suite_compatibility.released_tests(step, step, step))
         self.assertEqual(list(tiers.assign(tests, table)), tests)
         self.assertRaisesRegex(SystemExit, "no test matches held", tiers.assign, [step], table)
 
