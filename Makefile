@@ -3,9 +3,9 @@
 #   make            the release build: build/release/chronos
 #   make run        a local cluster with a guided tour (ONCE=1: stop after the tour)
 #   make check      the tests that a change can affect, 300 seeds, and lint of the changed files
-#                   (compared with main, or with SINCE=COMMIT)
+#                   (compared with main, or with SINCE=COMMIT); names the parts of the release check to run
 #   make test       the tier quick of tests/tiers.txt, within 10 minutes (ONLY='unit.wal tokens')
-#   make test-all   the tier ci: adds sanitizers, the other system tests, the model and lint (ONLY=asan)
+#   make test-all   the tier ci: adds lint, the generated tests and more system tests (ONLY: any test)
 #   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
 #   make dist       a fresh, reproducible build of the downloads in build/dist (SIGNING_KEY=FILE: signs
 #                   the checksums; ONLY='tar deb rpm sdk symbols sbom'; ARCH=arm64: cross-compiles)
@@ -19,7 +19,9 @@
 #   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
 #
 # Before a release:
-#   make release-check  everything that a release needs: all tiers, including the test-* targets below
+#   make release-check  everything that a release needs, within 150 minutes. It resumes after an
+#                   interruption (PARTS='ci faults': only these parts of tests/parts.toml)
+#   make release-status  the parts of the release check that have passed on the current commit
 #   make test-released  the tests of earlier releases against today's program and SDKs (ONLY=0.4.0.http)
 #   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
 #   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
@@ -33,7 +35,8 @@
 #   make sim        the simulator: build/release/chronos-sim
 #   make soak       the simulator with fresh seeds, until it is stopped or for SECONDS=600
 #                   (PART=schedules: schedules on real processes while leaders are killed;
-#                   PART=cron: generated sequences on a crontab host)
+#                   PART=cron: generated sequences on a crontab host;
+#                   PART=repeats: the tier soak of tests/tiers.txt, once)
 #   make races      the system tests with delayed connections and disks (ROUNDS=1; ONLY=tokens)
 #   make chaos      real processes under network, disk and clock faults (FULL=1: hours; ONLY=NAME)
 #   make fuzz       coverage-guided fuzzing of each target for SECONDS=60 (TARGET=wal)
@@ -61,6 +64,7 @@ OLD ?=
 ENGINE ?=
 ROUNDS ?= 1
 PART ?= sim
+PARTS ?=
 SIGNING_KEY ?=
 ARCH =
 BUILD = build/release
@@ -73,7 +77,7 @@ INSTALL = tools/packages.sh build
 DIST = tools/python tools/build_dist.py $(if $(SIGNING_KEY),--key '$(SIGNING_KEY)')
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all help release sim packages run check test test-all release-check bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-released test-upgrade test-portable image test-image test-kubernetes docs site format lint install clean
+.PHONY: all help release sim packages run check test test-all release-check release-status bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-released test-upgrade test-portable image test-image test-kubernetes docs site format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -113,9 +117,14 @@ test-all:
 	@tools/run_tests.py ci $(TESTS)
 
 release-check:
-	@$(INSTALL) test test-all dist lint site release-check fuzz
+	@$(INSTALL)
+	@groups=$$(tools/release_check.py packages $(PARTS)) && tools/packages.sh $$groups
 	@$(CONFIGURE_STRICT)
-	@tools/run_tests.py release $(TESTS)
+	@$(if $(ONLY),tools/run_tests.py release $(TESTS),tools/release_check.py run $(PARTS))
+
+release-status:
+	@$(INSTALL)
+	@tools/release_check.py status $(PARTS)
 
 bench:
 	@$(INSTALL) test
@@ -127,9 +136,16 @@ mutants:
 	@tools/mutate.sh --jobs $(JOBS) $(foreach name,$(ONLY),--only '$(name)')
 
 soak:
+ifeq ($(PART),repeats)
+	@$(INSTALL)
+	@groups=$$(tools/release_check.py packages) && tools/packages.sh $$groups
+	@$(CONFIGURE_STRICT)
+	@tools/run_tests.py soak $(TESTS)
+else
 	@$(INSTALL) test
 	@$(MAKE) --no-print-directory sim
 	@SECONDS_MAX='$(SECONDS)' tools/soak.sh $(BUILD)/chronos-sim '$(PART)'
+endif
 
 chaos:
 	@$(INSTALL) test test-all

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""The quick answer to a small change: make check. It ends with one sentence; make test-all runs everything.
+"""The quick answer to a small change: make check. It also names the parts of the release check that the
+change can affect.
 
     tools/check.py [COMMIT]
 
@@ -18,6 +19,9 @@ import re
 import subprocess
 import sys
 import time
+
+import parts as release_parts
+import tiers
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 BUILD = os.path.join(ROOT, "build/release")
@@ -179,6 +183,9 @@ def main():
     checks = start_checks()
     failed = [part.name for part in parts + checks if part.fails()]
     took = time.monotonic() - began
+    if affected := release_parts.affected(files, tiers.by_part(tiers.all_tests())):
+        print("The change can affect these parts of the release check: make release-check PARTS='%s'"
+              % " ".join(affected))
     if failed:
         sys.exit("This change fails: %s (%.0f s)." % (", ".join(failed), took))
     print("This change holds as far as a quick look goes: %s, 300 seeds, %s of the tree, %s linted (%.0f s)."

@@ -3,9 +3,10 @@
 #
 #   tools/races.sh CHRONOS [ROUNDS [NAME...]]     NAME: "tokens" for tests/system/security/test_tokens.py
 #
-# LANES tests run at once (4). Logs of what failed stay in build/races. Ends with "N passed, N failed".
+# LANES tests run at once (4). Each run draws a fresh seed, unless LAG_SEED is set.
+# Logs of what failed stay in build/races. Ends with "N passed, N failed".
 set -euo pipefail
-[[ $# -ge 1 && -x $1 && ${2:-1} =~ ^[1-9][0-9]*$ ]] || { sed -n '2,6p' "$0"; exit 2; }
+[[ $# -ge 1 && -x $1 && ${2:-1} =~ ^[1-9][0-9]*$ ]] || { sed -n '2,7p' "$0"; exit 2; }
 chronos=$(realpath "$1")
 rounds=${2:-1}
 names=("${@:3}")
@@ -40,7 +41,7 @@ export directory chronos
 
 for ((round = 0; round < rounds; round++)); do
     for name in "${names[@]}"; do
-        echo "$name $SRANDOM"
+        echo "$name ${LAG_SEED:-$SRANDOM}"
     done
 done | xargs -L 1 -P "${LANES:-4}" bash -c 'one "$@"' - | tee "$directory/results"
 failed=$(grep -c '^FAILED' "$directory/results" || true)

@@ -7,13 +7,15 @@ test is kept in build/test-logs.
 
 If CHRONOS_TEST_JOURNAL names a file, results are appended to that file, tests that are already
 in it do not run again, and no total is printed. `report` then prints the total of all runs, and
-counts each skip that tests/skips.txt does not allow as a failure. The tier release also counts such
-skips, and repeats the tests that the journal records as failed.
+counts each skip that tests/skips.txt does not allow as a failure. The tiers release and soak also
+count such skips. tools/release_check.py runs the tier release in parts, and can resume.
 """
 import argparse
 import collections
+import contextlib
 import dataclasses
 import fnmatch
+import functools
 import json
 import os
 import pathlib
@@ -46,7 +48,7 @@ class Result:
     status: str
     seconds: float = 0.0
     cpu_seconds: float = 0.0
-    started: float = 0.0  # On the monotonic clock, which all runs of one journal share.
+    started: float = 0.0  # On the wall clock, because the runs of one journal can be on different boots.
     is_test: bool = True
     skips: list[str] = dataclasses.field(default_factory=list)
     detail: str = ""  # For a failure, the relevant lines of the output.
@@ -144,7 +146,9 @@ class Scheduler:
         self.on_result(result)
 
     def start_ready(self) -> None:
-        for task in list(self.pending):
+        # Exclusive tests run before the other timed tests, while there are still computing tasks for the idle CPU.
+        exclusive_waits = False
+        for task in sorted(self.pending, key=lambda task: (task.is_test, task.load is not Load.EXCLUSIVE)):
             if not all(need in self.results for need in task.needs):
                 continue
             unmet = [self.results[n] for n in task.needs if self.results[n].status != PASSED]
@@ -152,9 +156,11 @@ class Scheduler:
                 self.pending.remove(task)
                 cause = min(unmet, key=lambda result: result.status != FAILED)
                 self.finish(task, Result(task.name, cause.status, skips=cause.skips))
-            elif self.has_capacity(task):
+            elif self.has_capacity(task) and not (exclusive_waits and task.load is Load.TIMED):
                 self.pending.remove(task)
                 self.start(task)
+            elif task.load is Load.EXCLUSIVE:
+                exclusive_waits = True
 
     def wait_for_one(self) -> None:
         pid, status, usage = os.wait4(-1, 0)
@@ -163,7 +169,8 @@ class Scheduler:
         task, process, started = self.running.pop(pid)
         process.returncode = os.waitstatus_to_exitcode(status)
         result = judge(task, process.returncode, self.logs / f"{task.name}.log")
-        result.started, result.seconds = started, time.monotonic() - started
+        result.seconds = time.monotonic() - started
+        result.started = time.time() - result.seconds
         result.cpu_seconds = usage.ru_utime + usage.ru_stime
         self.finish(task, result)
 
@@ -189,9 +196,14 @@ def print_result(result: Result) -> None:
     sys.stdout.flush()
 
 
-def unlisted_skips(results: Iterable[Result], allowed: list[str]) -> list[Result]:
-    """Returns a failure for each skip that no line "GLOB -- reason" of `allowed` covers."""
-    globs = [glob.strip() for glob, _, reason in (line.partition(" -- ") for line in allowed)
+@functools.cache
+def allowed_skips() -> list[str]:
+    return read_list(ROOT / "tests/skips.txt")
+
+
+def unlisted_skips(results: Iterable[Result]) -> list[Result]:
+    """Returns a failure for each skip that no line "GLOB -- reason" of tests/skips.txt covers."""
+    globs = [glob.strip() for glob, _, reason in (line.partition(" -- ") for line in allowed_skips())
              if reason.strip()]
     skips = (f"{result.name}: {skip}" for result in results if result.is_test for skip in result.skips)
     return [Result(skip, FAILED, detail="This skip is not listed with a reason in tests/skips.txt.")
@@ -232,10 +244,35 @@ def print_total(results: list[Result]) -> int:
 
 
 def read_journal(path: pathlib.Path) -> list[Result]:
-    """Returns the results in a journal, without the failures of tasks that ran again."""
-    results = [Result(**json.loads(line)) for line in read_list(path)]
+    """Returns the results in a journal: every run of a step that passed, and the last result of each task."""
+    results = []
+    for line in read_list(path):
+        with contextlib.suppress(json.JSONDecodeError):  # A crash has cut the line short, so the task runs again.
+            results.append(Result(**json.loads(line)))
     last = {result.name: result for result in results}
-    return [result for result in results if result.status != FAILED or last[result.name] is result]
+    return [result for result in results if last[result.name] is result or not result.is_test and
+            result.status == PASSED]
+
+
+def append_to_journal(path: pathlib.Path, result: Result) -> None:
+    with open(path, "a", encoding="utf-8") as file:
+        file.write(f"\n{json.dumps(dataclasses.asdict(result))}")
+
+
+def run(tests: list[Task], on_result: Callable[[Result], None]) -> None:
+    """Runs tests and the steps that they need, and prints each result."""
+    def record(result: Result) -> None:
+        print_result(result)
+        on_result(result)
+
+    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+        signal.signal(number, lambda received, _: sys.exit(128 + received))
+    print(f"Building and running {len(tests)} tests. Logs are in build/test-logs.", flush=True)
+    started = time.monotonic()
+    Scheduler(with_steps(tests), LOGS, record).run()
+    times = os.times()
+    print(f"Finished in {time.monotonic() - started:.0f} s, using "
+          f"{times.children_user + times.children_system:.0f} s of CPU time.")
 
 
 def main() -> int:
@@ -249,12 +286,9 @@ def main() -> int:
     results = []
     if journal and os.path.exists(journal):
         results = read_journal(pathlib.Path(journal))
-    allowed_skips = read_list(ROOT / "tests/skips.txt")
     if args.tier == "report":
-        return print_total(results + unlisted_skips(results, allowed_skips))
+        return print_total(results + unlisted_skips(results))
 
-    if args.tier == "release":
-        results = [result for result in results if result.status != FAILED]
     done = {result.name for result in results}
     tests = [t for t in tiers.select(tiers.all_tests(), args.tier, args.only) if t.name not in done]
     if args.list:
@@ -262,23 +296,14 @@ def main() -> int:
         return 0
 
     def record(result: Result) -> None:
-        print_result(result)
         results.append(result)
         if journal:
-            with open(journal, "a", encoding="utf-8") as file:
-                print(json.dumps(dataclasses.asdict(result)), file=file)
+            append_to_journal(pathlib.Path(journal), result)
 
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda received, _: sys.exit(128 + received))
-    print(f"Building and running {len(tests)} tests. Logs are in build/test-logs.", flush=True)
-    started = time.monotonic()
-    Scheduler(with_steps(tests), LOGS, record).run()
-    times = os.times()
-    print(f"Finished in {time.monotonic() - started:.0f} s, using "
-          f"{times.children_user + times.children_system:.0f} s of CPU time.")
+    run(tests, record)
     if journal:
         return int(any(result.status == FAILED for result in results))
-    return print_total(results + (unlisted_skips(results, allowed_skips) if args.tier == "release" else []))
+    return print_total(results + (unlisted_skips(results) if args.tier in ("release", "soak") else []))
 
 
 if __name__ == "__main__":

@@ -4,6 +4,7 @@ Tests are found by file name or through CMake, so adding one needs no change her
 suite_platforms.py list the tests that involve earlier releases and other systems.
 tests/tiers.txt assigns them to tiers, and tools/run_tests.py runs them.
 """
+import ast
 import dataclasses
 import enum
 import os
@@ -12,7 +13,7 @@ import re
 import shlex
 import shutil
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[1]
 RELEASE = ROOT / "build/release"
@@ -50,7 +51,7 @@ class Load(enum.Enum):
     COMPUTE = enum.auto()  # Needs only CPU time, so it can run at a low priority.
     TIMED = enum.auto()  # Runs real processes or timers, and mostly waits.
     EXCLUSIVE = enum.auto()  # Timed, and no other timed task may run concurrently.
-    ALONE = enum.auto()  # It builds in the shared directories, so no other task may run concurrently.
+    ALONE = enum.auto()  # It measures time or builds in the shared directories, so no other task may run concurrently.
 
 
 @dataclasses.dataclass(eq=False)
@@ -235,6 +236,50 @@ def released_scripts(release: Release) -> dict[str, str] | None:
     return system_scripts(listed.stdout.splitlines()) or None
 
 
+def script_of(test: Task) -> pathlib.Path:
+    """Returns the script of a system test."""
+    return next(pathlib.Path(word) for word in test.command if word.startswith(f"{ROOT}/tests/system/"))
+
+
+def bounds_wall_time(script: pathlib.Path) -> bool:
+    """Returns true if the condition of a check depends on checks.patience(), directly or through a name."""
+    if script.suffix != ".py" or "patience()" not in (source := script.read_text(encoding="utf-8")):
+        return False
+
+    def names(node: ast.AST) -> set[str]:
+        return {name for child in ast.walk(node) for name in (getattr(child, "id", ""), getattr(child, "attr", ""))}
+
+    nodes = list(ast.walk(ast.parse(source)))
+    slack = {"patience"} | {name for node in nodes if isinstance(node, ast.Assign) and "patience" in names(node.value)
+                            for target in node.targets for name in names(target) if "slack" in name.lower()}
+    return any(isinstance(node, ast.Compare) and slack & names(node) for node in nodes)
+
+
+def with_strict_bounds(test: Task) -> Task:
+    """Returns the same system test on an idle machine, where its bounds on wall time do not grow with the load."""
+    return dataclasses.replace(test, name=f"strict.{test.name.removeprefix('system.')}", load=Load.ALONE,
+                               command=["env", "CHRONOS_TEST_PATIENCE=1", *test.command], timeout_s=900)
+
+
+def race_tests(system: list[Task]) -> Iterator[Task]:
+    """Yields the system tests that tools/races.sh can run, with its delays and a fixed seed."""
+    for test in system:
+        script, name = script_of(test), test.name.removeprefix("system.")
+        if script.suffix == ".py" and not needs_cluster(script):
+            yield dataclasses.replace(test, name=f"races.{name}",
+                                      command=["env", "LAG_SEED=1", "tools/races.sh", CHRONOS, "1", name])
+
+
+def races_of_new_tests(tests: list[Task]) -> list[Task]:
+    """Returns the runs with delays of the system tests that the newest release lacks."""
+    released = released_scripts(releases()[0]) or {}
+    return [test for test in tests if test.name.startswith("races.") and test.name.partition(".")[2] not in released]
+
+
+# The sets of tests that tests/tiers.txt can name.
+SETS: dict[str, Callable[[list[Task]], list[Task]]] = {"@new_races": races_of_new_tests}
+
+
 def chaos_tests(build: Task) -> Iterator[Task]:
     """Yields the short chaos cases. The seed is fixed, so every run injects the same faults."""
     lines = output("tools/chaos.sh", CHRONOS, "--list").splitlines()
@@ -266,6 +311,8 @@ def own_tests(steps: Steps) -> list[Task]:
     return [
         *system,
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
+        *(with_strict_bounds(test) for test in system if bounds_wall_time(script_of(test))),
+        *race_tests(system),
         Task("model", ["model/run.sh"]),
         Task("coverage", ["tools/coverage.sh"]),
         Task("compile.clang", ["sh", "-c", "cmake --preset clang && ninja -C build/clang"]),
@@ -289,13 +336,12 @@ def own_tests(steps: Steps) -> list[Task]:
         Task("load.slow_disk", ["env", "CHRONOS_STRICT=1",
                                 *script_command(ROOT / "tests/system/storage/test_slow_disk.py"), CHRONOS],
              Load.EXCLUSIVE, (program,), ("chronos",)),
-        Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.EXCLUSIVE,
-             (program,), ("chronos",)),
+        Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.ALONE,
+             (program,), ("chronos",), timeout_s=1500),
         # clang-tidy generates headers in build/release, so it must not run during the build.
         *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
           for name in LINTERS),
         Task("tidy.changed", ["tools/lint.sh", "tidy", releases()[0].commit], needs=(release,)),
         Task("tidy.deep", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
-        make_test(steps, "races", "races"),
         make_test(steps, "mutant.all", "mutants"),
     ]

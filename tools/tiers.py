@@ -1,9 +1,11 @@
-"""Assigns each test to its tier, as the table tests/tiers.txt specifies, and selects the tests of a run."""
+"""Assigns each test to a tier or a part of the release check, as tests/tiers.txt specifies, and selects the tests of a
+run."""
 import collections
 import fnmatch
 import pathlib
 import sys
 
+import parts
 import suite
 import suite_compatibility
 import suite_platforms
@@ -11,7 +13,7 @@ import unchanged
 from suite import ROOT, Task
 
 TABLE = "tests/tiers.txt"
-TIERS = ("quick", "ci", "release")  # Each tier includes those before it.
+TIERS = ("quick", "ci", "release", "soak")  # Each of the first three includes those before it.
 GROUPS = ("lint", "released")  # These select all tests whose name starts with that word.
 
 
@@ -45,19 +47,22 @@ def changed_released(tests: list[Task]) -> list[Task]:
 
 
 def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
-    """Returns the tier of each test. Exits if the table is malformed, stale or incomplete."""
+    """Returns the first word of the line that decides each test's tier: quick, soak or a part. Exits
+    if the table is malformed, stale or incomplete."""
     for name, count in collections.Counter(test.name for test in tests).items():
         if count > 1:
             sys.exit(f"Two tests are named {name}. Rename one of their files.")
     # In a source archive or a shallow clone, one skipped test replaces all tests of a release.
     unlisted = ("released.", "held.") if named(tests, f"released.{suite.releases()[0].version}") else ()
     tiers: dict[Task, str] = {}
+    words = ("quick", *parts.parts(), "soak")
+    sets = suite.SETS | {"@changed": changed_released}
     for tier, *patterns in map(str.split, table):
-        if tier not in TIERS or not patterns:
-            sys.exit(f"{TABLE}: a line starts with {tier}. Write one of {', '.join(TIERS)}, and then patterns.")
+        if tier not in words or not patterns:
+            sys.exit(f"{TABLE}: a line starts with {tier}. Write one of {', '.join(words)}, and then patterns.")
         for pattern in patterns:
-            if pattern == "@changed":
-                found = changed_released(tests)
+            if pattern in sets:
+                found = sets[pattern](tests)
             elif not (found := named(tests, pattern)) and not pattern.startswith(unlisted):
                 sys.exit(f"{TABLE}: no test matches {pattern}. Correct or remove it.")
             tiers.update(dict.fromkeys(found, tier))
@@ -67,6 +72,13 @@ def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
     return tiers
 
 
+def by_part(tests: list[Task]) -> dict[str, list[Task]]:
+    """Returns the tests of each part of the release check."""
+    tiers = assign(tests, read_list(ROOT / TABLE))
+    return {part: [test for test in tests if part == ("ci" if tiers[test] == "quick" else tiers[test])]
+            for part in parts.parts()}
+
+
 def select(tests: list[Task], selection: str, only: list[str]) -> list[Task]:
     """Returns the tests of a tier or a group, or those that match `only`. If a pattern matches none of
     these tests, it is looked up among all tests."""
@@ -74,7 +86,8 @@ def select(tests: list[Task], selection: str, only: list[str]) -> list[Task]:
     if selection in GROUPS:
         members = named(tests, f"{selection}.*")
     else:
-        members = [test for test in tests if TIERS.index(tiers[test]) <= TIERS.index(selection)]
+        words = {"ci": ("quick", "ci"), "release": ("quick", *parts.parts())}.get(selection, (selection,))
+        members = [test for test in tests if tiers[test] in words]
     chosen = set() if only else set(members)
     for pattern in only:
         found = matching(members, pattern) or matching(tests, pattern)

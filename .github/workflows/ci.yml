@@ -17,7 +17,7 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 60
     container:
       image: debian:12
       # The tests create namespaces and mount file systems, and their orphaned processes need a parent.

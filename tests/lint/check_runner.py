@@ -117,6 +117,11 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(self.statuses(computing, alone), [PASSED] * 2)
         self.assertEqual(self.statuses(alone, computing), [PASSED] * 2)
 
+    def test_exclusive_tasks_run_before_the_other_timed_tasks(self):
+        self.run_tasks(self.task("a", "echo a >>ran", load=Load.TIMED),
+                       *(self.task(name, f"echo {name} >>ran", load=Load.EXCLUSIVE) for name in "xy"))
+        self.assertEqual((self.directory / "ran").read_text(), "x\ny\na\n")
+
     def test_computing_tasks_keep_a_low_priority_after_the_timed_tests(self):
         timed = self.task("timed", "true", load=Load.TIMED)
         late = self.task("late", 'test "$(nice)" = 19', needs=(timed,))
@@ -130,7 +135,7 @@ class RunnerTest(unittest.TestCase):
 
     def test_selection(self):
         tests = [self.task(name, "true") for name in ("unit.wal", "unit.wal_damage", "fuzz.wal", "lint.tidy")]
-        self.table.write_text("release *\nci unit.* fuzz.*\nquick unit.wal\n")
+        self.table.write_text("system *\nci unit.* fuzz.*\nquick unit.wal\n")
 
         def names(tier, *only):
             return [test.name for test in tiers.select(tests, tier, list(only))]
@@ -143,6 +148,8 @@ class RunnerTest(unittest.TestCase):
         self.assertRaises(SystemExit, names, "ci", "wa")
         tests.append(self.task("asan.unit.wal", "true"))
         self.assertEqual(names("ci", "unit.wal"), ["unit.wal"])
+        self.table.write_text("system *\nsoak asan.*\n")
+        self.assertEqual((names("soak"), len(names("release"))), (["asan.unit.wal"], 4))
 
     def test_the_table_must_be_complete_and_current(self):
         tests = [self.task(name, "true") for name in "ab"]
@@ -150,7 +157,7 @@ class RunnerTest(unittest.TestCase):
             self.assertRaisesRegex(SystemExit, error, tiers.assign, tests, table)
 
     def test_the_table_applies_without_the_git_history(self):
-        step, table = self.task("step", "true"), ["ci *", "release held.* released.*.tarball"]
+        step, table = self.task("step", "true"), ["ci *", "released held.* released.*.tarball"]
         with mock.patch("suite_compatibility.released_scripts", return_value=None):
             tests = list(suite_compatibility.released_tests(step, step, step))
         self.assertEqual(list(tiers.assign(tests, table)), tests)
@@ -196,7 +203,8 @@ class RunnerTest(unittest.TestCase):
 
     def test_only_a_listed_skip_with_a_reason_is_allowed(self):
         results = [Result("a", PASSED, skips=["one", "two"]), Result("b", SKIPPED, skips=["three"])]
-        failures = run_tests.unlisted_skips(results, ["a: one -- a reason", "b: *"])
+        with mock.patch("run_tests.allowed_skips", return_value=["a: one -- a reason", "b: *"]):
+            failures = run_tests.unlisted_skips(results)
         self.assertEqual([failure.name for failure in failures], ["a: two", "b: three"])
 
     def test_journal(self):
@@ -207,14 +215,6 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual((self.directory / "ran").read_text(), "a\nb\n")
         self.assertEqual(self.main(tests, "report"), 1)
         self.assertTrue(self.printed.getvalue().endswith("\n1 passed, 1 failed\n"))
-
-    def test_only_the_release_check_repeats_a_failure(self):
-        tests = [self.task("a", "echo a >>ran"), self.task("b", "echo b >>ran; test -e fixed")]
-        self.assertEqual(self.main(tests, "ci", "a") + self.main(tests, "ci", "b"), 1)
-        (self.directory / "fixed").touch()
-        self.assertEqual((self.main(tests, "ci"), self.main(tests, "report")), (1, 1))
-        self.assertEqual((self.main(tests, "release"), self.main(tests, "report")), (0, 0))
-        self.assertEqual((self.directory / "ran").read_text(), "a\nb\nb\n")
 
 
 if __name__ == "__main__":

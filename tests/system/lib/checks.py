@@ -116,8 +116,11 @@ def run(*parts, on_failure=None):
 def patience():
     """Returns the factor by which work may take longer than on an idle machine: the runnable threads for each CPU.
 
-    The load average lags by a minute, so the current number of runnable threads counts too.
+    The load average lags by a minute, so the current number of runnable threads counts too. The release check sets
+    CHRONOS_TEST_PATIENCE to 1 for the tests that it runs alone.
     """
+    if "CHRONOS_TEST_PATIENCE" in os.environ:
+        return float(os.environ["CHRONOS_TEST_PATIENCE"])
     with open("/proc/loadavg", encoding="ascii") as f:
         fields = f.read().split()
     others = int(fields[3].partition("/")[0]) - 1

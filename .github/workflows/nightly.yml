@@ -1,0 +1,59 @@
+# Runs each part of the release check (tests/parts.toml) on its own machine.
+name: Release check
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  parts:
+    runs-on: ubuntu-latest
+    outputs:
+      names: ${{ steps.list.outputs.names }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - id: list
+        run: |
+          names=$(tools/release_check.py names)
+          echo "names=$names" >>"$GITHUB_OUTPUT"
+
+  part:
+    needs: parts
+    strategy:
+      fail-fast: false
+      matrix:
+        part: ${{ fromJSON(needs.parts.outputs.names) }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    container:
+      image: debian:12
+      # The tests create namespaces and mount file systems, and their orphaned processes need a parent.
+      options: --privileged --init
+    steps:
+      # Without git, the checkout would have no history.
+      - name: Install git and make
+        run: |
+          apt-get update -q
+          apt-get install -y -q --no-install-recommends ca-certificates git make
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The compatibility tests build earlier releases.
+          persist-credentials: false
+      # Some tests need programs from conda-forge.
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+          generate-run-shell: false
+      - run: make release-check PARTS=${{ matrix.part }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs-${{ matrix.part }}
+          path: build/test-logs
