@@ -65,6 +65,7 @@ struct schedule_plan_options {
     /* These may be NULL. The first returns 0, or the exit code after printing the error.
      * @knows_sources is true if the cluster records ScheduleSpec.source. */
     int (*before_plan)(void *arg, struct client *client, bool knows_sources);
+    int (*after_plan)(void *arg); /* Returns the same as before_plan. */
     void (*before_changes)(void *arg, struct client *client);
     /* Prints the lines of the plan for schedules that are left behind, or appends them to @json. */
     void (*show_left)(void *arg, struct buf *json);

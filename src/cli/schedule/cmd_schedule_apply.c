@@ -19,7 +19,7 @@ struct apply_values {
     struct cli_common common;
     struct arg_list files, labels;
     const char *source;
-    bool dry_run, check, prune, all, take_over;
+    bool dry_run, check, prune, all, take_over, fail_if_left_behind;
 };
 
 static int check_options(const struct apply_values *v, size_t paths) {
@@ -27,6 +27,8 @@ static int check_options(const struct apply_values *v, size_t paths) {
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml, or a directory");
     if ((v->labels.count > 0 || v->all) && !v->prune)
         return cli_usage("--%s requires --prune", v->all ? "all" : "label");
+    if (v->fail_if_left_behind && !v->prune && !v->check)
+        return cli_usage("--fail-if-left-behind requires --prune or --check");
     if (v->source && !schedule_yaml_is_source_name(v->source))
         return cli_usage("--source: must consist of [A-Za-z0-9._-]");
     return field_options_check_labels(&v->labels);
@@ -66,6 +68,7 @@ static int apply_once(const struct apply_values *v, struct prune *p, const struc
                                             .may_prune = prune_judge,
                                             .show_left = prune_show_left,
                                             .before_plan = prune_survey,
+                                            .after_plan = prune_check_left,
                                             .before_changes = prune_mark_left,
                                             .ret_raced = ret_raced,
                                             .repeats = repeats,
@@ -122,7 +125,8 @@ static int run_apply(void *values, char **rest, size_t rest_count) {
                              .check = v->check,
                              .prunes = v->prune || v->check,
                              .all = v->all,
-                             .take_over = v->take_over};
+                             .take_over = v->take_over,
+                             .fail_if_left_behind = v->fail_if_left_behind};
     struct schedule_list l = {0};
     int r = check_options(v, command.count);
 
@@ -149,6 +153,8 @@ static const struct arg_option apply_options[] = {
                   "name of the deployment, like the key \"source\" (default: the git repository "
                   "and the path in it)"),
     FLAG_OPTION("take-over", 0, AT(take_over), "also change schedules that another source owns"),
+    FLAG_OPTION("fail-if-left-behind", 0, AT(fail_if_left_behind),
+                "reject a prune that keeps schedules which these files may have defined earlier"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -10,7 +10,7 @@ struct claims {
     const struct source_path *paths;
     size_t count;
     const struct arg_list *labels;
-    bool prune, check, all, take_over;
+    bool prune, check, all, take_over, fail_if_left_behind;
     bool prunes; /* the plan is that of a prune, also with --check */
 };
 

@@ -444,6 +444,8 @@ static int make_plan(struct plan *p) {
                           p);
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++)
         r = check_followed(p, &p->steps[i]);
+    if (r == 0 && p->o->after_plan)
+        r = p->o->after_plan(p->o->arg);
     if (r == 0)
         r = order(p);
     return r == 0 ? check_graph(p) : r;

@@ -1,8 +1,9 @@
 /* See schedule_prune.h.
  *
  * A prune deletes the schedules of its own names and paths, and the rest of a deployment without a
- * name of which the files take over more than half. What otherwise remains of such a deployment
- * gets LEFT_BY_LABEL, because nothing else connects the two after the new source is recorded. */
+ * name of which the files take over more than half, unless its file is still in use. What otherwise
+ * remains of such a deployment gets LEFT_BY_LABEL, because nothing else connects the two after the
+ * new source is recorded. */
 #include "cli/schedule/schedule_prune.h"
 
 #include "cli/must.h"
@@ -202,8 +203,13 @@ static enum fate judge_by_move(const struct prune *p, const Chronos__V1__Schedul
     if (has_moved && has_most && c->prunes && claims_select(c, stored) && !is_named && !is_mixed &&
         !source_has_name(d->heir->owner.name) && schedule_own_pause(stored) == SCHEDULE_PAUSE_OFF &&
         (!d->root.is_prefix || has_moved_along(p, d, source) ||
-         source_is_other_version(source, &d->heir->owner)))
-        return FATE_SUPERSEDED;
+         source_is_other_version(source, &d->heir->owner))) {
+        /* An existing file at a path that is not similar is a live deployment. Its schedules get no
+         * label, because that would fail the --check of scripts that expect the deletion. */
+        const bool is_live = relation != SOURCE_SIMILAR && source_exists_on_host(source);
+
+        return is_live ? FATE_DOUBTFUL : FATE_SUPERSEDED;
+    }
     *ret_heir = has_moved ? d->heir : find_heir(p, source, left_by);
     if (*ret_heir)
         return FATE_LEFT;
@@ -353,6 +359,21 @@ static size_t list_fate(const struct prune *p, enum fate fate, const char *what)
             fprintf(stderr, "  %s\n", x->text);
     }
     return count;
+}
+
+int prune_check_left(void *arg) {
+    const struct prune *p = arg;
+    const char *names = "";
+
+    for (const struct prune_extra *x = p->first_extra; x; x = x->next)
+        if (p->claims->fail_if_left_behind && (x->fate == FATE_LEFT || x->fate == FATE_DOUBTFUL))
+            names = TEXT(p, "%s%s%s", names, names[0] ? ", " : "", x->text);
+    if (!names[0])
+        return 0;
+    return cli_usage(
+        "the prune would leave schedules behind, so nothing was changed: %s; add them to the "
+        "files, delete them, or omit --fail-if-left-behind",
+        names);
 }
 
 /* Prints the schedules that further options would delete. */

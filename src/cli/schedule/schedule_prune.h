@@ -21,6 +21,7 @@ struct prune {
 int prune_survey(void *arg, struct client *client, bool knows_sources) _must_check_;
 enum schedule_claim prune_claim(void *arg, const Chronos__V1__Schedule *stored, const char *source);
 bool prune_judge(void *arg, const Chronos__V1__Schedule *stored);
+int prune_check_left(void *arg) _must_check_;
 void prune_show_left(void *arg, struct buf *json);
 void prune_mark_left(void *arg, struct client *client);
 

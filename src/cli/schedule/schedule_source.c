@@ -57,6 +57,15 @@ bool source_path_has(const struct source_path *path, const char *relative) {
     return access(name, F_OK) == 0;
 }
 
+bool source_exists_on_host(const char *source) {
+    const char *path = strstr(source, ":/");
+    char host[HOST_NAME_MAX + 1] = "";
+
+    (void) gethostname(host, sizeof(host) - 1);
+    return path && strstr(source, host) == source && path == source + strlen(host) &&
+           source_path_has(&(struct source_path){.directory = ""}, path + strlen(":/"));
+}
+
 struct source_root source_old_root(const char *old, const char *source,
                                    const struct source_path *path, struct arena *arena) {
     const char *relative = path->file ? old : source + strlen(path->owner.name);

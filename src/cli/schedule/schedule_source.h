@@ -13,6 +13,8 @@ struct source_path {
 
 /* Returns true if @path's directory has the file @relative, which is written as in a source. */
 bool source_path_has(const struct source_path *path, const char *relative);
+/* Returns true if @source names a file of this host, outside a repository, that exists. */
+bool source_exists_on_host(const char *source);
 /* Returns the deployment of the source @old, whose schedule @source of @path defines: its name, its
  * directory if @path is one that has the file under the same relative name, or else @old itself. */
 struct source_root source_old_root(const char *old, const char *source,

@@ -6,6 +6,7 @@ docs/reference/schedule-file.md.
 Isolated  A prune deletes no schedule of another team, unless that team has applied the same path without a name, or
           the files define more than half of its schedules. In the second case, a paused or named one is kept.
 Owned     Without --take-over, a file at an unrelated path loses no schedule, and an established name takes none.
+          If that file still exists, it loses only the schedules that are taken over.
 Complete  After a prune, each schedule that the team has removed is gone or named. It is gone if the team has kept its
           name or path. One that was left behind is named by each later apply of the team, and fails its --check.
 Honest    --check fails if a prune would delete a schedule, and passes if the files match and it names no other.
@@ -68,6 +69,10 @@ def has_label(schedule):
 
 def mentions(output, schedule):
     return re.search(rf"(?<![\w/.-]){re.escape(schedule)}(?![\w/-])", output) is not None
+
+
+def is_marked(output, schedule):
+    return f"! {schedule} " in output
 
 
 def directory_of(path):
@@ -193,6 +198,8 @@ class Oracle:
             self.fail("Isolated: deleted a paused schedule of another path", schedule)
         elif "--take-over" not in command.options and is_unrelated(command, holder):
             self.fail("Owned: deleted from an unrelated file without --take-over", schedule)
+        elif exists(command, holder) and is_unrelated(command, holder):
+            self.fail("Owned: deleted from an unrelated file that still exists", schedule)
 
     def check_new_owner(self, command, schedule):
         holder = self.holders[schedule]
@@ -248,7 +255,8 @@ class Oracle:
                 self.fail("Complete: a move left a schedule behind silently", schedule)
             # The pipes of release 0.6.0 cannot be distinguished, so a few of their schedules prove nothing.
             legacy = [s for s, h in self.holders.items() if h.is_legacy]
-            if is_taken and (not holder.is_legacy or 2 * len(found) > len(legacy)):
+            is_live = exists(command, holder) and is_unrelated(command, holder) and not is_marked(output, schedule)
+            if is_taken and not is_live and (not holder.is_legacy or 2 * len(found) > len(legacy)):
                 holder.left_by = command
 
     def record(self, command, before, after):

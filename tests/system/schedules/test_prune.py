@@ -66,7 +66,8 @@ def expect(c, name, result, code, *parts):
 MOVES = [("v1/s.yaml", "v2/s.yaml", False, ()),
          ("git/old.yaml", "git/new.yaml", True, ()),
          ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", True, ()),
-         ("releases/41/s.yaml", "releases/42/s.yaml", False, ("--take-over",)),
+         ("releases/41/s.yaml", "releases/42/s.yaml", True, ("--take-over",)),
+         ("\u00e9/s.yaml", "new/s.yaml", True, ("--take-over",)),
          ("git/s.yaml", "fork/s.yaml", False, ("--take-over",)),
          ("-", "-", False, ()),
          ("-", "s.yaml", False, ())]
@@ -88,6 +89,35 @@ def test_moves(c, w):
         w.cli("schedule", "delete", "c")
         w.deploy(new, "abd", "--prune", *options)
         expect(c, "until it is deleted or adopted", w.deploy(new, "abd", "--check"), 0)
+
+
+def test_existing_files(c, w):
+    """A file that still exists at an unrelated path keeps its schedules, even if most of them move away."""
+    for old, new in (("ops/s.yaml", "billing/jobs.yaml"), ("releases/41/s.yaml", "releases/42/s.yaml"),
+                     ("\u00e9/s.yaml", "git/s.yaml"), ("ops/s.yaml", "-")):
+        w.clear()
+        w.deploy(old, "abc", "--prune")
+        expect(c, f"{new} keeps and names the rest of {old}", w.deploy(new, "ab", "--prune", "--take-over"), 0,
+               "0 to delete", "  c (")
+        expect(c, "which is no drift", w.deploy(new, "ab", "--check"), 0)
+        expect(c, "and still belongs to its file", w.deploy(old, "c", "--prune"), 0, "1 unchanged")
+
+
+def test_fail_if_left_behind(c, w):
+    option = "--fail-if-left-behind"
+    for old, before, new, after, options in (("-", "ab", "-", "ac", ()), ("-", "b", "-", "c", ()),
+                                             ("ops/s.yaml", "abc", "new/s.yaml", "ac", ("--take-over",))):
+        w.clear()
+        w.deploy(old, before)
+        stored = w.stored()
+        for mode in (("--prune",), ("--prune", "--dry-run"), ("--check",)):
+            expect(c, f"{before} of {old} becomes {after} of {new} with {mode}",
+                   w.deploy(new, after, option, *mode, *options), 2, " b (", option)
+        c.equal("nothing has changed", w.stored(), stored)
+        w.cli("schedule", "delete", "b")
+        expect(c, "the prune succeeds without that schedule", w.deploy(new, after, option, "--prune", *options), 0)
+    expect(c, "a deletion leaves nothing behind", w.deploy("new/s.yaml", "a", option, "--prune"), 0, "- c")
+    expect(c, "the option needs a prune", w.deploy("-", "x", option), 2, "requires --prune")
 
 
 def test_similar_paths(c, w):
@@ -289,7 +319,8 @@ def test_simultaneous(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_moves, test_similar_paths, test_unrelated_files, test_directories,
+    checks.run(*checks.bind(World(), test_moves, test_existing_files, test_fail_if_left_behind, test_similar_paths,
+                            test_unrelated_files, test_directories,
                             test_schedules_of_older_releases, test_replaced_directories, test_omitted_files,
                             test_adding_the_key, test_names, test_label,
                             test_simultaneous))
