@@ -1,4 +1,4 @@
-# A configuration shared by all three nodes of a cluster, with every setting at its default.
+# A configuration shared by all three nodes of a cluster, with every setting at its default in edition 2.
 #
 #   chronos server --config examples/chronos.yaml --node.id 1 --node.data_dir ./data/1 --bootstrap
 #   chronos server --config examples/chronos.yaml --node.id 2 --node.data_dir ./data/2 --bootstrap
@@ -8,6 +8,8 @@
 #   chronos server --config examples/chronos.yaml --print-config
 # docs/reference/configuration.md describes each setting. Durations: 150ms, 5s, 1h30m. Sizes: 64KiB, 10MB.
 
+edition: 2                       # selects the defaults; see docs/reference/editions.md
+
 node:
   id: 1                          # this node's id in cluster.members
   data_dir: ./chronos-data       # log, vote, state and worker files; never reuse it for another node
@@ -15,7 +17,7 @@ node:
   # peer_listen: 127.0.0.1:7402  # default: this member's address
   # advertise: 127.0.0.1:7400    # address given to clients; default: this member's client_address
   # advertise_peer: 127.0.0.1:7402 # address given to peers; default: peer_listen
-  bootstrap_once: false          # true is recommended: a packaged node that has lost its data then refuses to start
+  bootstrap_once: true           # a packaged node that has lost its data refuses to start
 
 cluster:
   name: chronos                  # the cluster id is derived from it at --bootstrap
@@ -75,7 +77,7 @@ worker:
   lease: 15s
   lost_after: 2m                 # jobs of an unreachable worker are requeued after this time
   drain_timeout: 30s
-  # drain_grace: 1h              # lets the jobs that a drain stops use their whole kill_grace
+  drain_grace: 1h                # lets the jobs that a drain stops use their whole kill_grace
   # data_dir: ./chronos-data/worker
   keep_jobs: false               # if true, running jobs survive a restart of the service
   # users: backup,deploy         # users that jobs may run as; requires root

@@ -397,6 +397,7 @@ static void worker_arguments(struct server *s) {
     a[n++] = s->worker_token.path;
     a[n++] = "--drain";
     a[n++] = arena_printf(&s->arena, "%llums", (unsigned long long) c->worker.drain_timeout_ms);
+    a[n++] = arena_printf(&s->arena, "--edition=%u", c->edition);
     if (config_is_given(c, "worker.drain_grace"))
         a[n++] = arena_printf(&s->arena, "--grace=%llums",
                               (unsigned long long) c->worker.drain_grace_ms);

@@ -33,7 +33,7 @@
 struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
-    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
+    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output, *edition;
     struct worker_containers containers;
     uint64_t slots, drain_ms, drain_grace_ms, output_keep, exit_when_idle_ms, max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
@@ -218,6 +218,8 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->data_dir = c->worker.data_dir;
     if (c->worker.slots > 0)
         v->slots = c->worker.slots;
+    if (config_file_sets(c, "edition"))
+        v->edition = c->edition_text;
     if (config_file_sets(c, "worker.drain_timeout"))
         v->drain_ms = c->worker.drain_timeout_ms;
     if (config_file_sets(c, "worker.drain_grace"))
@@ -254,8 +256,29 @@ static int add_file_labels(struct main_options *o, const struct config *c, struc
     return 0;
 }
 
+/* Returns the default of the duration @setting in @edition. */
+static uint64_t edition_duration(uint32_t edition, const char *setting) {
+    uint64_t ms = 0;
+    const int r = units_parse_duration(edition_value(edition, setting), &ms, NULL);
+
+    ASSERT(r == 0);
+    return ms;
+}
+
+/* Fills in the options that depend on the edition. */
+static int apply_edition(struct main_options *o, const struct worker_values *v, struct errtext *e) {
+    struct errtext why;
+    uint32_t edition;
+
+    if (edition_parse(v->edition, &edition, &why) != 0)
+        return errtext_fail(e, EXIT_CODE_USAGE, "--edition: %s", why.s);
+    o->w.drain_grace_ms =
+        v->drain_grace_ms > 0 ? v->drain_grace_ms : edition_duration(edition, "worker.drain_grace");
+    return 0;
+}
+
 static int fill(struct main_options *o, const struct worker_values *v, struct errtext *e) {
-    int r = 0;
+    int r;
 
     *o =
         (struct main_options){.w = {.nodes = o->nodes,
@@ -264,7 +287,6 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .data_dir = v->data_dir,
                                     .token_file = v->token_file,
                                     .drain_ms = v->drain_ms,
-                                    .drain_grace_ms = v->drain_grace_ms,
                                     .output_bytes_max = v->output_keep,
                                     .die_with_parent = v->die_with_parent,
                                     .keep_jobs = v->keep_jobs,
@@ -277,7 +299,8 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .forward_output = v->forward_output,
                                     .users = {.users = v->users, .default_user = v->default_user}}};
     set_own(o, v);
-    if (v->beside)
+    r = apply_edition(o, v, e);
+    if (r == 0 && v->beside)
         r = take_beside(o, v, e);
     for (size_t i = 0; r == 0 && i < v->nodes.count; i++)
         r = add_nodes(o, (char *) (uintptr_t) v->nodes.items[i], e);
@@ -437,7 +460,8 @@ static const struct arg_option options[] = {
                 "with --beside, start even if that node has not run yet, and connect when it does"),
     STRING_OPTION(
         "config", 0, "FILE", AT(config),
-        "read worker.* and log.* from this file, if it exists; they override the options"),
+        "read edition, worker.* and log.* from this file, if it exists; they override the options"),
+    EDITION_OPTION(AT(edition)),
     STRING_OPTION(
         "id", 0, "NAME", AT(id),
         "id of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME at the first start)"),
@@ -455,8 +479,9 @@ static const struct arg_option options[] = {
     {"drain", 0, ARG_DURATION, "TIME", "how long running jobs may continue after SIGTERM", "5s",
      NULL, AT(drain_ms), 0, 0},
     {"grace", 0, ARG_DURATION, "TIME",
-     "upper limit for the --kill-grace of a job that a drain or shutdown stops", "2s", NULL,
-     AT(drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
+     "upper limit for the --kill-grace of a job that a drain or shutdown stops (default: by "
+     "edition)",
+     NULL, NULL, AT(drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
     {"output-keep", 0, ARG_SIZE, "SIZE", "disk space for the output of finished jobs", "1GiB", NULL,
      AT(output_keep), 0, 0},
     {"forward-output", 0, ARG_TEXT, "stdout|FILE|off",

@@ -50,7 +50,8 @@ WRAPPERS = {
 }
 # A workflow is a schedule whose runs consist of jobs, so its code may include the private headers of both.
 EXTENDED_BY = {"core/fsm/jobs": "core/fsm/workflows", "core/fsm/schedules": "core/fsm/workflows"}
-PURE = ("core", "lib/cron", "lib/diagnosis", "lib/job", "lib/loop", "lib/schedule", "lib/schema", "lib/secrets")
+PURE = ("core", "lib/cron", "lib/diagnosis", "lib/edition", "lib/job", "lib/loop", "lib/schedule", "lib/schema",
+        "lib/secrets")
 FILES_PER_FOLDER_MAX = 55
 
 # Written by the build, into no folder.

@@ -6,6 +6,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 static void print_bound(const struct arg_option *o, uint64_t value) {
     char text[UNITS_TEXT_BYTES_MAX];
@@ -18,10 +19,18 @@ static void print_bound(const struct arg_option *o, uint64_t value) {
         printf("%" PRIu64 "\t", value);
 }
 
+/* Returns the default of @o in the latest edition, which the manual describes. */
+static const char *default_of(const struct arg_option *o) {
+    for (size_t i = 0; i < edition_differences_count; i++)
+        if (strcmp(edition_differences[i].option, o->name) == 0)
+            return edition_value(EDITION_LATEST, o->name);
+    return o->def ? o->def : "";
+}
+
 static void print_setting(const struct arg_option *o, const char *table) {
     const char *value = args_takes_no_value(o) ? "true|false" : o->value_name;
 
-    printf("%s\t%s\t%s\t", table, o->name, o->def ? o->def : "");
+    printf("%s\t%s\t%s\t", table, o->name, default_of(o));
     print_bound(o, o->min);
     print_bound(o, o->max);
     for (size_t i = 0; o->choices && o->choices[i]; i++)

@@ -165,7 +165,7 @@ def check_ledger(c, w):
 
 def check_newer_settings(c, w):
     """The status must name exactly the settings that the old program lacks."""
-    old, new = (set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1]))
+    old, new = (set(re.findall(r"--(edition|[a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1]))
                 for p in (OLD, NEW))
     path = f"{w.cluster.directory}/all.yaml"
     cluster = Cluster(1, ["--config", path], start=False, workers=False)

@@ -368,6 +368,7 @@ static int start_node(struct dev *d, size_t i, struct errtext *why) {
     int r;
 
     local_node_words(&w, d->nodes, d->o->nodes, i, "dev");
+    local_node_word(&w, "--edition=%u", d->o->edition);
     local_node_word(&w, "--worker.slots=%" PRIu64, d->o->slots);
     local_node_word(&w, "--worker.drain_timeout=3s"); /* below DEV_STOP_MS, after which we kill */
     local_node_word(&w, "--log.level=%s", d->o->level);

@@ -32,6 +32,9 @@ STATIC_ASSERT(LOG_TEXT == 0 && LOG_JSON == 1, "order of format_names");
 /* Grouped by section: config_print walks them in order. An empty default is filled by
  * config_finish. Minima keep a typo such as `5` seconds written as 5ms from starting. */
 const struct arg_option config_options[] = {
+    STRING_OPTION("edition", 0, "N", AT(edition_text),
+                  "set of defaults for the other settings; 2 is recommended (default: 1)"),
+
     {"node.id", 0, ARG_UINT, "N", "id of this node; must be one of the members", "1", NULL,
      AT(node.id), 1, CONFIG_NODE_ID_MAX},
     {"node.data_dir", 0, ARG_STRING, "DIR",
@@ -326,7 +329,7 @@ const size_t config_settings_count = ARRAY_LEN(config_options) - 8;
 
 STATIC_ASSERT(ARRAY_LEN(config_options) <= CONFIG_SETTINGS_MAX, "one origin for each");
 
-static const char *const topics[][2] = {{"Node", "node log"},
+static const char *const topics[][2] = {{"Node", "edition node log"},
                                         {"Cluster", "cluster member"},
                                         {"Storage", "wal storage backup"},
                                         {"Limit", "limits"},
@@ -357,7 +360,7 @@ const struct arg_command config_server_command = {
         "      --member 2=10.0.0.2:7402,10.0.0.2:7400 --member 3=10.0.0.3:7402,10.0.0.3:7400 \\\n"
         "      --security.insecure_bind --bootstrap\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",
-    .common = "config bootstrap join node.id node.data_dir node.listen print-config",
+    .common = "config edition bootstrap join node.id node.data_dir node.listen print-config",
     .topics = topics,
     .options = config_options,
     .options_count = ARRAY_LEN(config_options),
@@ -367,6 +370,7 @@ const struct arg_command config_server_command = {
 
 void config_init(struct config *c) {
     args_defaults(&config_server_command, c);
+    c->edition = EDITION_DEFAULT;
     arena_init(&c->arena, (size_t) 8 * CONFIG_FILE_BYTES_MAX);
 }
 
@@ -516,15 +520,18 @@ bool config_is_given(const struct config *c, const char *name) {
     return config_file_sets(c, name) || c->origins[i].variable || c->origins[i].flag;
 }
 
-const char *config_newer_settings(struct config *c) {
-    static const char *const names[] = {"node.bootstrap_once", "cluster.hold_level",
-                                        "worker.drain_grace", "worker.no_cron_guards"};
-    const char *list = "";
+/* Applies the edition after all sources. The reader of the file has checked its own value. */
+static int apply_final_edition(struct config *c, struct errtext *reterr) {
+    char variable[ARGS_ENV_NAME_BYTES];
+    struct errtext why;
 
-    for (size_t i = 0; list && i < ARRAY_LEN(names); i++)
-        if (config_file_sets(c, names[i]) || c->origins[config_find(names[i])].flag)
-            list = arena_printf(&c->arena, "%s%s%s", list, list[0] ? " " : "", names[i]);
-    return list;
+    if (config_apply_edition(c, &why) == 0)
+        return 0;
+    return errtext_fail(reterr, 1, "%s: %s",
+                        c->origins[config_find("edition")].flag
+                            ? "--edition"
+                            : args_env_name(&config_server_command, "edition", variable),
+                        why.s);
 }
 
 static int load(struct config *c, int argc, char **argv, struct errtext *why) {
@@ -546,7 +553,9 @@ static int load(struct config *c, int argc, char **argv, struct errtext *why) {
     }
     args_env_warn_unknown(&config_server_command, "chronos server", stderr);
     mark_flags(c, argc, argv);
-    r = apply_list_flags(c, why);
+    r = apply_final_edition(c, why);
+    if (r == 0)
+        r = apply_list_flags(c, why);
     if (r == 0)
         r = config_finish(c, why);
     return r > 0 ? 2 : r;
@@ -662,7 +671,9 @@ void config_print(const struct config *c, FILE *out) {
     size_t section_len = 0;
     bool in_raft = false;
 
-    for (size_t i = 0; i < config_settings_count; i++) {
+    ASSERT(config_find("edition") == 0); /* the only setting outside a section */
+    fprintf(out, "edition: %u\n", c->edition);
+    for (size_t i = 1; i < config_settings_count; i++) {
         const char *name = config_options[i].name;
         size_t len = strcspn(name, ".");
         const char *key = name + len + 1;

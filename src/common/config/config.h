@@ -1,7 +1,7 @@
 /* The configuration of a node: every setting, its default, its flag and its check.
  *
- * What it is: one structure filled from defaults, then a YAML file, variables and flags (the later
- * wins), completed (what follows from other settings) and checked as a whole.
+ * What it is: one structure filled from the defaults of its edition, then a YAML file, variables
+ * and flags (the later wins), completed (what follows from other settings) and checked as a whole.
  * What it is not: it opens no socket and creates no directory.
  * Invariants: after config_finish every pointer is set, every number is within its bounds and the
  * combination is one a node can start with. Printing and parsing again gives the same structure.
@@ -10,15 +10,16 @@
 
 #include "base/arena.h"
 #include "lib/args/args.h"
+#include "lib/edition/edition.h"
 
 #define CONFIG_MEMBERS_MAX 15
 #define CONFIG_NODE_ID_MAX 65535          /* 16 bits of it tell whose proposal an entry is */
-#define CONFIG_DRAIN_GRACE_MS_MIN 2000    /* also the default */
+#define CONFIG_DRAIN_GRACE_MS_MIN 2000    /* also the default of edition 1 */
 #define CONFIG_DRAIN_GRACE_MS_MAX 3600000 /* the longest kill_grace of a job */
 #define CONFIG_LABELS_MAX 32
 #define CONFIG_TLS_HOSTS_MAX 4
 #define CONFIG_PKI_DIR "pki" /* in the data directory: certificates of the cluster's making */
-#define CONFIG_SETTINGS_MAX 112
+#define CONFIG_SETTINGS_MAX 128
 #define CONFIG_FILE_BYTES_MAX ((size_t) 1024 * 1024)
 
 enum config_profile { CONFIG_PROFILE_LAN, CONFIG_PROFILE_WAN };
@@ -52,6 +53,8 @@ struct config_origin {
 };
 
 struct config {
+    const char *edition_text; /* NULL or "" if no edition is declared */
+    uint32_t edition;         /* only for reporting and for edition.h; test the options instead */
     struct {
         uint64_t id;
         const char *data_dir;
@@ -203,8 +206,8 @@ extern const struct arg_command config_server_command;
 void config_init(struct config *c); /* defaults */
 void config_done(struct config *c);
 
-/* Read YAML text over what @c holds. @name is for messages. Returns 0; 1 = refused, *reterr has
- * file, line, key and what would be right; -ENOMEM. */
+/* Read YAML text over what @c holds, and apply its edition. @name is for messages. Returns 0; 1 =
+ * refused, *reterr has file, line, key and what would be right; -ENOMEM. */
 int config_read(struct config *c, const char *name, const char *text, size_t len,
                 struct errtext *reterr) _must_check_;
 

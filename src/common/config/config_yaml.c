@@ -89,6 +89,9 @@ static int read_setting(const struct reader *r, size_t i, const yaml_node_t *at,
         (!*text || yaml_tree_is_null(n)))
         return refuse(r, n, o->name, "has no value; add a value or remove the line");
     rc = args_set(o, text, r->c, &why);
+    /* The settings further down in the file then overwrite the edition's defaults. */
+    if (rc == 0 && strcmp(o->name, "edition") == 0)
+        rc = config_apply_edition(r->c, &why);
     return rc > 0 ? refuse(r, n, o->name, why.s) : rc;
 }
 
@@ -195,13 +198,14 @@ static int read_labels(const struct reader *r, const yaml_node_t *n) {
 /* ---- sections ---------------------------------------------------------------------------------
  */
 
-/* Returns true if @name is in the section `worker`, or in one that looks like a misspelling. */
+/* Returns true if @name is `edition` or in the section `worker`, or looks like a misspelling. */
 static bool is_of_worker(const char *name) {
-    static const char *const worker[] = {"worker"};
+    static const char *const own[] = {"worker", "edition"};
     char section[NAME_BYTES_MAX];
 
     (void) snprintf(section, sizeof(section), "%.*s", (int) strcspn(name, "."), name);
-    return strcmp(section, worker[0]) == 0 || args_suggest(section, worker, 1);
+    return strcmp(section, own[0]) == 0 || strcmp(section, own[1]) == 0 ||
+           args_suggest(section, own, ARRAY_LEN(own));
 }
 
 /* The keys below @path, "" = the file. As deep as the names of settings, not as the file. */

@@ -8,6 +8,7 @@
 #include <setjmp.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 #include <cmocka.h>
 
 static int read_text(struct config *c, const char *text, struct errtext *why) {
@@ -514,9 +515,84 @@ static void test_even_sizes(void **state) {
     assert_non_null(strstr(text, "loss of 1"));
 }
 
+/* Goal: the edition supplies only the settings that are not given, wherever its line is. */
+static void test_edition_in_file(void **state) {
+    static const struct {
+        const char *file;
+        uint64_t grace_ms;
+        bool once;
+    } cases[] = {
+        {"", 2000, false},
+        {"edition: 1\n", 2000, false},
+        {"edition: 2\n", 3600000, true},
+        {"edition: 2\nworker: {drain_grace: 2s}\n", 2000, true},
+        {"node: {bootstrap_once: false}\nedition: 2\n", 3600000, false},
+    };
+    struct errtext why = {""};
+    struct config c;
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        assert_int_equal(read_text(&c, cases[i].file, &why), 0);
+        assert_int_equal(c.worker.drain_grace_ms, cases[i].grace_ms);
+        assert_int_equal(c.node.bootstrap_once, cases[i].once);
+        config_done(&c);
+    }
+    assert_int_equal(read_text(&c, "\nedition: 3\n", &why), 1);
+    assert_non_null(strstr(why.s, "t.yaml:2"));
+    assert_non_null(strstr(why.s, "\"3\" is not an edition of this release"));
+    config_done(&c);
+}
+
+/* Goal: the table of editions agrees with the table of settings on the defaults of edition 1. */
+static void test_edition_one_is_the_default(void **state) {
+    (void) state;
+    for (size_t i = 0; i < config_options_count; i++)
+        for (size_t j = 0; j < edition_differences_count; j++)
+            if (strcmp(config_options[i].name, edition_differences[j].option) == 0)
+                assert_string_equal(config_options[i].def, edition_differences[j].values[0]);
+}
+
+/* Goal: a setting overrides the edition, even if the edition comes from a stronger source. */
+static void test_edition_precedence(void **state) {
+    char path[] = "/tmp/chronos-config-XXXXXX";
+    FILE *f = fdopen(mkstemp(path), "w");
+    char *argv[] = {(char *) "server", (char *) "--config", path, (char *) "--edition=1"};
+    struct config c;
+    int code = -1;
+
+    (void) state;
+    assert_non_null(f);
+    assert_true(fputs("edition: 2\n", f) >= 0);
+    assert_int_equal(fclose(f), 0);
+    set_variable("worker.drain_grace", "7s");
+    for (int argc = 3; argc <= 4; argc++) {
+        assert_int_equal(config_load(&c, argc, argv, &code), 0);
+        assert_int_equal(c.worker.drain_grace_ms, 7000);
+        assert_int_equal(c.node.bootstrap_once, argc == 3);
+        assert_string_equal(config_newer_settings(&c), "edition");
+        config_done(&c);
+    }
+    set_variable("worker.drain_grace", NULL);
+    set_variable("edition", "2");
+    assert_int_equal(config_load(&c, 1, argv, &code), 0);
+    assert_int_equal(c.worker.drain_grace_ms, 3600000);
+    assert_string_equal(config_newer_settings(&c), ""); /* an older release ignores the variable */
+    config_done(&c);
+    set_variable("edition", "3");
+    assert_int_equal(config_load(&c, 1, argv, &code), 1);
+    assert_int_equal(code, EXIT_CODE_USAGE);
+    config_done(&c);
+    set_variable("edition", NULL);
+    assert_int_equal(unlink(path), 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_defaults),
+        cmocka_unit_test(test_edition_in_file),
+        cmocka_unit_test(test_edition_one_is_the_default),
+        cmocka_unit_test(test_edition_precedence),
         cmocka_unit_test(test_file),
         cmocka_unit_test(test_print_parses_back),
         cmocka_unit_test(test_refusals),

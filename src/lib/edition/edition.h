@@ -1,0 +1,41 @@
+/* Editions: named sets of defaults (ADR-0107).
+ *
+ * A host or a schedule file declares an edition, which supplies the value of each option that the
+ * user has not given. The table in edition.c declares every difference between the editions. Other
+ * code asks for the value of an option, and never compares the number of an edition.
+ * Thread: any; no state. */
+#pragma once
+
+#include "base/err.h"
+
+#define EDITION_DEFAULT 1 /* applies if no edition is declared */
+#define EDITION_LATEST 2
+
+/* The row of a command's option --edition, whose field is a string. It needs lib/args/args.h. */
+#define EDITION_OPTION(offset)                                                                     \
+    STRING_OPTION("edition", 0, "N", offset, "set of defaults; 2 is recommended (default: 1)")
+
+/* The object whose edition decides an option. */
+enum edition_declarer { EDITION_OF_HOST, EDITION_OF_SCHEDULE_FILE };
+
+struct edition_difference {
+    enum edition_declarer declarer;
+    /* A setting or key, such as "worker.drain_grace", or a command and its option, such as
+     * "dev --private". The name is unique in the table. */
+    const char *option;
+    const char *values[EDITION_LATEST]; /* as a user would write them; edition 1 comes first */
+};
+
+extern const struct edition_difference edition_differences[];
+extern const size_t edition_differences_count;
+
+/* Parses the edition @text. NULL and "" mean EDITION_DEFAULT. Returns 0, or 1 with the problem and
+ * its remedy in *reterr. The caller adds the place to that message. */
+int edition_parse(const char *text, uint32_t *ret, struct errtext *reterr) _must_check_;
+
+/* Returns the default of @option in @edition. The option must be in the table. */
+const char *edition_value(uint32_t edition, const char *option);
+
+/* Returns the value of the boolean @option. @given is the field of an ARG_SWITCH: "true" or "false"
+ * if the user has given the option, which overrides @edition, and otherwise NULL. */
+bool edition_flag(uint32_t edition, const char *option, const char *given);
