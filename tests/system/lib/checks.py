@@ -91,10 +91,19 @@ def bind(world, *parts):
     return [functools.wraps(p)(lambda c, p=p: p(c, world)) for p in parts]
 
 
+def _selected(parts):
+    """Returns the parts that CHRONOS_TEST_PARTS names, separated by commas, or all parts if it is not set."""
+    names = set(os.environ.pop("CHRONOS_TEST_PARTS", "").split(",")) - {""}  # Nested scripts must not inherit it.
+    if unknown := names - {part.__name__ for part in parts}:
+        sys.exit(f"CHRONOS_TEST_PARTS: {sys.argv[0]} has no part {min(unknown)}. "
+                 f"Its parts are {', '.join(part.__name__ for part in parts)}.")
+    return [part for part in parts if not names or part.__name__ in names]
+
+
 def run(*parts, on_failure=None):
     """Each part is a function of the Checks. One that raises counts as one failure."""
     c = Checks()
-    for part in parts:
+    for part in _selected(parts):
         begun = time.monotonic()
         failed = c.failed
         try:
