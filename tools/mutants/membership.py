@@ -45,7 +45,7 @@ MUTANTS = [
      "src/core/node/change_ops.c",
      "        else if (replica_leads(r))\n            change_begin(op);",
      "        else if (raft_role(r->raft) == RAFT_LEADER)\n            change_begin(op);"),
-    ("member-two-changes-open (R11)", "src/core/raft/replication.c",
+    ("member-two-changes-open", "src/core/raft/replication.c",
      "    if (!raft_leader_ready(r) || r->configs[r->configs_count - 1].index > r->commit)",
      "    if (!raft_leader_ready(r))",
      "src/core/node/membership.c",

@@ -15,7 +15,7 @@ MUTANTS = [
     ("snap-interrupted-install-not-finished", "src/core/node/replica.c",
      "    return *ret_index > 0 && fsm_applied", "    return *ret_index == UINT64_MAX && fsm_applied",
      {"else": ["test_node_snapshots"]}),
-    ("snap-release-what-is-not-flushed (R24)", "src/core/node/snapshots.c",
+    ("snap-release-what-is-not-flushed", "src/core/node/snapshots.c",
      "    uint64_t to = r->snapshots.durable_index;", "    uint64_t to = fsm_applied_index(r->fsm);",
      {"else": ["test_node_snapshots"]}),
     ("snap-flush-index-before-write-back", "src/core/node/snapshots.c",

@@ -1,0 +1,32 @@
+"""Bugs of the Python SDK in retries, final failures, results, reports and fencing."""
+from mutants import system_test
+
+CALLS = "sdk/python/chronos_tasks/_calls.py"
+EXECUTE = "sdk/python/chronos_tasks/_execute.py"
+HANDLER = "sdk/python/chronos_tasks/_handler.py"
+
+
+def conformance(scenario: str, says: str) -> dict[str, object]:
+    return system_test("sdk/test_python_conformance.py", scenario, says=says)
+
+
+MUTANTS = [
+    ("python-final-failure-is-retried", HANDLER,
+     "return failure(str(cause), output=output, **fields)", "return failure(str(cause), output=output)",
+     conformance("failures", "a final failure is not retried")),
+    ("python-snooze-has-no-delay", HANDLER,
+     '"ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": cause.delay_ms}', '"ATTEMPT_OUTCOME_SNOOZED", "retry_after_ms": 1}',
+     conformance("failures", "a snooze delays the job")),
+    ("python-falsy-result-becomes-null", EXECUTE,
+     'b"null" if value is None else', 'b"null" if not value else',
+     conformance("basics", "survives the round trip")),
+    ("python-unserializable-result-is-retried", EXECUTE,
+     'raise Final(f"the result is not JSON', 'raise TypeError(f"the result is not JSON',
+     conformance("invalid_data", "unserializable {} fails without a retry")),
+    ("python-fencing-token-is-the-attempt", HANDLER,
+     '["attempt"]["fencing_token"])', '["attempt"]["attempt"])',
+     conformance("basics", "the handler receives its attempt")),
+    ("python-repeated-submit-has-no-key", CALLS,
+     '"spec": request.spec, "idempotency_key": key})', '"spec": request.spec})',
+     conformance("lost_responses", "repeated submits create each job once")),
+]
