@@ -209,7 +209,7 @@ test-upgrade:
 
 test-portable:
 	@$(INSTALL) test dist arm64 portable
-	@tools/portable.sh $(ONLY)
+	@tools/run_tests.py release portable$(if $(ONLY),.$(ONLY))
 
 image:
 	@tools/packages.sh image
@@ -225,7 +225,7 @@ test-kubernetes: image
 	@$(INSTALL) test test-all test-kubernetes
 	@tests/image/test_kubelet.sh
 	@$(MAKE) --no-print-directory release
-	@tests/image/test_kube_login.sh $(BUILD)/chronos "$${XDG_CACHE_HOME:-$$HOME/.cache}/chronos-kubernetes/bin"
+	@tests/image/test_kube_login.sh $(BUILD)/chronos
 
 docs:
 	@$(INSTALL)

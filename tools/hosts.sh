@@ -14,7 +14,8 @@
 # The hosts reach only each other. They have the package's dependencies, but not the package itself, and share the
 # directory /shared. Their state is in CHRONOS_HOSTS (default /var/tmp/chronos-hosts), where rootN is the root
 # directory of a running host. Needs root, overlayfs, cgroup v2 (a hybrid layout will do), mmdebstrap and
-# systemd-container. This machine need not run systemd. Images stay in ~/.cache/chronos-package.
+# systemd-container. This machine need not run systemd. Images stay in ~/.cache/chronos-package. Sets of hosts with
+# different state directories can run concurrently.
 set -euo pipefail
 self=$(realpath "$0")
 state=${CHRONOS_HOSTS:-/var/tmp/chronos-hosts}
@@ -22,12 +23,20 @@ cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-package
 
 fail() { echo "tools/hosts.sh: $*" >&2; exit 2; }
 
+# Locks the cache entry $1 until this shell exits, so that concurrent callers create the entry only once.
+lock() {
+    mkdir -p "$cache"
+    exec 9>"$1.lock"
+    flock 9
+}
+
 # Prints the path of an archive of the minimal Debian release $1, with the comma-separated packages $2.
 archive() {
     local path=$cache/$1${2:+,$2}.tar
+    lock "$path"
     if [[ ! -f $path ]]; then
         echo "Fetching Debian $1" >&2
-        mkdir -p "$cache"
+        rm -f "$path.new"
         mmdebstrap --quiet --format=tar --variant=minbase ${2:+"--include=$2"} "$1" "$path.new"
         mv "$path.new" "$path"
     fi
@@ -37,24 +46,29 @@ archive() {
 # Does the same for a release that can boot.
 plain() { archive "$1" systemd-sysv,dbus,iproute2; }
 
+# Runs systemd-nspawn without booting. It keeps its state in a private directory.
+nspawn() {
+    unshare --mount sh -ec 'mount --mkdir -t tmpfs tmpfs /run/systemd/nspawn; exec systemd-nspawn "$@"' sh \
+        --quiet --register=no --keep-unit --console=pipe -E LC_ALL=C "$@" </dev/null
+}
+
 # Prints the path of a root directory in which the dependencies $1 are installed.
-image() {
-    local path
+image() (
     path=$cache/image-$(sha256sum <<<"$1" | cut -c 1-16)
+    lock "$path"
     if [[ ! -d $path ]]; then
-        rm -rf "$path.new"
+        rm -rf --one-file-system "$path.new"
         mkdir -p "$path.new"
         tar -x -f "$(plain bookworm)" -C "$path.new"
         # shellcheck disable=SC2016
-        systemd-nspawn --quiet --register=no --keep-unit --resolv-conf=copy-host --console=pipe -D "$path.new" \
-            -E DEBIAN_FRONTEND=noninteractive -E LC_ALL=C sh -ec \
+        nspawn --resolv-conf=copy-host -D "$path.new" -E DEBIAN_FRONTEND=noninteractive sh -ec \
             'apt-get update; apt-get satisfy -y --no-install-recommends "$1"; systemctl enable systemd-networkd' \
-            sh "$1" </dev/null >"$path.log" 2>&1 || { cat "$path.log" >&2; exit 1; }
+            sh "$1" >"$path.log" 2>&1 || { cat "$path.log" >&2; exit 1; }
         : >"$path.new/etc/machine-id"
         mv "$path.new" "$path"
     fi
     echo "$path"
-}
+)
 
 # Prints the id of the process in the pid file $1 if it still is the same process. The file also has its start time.
 pid_of() {
@@ -99,10 +113,10 @@ fetch() {
     local package
     for package; do
         mkdir -p "$state/shared/$package/partial"
-        systemd-nspawn --quiet --register=no --keep-unit --console=pipe --read-only -D "$(<"$state/image")" \
-            --resolv-conf=bind-host --bind="$state/shared/$package:/var/cache/apt/archives" -E LC_ALL=C \
+        nspawn --read-only -D "$(<"$state/image")" --resolv-conf=bind-host \
+            --bind="$state/shared/$package:/var/cache/apt/archives" \
             apt-get install -q=2 --download-only --reinstall --no-install-recommends -o Debug::NoLocking=1 \
-            -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= "$package" </dev/null >"$state/fetch.log" 2>&1 ||
+            -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= "$package" >"$state/fetch.log" 2>&1 ||
             fail "cannot fetch $package: $(<"$state/fetch.log")"
     done
 }
@@ -165,7 +179,10 @@ power_off() {
     while pid_of "$state/$1/pid" >/dev/null; do sleep 0.05; done
     if [[ -f $state/$1/cgroup ]]; then
         group=$(<"$state/$1/cgroup")
-        [[ ! -d $group ]] || find "$group" -depth -type d -exec rmdir {} +
+        if [[ -d $group ]]; then
+            grep '^usage_usec' "$group/cpu.stat" >>"$state/usage"
+            find "$group" -depth -type d -exec rmdir {} +
+        fi
         rm "$state/$1/cgroup"
     fi
     rm -f "$state/root$1"
@@ -176,6 +193,8 @@ down() {
     [[ -f $state/image ]] || return 0
     for dir in "$state"/[0-9]*/; do power_off "$(basename "$dir")"; done
     if pid=$(pid_of "$state/network.pid"); then kill "$pid"; fi
+    # The hosts are not descendants of the caller, so time(1) and the test runner do not count their CPU time.
+    [[ ! -f $state/usage ]] || awk '{ sum += $2 } END { printf "The hosts used %.0f s of CPU time.\n", sum / 1e6 }' "$state/usage"
     rm -rf --one-file-system "$state"
 }
 

@@ -12,6 +12,10 @@ root=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-portable/${1:-arm64}
 # Libraries without a "# debian:N" mark, and those of this release.
 libraries=$(sed -n '/^\[build\]/,/^\[test\]/p' packages.txt |
     sed -nE "s/^([a-z0-9+-]+-dev)( +# debian:$VERSION_ID)?\$/\1/p" | xargs echo "${@:2}")
+# Concurrent callers wait for the first one.
+mkdir -p "${root%/*}"
+exec 9>"$root.lock"
+flock 9
 if [[ $(cat "$root/libraries" 2>/dev/null) != "$libraries" ]]; then
     echo "Downloading the arm64 libraries" >&2
     rm -rf --one-file-system "$root"

@@ -9,10 +9,10 @@ set -euo pipefail
 [[ $# -gt 0 ]] || { sed -n '2,7s/^# \{0,1\}//p' "$0"; exit 2; }
 if [[ $1 == --arm64 ]]; then
     qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72)
-    console=ttyAMA0 seconds=3600
+    console=ttyAMA0
 else
     qemu=(qemu-system-x86_64 -cpu max)
-    console=ttyS0 seconds=600
+    console=ttyS0
 fi
 for program in "${qemu[0]}" busybox cpio; do
     command -v "$program" >/dev/null || {
@@ -28,9 +28,10 @@ trap 'rm -rf "$work"' EXIT
 x86_kernel() {
     local cache=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-vm package
     if [[ ! -d $cache/boot ]]; then
-        mkdir -p "$cache"
+        mkdir -p "${cache%/*}"
+        rm -rf "$cache" "$cache.new"
         package=$(apt-cache depends linux-image-cloud-amd64 | awk '/Depends: linux-image/ {print $2}')
-        (cd "$work" && apt-get download -q "$package" >&2 && dpkg -x ./*.deb "$cache")
+        (cd "$work" && apt-get download -q "$package" >&2 && dpkg -x ./*.deb "$cache.new" && mv "$cache.new" "$cache")
     fi
     find "$cache/boot" -name 'vmlinuz-*' | sort | tail -n 1 | grep .
 }
@@ -99,7 +100,7 @@ chmod +x "$root/init"
 
 # Emulation also works on a host that is itself a virtual machine. The clock counts instructions, so the tests'
 # deadlines depend neither on the speed of the emulation nor on the host's load.
-timeout --foreground "$seconds" "${qemu[@]}" -accel tcg -icount shift=0,sleep=off -m 3072 -nographic -no-reboot \
+timeout --foreground 3600 "${qemu[@]}" -accel tcg -icount shift=0,sleep=off -m 3072 -nographic -no-reboot \
     -net none -kernel "$kernel" -initrd "$work/initrd" -append "console=$console quiet panic=-1" </dev/null |
     sed -u 's/\r//' | tee "$work/output"
 exit "$(sed -n 's/^exit code: //p' "$work/output" | tail -n 1 | grep . || echo 1)"

@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
 # Goal: the token of a Kubernetes service account logs in, as the manual describes.
 # Method: a real kube-apiserver and a node run in private namespaces, which have only a loopback interface.
-# Usage: test_kube_login.sh CHRONOS DIRECTORY_WITH_KUBERNETES. It needs root; see `make test-kubernetes`.
+# Usage: test_kube_login.sh CHRONOS. It needs root and micromamba; see `make test-kubernetes`.
 set -euo pipefail
 # shellcheck source=tests/package/checks.sh
 . "$(dirname "$0")/../package/checks.sh"
 need_root
-[[ $$ -eq 1 ]] || exec timeout 600 unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" "$@"
+tools=$("$(dirname "$0")/kubernetes.sh")
+[[ $$ -eq 1 ]] || exec timeout --foreground --kill-after 10 600 \
+    unshare --mount --net --pid --fork --kill-child --mount-proc bash "$0" "$@"
 program=$(realpath "$1")
-PATH=$(realpath "$2"):$PATH
+PATH=$tools:$PATH
 issuer=https://127.0.0.1:6443
 ip link set lo up
 mount -t tmpfs tmpfs /run

@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/package/checks.sh
 need_root
-tools=${XDG_CACHE_HOME:-$HOME/.cache}/chronos-kubernetes
+tools=$(tests/image/kubernetes.sh)
 source=$PWD
 manifests=$source/packaging/kubernetes
 image=$(sed -n 's/^ *image: //p' "$manifests/workers.yaml")
@@ -16,8 +16,6 @@ node=10.0.0.1
 # Saves the images, and runs this script again in new namespaces and below new cgroups.
 outside() {
     local mount group
-    [[ -d $tools ]] || micromamba create -y -q -p "$tools" -c conda-forge \
-        kubernetes-{node,server,client}=1.34 etcd coredns
     work=$(mktemp -d)
     groups=()
     trap 'rm -rf --one-file-system "$work"; [[ ${#groups[@]} -eq 0 ]] ||
@@ -37,7 +35,7 @@ outside() {
     done <"$work/cgroups"
     (
         for group in "${groups[@]}"; do echo $BASHPID >"$group/cgroup.procs"; done
-        exec timeout 2400 unshare --mount --net --uts --ipc --cgroup --pid --fork --kill-child --mount-proc \
+        exec timeout --foreground --kill-after 10 2400 unshare --mount --net --uts --ipc --cgroup --pid --fork --kill-child --mount-proc \
             tests/image/test_kubelet.sh inside "$work"
     )
 }
@@ -199,7 +197,7 @@ scale_from_zero() {
 
 inside() {
     local job
-    export PATH=$tools/bin:/usr/local/lib/chronos-test-containerd/usr/bin:$PATH
+    export PATH=$tools:/usr/local/lib/chronos-test-containerd/usr/bin:$PATH
     isolate "$1"
     mkdir /var/lib/test
     cd /var/lib/test

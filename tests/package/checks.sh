@@ -62,6 +62,12 @@ need_root() {
     [[ $(id -u) -eq 0 ]] || { echo "SKIPPED only root can create a root file system"; exit 77; }
 }
 
+# Sets $downloads to the directory that downloads.sh has written for the build $1.
+need_downloads() {
+    downloads=$1/downloads
+    [[ -f $downloads/older/SHA256SUMS ]] || { echo "$downloads is incomplete. Run tests/package/downloads.sh $1." >&2; exit 2; }
+}
+
 # Runs a command in the root file system $root, with its own mounts and processes. Options of systemd-nspawn may
 # precede the command.
 in_root() {
@@ -70,8 +76,8 @@ in_root() {
 
 # Runs systemd-nspawn on $root, for at most 15 minutes. It keeps its state in a private directory.
 nspawn() {
-    unshare --mount sh -ec 'mount --mkdir -t tmpfs tmpfs /run/systemd/nspawn; exec timeout 900 systemd-nspawn "$@"' sh \
-        --quiet --register=no --keep-unit --console=pipe -D "${root:?}" "$@" </dev/null
+    unshare --mount sh -ec 'mount --mkdir -t tmpfs tmpfs /run/systemd/nspawn; exec "$@"' sh timeout --foreground 900 \
+        systemd-nspawn --quiet --register=no --keep-unit --console=pipe -D "${root:?}" "$@" </dev/null
 }
 
 apt_install() { in_root apt-get install -q=2 --no-install-recommends "$@"; }

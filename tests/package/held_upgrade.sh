@@ -11,6 +11,10 @@ hosts=("$@")
 shared=${CHRONOS_HOSTS:-/var/tmp/chronos-hosts}/shared
 ledger=$shared/ledger
 jobs=()
+# Release 0.N supports the feature levels up to N.
+level_of() { dpkg-deb --field "$1" Version | cut -d . -f 2; }
+old_level=$(level_of "$shared"/../*.deb)
+new_level=$(level_of "$shared"/*.deb)
 
 on() { tools/hosts.sh run "$1" "$2" </dev/null; }
 first() { on "${hosts[0]}" "$1"; }
@@ -42,7 +46,7 @@ work() { # STAGE
     done
     ticks=$(grep -c "^entry ${hosts[0]} " "$ledger")
     ok "$1: the crontab runs" within 90 has_lines "entry ${hosts[0]} " $((ticks + 1))
-    ok "$1: the feature level is held" says '"feature_level": 6' first 'chronos status -o json'
+    ok "$1: the feature level is held" says "\"feature_level\": $old_level" first 'chronos status -o json'
 }
 
 install_everywhere() { # DIRECTORY
@@ -71,8 +75,8 @@ for n; do
     ok "and replaces cron" within 60 on "$n" "echo '* * * * * root echo entry $n \$((\$(date +\\%s) / 60)) >>/shared/ledger' \
         >/etc/cron.d/app && chronos cron enable --yes"
     setup="node $(first 'chronos cluster join-token 2>/dev/null' | grep -o 'chronos-join:[^ ]*' | head -n 1)"
-    on "$n" 'cd /etc/systemd/system && mkdir -p chronos.service.d &&
-        printf "[Service]\nEnvironment=CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=6\n" >chronos.service.d/hold.conf'
+    on "$n" "cd /etc/systemd/system && mkdir -p chronos.service.d &&
+        printf '[Service]\\nEnvironment=CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=$old_level\\n' >chronos.service.d/hold.conf"
 done
 first 'cp /var/lib/chronos/pki/ca.crt /shared/ca.crt; echo "oauth2-bearer $(chronos token create app --role worker)" >/shared/curl'
 echo "cacert $shared/ca.crt" >>"$shared/curl"
@@ -85,7 +89,7 @@ install_everywhere /root
 work downgraded
 install_everywhere /shared
 work again
-ok "the upgrade is finalized" within 30 says 'is now 7' first 'chronos cluster finalize'
+ok "the upgrade is finalized" within 30 says "is now $new_level" first 'chronos cluster finalize'
 ok "a support bundle has the journal" on "$1" 'chronos support-bundle /root/bundle && grep "feature level\|serving" /root/bundle &&
     ! grep -x "(unavailable)" /root/bundle'
 

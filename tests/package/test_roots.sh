@@ -2,31 +2,27 @@
 # Goal: the downloads install and run on systems other than the build machine, and refuse one that is too old.
 # Method: minimal Debian root file systems without systemd, compilers or development packages. No Red Hat system is
 # available, so real rpm runs on Debian, and one root gets the glibc 2.34 of conda-forge's AlmaLinux 9 sysroot.
-# Usage: test_roots.sh BUILD_DIR [PART...]
+# Usage: test_roots.sh BUILD_DIR SCENARIO, after downloads.sh. tools/suite_platforms.py lists the scenarios.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/package/checks.sh
 need_root
 build=$1
-shift
-[[ $# -gt 0 ]] || set -- reproducible debian12 debian13 with_rpm too_old oldest
+scenario=$2
+need_downloads "$build"
 
 work=$(mktemp -d)
 root=$work/root
 trap 'rm -rf --one-file-system "$work"' EXIT
-SOURCE_DATE_EPOCH=$(date +%s) # A commit during the test must not change the packages.
-export SOURCE_DATE_EPOCH
-tools/dist.py --build "$build" --out "$work/new" tar deb rpm >/dev/null
-deb=/test/new/$(basename "$work"/new/*.deb)
-rpm=/test/new/$(basename "$work"/new/*.rpm)
-installer=/test/$(basename "$work"/new/*.tar.gz .tar.gz)/install.sh
+deb=/test/new/$(basename "$downloads"/new/*.deb)
+rpm=/test/new/$(basename "$downloads"/new/*.rpm)
+installer=/test/$(basename "$downloads"/new/*.tar.gz .tar.gz)/install.sh
 
 new_root() { # RELEASE [PACKAGES]
-    rm -rf --one-file-system "$root"
     mkdir -p "$root/test"
     tar -x -f "$(tools/hosts.sh archive "$@")" -C "$root"
-    cp -r "$work/new" tests/package/{checks,smoke}.sh "$root/test/"
-    tar -x -f "$work"/new/*.tar.gz -C "$root/test"
+    cp -r "$downloads/new" tests/package/{checks,smoke}.sh "$root/test/"
+    tar -x -f "$downloads"/new/*.tar.gz -C "$root/test"
 }
 
 smoke() { in_root --private-network --system-call-filter='~close_range' bash /test/smoke.sh "$@"; }
@@ -46,9 +42,13 @@ register_libraries() {
     rpm -i /test/system/*/*.rpm'
 }
 
-reproducible() {
-    tools/dist.py --build "$build" --out "$work/again" tar deb rpm >/dev/null
-    ok "the same build gives the same files" diff "$work"/{new,again}/SHA256SUMS
+repack() {
+    local name
+    # A commit during the test must not change the packages.
+    for name in first again; do
+        SOURCE_DATE_EPOCH=1700000000 tools/dist.py --build "$build" --out "$work/$name" --xz-level 0 tar deb rpm >/dev/null
+    done
+    ok "the same build gives the same files" diff "$work"/{first,again}/SHA256SUMS
 }
 
 debian() { # RELEASE
@@ -74,7 +74,7 @@ debian13() { debian trixie; }
 
 with_rpm() {
     new_root bookworm rpm,libcurl4,tzdata
-    tools/dist.py --build "$build" --out "$root/test/old" --version 0.0.1 rpm >/dev/null
+    cp -r "$downloads/older" "$root/test/old"
     ok "rpm names the missing libraries" refuses 'libcurl.so.4()(64bit) is needed' in_root rpm -i "$rpm"
     ok "the root's libraries are registered" register_libraries
     ok "rpm installs the package" in_root sh -c 'rpm -i /test/old/*.rpm'
@@ -106,9 +106,9 @@ oldest() {
     local sysroot=$work/conda/x86_64-conda-linux-gnu/sysroot libraries=$root/lib/x86_64-linux-gnu file
     if ! command -v micromamba >/dev/null || [[ $(uname -m) != x86_64 ]]; then
         echo "SKIPPED oldest: the sysroot with glibc 2.34 needs micromamba and x86-64"
-        return
+        exit 77
     fi
-    micromamba create -y -q -p "$work/conda" -c conda-forge sysroot_linux-64=2.34
+    micromamba create -y -q -p "$work/conda" --override-channels -c conda-forge sysroot_linux-64=2.34
     new_root bullseye rpm,libcurl4,tzdata
     for file in "$sysroot"/lib64/{ld-linux-x86-64,lib{c,m,dl,pthread,resolv,rt,util,nss_{files,dns,compat}}}.so.?; do
         rm -f "$libraries/$(basename "$file" | cut -d . -f 1)"{-2.31.so,.so.?}
@@ -122,13 +122,9 @@ oldest() {
     ok "the tarball installs" in_root "$installer"
     ok "jobs run" smoke
     # The root has only the libraries of the program, so the unit test brings its own.
-    ninja -C "$build" test_sender >/dev/null
     cp -L "$build/tests/test_sender" /usr/lib/x86_64-linux-gnu/lib{cmocka.so.0,jansson.so.4} "$root/test/"
     ok "notifications work" in_root --private-network -E LD_LIBRARY_PATH=/test /test/test_sender
 }
 
-for part; do
-    echo "== $part"
-    "$part"
-done
+"$scenario"
 finish

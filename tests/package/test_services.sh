@@ -1,34 +1,38 @@
 #!/usr/bin/env bash
 # Goal: each download works with a real systemd (inside.sh), and so do the procedures of the manual (test_runbooks.py).
-# Method: Debian 12 and 13 boot in private namespaces. On Debian 12, the package replaces that of the previous release.
-# Usage: test_services.sh BUILD_DIR [RELEASE:KIND...|runbooks|downgrade|hold|cron]
+# Method: Debian 12 and 13 boot in private namespaces and cgroups, so scenarios can run concurrently. On Debian 12, the
+# package replaces that of the previous release.
+# Usage: test_services.sh BUILD_DIR SCENARIO [RELEASE], after downloads.sh. tools/suite_platforms.py lists the
+# scenarios, and the earlier release with which some of them start.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tests/package/checks.sh
 need_root
 build=$1
-shift
-[[ $# -gt 0 ]] || set -- bookworm:deb trixie:deb bookworm:rpm trixie:tar runbooks downgrade hold cron
+scenario=$2
+need_downloads "$build"
+old=$downloads/${3:-older}
+new=$downloads/new
 
 work=$(mktemp -d)
 root=$work/root
+group=$(findmnt -n -f -t cgroup2 -o TARGET)$(sed -n 's/^0:://p' /proc/self/cgroup)/chronos-boot-$$
 export CHRONOS_HOSTS=$work/hosts
-trap 'tools/hosts.sh down; rm -rf --one-file-system "$work"' EXIT
-tools/dist.py --build "$build" --out "$work/new" --xz-level 0 tar deb rpm >/dev/null
+
+clean_up() {
+    tools/hosts.sh down
+    [[ ! -d $group ]] || within 10 find "$group" -depth -type d -exec rmdir {} +
+    rm -rf --one-file-system "$work"
+}
+trap clean_up EXIT
 
 prepare() { # RELEASE KIND
-    local previous packages=(procps libcurl4 tzdata)
-    rm -rf --one-file-system "$root"
-    mkdir -p "$root/test/old"
+    local packages=(procps libcurl4 tzdata)
+    mkdir -p "$root/test"
     tar -x -f "$(tools/hosts.sh plain "$1")" -C "$root"
-    cp -r "$work/new" tests/package/{checks,inside}.sh "$root/test/"
-    if [[ $1:$2 == bookworm:deb ]]; then
-        previous=$(dirname "$(tools/previous_release.sh)")
-        "$previous/../tools/dist.py" --build "$previous" --out "$root/test/old" deb >/dev/null
-    else
-        tools/dist.py --build "$build" --out "$root/test/old" --xz-level 0 --version 0.0.1 "$2" >/dev/null
-    fi
-    [[ $2 != deb ]] || packages=(procps "/test/old/$(basename "$root"/test/old/*.deb)")
+    cp -r "$new" tests/package/{checks,inside}.sh "$root/test/"
+    cp -r "$old" "$root/test/old"
+    [[ $2 != deb ]] || packages=(procps "/test/old/$(basename "$old"/*.deb)")
     [[ $2 != rpm ]] || packages+=(rpm)
     in_root apt-get update -q=2
     apt_install "${packages[@]}" >"$work/log" 2>&1 || { cat "$work/log"; exit 1; }
@@ -39,63 +43,57 @@ prepare() { # RELEASE KIND
     ok "and configures nothing" test ! -e "$root/etc/chronos"
 }
 
-boot() { # KIND
+life_cycle() { # RELEASE KIND
+    prepare "$@"
     cat >"$root/etc/systemd/system/test.service" <<UNIT
 [Unit]
 After=dbus.socket
 [Service]
 Type=exec
 Environment=HOME=/root
-ExecStart=/bin/sh -c 'bash /test/inside.sh $1 >/test/log 2>&1 && touch /test/passed; systemctl poweroff --force'
+ExecStart=/bin/sh -c 'bash /test/inside.sh $2 >/test/log 2>&1 && touch /test/passed; systemctl poweroff --force'
 [Install]
 WantedBy=multi-user.target
 UNIT
     in_root systemctl --quiet enable test.service
-    SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 nspawn --boot --private-network >"$work/log" 2>&1 || true
+    mkdir "$group"
+    (
+        echo $BASHPID >"$group/cgroup.procs" &&
+            SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 nspawn --boot --private-network
+    ) >"$work/log" 2>&1 || true
     sed 's/^/    /' "$root/test/log" || tail -n 30 "$work/log"
     ok "the checks on the booted host pass" test -e "$root/test/passed"
+}
+deb_debian12() { life_cycle bookworm deb; }
+deb_debian13() { life_cycle trixie deb; }
+rpm_debian12() { life_cycle bookworm rpm; }
+tar_debian13() { life_cycle trixie tar; }
+
+runbooks() {
+    tools/hosts.sh init "$new"/*.deb
+    suite "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
 }
 
 # 0.4.0 is the last release that cannot mirror crontabs, so a downgrade to it must return them to cron.
 downgrade() {
-    local old shared=$CHRONOS_HOSTS/shared
-    old=$(dirname "$(tools/previous_release.sh 0.4.0)")
-    "$old/../tools/deb.sh" "$old" "$work/old" >/dev/null
-    tools/hosts.sh init "$work"/old/*.deb cron
-    cp "$work"/new/*.deb tests/package/{checks,downgrade}.sh "$shared/"
+    tools/hosts.sh init "$old"/*.deb cron
+    cp "$new"/*.deb tests/package/{checks,downgrade}.sh "$CHRONOS_HOSTS/shared/"
     tools/hosts.sh up 1
     suite "the crontabs survive a downgrade" tools/hosts.sh run 1 'bash /shared/downgrade.sh /root/*.deb /shared/*.deb'
-    tools/hosts.sh down
 }
 
-held_upgrade() {
-    local old
-    old=$(dirname "$(tools/previous_release.sh)")
-    "$old/../tools/dist.py" --build "$old" --out "$work/previous" deb >/dev/null
-    tools/hosts.sh init "$work"/previous/*.deb cron exim4-daemon-light
-    cp "$work"/new/*.deb "$CHRONOS_HOSTS/shared/"
-    suite "a single server returns from a held upgrade" tests/package/held_upgrade.sh 1
-    suite "so do three nodes" tests/package/held_upgrade.sh 2 3 4
-    tools/hosts.sh down
+hold() { # HOST_NUMBER...
+    tools/hosts.sh init "$old"/*.deb cron exim4-daemon-light
+    cp "$new"/*.deb "$CHRONOS_HOSTS/shared/"
+    suite "the hosts return from a held upgrade" tests/package/held_upgrade.sh "$@"
+}
+hold_single() { hold 1; }
+hold_cluster() { hold 2 3 4; }
+
+cron() {
+    tools/hosts.sh init "$new"/*.deb cron exim4-daemon-light
+    suite "Chronos replaces cron" tests/package/replace_cron.sh
 }
 
-for part; do
-    echo "== $part"
-    if [[ $part == runbooks ]]; then
-        tools/hosts.sh init "$work"/new/*.deb
-        suite "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
-        tools/hosts.sh down
-    elif [[ $part == downgrade ]]; then
-        downgrade
-    elif [[ $part == hold ]]; then
-        held_upgrade
-    elif [[ $part == cron ]]; then
-        tools/hosts.sh init "$work"/new/*.deb cron exim4-daemon-light
-        suite "Chronos replaces cron" tests/package/replace_cron.sh
-        tools/hosts.sh down
-    else
-        prepare "${part%:*}" "${part#*:}"
-        boot "${part#*:}"
-    fi
-done
+"$scenario"
 finish
