@@ -82,8 +82,13 @@ def debian13_tests() -> Iterator[Task]:
     script = "DEBIAN_FRONTEND=noninteractive dpkg --configure --pending; exec make run ONCE=1 WERROR=ON BASE_PORT=9300"
     run = Task("debian13.make_run", [*inside, "sh", "-c", script], is_test=False)
     packages = Task("debian13.packages", [*inside, "tools/packages.sh", "test"], needs=(run,), is_test=False)
-    make_test = [*inside, "--offline", "flock", "Makefile", "make", "test"]  # The lock protects the build directory.
-    yield Task("portable.debian13.dist", [*inside, "make", "dist"], needs=(packages,))
+    # `make dist` compiles the program again, whereas this command packs the existing build with the same tools.
+    pack = "tools/packages.sh dist && exec tools/dist.py --out build/trial --xz-level 0"
+    # Only one task at a time may run apt, and only one may build the tests.
+    with_apt = [*inside, "flock", "/run/apt.lock"]
+    make_test = [*inside, "--offline", "flock", "/run/tests.lock", "make", "test"]
+    yield Task("portable.debian13.pack", [*with_apt, "sh", "-c", pack], needs=(packages,))
+    yield Task("portable.debian13.dist", [*with_apt, "make", "dist"], needs=(packages,))
     yield Task("portable.debian13.libraries", [*make_test, f"ONLY={' '.join(DEBIAN13_TESTS)}"], Load.TIMED, (packages,))
     yield Task("portable.debian13.quick", make_test, Load.TIMED, (packages,))
 
