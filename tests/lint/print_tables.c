@@ -1,5 +1,6 @@
 /* Prints the tables of settings and metrics for tools/generate/reference.py, one row per line with
- * tabs between the columns. */
+ * tabs between the columns. With --editions, it also prints the values that apply if no
+ * edition is declared. */
 #include "base/units.h"
 #include "common/config/config_internal.h"
 #include "server/api/metrics/metrics.h"
@@ -38,10 +39,14 @@ static void print_setting(const struct arg_option *o, const char *table) {
     printf("%s\t%s\n", o->choices ? "" : value, o->help);
 }
 
-int main(void) {
+int main(int argc, char **argv) {
     static const char *const kinds[] = {
         [METRIC_NODE] = "node", [METRIC_COUNTED] = "counted", [METRIC_LEADER] = "leader"};
+    const bool with_editions = argc > 1 && strcmp(argv[1], "--editions") == 0;
 
+    for (size_t i = 0; with_editions && i < edition_differences_count; i++)
+        printf("edition\t%s\t%s\n", edition_differences[i].option,
+               edition_value(EDITION_DEFAULT, edition_differences[i].option));
     for (size_t i = 0; i < config_options_count; i++)
         print_setting(&config_options[i], i < config_settings_count ? "setting" : "flag");
     for (const struct metric *m = metrics_table; m < metrics_table + metrics_table_count; m++)

@@ -18,6 +18,7 @@ from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.cron_host import OUT, write
 from tests.system.lib.task_worker import TaskWorker
+from tests.upgrade.features import FEATURES
 
 OLD = os.path.abspath(sys.argv[2])
 HELD = FEATURE_LEVEL - 1
@@ -134,11 +135,16 @@ def install(c, w, program):
 def go_and_return(c, w):
     for program in NEW, OLD, NEW:
         install(c, w, program)
-        if program == NEW:
-            code, _, err = w.cluster.cli("queue", "pause", "default", "--task", "other")
-            c.check("a new feature is rejected", code == 1 and "chronos cluster finalize" in err, err)
+        for name, (level, args) in FEATURES.items():
+            if level <= HELD:
+                w.must(*args)
+            elif program == NEW:
+                code, _, err = w.cluster.cli(*args)
+                c.check(f"{name} is rejected", code == 1 and "chronos cluster finalize" in err, err)
     w.must("cluster", "finalize")
-    w.must("queue", "pause", "default", "--task", "other")
+    c.equal("the finalization raises the feature level", w.status().feature_level, FEATURE_LEVEL)
+    for _, args in FEATURES.values():
+        w.must(*args)
 
 
 def check_ledger(c, w):

@@ -31,13 +31,14 @@ from tests.system.lib.checks import poll_for, wait_for  # noqa: E402
 from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL as NEW_LEVEL, Cluster, cli  # noqa: E402
 from tests.system.lib.receiver import Receiver  # noqa: E402
 from tests.system.lib.task_worker import TaskWorker, post  # noqa: E402
+from tests.upgrade.features import FEATURES  # noqa: E402
 
 OLD = os.path.abspath(sys.argv[2])
 OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
 # Until its release, the new program has the version of the previous one.
 VERSIONS = {program: cli("--version", program=program)[1].split()[1] for program in (OLD, NEW)}
 AGE = {OLD: "old", NEW: "new"}
-OLD_LEVEL = {"0.3.0": 3, "0.4.0": 4, "0.5.0": 5, "0.6.0": 6}[VERSIONS[OLD]]
+OLD_LEVEL = int(VERSIONS[OLD].split(".")[1])  # Release 0.N has feature level N.
 HAS_LEVEL_4 = OLD_LEVEL >= 4  # The old release has tasks, SDKs, workflows, secrets and HTTP jobs.
 HAS_LEVEL_5 = OLD_LEVEL >= 5  # It also has structured alarms, and owners, parameters and calendars for schedules.
 WORKER = "separate"
@@ -300,7 +301,8 @@ def level_5_features(w):
 
 def new_features(w):
     """Returns a command for each feature that the old release lacks."""
-    return {} if HAS_LEVEL_5 else level_5_features(w)
+    return ({} if HAS_LEVEL_5 else level_5_features(w)) | {
+        name: args for name, (level, args) in FEATURES.items() if level > OLD_LEVEL}
 
 
 def check_rejected(c, w):

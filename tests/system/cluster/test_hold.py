@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """Goal: a hold keeps the feature level until `chronos cluster finalize`, and without one a backup precedes the rise.
 
-Method: a cluster that is formed with a hold has the level of the previous release, so it stands for an upgraded one.
+Method: a cluster that is formed with a hold has the level of an earlier release, so it stands for an upgraded one.
 """
 import json
 import os
@@ -14,8 +14,8 @@ from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.task_worker import post
 
-HELD = FEATURE_LEVEL - 1
-HOLD = ["--cluster.hold_level", str(HELD)]
+HELD = 6  # The last level without the pause of a task and the jitter of retries.
+HOLD = ["--cluster.hold_level", str(HELD), "--edition", "1"]  # The second setting is newer than the previous release.
 
 
 def held_cluster(size, disk_mib=0):
@@ -48,7 +48,7 @@ def test_finalize(c):
     c.equal("the hold of one member is enough", level(cluster), HELD)
     wait_for(lambda: "node 3 holds" in cluster.must("status"), 10, 0.1)
     c.check("the status names a setting that the old release rejects",
-            "remove: cluster.hold_level" in cluster.must("status"))
+            "remove: edition" in cluster.must("status"))
     wait_for(lambda: not first.status().feature_level_pending, 10)
     for args in ("queue", "pause", "q", "--task", "t"), ("run", "--retry", "1", "--retry-jitter", "0.5", "true"):
         code, _, err = cli(*args, address=first.address)

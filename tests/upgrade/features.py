@@ -1,0 +1,8 @@
+"""The features from level 6 on, which the upgrade tests use before and after the feature level rises.
+
+Each feature has its level and a command. The command must succeed repeatedly, and must not affect the default queue.
+"""
+FEATURES: dict[str, tuple[int, tuple[str, ...]]] = {
+    "a rate for each key": (6, ("queue", "set", "features", "--rate-per-key", "5/1s")),
+    "the pause of a task": (7, ("queue", "pause", "features", "--task", "other")),
+}
