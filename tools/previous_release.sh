@@ -22,6 +22,8 @@ if [ ! -x "$directory/build/chronos" ]; then
     git archive "$commit" | tar -x -C "$directory"
     cmake -S "$directory" -B "$directory/build" -G Ninja -DCMAKE_BUILD_TYPE=RelWithDebInfo -DCHRONOS_TESTS=OFF \
         -DCMAKE_C_FLAGS_RELWITHDEBINFO="$flags -DNDEBUG" >/dev/null
-    ninja -C "$directory/build" chronos >"$directory/build.log" || { tail -n 30 "$directory/build.log" >&2; exit 1; }
+    # This setting spares ccache a run of the preprocessor for each file, which would add a third to the time.
+    CCACHE_DEPEND=1 ninja -C "$directory/build" chronos >"$directory/build.log" ||
+        { tail -n 30 "$directory/build.log" >&2; exit 1; }
 fi
 echo "$directory/build/chronos"

@@ -75,15 +75,14 @@ class Release:
     version: str
     commit: str
     has_suites: bool
-    equivalent: str = ""
 
 
 def releases() -> list[Release]:
     """Returns the releases, newest first."""
     lines = (ROOT / "tools/releases.txt").read_text(encoding="utf-8").splitlines()
     rows = (line.split() for line in lines if line and not line.startswith("#"))
-    return [Release(version, commit, {"suites": True, "upgrade": False}[tests], *rest)
-            for version, commit, tests, *rest in rows]
+    return [Release(version, commit, {"suites": True, "upgrade": False}[tests])
+            for version, commit, tests in rows]
 
 
 def build_step(name: str, preset: str, needs: tuple[Task, ...] = ()) -> Task:

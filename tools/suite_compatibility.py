@@ -1,10 +1,12 @@
 """Lists the tests that involve earlier releases: their own system tests, and the upgrades from them."""
 import dataclasses
+import functools
 import shlex
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
-from suite import (CHRONOS, EXIT_SKIPPED, NEED_DJANGO6, NEED_QUIET_DISK, ROOT, SYSTEM_TARGETS, Load, Steps, Task,
-                   released_scripts, releases, script_command)
+import unchanged
+from suite import (CHRONOS, EXIT_SKIPPED, NEED_DJANGO6, NEED_QUIET_DISK, ROOT, SYSTEM_TARGETS, Load, Release, Steps,
+                   Task, released_scripts, releases, script_command)
 
 
 def released_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
@@ -55,3 +57,26 @@ def tests(steps: Steps) -> list[Task]:
     released = list(released_tests(steps.program, steps.web, steps.django6))
     newest = [test for test in released if test.name.startswith(f"released.{releases()[0].version}.")]
     return [*released, *map(on_held_cluster, newest), *upgrade_tests(steps)]
+
+
+def comparison(release: Release) -> unchanged.Comparison:
+    return unchanged.comparison(release.version, {each.version: each.commit for each in releases()})
+
+
+def distinct(chosen: list[Release], tests: list[Task]) -> list[Task]:
+    """Returns the tests of some releases that no newer test repeats. A missing release keeps its one test."""
+    names = {f"released.{release.version}" for release in chosen}
+    for release in chosen:
+        if scripts := released_scripts(release):
+            repeated = comparison(release).repeated(scripts.values())
+            names |= {f"released.{release.version}.{name}" for name, path in scripts.items() if path not in repeated}
+    return [test for test in tests if test.name in names]
+
+
+WITH_SUITES = [release for release in releases() if release.has_suites]
+# The patterns of tests/tiers.txt that a glob cannot express.
+SETS: dict[str, Callable[[list[Task]], list[Task]]] = {
+    "@distinct": functools.partial(distinct, WITH_SUITES),
+    "@changed": functools.partial(distinct, WITH_SUITES[:1]),
+    **{f"@distinct.{release.version}": functools.partial(distinct, [release]) for release in WITH_SUITES},
+}

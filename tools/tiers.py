@@ -9,7 +9,6 @@ import parts
 import suite
 import suite_compatibility
 import suite_platforms
-import unchanged
 from suite import ROOT, Task
 
 TABLE = "tests/tiers.txt"
@@ -39,16 +38,10 @@ def matching(tests: list[Task], pattern: str) -> list[Task]:
     return named(tests, pattern) or named(tests, f"{pattern}.*", f"*.{pattern}")
 
 
-def changed_released(tests: list[Task]) -> list[Task]:
-    """Returns the tests of the newest release, except for those that today's tests repeat."""
-    newest = suite.releases()[0]
-    omitted = unchanged.unchanged_tests(newest)
-    return [test for test in matching(tests, f"released.{newest.version}") if test.name not in omitted]
-
-
-def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
+def assign(tests: list[Task], table: list[str], only_ci: bool = False) -> dict[Task, str]:
     """Returns the first word of the line that decides each test's tier: quick, soak or a part. Exits
-    if the table is malformed, stale or incomplete."""
+    if the table is malformed, stale or incomplete. A set can take long to compute, so `only_ci`
+    passes over the sets of the later tiers, whose members then keep the word of an earlier line."""
     for name, count in collections.Counter(test.name for test in tests).items():
         if count > 1:
             sys.exit(f"Two tests are named {name}. Rename one of their files.")
@@ -56,13 +49,13 @@ def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
     unlisted = ("released.", "held.") if named(tests, f"released.{suite.releases()[0].version}") else ()
     tiers: dict[Task, str] = {}
     words = ("quick", *parts.parts(), "soak")
-    sets = suite.SETS | {"@changed": changed_released}
+    sets = suite.SETS | suite_compatibility.SETS
     for tier, *patterns in map(str.split, table):
         if tier not in words or not patterns:
             sys.exit(f"{TABLE}: a line starts with {tier}. Write one of {', '.join(words)}, and then patterns.")
         for pattern in patterns:
             if pattern in sets:
-                found = sets[pattern](tests)
+                found = [] if only_ci and tier not in ("quick", "ci") else sets[pattern](tests)
             elif not (found := named(tests, pattern)) and not pattern.startswith(unlisted):
                 sys.exit(f"{TABLE}: no test matches {pattern}. Correct or remove it.")
             tiers.update(dict.fromkeys(found, tier))
@@ -82,7 +75,7 @@ def by_part(tests: list[Task]) -> dict[str, list[Task]]:
 def select(tests: list[Task], selection: str, only: list[str]) -> list[Task]:
     """Returns the tests of a tier or a group, or those that match `only`. If a pattern matches none of
     these tests, it is looked up among all tests."""
-    tiers = assign(tests, read_list(ROOT / TABLE))
+    tiers = assign(tests, read_list(ROOT / TABLE), only_ci=selection in ("quick", "ci", *GROUPS))
     if selection in GROUPS:
         members = named(tests, f"{selection}.*")
     else:

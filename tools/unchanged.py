@@ -1,96 +1,140 @@
-"""Finds the system tests of a release that would only repeat one of today's tests.
+"""Finds the system tests of a release, and the parts of them, that would only repeat a newer test.
 
-A released script is unchanged if it and its support code are the same today. The support code consists of the modules
-that it imports and the files and folders that it names, and of their support code. Comments and the layout of Python
-code do not count. If tools/releases.txt names an equivalent commit, the comparison starts from there.
+The tests of a release are compared with those of the next release, and the tests of the newest release with today's.
+A test that is left out is thus repeated by a newer one that runs. A part is repeated if the newer script has that part,
+and the part, the setup and their support code (support_code.py) are the same. The newer part may have more statements
+at its end, and a program that the test starts may have more definitions. The comparison passes over the changes that
+tests/released/equivalent.txt lists.
 
-The harness is support code of nearly every script, and is not compared. Instead, a few scripts always run: those that
-use the released harness and schemas most, and the one that expects the harness's feature level.
+The harness is not compared. Instead, a few scripts always run: those that use the released harness and schemas most,
+and the one that expects the harness's feature level.
 """
-import ast
-import collections
+import dataclasses
 import functools
+import hashlib
+import os
 import pathlib
-import posixpath
 import re
-import subprocess
+from collections.abc import Collection, Iterator
 
-import suite
-from suite import ROOT
+import support_code
+from support_code import SETUP, TODAY, WHOLE, Key, Tree, read, tree
 
-HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "processes", "rpc", "task_worker")),
-           "proto/", "tools/generate/")
-HARNESS_SAMPLES = ("http", "clients", "first_contact")
-# Released tests use today's version of these paths (tests/released/tree.py), except for the guides of the SDKs.
-PRODUCT = re.compile(r"(src|web/src|sdk|packaging/systemd|packaging/container)/(?!\w+/README.md)")
-QUOTED_PATH = re.compile(r"""["']([\w.-]+/[\w./-]*|README\.md|docs|proto)(?=["'{])""")
-QUOTED_NAME = re.compile(r"""["'/]([\w.-]+)(?=["':/])""")
-MODULE = re.compile(r"^\s*(?:from ([\w.]+) )?import (\([^)]*\)|.*)", re.M)
+EQUIVALENT = "tests/released/equivalent.txt"
+HARNESS_SAMPLES = ("test_http.py", "test_clients.py", "test_first_contact.py")
 
 
-def git(*arguments: str) -> str:
-    return subprocess.check_output(["git", *arguments], cwd=ROOT, encoding="utf-8", errors="replace")
+def statements(source: str) -> set[str]:
+    """Returns the top-level statements of formatted JavaScript, with each imported name as a statement."""
+    source = re.sub(r"^import \{([^}]*)\}( from .*)", lambda x: "\n".join(
+        f"import {name.strip()}{x[2]}" for name in x[1].split(",")), source, flags=re.M)
+    source = re.sub(r"^ *(//.*|/\*(?s:.*?)\*/)\n", "", source, flags=re.M)
+    return {x.strip() for x in re.split(r"\n(?=[a-zA-Z])", source)}
 
 
-def syntax(source: str) -> str:
-    """Returns a form of Python code that is independent of its layout, comments and docstrings."""
-    tree = ast.parse(source)
-    for node in ast.walk(tree):
-        if isinstance(node, (ast.Module, ast.ClassDef, ast.FunctionDef)) and ast.get_docstring(node):
-            del node.body[0]
-    return ast.dump(tree)
+def file_differs(path: str, old: Tree, new: Tree) -> bool:
+    """Returns true if a file has changed, except by new definitions, imports and test cases."""
+    if path.endswith(".py"):
+        before, after = old.module(path), new.module(path)
+        # A decorated function also belongs to the setup, but its addition alters nothing else.
+        setups = [[support_code.Definition([x]).code for x in module.definitions[SETUP].statements
+                   if not hasattr(x, "decorator_list")] for module in (before, after)]
+        return setups[0] != setups[1] or not before.parts.keys() <= after.parts.keys() or any(
+            name not in after.definitions or after.definitions[name].code != definition.code
+            for name, definition in before.definitions.items() if name != SETUP)
+    texts = read(old.blobs[path]), read(new.blobs[path])
+    if path.endswith((".js", ".mjs")):
+        first, second = map(statements, texts)
+        additions = r"import |(export )?(async )?(function|class|const) |test\(|withApp\("
+        return bool(first - second) or not all(re.match(additions, x) for x in second - first)
+    return texts[0] != texts[1]
 
 
+def differences(old: Tree, new: Tree, *roots: Key) -> Iterator[Key]:
+    """Yields the changed definitions and files among the roots and their support code."""
+    support = old.support(*roots)
+    for path, name in sorted(support.keys):
+        if old.blobs[path] == new.blobs.get(path):
+            continue
+        if path not in new.blobs or name == WHOLE and file_differs(path, old, new):
+            yield path, name
+        elif name != WHOLE:
+            before, after = old.module(path).definitions, new.module(path).definitions
+            is_part = name in old.module(path).parts
+            if name not in after or not (after[name].code == before[name].code or is_part and re.match(
+                    re.escape(before[name].code) + r"    (?!else|elif|except|finally)\S", after[name].code)):
+                yield path, name
+            # A new method can override one that the code calls.
+            yield from ((path, x) for x in after.keys() - before.keys()
+                        if name and x.startswith(f"{name}.") and x.partition(".")[2] in support.attributes)
+
+
+@dataclasses.dataclass(frozen=True)
 class Comparison:
-    """The files of a release, compared with the working tree."""
+    """Compares the tests of a release with the next newer ones."""
 
-    def __init__(self, commit: str) -> None:
-        self.commit = commit
-        self.edited = set(git("diff", "--name-only", "--no-renames", commit).splitlines())
-        self.below = collections.defaultdict(set)  # The files that each path of a file or a folder stands for.
-        for file in git("ls-tree", "-r", "--name-only", commit).splitlines():
-            if not PRODUCT.match(file):
-                for path in file, *map(str, pathlib.PurePosixPath(file).parents[:-1]):
-                    self.below[path].add(file)
+    spans: tuple[tuple[str, str], ...]  # The pairs of commits between which changes count.
+    equivalent: frozenset[Key] = frozenset()
 
-    @functools.cache
-    def differs(self, path: str) -> bool:
-        if path not in self.edited:
-            return False
-        if not path.endswith(".py") or not (ROOT / path).exists():
-            return True
-        return syntax(git("show", f"{self.commit}:{path}")) != syntax((ROOT / path).read_text("utf-8"))
+    def changes(self, script: str, *part: Key) -> set[Key]:
+        """Returns the changes that affect the setup of a script, or one of its parts."""
+        root = script, SETUP if script.endswith(".py") else WHOLE
+        found: set[Key] = set()
+        for old, new in (map(tree, span) for span in self.spans):
+            if any(script not in each.blobs or part and part[0] not in each.parts(script) for each in (old, new)):
+                return {root, *part}
+            found.update(differences(old, new, root, *part))
+        return {key for key in found if key not in self.equivalent and (key[0], WHOLE) not in self.equivalent}
 
     @functools.cache
-    def used_by(self, path: str) -> set[str]:
-        """Returns the files that a file of the tests imports or names."""
-        if not path.startswith("tests/system/") or not (ROOT / path).exists():
+    def is_repeated(self, script: str) -> bool:
+        """Returns true if the whole script is repeated."""
+        return not script.endswith(HARNESS_SAMPLES) and not self.changes(script) and \
+            not any(self.changes(script, part) for part in tree(self.spans[0][0]).parts(script))
+
+    def repeated(self, scripts: Collection[str]) -> set[str]:
+        """Returns the scripts that are repeated. This takes several seconds, so the result is kept in a file."""
+        inputs = [self.spans, sorted(self.equivalent), sorted(scripts),
+                  *(pathlib.Path(file).read_bytes() for file in (__file__, support_code.__file__))]
+        if self.spans[-1][1] == TODAY:
+            inputs.append(support_code.git("diff", self.spans[-1][0], "--", ".", ":!src"))
+        file = support_code.ROOT / "build/repeated" / hashlib.sha256(repr(inputs).encode()).hexdigest()
+        if not file.exists():
+            file.parent.mkdir(parents=True, exist_ok=True)
+            draft = file.with_suffix(f".{os.getpid()}")
+            draft.write_text("\n".join(filter(self.is_repeated, scripts)), "utf-8")
+            draft.replace(file)
+        return set(file.read_text("utf-8").split())
+
+    def dispensable_parts(self, script: str) -> set[str]:
+        """Returns the names of the repeated parts that the other parts do not need. If parts share their state, a
+        part needs all that precede it. If the whole script is repeated, running it is meant to run every part."""
+        if script.endswith(HARNESS_SAMPLES) or self.changes(script) or self.is_repeated(script):
             return set()
-        text, folder = (ROOT / path).read_text("utf-8", "replace"), posixpath.dirname(path)
-        paths = {f"{base}{name.rstrip('/')}" for name in QUOTED_PATH.findall(text) for base in ("", "tests/")}
-        paths |= {f"{folder}/{name}{suffix}" for name in QUOTED_NAME.findall(text) for suffix in ("", ".py")}
-        for package, imported in MODULE.findall(text):
-            for module in package, *(f"{package}.{name}".lstrip(".") for name in re.findall(r"[\w.]+", imported)):
-                paths |= {f"{module.replace('.', '/')}.py", f"{folder}/{module}.py"}
-        if path.endswith(".js"):  # Its npm package determines its libraries.
-            paths.add(folder)
-        return {file for used in paths for file in self.below.get(used, ())}
-
-    def support(self, script: str) -> set[str]:
-        """Returns a script and its support code."""
-        found = {script}
-        while new := {file for path in found for file in self.used_by(path)} - found:
-            found |= new
+        found, state_is_needed = set(), False
+        for part, is_shared in reversed(tree(self.spans[0][0]).parts(script).items()):
+            if self.changes(script, part):
+                state_is_needed |= is_shared
+            elif not (is_shared and state_is_needed):
+                found.add(part[1])
         return found
 
 
-def unchanged_tests(release: suite.Release) -> set[str]:
-    """Returns the names of the unchanged tests of a release, such as released.0.6.0.http."""
-    scripts = suite.released_scripts(release)
-    if not scripts:
-        return set()
-    has_equivalent = release.equivalent and git("rev-list", "-1", "--ignore-missing", release.equivalent)
-    comparison = Comparison(release.equivalent if has_equivalent else release.commit)
-    return {f"released.{release.version}.{name}" for name, script in scripts.items()
-            if name not in HARNESS_SAMPLES and
-            not any(comparison.differs(path) for path in comparison.support(script) if not path.startswith(HARNESS))}
+def comparison(version: str, commits: dict[str, str]) -> Comparison:
+    """Returns the comparison for a release. `commits` has the commit of each release, newest first."""
+    newer = dict(zip(commits, (TODAY, *commits.values())))[version]
+    bounds, equivalent = [commits[version]], set()
+    for line in (support_code.ROOT / EQUIVALENT).read_text("utf-8").splitlines():
+        if not line or line.startswith("#"):
+            continue
+        entry = re.fullmatch(r"(\S+) +(?:(\w+\^?)\.\.(\w+)|([^\s:]+)(?::(\S+))?) +-- \S.*", line)
+        if not entry or entry[1] not in commits:
+            raise SystemExit(f"{EQUIVALENT}: cannot read the line {line!r}. Its header describes the format.")
+        if entry[1] == version and entry[2]:
+            bounds += entry[2], entry[3]
+        elif entry[1] == version:
+            if newer == TODAY:
+                raise SystemExit(f"{EQUIVALENT}: {entry[4]} can still change. For the newest release, name commits.")
+            equivalent.add((entry[4], entry[5] or WHOLE))
+    bounds.append(newer)
+    return Comparison(tuple(x for x in zip(bounds[::2], bounds[1::2]) if x[0] != x[1]), frozenset(equivalent))

@@ -13,10 +13,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tools"))
 
 import run_tests  # noqa: E402
-import suite  # noqa: E402
 import suite_compatibility  # noqa: E402
 import tiers  # noqa: E402
-import unchanged  # noqa: E402
 from run_tests import FAILED, PASSED, SKIPPED, Result  # noqa: E402
 from suite import Load, Task  # noqa: E402
 
@@ -162,35 +160,6 @@ class RunnerTest(unittest.TestCase):
             tests = list(suite_compatibility.released_tests(step, step, step))
         self.assertEqual(list(tiers.assign(tests, table)), tests)
         self.assertRaisesRegex(SystemExit, "no test matches held", tiers.assign, [step], table)
-
-    def test_a_released_script_runs_if_it_or_its_support_code_has_changed(self):
-        files = {"tests/system/a/test_http.py": "from tests.system.lib import checks\n",
-                 "tests/system/a/test_plain.py": "from tests.system.lib import checks\nx = wait_for(1)\n",
-                 "tests/system/a/test_imports.py": "from tests.system.lib import (checks,\n    outer)\n",
-                 "tests/system/a/test_names.py": "run(HERE / 'app.mjs', ROOT / 'docs/guide')\n",
-                 "tests/system/a/app.mjs": "", "docs/guide/page.md": "", "docs/other.md": "",
-                 "tests/system/lib/outer.py": "from tests.system.lib.inner import x\n",
-                 "tests/system/lib/inner.py": "x = 1\n", "tests/system/lib/checks.py": "x = 1\n"}
-        for path, text in files.items():
-            (self.directory / path).parent.mkdir(parents=True, exist_ok=True)
-            (self.directory / path).write_text(text)
-        self.enterContext(mock.patch.dict("os.environ", GIT_CONFIG_GLOBAL="/dev/null", GIT_CONFIG_NOSYSTEM="1"))
-        self.enterContext(mock.patch("suite.ROOT", self.directory))
-        self.enterContext(mock.patch("unchanged.ROOT", self.directory))
-        unchanged.git("init", "-q")
-        unchanged.git("add", *files)
-        release = suite.Release("1.0", unchanged.git("write-tree").strip(), True)
-        plain = "tests/system/a/test_plain.py"
-        for path, text, changed in (
-                ("docs/other.md", "new", ""), (plain, files[plain] + "# A comment.", ""),
-                (plain, files[plain].replace("1", "2"), "plain"), ("tests/system/lib/inner.py", "x = 2", "imports"),
-                ("tests/system/a/app.mjs", "new", "names"), ("docs/guide/page.md", "new", "names"),
-                ("tests/system/lib/checks.py", "x = 2", "")):
-            with self.subTest(path):
-                (self.directory / path).write_text(text)
-                omitted = {name.split(".")[-1] for name in unchanged.unchanged_tests(release)}
-                (self.directory / path).write_text(files[path])
-                self.assertEqual(omitted, {"plain", "imports", "names"} - {changed})
 
     def test_stages(self):
         run_tests.print_total([Result("build.x", PASSED, 4, 8, started=100, is_test=False),

@@ -2,7 +2,7 @@
 
 The released checks.py does not print which parts it will run, where a check's name ends, or whether a failure ended its
 part. This program wraps its functions to add those facts, as lines that compare.py reads. It alters no result, but
-reports the parts that differences.toml omits as skipped.
+reports the parts that differences.toml omits as skipped, and leaves out those that a newer test repeats.
 It runs in the released tree, so it must not import today's tests.
 """
 import functools
@@ -19,6 +19,7 @@ from typing import Any
 
 MARK = "#released "
 OMITTED = "RELEASED_OMITTED"  # This variable maps the parts that must not run to their reasons, as JSON.
+REPEATED = "RELEASED_REPEATED"  # This variable lists the parts that a newer test repeats, separated by spaces.
 
 
 def report(event: str, value: object) -> None:
@@ -63,8 +64,12 @@ def observe(checks: ModuleType, script: pathlib.Path) -> None:
         return run_part
 
     def run(*parts: Callable[[Any], None], **options: Any) -> None:
-        report("parts", [part.__name__ for part in parts])
-        real_run(*map(observed, parts), **options)
+        repeated = os.environ.get(REPEATED, "").split()
+        # A script can select its own parts, and must run at least one.
+        kept = [part for part in parts if part.__name__ not in repeated] or parts[:1]
+        report("repeated", [part.__name__ for part in parts if part not in kept])
+        report("parts", [part.__name__ for part in kept])
+        real_run(*map(observed, kept), **options)
 
     def restart_in_namespaces(*kinds: str) -> None:
         sys.argv[:1] = [__file__, str(script)]

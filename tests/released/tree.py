@@ -14,6 +14,8 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 
+from tests.released.differences import Edit
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 # These paths are links to today's tree.
 LINKED = ("LICENSE", "package.json", ".gitignore", "packaging/systemd", "packaging/container", "tools/dist.py",
@@ -45,7 +47,13 @@ def outdated(stamp: pathlib.Path, state: str) -> Iterator[bool]:
     stamp.write_text(state, "ascii")
 
 
-def extract(commit: str, tree: pathlib.Path) -> None:
+def edited(text: str, edit: Edit) -> str:
+    if edit.old not in text:
+        raise SystemExit(f"FAILED  tests/released/differences.toml: {edit.file} lacks {edit.old!r}; correct the edit")
+    return text.replace(edit.old, edit.new)
+
+
+def extract(commit: str, tree: pathlib.Path, edits: list[Edit]) -> None:
     remove(tree)
     (tree / "build").mkdir(parents=True)
     archive = subprocess.check_output(["git", "archive", commit, ".", ":!src", ":!web/src"], cwd=ROOT)
@@ -53,6 +61,8 @@ def extract(commit: str, tree: pathlib.Path) -> None:
     for name in LINKED:
         remove(tree / name)
         (tree / name).symlink_to(ROOT / name)
+    for edit in edits:
+        (tree / edit.file).write_text(edited((tree / edit.file).read_text("utf-8"), edit), "utf-8")
 
 
 def sdk_digest() -> str:
@@ -77,15 +87,15 @@ def copy_sdks(tree: pathlib.Path) -> None:
     compileall.compile_dir(tree / "sdk/python", quiet=1)  # Some tests forbid their processes to write bytecode.
 
 
-def prepare(version: str, commit: str) -> pathlib.Path:
+def prepare(version: str, commit: str, edits: list[Edit]) -> pathlib.Path:
     """Returns the tree of a release, after creating or updating it. Several tests may call this concurrently."""
     tree = ROOT / "build/released" / version
     tree.parent.mkdir(parents=True, exist_ok=True)
-    layout = hashlib.sha256(pathlib.Path(__file__).read_bytes() + bytes(ROOT)).hexdigest()
+    layout = hashlib.sha256(pathlib.Path(__file__).read_bytes() + bytes(ROOT) + repr(edits).encode()).hexdigest()
     with locked(tree.parent):
         with outdated(tree / "build/tree.stamp", commit + layout) as needed:
             if needed:
-                extract(commit, tree)
+                extract(commit, tree, edits)
         with outdated(tree / "build/sdk.stamp", sdk_digest()) as needed:
             if needed:
                 copy_sdks(tree)
