@@ -141,6 +141,28 @@ def prctl(option: int, value: int) -> None:
         ctypes.CDLL(None).prctl(option, ctypes.c_ulong(value))
 
 
+def _reset_sigterm_in_forks() -> None:
+    """Gives the processes that this one forks the default action of SIGTERM.
+
+    A new process has this process's handler until its hook has run, and would lose a signal that arrives earlier, as
+    from a multiprocessing pool that is closed at once. The forking thread therefore blocks the signal meanwhile.
+    """
+    forking = threading.local()
+
+    def block() -> None:
+        forking.was_blocked = signal.SIGTERM in signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+
+    def restore() -> None:
+        if not vars(forking).pop("was_blocked", False):  # Stopped can interrupt block().
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+    def reset() -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)
+        restore()
+
+    os.register_at_fork(before=block, after_in_parent=restore, after_in_child=reset)
+
+
 def detach(parent: int, tie: tuple[int, int]) -> None:
     """Gives a new child its own process group and signal handlers, and ties the group's life to the parent's.
 
@@ -152,9 +174,8 @@ def detach(parent: int, tie: tuple[int, int]) -> None:
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.signal(signal.SIGINT, signal.default_int_handler)
     # A service manager may send SIGTERM to every process, but only the parent decides when handlers stop.
-    # Processes that a handler starts get the default action again.
     signal.signal(signal.SIGTERM, lambda *_: None)
-    os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+    _reset_sigterm_in_forks()
     prctl(PR_SET_PDEATHSIG, signal.SIGKILL)
     prctl(PR_SET_CHILD_SUBREAPER, 1)  # A program that a handler starts in the background remains a descendant.
     if sys.version_info < (3, 12):  # Later versions forget the parent's event loop after a fork.

@@ -1,5 +1,8 @@
 #!/usr/bin/env tools/python
-"""The forked copy of a Python handler reports no result, and an exit of the original reports its code."""
+"""The forked copy of a Python handler reports no result, and SIGTERM ends it at any time.
+
+An exit of the original reports its code.
+"""
 import os
 import sys
 
@@ -17,6 +20,10 @@ def test_fork(c):
     for kind in ("sync", "async"):
         _, output, errors = processes.run([sys.executable, "-m", "forking_tasks", kind], WAIT_S, env=env)
         c.check(f"{kind}: the result comes from the original process", output == "original\n", output + errors)
+    for kind in ("terminate", "terminate-in-thread"):
+        _, output, errors = processes.run([sys.executable, "-m", "forking_tasks", kind], WAIT_S, env=env)
+        c.equal(f"{kind}: SIGTERM ends a process that was just forked, unless the handler has blocked it",
+                output + errors, "[-15, False, 0, True]\n")
     errors = processes.run([sys.executable, "-m", "forking_tasks", "exit"], WAIT_S, env=env)[2]
     c.check("an exit in an asyncio task keeps its code", "SystemExit: 3" in errors, errors)
     w.stop()
