@@ -8,6 +8,7 @@
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/secrets/secrets_internal.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 /* Defines the function count_NAME. */
 #define COUNTER(name, expression)                                                                  \
@@ -66,6 +67,7 @@ const struct record_kind record_kinds[] = {
     {'a', .match = audit_matches, .count = count_audits},
     {.prefix = 'p'}, /* join tokens */
     {.prefix = ALARMS_KEY},
+    {.prefix = LEVEL_6_WORKFLOWS_KEY},
     /* These are checked against each other, so fsm_open.c and fsm_check.c have code for them. */
     {'n', .count = count_nodes},
     {'w', .count = count_workers},

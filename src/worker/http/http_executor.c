@@ -59,7 +59,7 @@ struct http_attempt {
     char name[REF_NAME_BYTES_MAX];
     struct output output;
     uint64_t body_bytes; /* of the response, before masking */
-    bool no_result, result_needed;
+    bool no_result, result_needed, can_omit_text;
     bool is_strict; /* an unusable document is treated like unusable JSON */
     /* The report, and the memory that it points to. */
     Chronos__V1__AttemptReport report;
@@ -98,7 +98,8 @@ static void take_result(struct http_attempt *a, struct slice tail) {
     const bool too_large = a->body_bytes > REPORTS_RESULT_BYTES_MAX;
     const uint64_t total = too_large ? a->body_bytes : a->output.total;
     const bool is_document = !a->is_strict && http_job_is_document(tail, total);
-    const bool fails = a->result_needed && (a->is_strict || !http_job_can_omit(tail, total));
+    const bool fails =
+        a->result_needed && (a->is_strict || !http_job_can_omit(tail, total, a->can_omit_text));
     struct errtext why = {""};
     struct slice text;
 
@@ -417,6 +418,7 @@ static int create(void *state, const struct ref *ref, const Chronos__V1__Assignm
                                .rules = http_rules_of(assignment->spec->http),
                                .no_result = assignment->spec->http->no_result,
                                .result_needed = assignment->result_needed,
+                               .can_omit_text = assignment->can_omit_text,
                                .is_strict = assignment->spec->http->require_result ||
                                             assignment->item[0] != '\0',
                                .limits = attempt_limits_of(assignment, h->env->lease_ms),

@@ -553,8 +553,58 @@ def test_lease(c):
     cluster.stop()
 
 
+def test_level_6_workflows(c):
+    """A workflow that was defined at level 6 omits a large page from its inputs, as in release 0.6.0.
+
+    A cluster that is formed with a hold stands for an upgraded one."""
+    server = serve()
+    server.scripts.update({"/page": [(200, b"<html>" + b"x" * 70_000 + b"</html>")],
+                           "/json": [(200, json.dumps(list(range(20000))).encode())]})
+    omitted, failed = [rpc.COMPLETED, b"{}\n"], [rpc.FAILED, b""]
+
+    def define(name, path="/page", description="", **options):
+        steps = [{"name": "get", "job": {"http": server.url + path, "queue": name, **options}},
+                 {"name": "use", "after": ["get"], "job": {"shell": 'cat "$CHRONOS_INPUTS"'}}]
+        schedule = {"name": name, "cron": "@manual", "description": description, "steps": steps}
+        w.cli("schedule", "apply", "-f", "-", stdin=json.dumps({"schedules": [schedule]}).encode())
+
+    def trigger(name):
+        return w.json("schedule", "trigger", name)["outcome"]["job_id"]
+
+    def outcome(run):
+        first, second = (w.wait(step["job_id"]) for step in w.json("workflow", "get", run)["steps"])
+        return [first.state, second.output_tail]
+
+    for level, expected in ((6, omitted), (7, failed)):
+        w = Fixture(1, flags=("--cluster.hold_level", str(level), "--worker.http_allow", "127.0.0.1"))
+        define("kept", description="first")
+        define("kept")
+        define("edited")
+        c.equal(f"level {level}: a step with a large page", outcome(trigger("kept")), expected)
+        w.cli("queue", "pause", "edited")
+        open_run = trigger("edited")
+        w.cli("cluster", "finalize")
+        define("kept")
+        define("edited", description="new")
+        define("new")
+        w.cli("queue", "resume", "edited")
+        c.equal(f"level {level}: an unchanged definition and an open run keep their rule when the level rises",
+                [outcome(trigger("kept")), outcome(open_run)], [expected] * 2)
+        c.equal(f"level {level}: later definitions have the current rule",
+                [outcome(trigger(name)) for name in ("edited", "new")], [failed] * 2)
+        w.cluster.stop()
+    w = Fixture(1, flags=("--cluster.hold_level", "6", "--worker.http_allow", "127.0.0.1"))
+    define("json", "/json")
+    define("required", http_require_result=True)
+    c.equal("level 6: large JSON and a required result still fail the step",
+            [outcome(trigger(name)) for name in ("json", "required")], [failed] * 2)
+    jobs = w.client.submit_many([PB.JobSpec(http={"url": server.url + "/page"}), rpc.shell("true", after=["#0"])])
+    c.equal("level 6: so does a large page outside a workflow", w.wait(jobs.results[0].job_id).state, rpc.FAILED)
+    w.cluster.stop()
+
+
 if __name__ == "__main__":
     checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context,
                             test_dependents, test_webhook_id,
                             test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
-               test_guard, test_ids, test_lease)
+               test_guard, test_ids, test_lease, test_level_6_workflows)

@@ -5,6 +5,7 @@
  * decided again, on what all know, that no present member is such a one. */
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/workers/workers_shared.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include <inttypes.h>
 
@@ -14,6 +15,7 @@ int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item,
     const bool founds =
         f->output.kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_FIRST_LEVEL &&
         f->feature_level == 1 && s->level >= FSM_FOUNDING_LEVEL;
+    int r;
 
     ASSERT(f->feature_level > 0);
     if (s->level <= f->feature_level) {
@@ -34,6 +36,9 @@ int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item,
                     a->index, s->level, f->options.feature_level_max);
         return ERR_VERSION;
     }
+    r = level_6_workflows_record(f, s->level);
+    if (r < 0)
+        return r;
     if (f->feature_level < 2 && s->level >= 2) {
         f->retention.keyed_index = a->index;
         /* Whoever runs a cluster of an older release never heard that jobs go. */

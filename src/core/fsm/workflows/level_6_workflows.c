@@ -1,0 +1,54 @@
+/* See level_6_workflows.h.
+ *
+ * The record "W" + schedule number has the last revision of a workflow at level 6. It is written
+ * once and is never deleted, because runs can outlast their schedule. Thread: the loop. */
+#include "core/fsm/workflows/level_6_workflows.h"
+
+#include "base/codec.h"
+#include "core/fsm/store.h"
+#include "core/fsm/workflows/workflows_shared.h"
+
+#define DEFINITION_LEVEL 6 /* the level of release 0.6.0 */
+#define RECORDS_LEVEL 8    /* the first level that has the records */
+#define REVISION_BYTES 8
+
+static int record_revision(struct fsm *f, uint64_t seq) {
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES], value[REVISION_BYTES];
+    struct record_schedule rec;
+    struct overlay_entry *e;
+    int r = store_read_existing(f, record_schedule_key(seq, key), &record_shape_schedule, &rec);
+
+    if (r < 0)
+        return r;
+    put_be64(value, fsm_revision(f, rec.earlier_revisions));
+    r = store_create(f, record_number_key(LEVEL_6_WORKFLOWS_KEY, seq, key), &e);
+    return r < 0 ? r : store_put(f, e, slice_of(value, sizeof(value)));
+}
+
+int level_6_workflows_record(struct fsm *f, uint32_t level) {
+    int r = 0;
+
+    if (f->feature_level != DEFINITION_LEVEL || level < RECORDS_LEVEL)
+        return 0;
+    for (const struct fsm_schedule *s = fsm_schedule_first(f); r == 0 && s; s = s->next)
+        if (s->workflow)
+            r = record_revision(f, s->seq);
+    return r;
+}
+
+int fsm_step_is_from_level_6(struct fsm *f, const struct record_job *rec) {
+    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
+    struct slice value;
+    int r;
+
+    if (rec->step.len == 0)
+        return 0;
+    if (f->feature_level < RECORDS_LEVEL)
+        return f->feature_level == DEFINITION_LEVEL;
+    r = store_read(f, record_number_key(LEVEL_6_WORKFLOWS_KEY, rec->schedule_seq, key), &value);
+    if (r != 0)
+        return r == STORE_NOT_FOUND ? 0 : r;
+    if (value.len != REVISION_BYTES)
+        return ERR_CORRUPT;
+    return rec->schedule_revision <= get_be64(value.data);
+}
