@@ -236,6 +236,9 @@ static int assign(struct reader *r, const char *name, const char *value) {
     if (strcmp(name, CRON_GUARDS) == 0 && value[0] &&
         !words_have("on off", ' ', value, strlen(value)))
         note(r, name, "must be on or off; this value counts as off");
+    if (strcmp(name, CRON_MOUNTS) == 0 && value[0] &&
+        !words_have("required optional", ' ', value, strlen(value)))
+        note(r, name, "must be required or optional; this value counts as required");
     if (strcmp(name, "RANDOM_DELAY") == 0)
         note(r, name, "has no effect in Chronos, and is only passed to the command");
     /* Cron overrides LOGNAME, and the shell is /bin/sh anyway. */

@@ -7,6 +7,9 @@
 #define CRON_RULES "CRON_RULES"
 /* A variable that users set. With any value but "on", the worker does not rewrite the line. */
 #define CRON_GUARDS "CRON_GUARDS"
+/* A variable that users set. With the value "optional", a false guard skips the command even if a
+ * file system is missing. */
+#define CRON_MOUNTS "CRON_MOUNTS"
 
 /* As under cronie, USER is set, the home directory is required, and mail has an envelope sender. */
 #define CRON_RULE_CRONIE "cronie"

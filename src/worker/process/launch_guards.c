@@ -2,6 +2,7 @@
  * subshells, quotes its expansions, and lets no command fail outside a condition. */
 #include "worker/process/launch_guards.h"
 
+#include "lib/job/cron_rules.h"
 #include "lib/secrets/masked.h"
 #include "worker/keeper/exchange.h"
 #include "worker/process/idioms.h"
@@ -128,14 +129,15 @@ static const char *marked_lock(const struct shell_command *c, const char *lock, 
                 : NULL;
 }
 
-/* Returns the start of the cause to report if the false guard @c ends @line with an error. */
+/* Returns the start of the cause to report if the false guard @c ends @line with an error. @line is
+ * NULL if file systems may be missing. */
 static const char *subject_of(const struct shell_command *c, const char *line,
                               struct arena *arena) {
     char buffer[PATH_MAX];
-    const char *dir = find_mount("/etc/fstab", check_mount, line, buffer);
+    const char *dir = line ? find_mount("/etc/fstab", check_mount, line, buffer) : NULL;
 
     if (!dir)
-        return idiom_needs_mount(c) ? NO_MOUNT "check" : "the guard";
+        return line && idiom_needs_mount(c) ? NO_MOUNT "check" : "the guard";
     dir = shown(dir, strchr(dir, '\0'), arena);
     return dir ? arena_printf(arena, NO_MOUNT "point %s is not mounted, and the guard", dir) : NULL;
 }
@@ -193,6 +195,13 @@ static const char *with_values(const char *line, char *const *envp, struct arena
     return text;
 }
 
+static bool has_optional_mounts(char *const *envp) {
+    for (char *const *e = envp; *e; e++)
+        if (strcmp(*e, CRON_MOUNTS "=optional") == 0)
+            return true;
+    return false;
+}
+
 int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct arena *arena) {
     const char *shell = strrchr(argv[0], '/'), *line = "", *copied, *paths;
     struct shell_command commands[SHELL_COMMANDS_MAX];
@@ -206,6 +215,8 @@ int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct a
     paths = with_values(copied, envp, arena);
     if (!paths)
         return -ENOMEM;
+    if (has_optional_mounts(envp))
+        paths = NULL;
     /* In these lines, release 0.5.0 accepted any false test at the start. */
     accepts_tests = strcmp(shell, "/zsh") != 0 && !was_packed && !strstr(copied, "$?");
     n = shell_split(copied, resolves_to("bash zsh", argv[0]), commands);

@@ -66,6 +66,12 @@ def test_mount(c: checks.Checks, w: Fixture) -> None:
     code, out, _ = w.cluster.cli("check")
     c.check("check reports it at once", code == 2 and "backup" in out, out)
     c.check("the handler of failures runs", w.json("schedule", "history", "page")["ticks"][0]["fired"])
+    for value, state in (("optional", "CANCELLED"), ("required", "FAILED")):
+        create(w, value, "mountpoint -q disk && touch disk/copy", "--env", f"CRON_MOUNTS={value}")
+        job = trigger(w, value)
+        c.equal(f"CRON_MOUNTS={value}", (job["state"], job["skip_reason"]),
+                (f"JOB_STATE_{state}", "the guard `mountpoint -q disk` was false" if value == "optional" else ""))
+        w.cli("schedule", "delete", value)
     c.check("the command has not run", not (disk / "copy").exists())
     subprocess.run(["mount", "-t", "tmpfs", "none", disk], check=True)
     job = trigger(w, "backup")
