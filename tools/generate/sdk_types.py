@@ -17,6 +17,8 @@ ROOTS = ("GetJobResponse", "CancelJobResponse", "ListJobsRequest", "ListJobsResp
          "UpstreamFailure", "ListMembersResponse", "RetryJobsResponse", "CancelJobListResponse")
 OPTIONS = ("ScheduleSpec", "ListJobsRequest")
 WITH_DEFAULTS = ("JobSpec", "ScheduleSpec", "Retry")
+REQUIRED = {(words[0], name) for line in (ROOT / "tools/generate/sdk_required.txt").read_text("ascii").splitlines()
+            if not line.startswith("#") and (words := line.split()) for name in words[1:]}
 PRELUDE = """/** The plain name of an enum value, such as 'all_done' for 'DEPENDENCY_RULE_ALL_DONE'. */
 type PlainName<T> = T extends `${EnumPrefix}_${infer Name}` ? Lowercase<Name> : never;
 
@@ -37,6 +39,8 @@ def camel_case(text: str) -> str:
 def declaration(schema: Schema, message: Message, field: Field) -> str:
     name = camel_case(field.name)
     text = f"  {name}?: unknown;\n" if "json" in field.tags else member(dataclasses.replace(field, name=name))
+    if (message.name, name) not in REQUIRED:
+        text = text.replace(f"  {name}: ", f"  {name}?: ")
     return comment(camel_case(Limits(schema, message, field).description()), "  ") + text
 
 

@@ -72,9 +72,14 @@ export type RemoteTaskOptions<Input = unknown, Result = unknown, Given = Input> 
   result?: Schema<unknown, Result> | undefined;
 };
 
-export type TaskOptions<Input = unknown, Result = unknown, Given = Input> = RemoteTaskOptions<Input, Result, Given> &
-  OwnOptions &
-  SuccessOptions<Result>;
+// The options of tasks with different results must fit one list, although `onSuccess` takes the result. As a method,
+// `onSuccess` would allow that too, but a hook for any result would then make the inferred `Result` unknown.
+export interface TaskOptions<
+  Input = unknown,
+  /** @ts-expect-error The annotation overrides the variance that `onSuccess` implies. */
+  out Result = unknown,
+  Given = Input,
+> extends RemoteTaskOptions<Input, Result, Given>, OwnOptions, SuccessOptions<Result> {}
 
 /** The options of a task whose handler is in this program. */
 interface OwnOptions extends FailureOptions {

@@ -75,6 +75,11 @@ def test_libraries(c, w):
         w.check_cases(c, program)
 
 
+def test_released_types(c, w):
+    c.equal("the uses of types that earlier releases allow compile",
+            w.compile("--noEmit", "released_types.mts"), (0, ""))
+
+
 def test_example(c, w):
     shutil.copy(ROOT / "examples/tasks/worker.mjs", w.project)
     worker = w.start("worker.mjs")
@@ -115,4 +120,5 @@ def test_guide(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(NodeProject(), test_cases, test_libraries, test_example, test_readme, test_guide))
+    checks.run(*checks.bind(NodeProject(), test_cases, test_libraries, test_released_types, test_example, test_readme,
+                            test_guide))

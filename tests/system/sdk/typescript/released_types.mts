@@ -1,0 +1,36 @@
+// Uses of the types that releases 0.6.0 and 0.7.0 allow. test_typescript_sdk.py compiles this file, and does not run it.
+import { App, type JobInfo, type Schedule, type SuccessHook, type TaskOptions } from 'chronos-tasks';
+
+const app = new App();
+const announce: SuccessHook = () => undefined;
+
+// The options of tasks with different results fit one list, and one parameter.
+const text: TaskOptions<number, string> = { retry: 3, onSuccess: (result) => result.length };
+const count: TaskOptions<number, number> = { onSuccess: undefined };
+export const all: TaskOptions<number>[] = [text, count];
+export const either: Record<string, TaskOptions<number, string | number>> = { text, count };
+export const copy: TaskOptions<number, any> = { ...text, queue: 'mail' };
+const queueOf = (options: TaskOptions<number>): string | undefined => options.queue;
+queueOf(text);
+
+// A hook for any result does not widen the inferred result, in the SDK's functions or in those of a program.
+export const direct: Promise<number> = app.task('direct', { onSuccess: announce }, (n: number) => n).call(1);
+function define<Result>(options: TaskOptions<number, Result>, handler: (n: number) => Result) {
+  const logged: TaskOptions<number, Result> = { ...options, onSuccess: (result, context) => options.onSuccess?.(result, context) };
+  return app.task('defined', logged, handler);
+}
+const defined = define({ onSuccess: announce }, (n) => n);
+export const indirect: Promise<number> = defined.call(1);
+export const stored: Promise<string> = app.task('stored', text, String).call(1);
+// @ts-expect-error A hook must accept every result of its task.
+export const narrow: TaskOptions<number, string | number> = { onSuccess: (result: string) => result };
+
+// The properties that 0.7.0 has added stay required, because its programs rely on that.
+type Policy = NonNullable<NonNullable<JobInfo['spec']>['retry']>;
+type Tick = NonNullable<Schedule['lastTick']>;
+type CronStart = NonNullable<Schedule['cronStart']>;
+export function read(policy: Policy, tick: Tick, start: CronStart): [number, { jitterMilli: number }, { drained: boolean }, { hostResumedMs: number }] {
+  return [policy.jitterMilli, policy, tick, start];
+}
+// No later property is required.
+export const policy: Policy = { times: 2, delayMs: 10, factorMilli: 2000, maxDelayMs: 100, jitterMilli: 0, finalExitCodes: [] };
