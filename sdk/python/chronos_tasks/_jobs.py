@@ -2,12 +2,14 @@
 from __future__ import annotations
 
 import base64
+import functools
 import hashlib
+import inspect
 import json
 import math
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import InitVar, astuple, dataclass, field, replace
+from dataclasses import MISSING, InitVar, astuple, dataclass, field, replace
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING, Any, Generic, Literal, TypedDict, TypeVar, Union
 
@@ -90,6 +92,21 @@ def strings(value: str | Sequence[str]) -> list[str]:
     return [value] if isinstance(value, str) else list(value)
 
 
+def _accepting_jitter(post_init: Callable[..., None]) -> Callable[..., None]:
+    """Wraps the __post_init__ of a subclass of Retry, so that it needs no parameter for the jitter."""
+    @functools.wraps(post_init)
+    def wrapper(self: Retry, *values: object, **named: object) -> None:
+        try:
+            inspect.signature(post_init).bind(self, *values, **named)
+        except TypeError:
+            if values:
+                object.__setattr__(self, "jitter", values[0])
+                values = values[1:]
+        post_init(self, *values, **named)
+
+    return wrapper
+
+
 @dataclass(frozen=True)
 class Retry:
     """A retry policy with exponential backoff.
@@ -105,8 +122,14 @@ class Retry:
     if not TYPE_CHECKING:  # It is not a field, because existing programs unpack the four values of astuple().
         jitter: InitVar[float | None] = None
 
-        def __post_init__(self, jitter):
-            object.__setattr__(self, "jitter", jitter)
+        def __post_init__(self, jitter=MISSING, *_):  # A subclass can add InitVars, or make jitter a field.
+            if jitter is not MISSING:
+                object.__setattr__(self, "jitter", jitter)
+
+        def __init_subclass__(cls, **options):
+            super().__init_subclass__(**options)
+            if "__post_init__" in vars(cls):
+                cls.__post_init__ = _accepting_jitter(cls.__post_init__)
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Retry) and (*astuple(self), self.jitter) == (*astuple(other), other.jitter)

@@ -7,6 +7,7 @@ Method: the same program runs in each language against a real node, and its warn
 
 import dataclasses
 import functools
+import inspect
 import os
 import pathlib
 import re
@@ -91,6 +92,42 @@ def test_python_warnings(c):
     )
 
 
+def test_subclasses_of_retry(c):
+    """Dataclasses that extend Retry work, whether they were written with or without its jitter."""
+
+    @dataclasses.dataclass(frozen=True)
+    class Checked(Retry):
+        def __post_init__(self):
+            if self.times > 5:
+                raise ValueError("too many retries")
+
+    @dataclasses.dataclass(frozen=True)
+    class Scaled(Checked):
+        scale: dataclasses.InitVar[int] = 1
+
+        def __post_init__(self, scale):
+            object.__setattr__(self, "times", self.times * scale)
+            super().__post_init__()
+
+    @dataclasses.dataclass(frozen=True)
+    class Halved(Retry):
+        def __post_init__(self, jitter):
+            super().__post_init__(jitter / 2)
+
+    @dataclasses.dataclass(frozen=True)
+    class Redeclared(Retry):
+        jitter: float = 0.25
+
+    policies = Checked(2), Checked(2, jitter=0.5), Scaled(2, scale=2, jitter=0.5), Halved(2, jitter=1), Redeclared(2)
+    sent = [JobRequest.task("t", retry=policy).spec["retry"] for policy in policies]
+    c.equal(
+        "each keeps its values",
+        [(retry["times"], retry.get("jitter_milli")) for retry in sent],
+        [(2, None), (2, 500), (4, 500), (2, 500), (2, 250)],
+    )
+    c.equal("and runs its checks", [error_of(Checked, 6), error_of(Scaled, 3, scale=2)], ["too many retries"] * 2)
+
+
 def test_limits_of_the_option(c):
     for option, value, limit in (("--retry-jitter", "50", "at most 1\n"), ("--retry-factor", "0.5", "1 to 100\n")):
         errors = cluster.cli("job", "submit", option, value, "--", "true")[2]
@@ -153,6 +190,15 @@ def test_decorators(c):
     c.check("an ambiguous position is rejected with the remedy", "option supplied" in error_of(first.request, day))
     c.check("an unknown name is rejected", "unexpected keyword" in error_of(first.request, month=1))
     c.check("a wrapper with its own parameters is checked exactly", "'day'" in error_of(explicit.request))
+    swapping = functools.wraps(welcome)(lambda day, connection: welcome(connection, day))
+    inputs = [app.task("swapping")(swapping).request(day, "db").spec["task"]["input"]]
+    swapping.__signature__ = inspect.signature(welcome)
+    inputs.append(app.task("restored")(swapping).request("db", day).spec["task"]["input"])
+    c.equal(
+        "positions follow the wrapper, or else its __signature__",
+        inputs,
+        [{"connection": "db", "day": "2030-01-02"}] * 2,
+    )
     declared = app.task("declared", supplied=["connection"])(supplying("db")(welcome))
     exact = app.task("exact", supplied=[])(supplying()(welcome))
     c.equal("a declared argument has no position", testing.run(app, declared.request(day)), "db 2030")
@@ -177,4 +223,10 @@ def test_decorators(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_python_warnings, test_limits_of_the_option, test_typescript_warnings, test_decorators)
+    checks.run(
+        test_python_warnings,
+        test_subclasses_of_retry,
+        test_limits_of_the_option,
+        test_typescript_warnings,
+        test_decorators,
+    )
