@@ -64,6 +64,7 @@ class TaskOptions(Options, total=False):
     on_success: SuccessHook | None
     check_policy: bool
     supplied: Sequence[str] | None
+    cancel_tasks_on_failure: bool
 
 
 def _predicate(retry_on: Any) -> Callable[[BaseException], object] | None:
@@ -109,6 +110,7 @@ class Task(Generic[P, R, C]):
         self._types = TaskTypes(name, function, convert, app._strict)
         self._retry_on: Callable[[BaseException], object] | None = None
         self._retries_timeouts = True
+        self._cancels_tasks = False
         self._on_failure: FailureHook | None = None
         self._on_success: SuccessHook | None = None
         self._check_policy = PolicyCheck(name, {})
@@ -226,7 +228,8 @@ class App:
     results of tasks are converted by their annotations; otherwise they are plain JSON. `strict` also converts them,
     and rejects any that would not arrive equal. `defaults` has options for all tasks. `plain_names` is for the switch
     to `namespaced`: the app also serves its tasks without the prefix, and takes over the schedules without an owner
-    that run them. The other arguments are those of Client.
+    that run them. With `max_memory_grace`, a worker's process that has reached its memory limit waits this many seconds
+    for its background work, instead of 5. The other arguments are those of Client.
     """
 
     _time_zone = "UTC"  # This is the default of the declared schedules.
@@ -238,7 +241,8 @@ class App:
                  token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
                  trace: TraceHook | None = None, convert: bool = False, strict: bool = False,
                  namespaced: bool = False, plain_names: bool = False, defaults: TaskOptions | None = None,
-                 on_failure: FailureHook | None = None, on_success: SuccessHook | None = None) -> None:
+                 on_failure: FailureHook | None = None, on_success: SuccessHook | None = None,
+                 max_memory_grace: float | None = None) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
             raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
         if namespaced and not name:
@@ -247,6 +251,7 @@ class App:
             raise ValueError(f"the name of the namespaced app {name} cannot contain a dot; use - or _")
         if plain_names and not namespaced:
             raise ValueError("plain_names needs an app with namespaced=True")
+        self._set_max_memory_grace(max_memory_grace)
         self._prefix = f"{name}:" if namespaced else ""
         self._program = _program_name(sys._getframe(1).f_globals)
         self._defaults: dict[str, Any] = dict(defaults or {})
@@ -259,6 +264,7 @@ class App:
         self._default_filter_timeouts = self._defaults.pop("filter_timeouts", False)
         self._default_check_policy: bool = self._defaults.pop("check_policy", True)
         self._default_supplied = self._defaults.pop("supplied", None)
+        self._default_cancels_tasks = self._defaults.pop("cancel_tasks_on_failure", False)
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:
             raise ValueError(f"the option {min(keys)} cannot apply to all tasks of an app")
         _convert_options(self._defaults)  # This rejects an invalid option.
@@ -281,6 +287,11 @@ class App:
         self.client._strict = self.async_client._strict = strict
         self.client._results = self.async_client._results = self._results
         label_records()
+
+    def _set_max_memory_grace(self, seconds: float | None) -> None:
+        if seconds is not None and not (isinstance(seconds, (int, float)) and seconds >= 0):
+            raise ValueError(f"max_memory_grace must be a number of seconds, at least 0, but it is {seconds!r}")
+        self._max_memory_grace = seconds
 
     @overload
     def task(self, name: Callable[P, Coroutine[Any, Any, R]], /  # type: ignore
@@ -305,8 +316,10 @@ class App:
         retried. With `filter_timeouts`, it also decides about timeouts, as if they raised `Stopped`. `on_failure`
         and `on_success` are called as described for the methods of the same names, before the app's functions.
         Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
-        `supplied` has the names of the arguments that the function's decorators add.
+        `supplied` has the names of the arguments that the function's decorators add. With `cancel_tasks_on_failure`,
+        the asyncio tasks of a failed attempt are cancelled at once, even if the job cannot be retried.
         """
+        cancels_tasks = options.pop("cancel_tasks_on_failure", self._default_cancels_tasks)
         supplied = options.pop("supplied", self._default_supplied)
         has_own_retry_on = "retry_on" in options
         check_policy = options.pop("check_policy", self._default_check_policy)
@@ -327,6 +340,7 @@ class App:
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure, task._on_success = retry_on, on_failure, on_success
             task._retries_timeouts = not (filter_timeouts and retry_on) or retries_timeouts(key, retry_on)
+            task._cancels_tasks = cancels_tasks
             if supplied is not None:
                 task._set_parameters(Parameters(key, function, strings(supplied)))
             if check_policy:
@@ -543,7 +557,7 @@ class App:
         configure_default()
         self._warn_of_outdated_schedules(endpoints.token.get())
         program = Program(tasks, self._hooks, max_jobs or math.inf, max_memory or math.inf, capture_logs,
-                          kill_leftovers, complete_after_stop)
+                          kill_leftovers, complete_after_stop, self._max_memory_grace)
         with contextlib.ExitStack() as stack:
             enter(stack, self._hooks.around_worker, self)
             _worker.run(endpoints, groups, program, exit_when_idle)

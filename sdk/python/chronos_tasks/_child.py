@@ -104,6 +104,7 @@ class Program:
     capture_logs: bool
     kill_leftovers: bool | None
     complete_after_stop: bool
+    max_memory_grace: float | None  # In seconds.
 
 
 def frame(number: int, kind: str, body: Any) -> bytes:
@@ -500,7 +501,7 @@ class _AsyncProcess(_Process):
                                 f"attempt. If jobs share those tasks, start them inside shared().\n{ending['output']}")
         is_kept = self._keep(context, ending)
         if not is_kept and (context.stop_reason or isinstance(ending, dict)):
-            await self._clean_up(context, _may_repeat(context, ending))
+            await self._clean_up(context, task._cancels_tasks or _may_repeat(context, ending))
         del self._running[number], self._contexts[number]
         cause = self._exhaustion(out_of_memory)
         if context._has_lost_task and not (context._saw_stop or context._disturbed_by):
@@ -574,11 +575,11 @@ class _AsyncProcess(_Process):
             self._is_spoiled = True
             self.send(0, "retire", cause)
 
-    async def _clean_up(self, context: Context, may_repeat: bool) -> None:
+    async def _clean_up(self, context: Context, must_end: bool) -> None:
         """Ends the work of a failed or stopped attempt. Other attempts may need it, so it ends only if it must."""
         if any(not task.done() for task in context._tasks):  # A finished task remains until its callback has run.
             self._spoil()
-            if context.stop_reason or may_repeat or not self._handling:
+            if context.stop_reason or must_end or not self._handling:
                 await self._end_tasks(context)
             else:
                 self.spared.append(context)

@@ -34,6 +34,7 @@ class Executable(Protocol):
     _on_failure: FailureHook | None
     _on_success: SuccessHook | None
     _retries_timeouts: bool
+    _cancels_tasks: bool
 
     @property
     def _hooks(self) -> Hooks:

@@ -48,7 +48,8 @@ SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer tha
 EXIT_TIMEOUT = 5.0
 LINGER_TIMEOUT = 300.0  # A replaced process waits this long for its background work.
 LINGERING_EXTRA = 8  # At most this many more processes than the pool's size can do so at a time.
-OVERSIZED_TIMEOUT = 5.0  # A process above its memory limit waits only this long. The pool's size limits their number.
+# Without max_memory_grace, a process above its memory limit waits this long, and the pool's size limits their number.
+OVERSIZED_TIMEOUT = 5.0
 OVERSIZED_MAX = 3  # While this many async processes above their memory limit finish their jobs, a replacement waits.
 THROTTLE_TIMEOUT = 60.0  # It waits at most this long, because those jobs may depend on one that has not started.
 CRASH_HOOKS_TIMEOUT = 30.0  # A process that calls crash or failure hooks has this long for each attempt.
@@ -317,14 +318,18 @@ class Child:
             lingering[0].stop_lingering("too many replaced processes have such work")
 
     def _hurry(self) -> None:
-        """Shortens the wait for background work, because the process holds too much memory."""
+        """Replaces the limit of the wait for background work, because the process holds too much memory."""
         if self._is_hurried or not self.lingering:
             return
-        cause = "it has reached its memory limit; start permanent threads and tasks inside shared()"
+        cause = ("it has reached its memory limit; start permanent threads and tasks inside shared(), or give other "
+                 "work more time with max_memory_grace")
+        grace = self.pool.program.max_memory_grace
         self.is_oversized = self._is_hurried = True
         self.lingering.cancel()
-        self.lingering = self._loop.call_later(OVERSIZED_TIMEOUT, self.stop_lingering, cause)
-        if len(oversized := [c for c in self.pool.children if c.lingering and c._is_hurried]) > self.pool.size:
+        self.lingering = self._loop.call_later(OVERSIZED_TIMEOUT if grace is None else grace, self.stop_lingering,
+                                               cause)
+        oversized = [c for c in self.pool.children if c.lingering and c._is_hurried]
+        if grace is None and len(oversized) > self.pool.size:
             oversized[0].stop_lingering(cause)
 
     def stop_lingering(self, cause: str = "") -> None:

@@ -91,11 +91,12 @@ def _after_stop(attempt: Attempt, ending: Ending, retries_timeouts: bool) -> End
     if attempt.failure:  # The attempt had already failed when the request came.
         return attempt.failure
     output = "" if isinstance(ending, bytes) else ending.get("output", "")
-    is_final = isinstance(ending, dict) and "final" in ending
     if attempt.stop_reason == "timeout":
-        return failure(f"the task exceeded its time limit of {attempt.assignment['run_timeout_ms'] / 1000:g}s",
-                       reason="FAILURE_REASON_TIMEOUT", output=output,
-                       final=is_final or attempt.is_final or not retries_timeouts)
+        is_final = attempt.is_final or isinstance(ending, dict) and "final" in ending
+        message = f"the task exceeded its time limit of {attempt.assignment['run_timeout_ms'] / 1000:g}s"
+        if is_final and retries_timeouts and attempt.assignment["retry_delay_ms"] >= 0:
+            message += "; the handler then raised Final, which prevented a retry"
+        return failure(message, reason="FAILURE_REASON_TIMEOUT", output=output, final=is_final or not retries_timeouts)
     if isinstance(ending, bytes):  # The handler returned before the request, or complete_after_stop is set.
         return ending
     if attempt.stop_reason in ("cancelled", "expired"):

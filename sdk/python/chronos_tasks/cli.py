@@ -46,6 +46,8 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
         help="poll with the token in this file, and leave CHRONOS_TOKEN to the handlers' submits")
     add("--max-jobs", type=int, metavar="N", help="replace a process after this many jobs")
     add("--max-memory", type=float, metavar="MIB", help="replace a process that has this much memory after a job")
+    add("--max-memory-grace", type=float, metavar="SECONDS",
+        help="time for the background work of a process that has reached --max-memory (default: 5)")
     add("--no-capture-logs", dest="capture_logs", action="store_false", default=None,
         help="do not store the log of a handler as the job's output")
     add("--kill-leftovers", action=argparse.BooleanOptionalAction,
@@ -75,6 +77,8 @@ def execute(app: App, options: Mapping[str, Any]) -> None:
         arguments = {name: options[name] for name in _RUN_OPTIONS if options.get(name) is not None}
         if isinstance(arguments.get("queues"), (list, tuple)) and any("=" in queue for queue in arguments["queues"]):
             arguments["queues"] = _concurrency(arguments["queues"])
+        if options.get("max_memory_grace") is not None:  # Subclasses override run(), so it gets no new argument.
+            app._set_max_memory_grace(options["max_memory_grace"])
         labels = options.get("labels") or ()
         app.run(labels=labels if isinstance(labels, Mapping) else dict(label.split("=", 1) for label in labels),
                 **arguments)

@@ -332,12 +332,16 @@ export class Attempts {
       return;
     }
     let fields = STOP_FIELDS[cause];
+    let message = `${STOP_MESSAGES[cause]}${outcome ? '' : ', and the handler did not stop'}`;
     if (cause === 'timeout') {
-      if (threwFinal || held.timedOut?.isFinal || this.options.finalTimeouts.includes(assignmentOf(held).task)) fields += ',"final":true';
+      const { task, retry_delay_ms: retryMs = 0 } = assignmentOf(held);
+      const isFinal = threwFinal || held.timedOut?.isFinal === true;
+      const isFiltered = this.options.finalTimeouts.includes(task);
+      if (isFinal || isFiltered) fields += ',"final":true';
+      if (isFinal && !isFiltered && retryMs >= 0) message += '; the handler then threw Final, which prevented a retry';
       // A handler that blocks the event loop, or ends at its limit, does not notice the request to stop.
       if (outcome && !held.timedOut && !held.stale) this.toMain({ type: 'timeout', assignment: held.text });
     }
-    const message = `${STOP_MESSAGES[cause]}${outcome ? '' : ', and the handler did not stop'}`;
     const output = outputFields(held.log, stackOf(outcome));
     this.remove(held, `"started":true,${fields},"message":"${message}"${output}`);
   }

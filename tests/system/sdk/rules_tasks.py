@@ -17,6 +17,8 @@ cache, pools, lookups, futures, programs = [], [], [], [], []
 turns = {}
 if "SUCCESS_MS" in os.environ:
     _worker.SUCCESS_LIMITS["run_timeout_ms"] = int(os.environ["SUCCESS_MS"])
+if "OVERSIZED_S" in os.environ:
+    _pool.OVERSIZED_TIMEOUT = float(os.environ["OVERSIZED_S"])
 if "BLOCKED_CHECKS" in os.environ:
     _pool.BLOCKED_CHECKS_MAX = int(os.environ["BLOCKED_CHECKS"])
     _worker.SUCCESS_LIMITS["kill_grace_ms"] = 100
@@ -204,6 +206,9 @@ async def leave_task(way):
     raise KeyError
 
 
+app.task("leave_no_task", cancel_tasks_on_failure=True)(leave_task.function)
+
+
 @app.task
 async def look_up():
     """Shares one shielded call between concurrent jobs, as a DNS cache does."""
@@ -345,3 +350,9 @@ def grow():
     threading.Thread(target=threading.Event().wait).start()
     cache.append(b"x" * (64 << 20))
     return os.getpid()
+
+
+@app.task
+def grow_and_report():
+    threading.Thread(target=report, args=("wait", context())).start()
+    cache.append(b"x" * (64 << 20))

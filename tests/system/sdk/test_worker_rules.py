@@ -94,6 +94,16 @@ def test_final_at_shutdown(c):
                 (info.state, worker.noted("on_failure")), ("pending", []))
 
 
+def test_final_at_timeout(c):
+    for kind in ("python", "typescript", "isolated"):
+        worker = Worker(kind)
+        jobs = [worker.submit("final_at_stop", retry=retry, timeout=1, kill_grace=600) for retry in (2, 0)]
+        c.equal(f"{kind}: the error of a timeout names Final only if Final has prevented a retry",
+                [(info.state, info.attempt, "Final, which prevented a retry" in info.error)
+                 for info in map(finished, jobs)], [("failed", 1, True), ("failed", 1, False)])
+        worker.stop()
+
+
 def test_faulty_on_success(c):
     for kind in ("python", "typescript", "isolated"):
         worker, jobs = Worker(kind), []
@@ -154,6 +164,18 @@ def test_late_program(c):
             c.check("python: a warning names that program", f"{job.id} may not run the program sleep" in worker.log())
             other.cancel()
         worker.stop()
+
+
+def test_cancel_tasks_on_failure(c):
+    worker = Worker("python")
+    neighbour = worker.started("await_gate")
+    info = finished(worker.submit("leave_no_task", {"way": "gather"}))
+    c.equal("with the option, the siblings in gather() end before the report, even without a retry",
+            (info.state, (worker.directory / "ended-gather").exists()), ("failed", True))
+    (worker.directory / "gate").touch()
+    info = finished(neighbour)
+    c.equal("the neighbour completes in its first attempt", (info.state, info.attempt), ("completed", 1))
+    worker.stop()
 
 
 def test_failed_tasks(c):
@@ -318,6 +340,22 @@ def test_python_pools(c):
     worker.stop()
 
 
+def test_max_memory_grace(c):
+    worker = Worker("python", "--max-memory", "60", "--max-memory-grace", "3600", OVERSIZED_S="0")
+    jobs = [finished(worker.submit("grow_and_report")).id for _ in range(3)]
+    (worker.directory / "gate").touch()
+    c.check("with a longer grace, the background work of processes above max_memory finishes",
+            poll_for(lambda: sorted(worker.noted("reported")) == jobs, WAIT_S), worker.log())
+    worker.stop()
+    worker = Worker("python", "--max-memory", "60", "--max-memory-grace", "0", OVERSIZED_S="3600")
+    pid = finished(worker.submit("grow")).result
+    c.check("the end of the grace ends the work, with a warning that names the option",
+            poll_for(lambda: not processes.alive(pid), WAIT_S) and "max_memory_grace" in worker.log(), worker.log())
+    worker.stop()
+    worker = Worker("python", "--max-memory-grace", "-1")
+    c.check("a negative grace is rejected", worker.process.wait(WAIT_S) == 1 and "at least 0" in worker.log())
+
+
 def test_exit_in_task(c):
     worker = Worker("python")
     completed = worker.submit("report_in_background")
@@ -358,4 +396,5 @@ if __name__ == "__main__":
     checks.run(test_final_at_shutdown, test_faulty_on_success, test_late_program, test_failed_tasks,
                test_neighbours_of_a_stop, test_own_cancellation, test_last_attempt, test_program_of_a_failure,
                test_orphans, test_oversized_processes, test_hidden_programs, test_python_pools, test_python_options,
-               test_stop_in_finalizer, test_slow_on_success, test_blocking_on_success, test_exit_in_task)
+               test_stop_in_finalizer, test_slow_on_success, test_blocking_on_success, test_exit_in_task,
+               test_final_at_timeout, test_cancel_tasks_on_failure, test_max_memory_grace)
