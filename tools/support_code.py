@@ -25,6 +25,7 @@ HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "pr
 PRODUCT = re.compile(r"(src|web/src|sdk|packaging/systemd|packaging/container)/(?!\w+/README.md)|tools/dist.py")
 QUOTED_PATH = re.compile(r"""["']([\w.-]+/[\w./-]*|README\.md|docs)(?=["'{])""")
 QUOTED_NAME = re.compile(r"""["'/]([\w.-]+)(?=["':/])""")
+IMPORTED_NAME = re.compile(r"\b(?:from|import) (\w+)")  # This also finds the imports of a program in a string.
 MODULE = re.compile(r"^\s*(?:from ([\w.]+) )?import (\([^)]*\)|.*)", re.M)
 # A test uses such a file of a folder only by its name. If it names no page of a folder in docs, it reads them all.
 USED_BY_NAME = (".md", ".js", ".mjs", ".ts")
@@ -195,7 +196,7 @@ class Tree:
             used = {(found, WHOLE) for x in modules if (found := self.find_module(x, path))}
         else:
             return set(), set(), set()
-        names = set(QUOTED_NAME.findall(text))
+        names = {*QUOTED_NAME.findall(text), *IMPORTED_NAME.findall(text)}
         paths = {f"{base}{x.rstrip('/')}" for x in QUOTED_PATH.findall(text) for base in ("", "tests/")}
         paths |= {f"{folder}/{x}{suffix}" for x in names for suffix in ("", ".py")}
         if path.endswith(".js"):  # Its npm package determines its libraries.
@@ -204,6 +205,8 @@ class Tree:
 
     def files(self, path: str, names: set[str]) -> set[str]:
         """Returns the files that code with these names uses if it names a file or a folder."""
+        if re.fullmatch(r"tests/system/\w+", path):  # The folder of a subject is named to import its modules.
+            return self.below[path] & {f"{path}/{name}.py" for name in names}
         optional = {file for file in self.below[path] if file.endswith(USED_BY_NAME) and file != path}
         named = {file for file in optional if posixpath.basename(file) in names}
         return self.below[path] - optional | (optional if path.startswith("docs") and not named else named)

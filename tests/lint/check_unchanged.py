@@ -34,7 +34,7 @@ def test_third(c, w):
 def test_alone(c):
     outer.helper()
 def test_programs(c):
-    run(ROOT / "tests/system/a/programs", "app.mjs", "tasks:app")
+    run(ROOT / "tests/system/a/programs", "app.mjs", "tasks:app", PYTHONPATH="tests/system/a")
 if __name__ == "__main__":
     checks.run(*checks.bind(World(3), test_first, test_second, test_third), test_alone, test_programs)
 ''',
@@ -95,7 +95,8 @@ class ComparisonTest(unittest.TestCase):
                     (SCRIPT, "a name", "a better name", ""), (SCRIPT, "unused(self)", "unused(self, x)", ""),
                     (SCRIPT, "test_programs)", "test_programs, test_new)\ndef test_new(c): pass", ""),
                     (SCRIPT, "outer.helper()", "outer.helper()\n    more()", ""), (LIB, "return 1", "return 2", ""),
-                    ("tests/system/lib/checks.py", "1", "2", ""), ("docs/other.md", "1", "2", ""))
+                    ("tests/system/lib/checks.py", "1", "2", ""), ("docs/other.md", "1", "2", ""),
+                    (SUITE_SCRIPT, "main()", "main(1)", ""))
 
     def test_a_changed_part_runs_after_those_that_share_its_state(self) -> None:
         self.expect((SCRIPT, '"first"', '"other"', "first"), (SCRIPT, "LIMIT = 1", "LIMIT = 2", "first second"),
