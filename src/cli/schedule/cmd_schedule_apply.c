@@ -1,13 +1,13 @@
 /* `chronos schedule apply`: definitions in files. */
 #include "cli/schedule/cli_schedule.h"
 
+#include "cli/apply/by_source.h"
+#include "cli/apply/edition1/by_path.h"
 #include "cli/call/field_options.h"
 #include "cli/must.h"
-#include "cli/schedule/schedule_prune.h"
-#include "lib/schedule/schedule_owner.h"
+#include "lib/edition/edition.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <sys/random.h>
 #include <unistd.h>
 
@@ -19,35 +19,61 @@ struct apply_values {
     struct cli_common common;
     struct arg_list files, labels;
     const char *source;
+    const char *source_only, *prune_paused, *prune_whole_source; /* NULL = as the edition has it */
     bool dry_run, check, prune, all, take_over, fail_if_left_behind;
 };
 
+/* The command after it has read its files. */
+struct apply {
+    const struct apply_values *v;
+    struct apply_request request;
+    const struct claims *by_path; /* NULL with --source-only */
+};
+
 static int check_options(const struct apply_values *v, size_t paths) {
+    const char *limit = v->prune_paused          ? "prune-paused"
+                        : v->prune_whole_source  ? "prune-whole-source"
+                        : v->fail_if_left_behind ? "fail-if-left-behind"
+                                                 : NULL;
+
     if (paths == 0)
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml, or a directory");
     if ((v->labels.count > 0 || v->all) && !v->prune)
         return cli_usage("--%s requires --prune", v->all ? "all" : "label");
-    if (v->fail_if_left_behind && !v->prune && !v->check)
-        return cli_usage("--fail-if-left-behind requires --prune or --check");
+    if (limit && !v->prune && !v->check)
+        return cli_usage("--%s requires --prune or --check", limit);
     if (v->source && !schedule_yaml_is_source_name(v->source))
         return cli_usage("--source: must consist of [A-Za-z0-9._-]");
     return field_options_check_labels(&v->labels);
 }
 
-static int read_paths(const struct apply_values *v, char **rest, struct arena *arena,
-                      struct claims *c, struct schedule_list *ret) {
-    struct source_path *paths = must_have(arena_zalloc(arena, c->count * sizeof(*paths)));
-    struct errtext why = {""};
+/* Reads the files, and selects the rules of ownership. Returns 0 or the exit code. */
+static int prepare(struct apply *a, char **rest, size_t rest_count, struct arena *arena) {
+    const struct apply_values *v = a->v;
+    const size_t count = v->files.count + rest_count;
+    const char **paths = must_have(arena_zalloc(arena, count * sizeof(*paths)));
+    int r;
 
-    c->paths = paths;
-    for (size_t i = 0; i < c->count; i++) {
-        const char *path = i < v->files.count ? v->files.items[i] : rest[i - v->files.count];
-        int r = source_read(path, v->source, arena, ret, &paths[i]);
+    for (size_t i = 0; i < count; i++)
+        paths[i] = i < v->files.count ? v->files.items[i] : rest[i - v->files.count];
+    r = schedule_files_read(paths, count, v->source, arena, &a->request.files);
+    if (r != 0)
+        return r;
+    if (edition_flag(a->request.files.edition, "schedule apply --source-only", v->source_only))
+        return by_source_check(&a->request);
+    return by_path_prepare(&a->request, arena, &a->by_path);
+}
 
-        if (r != 0)
-            return r;
-    }
-    return schedule_list_check_names(ret, arena, &why) != 0 ? cli_usage("%s", why.s) : 0;
+static struct prune_guard make_guard(const struct apply *a, struct arena *arena) {
+    const uint32_t edition = a->request.files.edition;
+    struct prune_guard g = {.arena = arena};
+
+    g.permits[PRUNE_RISK_PAUSED] =
+        edition_flag(edition, "schedule apply --prune-paused", a->v->prune_paused);
+    g.permits[PRUNE_RISK_WHOLE_SOURCE] =
+        edition_flag(edition, "schedule apply --prune-whole-source", a->v->prune_whole_source);
+    g.permits[PRUNE_RISK_LEFT_BEHIND] = !a->v->fail_if_left_behind;
+    return g;
 }
 
 static uint64_t random_number(void) {
@@ -58,52 +84,49 @@ static uint64_t random_number(void) {
     return n;
 }
 
-/* Plans and applies the definitions @l once. Returns the exit code. */
-static int apply_once(const struct apply_values *v, struct prune *p, const struct schedule_list *l,
-                      bool repeats, bool *ret_raced) {
+/* Plans and applies the definitions once. Returns the exit code. */
+static int apply_once(const struct apply *a, bool repeats, bool *ret_raced) {
+    const struct apply_values *v = a->v;
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
+    struct prune_guard guard = make_guard(a, &arena);
     size_t changes = 0;
-    const struct schedule_plan_options o = {.common = &v->common,
-                                            .dry_run = v->dry_run || v->check,
-                                            .prune = p->claims->prunes,
-                                            .may_prune = prune_judge,
-                                            .show_left = prune_show_left,
-                                            .before_plan = prune_survey,
-                                            .after_plan = prune_check_left,
-                                            .before_changes = prune_mark_left,
-                                            .ret_raced = ret_raced,
-                                            .repeats = repeats,
-                                            .claim = prune_claim,
-                                            .arg = p,
-                                            .ret_changes = &changes};
+    struct apply_round round = {.request = &a->request,
+                                .arena = &arena,
+                                .plan = {.common = &v->common,
+                                         .dry_run = v->dry_run || v->check,
+                                         .prune = v->prune || v->check,
+                                         .guard = &guard,
+                                         .ret_raced = ret_raced,
+                                         .repeats = repeats,
+                                         .ret_changes = &changes}};
+    const struct prune *by_path = NULL;
     int r;
 
-    p->wanted = schedule_list_sorted(l, NULL, p->arena);
-    for (size_t i = 0; i < l->count; i++) /* A plan modifies the definitions. */
-        p->wanted.items[i] = schedule_spec_copy(p->wanted.items[i], p->arena);
-    r = schedule_carry_out(&o, &p->wanted, p->arena);
-    if (r == 0 && !*ret_raced)
-        prune_report(p);
+    round.wanted = schedule_list_sorted(&a->request.files.definitions, NULL, &arena);
+    for (size_t i = 0; i < round.wanted.count; i++) /* A plan modifies the definitions. */
+        round.wanted.items[i] = schedule_spec_copy(round.wanted.items[i], &arena);
+    if (a->by_path)
+        by_path = by_path_start(a->by_path, random_number(), &round);
+    else
+        by_source_start(&round);
+    r = schedule_carry_out(&round.plan, &round.wanted, &arena);
+    if (r == 0 && !*ret_raced && by_path)
+        changes += by_path_report(by_path);
     if (!v->check)
         return r;
     if (r != 0) /* With --check, only drift has the exit code 1. */
         return r == EXIT_CODE_FAILED ? EXIT_CODE_USAGE : r;
-    changes += p->left;
     return changes == 0 ? 0
                         : cli_error("drift: %zu schedule%s from the files", changes,
                                     changes == 1 ? " differs" : "s differ");
 }
 
-/* Applies @l until no other client has interfered. Returns the exit code. */
-static int apply_all(const struct apply_values *v, const struct claims *command,
-                     const struct schedule_list *l) {
+/* Applies the definitions until no other client has interfered. Returns the exit code. */
+static int apply_all(const struct apply *a) {
     for (unsigned round = 1; round <= ROUNDS_MAX; round++) {
-        _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
-        struct prune p = {.claims = command, .arena = &arena};
         bool raced = false;
-        int r;
+        int r = apply_once(a, /* repeats= */ round < ROUNDS_MAX, &raced);
 
-        p.pipe = must_have(arena_printf(&arena, PIPE_PREFIX "%016" PRIx64, random_number()));
-        r = apply_once(v, &p, l, /* repeats= */ round < ROUNDS_MAX, &raced);
         if (!raced && (r == 0 || round == 1))
             return r;
         if (!raced || round == ROUNDS_MAX)
@@ -119,20 +142,17 @@ static int apply_all(const struct apply_values *v, const struct claims *command,
 static int run_apply(void *values, char **rest, size_t rest_count) {
     const struct apply_values *v = values;
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
-    struct claims command = {.count = v->files.count + rest_count,
-                             .labels = &v->labels,
-                             .prune = v->prune,
-                             .check = v->check,
-                             .prunes = v->prune || v->check,
-                             .all = v->all,
-                             .take_over = v->take_over,
-                             .fail_if_left_behind = v->fail_if_left_behind};
-    struct schedule_list l = {0};
-    int r = check_options(v, command.count);
+    struct apply a = {.v = v,
+                      .request = {.labels = &v->labels,
+                                  .prune = v->prune,
+                                  .check = v->check,
+                                  .all = v->all,
+                                  .take_over = v->take_over}};
+    int r = check_options(v, v->files.count + rest_count);
 
     if (r == 0)
-        r = read_paths(v, rest, &arena, &command, &l);
-    return r == 0 ? apply_all(v, &command, &l) : r;
+        r = prepare(&a, rest, rest_count, &arena);
+    return r == 0 ? apply_all(&a) : r;
 }
 
 #define AT(field) offsetof(struct apply_values, field)
@@ -145,16 +165,24 @@ static const struct arg_option apply_options[] = {
                 "change nothing, and exit with 1 if the files and their schedules differ"),
     FLAG_OPTION("prune", 0, AT(prune),
                 "delete the schedules that this deployment owns and no longer defines"),
-    FLAG_OPTION("all", 0, AT(all),
-                "with --prune, also delete schedules that no file or application owns"),
+    PLAIN_OPTION(ARG_SWITCH, "prune-paused", 0, NULL, AT(prune_paused),
+                 "let --prune delete paused schedules (default: only in edition 1)"),
+    PLAIN_OPTION(ARG_SWITCH, "prune-whole-source", 0, NULL, AT(prune_whole_source),
+                 "let --prune delete schedules if the files define none of the source's existing "
+                 "ones (default: only in edition 1)"),
     LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels),
-                "with --prune, delete only schedules with this label, even if they have no owner"),
+                "with --prune, delete only schedules with this label; in edition 1, even if they "
+                "have no owner"),
     STRING_OPTION("source", 0, "NAME", AT(source),
-                  "name of the deployment, like the key \"source\" (default: the git repository "
-                  "and the path in it)"),
+                  "name of the deployment, for files without the key \"source\""),
     FLAG_OPTION("take-over", 0, AT(take_over), "also change schedules that another source owns"),
     FLAG_OPTION("fail-if-left-behind", 0, AT(fail_if_left_behind),
                 "reject a prune that keeps schedules which these files may have defined earlier"),
+    PLAIN_OPTION(ARG_SWITCH, "source-only", 0, NULL, AT(source_only),
+                 "require a source, and never identify a deployment by its paths (default: in "
+                 "edition 2)"),
+    FLAG_OPTION("all", 0, AT(all),
+                "in edition 1, let --prune also delete schedules that no file or application owns"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -167,8 +195,8 @@ const struct arg_command cmd_schedule_apply = {
         "next runs, and then applies it. If another client changes a schedule at the same\n"
         "time, the command plans again. If that keeps happening, the exit code is 1.\n\n"
         "A PATH is a file, or a directory whose .yaml, .yml and .json files are read\n"
-        "recursively. The key \"source: NAME\" in the files names the deployment that owns\n"
-        "their schedules. Without that key or --source, their path identifies the deployment.\n\n"
+        "recursively. Start each file with \"edition: 2\" and \"source: NAME\". The source names\n"
+        "the deployment that owns the schedules, so pass all its files in one command.\n\n"
         "\"chronos schedule export\" writes files in this format.",
     .examples =
         "  chronos schedule apply -f schedules.yaml --dry-run\n"

@@ -2,7 +2,7 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/call/field_options.h"
-#include "cli/schedule/owner_edits.h"
+#include "cli/apply/owner_edits.h"
 
 #include <errno.h>
 #include <string.h>

@@ -5,7 +5,7 @@
 #include "cli/call/field_options.h"
 #include "cli/call/job_host.h"
 #include "cli/must.h"
-#include "cli/schedule/owner_edits.h"
+#include "cli/apply/owner_edits.h"
 #include "lib/job/job_id.h"
 #include "lib/secrets/masked.h"
 

@@ -1,6 +1,6 @@
 /* `chronos schedule rename`. */
 #include "cli/schedule/cli_schedule.h"
-#include "cli/schedule/owner_edits.h"
+#include "cli/apply/owner_edits.h"
 
 /* Returns true, and the schedule in *ret, if @before now has the name @name. */
 static bool is_renamed(struct client *c, const Chronos__V1__Schedule *before, const char *name,

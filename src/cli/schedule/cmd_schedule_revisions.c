@@ -4,7 +4,7 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/must.h"
-#include "cli/schedule/owner_edits.h"
+#include "cli/apply/owner_edits.h"
 #include "core/fsm/fsm.h"
 
 #include <inttypes.h>

@@ -7,6 +7,7 @@
 #include "cli/must.h"
 #include "cli/specfile/schedule_day.h"
 #include "cli/specfile/task_input.h"
+#include "lib/edition/edition.h"
 #include "lib/schedule/step_graph.h"
 #include "lib/yaml/yaml_tree.h"
 
@@ -589,6 +590,18 @@ static int read_source(const struct reader *r, const yaml_node_t *n, struct sche
     return 0;
 }
 
+static int read_edition(const struct reader *r, const yaml_node_t *n, struct schedule_list *ret) {
+    const char *text = yaml_tree_text(n);
+    struct errtext why = {""};
+
+    if (ret->edition)
+        return refuse(r, n, "edition", "duplicate key; remove one");
+    /* An unset variable of a template must not select the defaults of edition 1. */
+    if (!text || !text[0] || yaml_tree_is_null(n))
+        return refuse(r, n, "edition", "must be a number, such as 2");
+    return edition_parse(text, &ret->edition, &why) != 0 ? refuse(r, n, "edition", why.s) : 0;
+}
+
 static int read_document(struct reader *r, struct schedule_list *ret) {
     const yaml_node_t *root = yaml_document_get_root_node(&r->tree.document);
     const yaml_node_t *key, *list = NULL;
@@ -610,11 +623,16 @@ static int read_document(struct reader *r, struct schedule_list *ret) {
                 return 1;
             continue;
         }
+        if (yaml_tree_text(key) && strcmp(yaml_tree_text(key), "edition") == 0) {
+            if (read_edition(r, node(r, p->value), ret) != 0)
+                return 1;
+            continue;
+        }
         if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
             return refuse(
                 r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
-                "unknown key; the top level allows only schedules, source and custom keys "
-                "that start with x-");
+                "unknown key; the top level allows only schedules, source, edition and custom "
+                "keys that start with x-");
         if (list)
             return refuse(r, key, "schedules", "duplicate key; remove one");
         list = node(r, p->value);

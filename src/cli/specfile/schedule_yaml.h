@@ -1,6 +1,7 @@
 /* Schedules in YAML: what `schedule apply` reads and `schedule export` writes.
  *
- *   source: backups              # optional
+ *   edition: 2                   # optional
+ *   source: backups              # optional in edition 1
  *   schedules:
  *     - name: nightly
  *       cron: "0 2 * * *"          # one, or a list
@@ -31,6 +32,7 @@ struct schedule_list {
     const char ***step_places; /* of each, the places of its steps; NULL if it has none in a file */
     size_t count;
     const char *source; /* the key `source` of a whole file, or NULL */
+    uint32_t edition;   /* the key `edition` of a whole file, or 0 */
 };
 
 /* Returns true if @text is valid as the key `source`, or as the option --source. */

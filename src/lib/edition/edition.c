@@ -8,6 +8,9 @@ const struct edition_difference edition_differences[] = {
     {EDITION_OF_HOST, "node.bootstrap_once", {"false", "true"}},
     {EDITION_OF_HOST, "worker.drain_grace", {"2s", "1h"}},
     {EDITION_OF_HOST, "dev --private", {"false", "true"}},
+    {EDITION_OF_SCHEDULE_FILE, "schedule apply --source-only", {"false", "true"}},
+    {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-paused", {"true", "false"}},
+    {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-whole-source", {"true", "false"}},
 };
 const size_t edition_differences_count = ARRAY_LEN(edition_differences);
 

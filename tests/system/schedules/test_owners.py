@@ -31,7 +31,8 @@ app.syncSchedules().catch((error) => { console.log(error.code); process.exitCode
 """
 
 # A cell is the owner after the writer has acted. "=" is the same owner, "no" a rejection and "gone" a deletion. For a
-# copy, it is the copy's owner after the original's owner has removed the original.
+# copy, it is the copy's owner after the original's owner has removed the original. A writer that ends in 2 uses
+# edition 2.
 TABLE = """
 writer           none   file   pipe   app    import mirror external
 edit             =      =      =      =      =      =      none
@@ -46,6 +47,9 @@ take_over        file   file   file   file   file   =      file
 prune            =      =      =      =      =      =      =
 prune_all        gone   =      gone   =      gone   =      gone
 prune_everything gone   gone   gone   gone   gone   =      gone
+apply_2          file   no     no     no     file   =      file
+take_over_2      file   file   file   file   file   =      file
+prune_2          =      =      =      =      =      =      =
 pipe_then_remove gone   gone   gone   gone   gone   gone   gone
 import_name      import =      =      =      no     no     import
 import_nothing   =      =      =      =      =      =      =
@@ -160,6 +164,9 @@ class World(Fixture):
             "prune": lambda: self.apply_file("theirs", empty, "--prune"),
             "prune_all": lambda: self.apply_file("theirs", empty, "--prune", "--all"),
             "prune_everything": lambda: self.apply_file("theirs", empty, "--prune", "--all", "--take-over"),
+            "apply_2": lambda: self.apply_file("theirs", f"edition: 2\n{self.export()}"),
+            "take_over_2": lambda: self.apply_file("theirs", f"edition: 2\n{self.export()}", "--take-over"),
+            "prune_2": lambda: self.apply_file("theirs", f"edition: 2\n{empty}", "--prune", "--take-over"),
             "import_name": lambda: self.import_crontab("web3", ENTRY),
             "import_nothing": lambda: self.import_crontab("web3", ""),
             "sync_name": lambda: self.sync("blog", NAME),

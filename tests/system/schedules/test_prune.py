@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
-"""Named sources, moved deployments and simultaneous applies.
+"""Named sources, moved deployments and simultaneous applies in edition 1.
 
-Goal: "Sources" in docs/reference/schedule-file.md holds, also in the cases that test_deploy_generated.py permits either
+Goal: docs/edition-1/schedule-files.md holds, also in the cases that test_deploy_generated.py permits either
 way, such as a deletion after a move.
 Method: the CLI against one node with authentication. Each case starts without schedules.
 """
@@ -16,9 +16,9 @@ LABEL = "chronos.left-by"
 JOB = {"task": "work"}
 
 
-def document(names, source=None, **keys):
+def document(names, source=None, edition=None, **keys):
     definition = keys if "steps" in keys else {"job": JOB, **keys}
-    return json.dumps({**({"source": source} if source else {}),
+    return json.dumps({**({"source": source} if source else {}), **({"edition": edition} if edition else {}),
                        "schedules": [{"name": name, "cron": "@manual", **definition} for name in names]})
 
 
@@ -320,7 +320,6 @@ def test_simultaneous(c, w):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_moves, test_existing_files, test_fail_if_left_behind, test_similar_paths,
-                            test_unrelated_files, test_directories,
-                            test_schedules_of_older_releases, test_replaced_directories, test_omitted_files,
-                            test_adding_the_key, test_names, test_label,
+                            test_unrelated_files, test_directories, test_schedules_of_older_releases,
+                            test_replaced_directories, test_omitted_files, test_adding_the_key, test_names, test_label,
                             test_simultaneous))

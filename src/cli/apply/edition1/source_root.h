@@ -6,10 +6,13 @@
  *   pipe://5f0c2a9d41e7b386                 the schedules that a pipe has applied together
  *
  * An argument has a root: the source of a file, or the common prefix of the sources in a directory
- * or with a name. Thread: the caller's. */
+ * or with a name. Thread: the caller's.
+ *
+ * Frozen with edition 1; see by_path.h. */
 #pragma once
 
-#include "cli/specfile/schedule_yaml.h"
+#include "cli/apply/schedule_files.h"
+#include "cli/apply/source_name.h"
 
 struct source_root {
     const char *name;
@@ -32,8 +35,6 @@ bool source_is_other_version(const char *source, const struct source_root *root)
 /* Returns the prefix of the sources in the directory @dir, which is absolute and has no final
  * slash. Sets the origin and the top of @root. */
 const char *source_prefix_of(const char *dir, struct arena *arena, struct source_root *root);
-/* Returns true if a file of this name is read with its directory. */
-bool source_is_schedule_file(const char *name);
 /* Returns true if @source is the file of @root, or a file that is read with its directory. */
 bool source_is_under(const char *source, const struct source_root *root);
 /* Returns the relation of @source to @root, or @known if that is closer. @known is the relation to
@@ -44,7 +45,3 @@ enum source_relation source_relate(const char *source, const struct source_root 
 bool source_roots_overlap(const char *a, const char *b);
 /* Returns true if @source is empty, or names a pipe or a local file. */
 bool source_is_local(const char *source);
-/* Returns true if @source is that of a pipe without a name. */
-bool source_is_pipe(const char *source);
-/* Returns true if @source starts with a name from the key `source` or from --source. */
-bool source_has_name(const char *source);

@@ -1,8 +1,10 @@
 /* Finds the git repository or the host that a directory belongs to. See source_root.h.
  *
  * The repository's configuration is read directly, because CI images often lack git, and git
- * rejects a checkout that belongs to another user. */
-#include "cli/schedule/source_root.h"
+ * rejects a checkout that belongs to another user.
+ *
+ * Frozen with edition 1; see by_path.h. */
+#include "cli/apply/edition1/source_root.h"
 
 #include "cli/must.h"
 #include "platform/os/files.h"

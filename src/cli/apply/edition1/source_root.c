@@ -1,8 +1,10 @@
 /* Compares sources with the paths that are applied. See source_root.h.
  *
  * The similarity of paths is frozen, because scripts rely on it to move without --take-over. Do not
- * extend it: a new version of a deployment and a second deployment can have the same paths. */
-#include "cli/schedule/source_root.h"
+ * extend it: a new version of a deployment and a second deployment can have the same paths.
+ *
+ * Frozen with edition 1; see by_path.h. */
+#include "cli/apply/edition1/source_root.h"
 
 #include "lib/schedule/schedule_owner.h"
 
@@ -14,13 +16,6 @@
 #include <sys/stat.h>
 
 #define HASH_CHARS_MIN 7
-
-bool source_is_schedule_file(const char *name) {
-    const char *dot = strrchr(name, '.');
-
-    return dot && (strcasecmp(dot, ".yaml") == 0 || strcasecmp(dot, ".yml") == 0 ||
-                   strcasecmp(dot, ".json") == 0);
-}
 
 bool source_is_under(const char *source, const struct source_root *root) {
     const size_t len = strlen(root->name);
@@ -161,14 +156,4 @@ bool source_roots_overlap(const char *a, const char *b) {
 
 bool source_is_local(const char *source) {
     return !schedule_source_is_named(source) || strstr(source, ":/");
-}
-
-bool source_is_pipe(const char *source) {
-    return strcmp(source, PIPE_SOURCE) == 0 || strstr(source, PIPE_PREFIX) == source;
-}
-
-bool source_has_name(const char *source) {
-    const char *end = source + strspn(source, SOURCE_NAME_CHARS);
-
-    return end[0] == ':' && end[1] != '/';
 }

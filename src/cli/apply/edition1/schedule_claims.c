@@ -1,17 +1,13 @@
-/* See schedule_claims.h. */
-#include "cli/schedule/schedule_claims.h"
+/* See schedule_claims.h.
+ *
+ * Frozen with edition 1; see by_path.h. */
+#include "cli/apply/edition1/schedule_claims.h"
 
 #include "lib/schedule/schedule_owner.h"
 
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-
-const char *claims_source_of(const Chronos__V1__Schedule *stored) {
-    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
-
-    return owner.kind == OWNER_KIND(FILE) || owner.kind == OWNER_KIND(PIPE) ? owner.name : "";
-}
 
 bool claims_own(const struct claims *c, const char *source) {
     for (size_t i = 0; i < c->count; i++)
@@ -66,20 +62,6 @@ bool claims_omit(const struct claims *c, const char *source) {
     return exists;
 }
 
-bool claims_select(const struct claims *c, const Chronos__V1__Schedule *stored) {
-    const Chronos__V1__ScheduleSpec *spec = stored->spec;
-    size_t found = 0;
-
-    for (size_t i = 0; i < c->labels->count; i++)
-        for (size_t k = 0; k < spec->n_labels; k++) {
-            const char *label = c->labels->items[i], *key = spec->labels[k]->key;
-
-            found += strstr(label, key) == label && label[strlen(key)] == '=' &&
-                     strcmp(label + strlen(key) + 1, spec->labels[k]->value) == 0;
-        }
-    return found == c->labels->count;
-}
-
 bool claims_have_prefix(const struct claims *c) {
     for (size_t i = 0; i < c->count; i++)
         if (c->paths[i].owner.is_prefix)
@@ -90,7 +72,7 @@ bool claims_have_prefix(const struct claims *c) {
 /* Scripts apply temporary files, which may therefore edit the schedules of other local files, and
  * repeat any definition, as an export does. */
 enum schedule_claim claims_by_owner(const struct claims *c, const Chronos__V1__Schedule *stored) {
-    const char *old = claims_source_of(stored);
+    const char *old = source_of(stored);
 
     if (schedule_source_is_named(old) ? claims_own(c, old)
                                       : schedule_owner_of(stored).kind != OWNER_KIND(APP))
@@ -107,7 +89,7 @@ enum schedule_claim claims_decide(const struct claims *c, const Chronos__V1__Sch
                                   const char *source) {
     const Chronos__V1__OwnerKind kind = schedule_owner_of(stored).kind;
     const enum schedule_claim claim = claims_by_owner(c, stored);
-    const char *old = claims_source_of(stored);
+    const char *old = source_of(stored);
     enum source_relation relation;
 
     /* An export that is edited in a pipe does not take an entry away from its crontab. */

@@ -1,13 +1,16 @@
 /* Decides which schedules one `schedule apply` deletes, and reports those that it leaves behind
- * (ADR-0097). Thread: the caller's. */
+ * (ADR-0097). Thread: the caller's.
+ *
+ * Frozen with edition 1; see by_path.h. */
 #pragma once
 
-#include "cli/schedule/schedule_claims.h"
+#include "cli/apply/edition1/schedule_claims.h"
 
 struct prune {
     /* The caller sets these. */
     const struct claims *claims;
     struct arena *arena;
+    struct prune_guard *guard;
     struct schedule_list wanted; /* the definitions, by name */
     const char *pipe;            /* a new source for pipes, unless the survey finds their old one */
 
@@ -21,7 +24,6 @@ struct prune {
 int prune_survey(void *arg, struct client *client, bool knows_sources) _must_check_;
 enum schedule_claim prune_claim(void *arg, const Chronos__V1__Schedule *stored, const char *source);
 bool prune_judge(void *arg, const Chronos__V1__Schedule *stored);
-int prune_check_left(void *arg) _must_check_;
 void prune_show_left(void *arg, struct buf *json);
 void prune_mark_left(void *arg, struct client *client);
 

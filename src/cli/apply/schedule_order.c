@@ -1,10 +1,12 @@
 /* Orders schedules so that upstream schedules are created before their dependents. Declared in
- * cli_schedule.h. */
-#include "cli/schedule/cli_schedule.h"
+ * schedule_order.h. */
+#include "cli/apply/schedule_order.h"
 
 #include "base/map.h"
 #include "cli/must.h"
 #include "lib/secrets/masked.h"
+
+#include <string.h>
 
 #define DEPTH_MAX 100 /* the longest dependency chain that the cluster allows */
 #define GROUP_MAX 100 /* the most schedules that it allows dependencies to connect */

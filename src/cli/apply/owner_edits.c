@@ -1,4 +1,4 @@
-#include "cli/schedule/owner_edits.h"
+#include "cli/apply/owner_edits.h"
 
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"

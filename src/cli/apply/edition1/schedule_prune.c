@@ -3,11 +3,13 @@
  * A prune deletes the schedules of its own names and paths, and the rest of a deployment without a
  * name of which the files take over more than half, unless its file is still in use. What otherwise
  * remains of such a deployment gets LEFT_BY_LABEL, because nothing else connects the two after the
- * new source is recorded. */
-#include "cli/schedule/schedule_prune.h"
+ * new source is recorded.
+ *
+ * Frozen with edition 1; see by_path.h. */
+#include "cli/apply/edition1/schedule_prune.h"
 
 #include "cli/must.h"
-#include "cli/schedule/owner_edits.h"
+#include "cli/apply/owner_edits.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/schedule/schedule_owner.h"
 
@@ -75,7 +77,7 @@ static bool takes_over(const struct prune *p, enum schedule_claim claim, const c
 static int find_deployment(void *arg, const Chronos__V1__Schedule *stored) {
     struct prune *p = arg;
     const size_t i = schedule_list_find(&p->wanted, stored->spec->name);
-    const char *old = claims_source_of(stored);
+    const char *old = source_of(stored);
     struct prune_deployment d = {.next = p->first_deployment};
     Chronos__V1__ScheduleSpec *spec;
     enum schedule_claim claim;
@@ -131,7 +133,7 @@ static bool has_moved_along(const struct prune *p, const struct prune_deployment
 static int count_schedule(void *arg, const Chronos__V1__Schedule *stored) {
     const struct prune *p = arg;
     const size_t i = schedule_list_find(&p->wanted, stored->spec->name);
-    const char *old = claims_source_of(stored);
+    const char *old = source_of(stored);
     const char *source = i == SIZE_MAX ? NULL : p->wanted.items[i]->source;
     const bool is_taken = source && takes_over(p, claims_decide(p->claims, stored, source), source);
     struct prune_deployment *d = deployment_of(p, old);
@@ -154,7 +156,7 @@ static int count_schedule(void *arg, const Chronos__V1__Schedule *stored) {
             d->parent_taken += is_taken;
         }
     }
-    if (!source && p->claims->prunes && claims_select(p->claims, stored) &&
+    if (!source && p->claims->prunes && apply_selects(p->claims->labels, stored) &&
         claims_omit(p->claims, old))
         return cli_usage(
             "--prune would delete %s, but its file %s exists and was not passed; pass all files of "
@@ -186,7 +188,7 @@ static const struct source_path *find_heir(const struct prune *p, const char *so
 static enum fate judge_by_move(const struct prune *p, const Chronos__V1__Schedule *stored,
                                const struct source_path **ret_heir) {
     const struct claims *c = p->claims;
-    const char *source = claims_source_of(stored);
+    const char *source = source_of(stored);
     const char *left_by = schedule_spec_label(stored->spec, LEFT_BY_LABEL);
     const struct prune_deployment *d = deployment_of(p, source);
     const enum source_relation relation = claims_relation(c, source);
@@ -200,8 +202,9 @@ static enum fate judge_by_move(const struct prune *p, const Chronos__V1__Schedul
                            !(is_named && d->has_established_heir);
 
     /* If a pause of the whole cluster hides its own, the schedule counts as paused. */
-    if (has_moved && has_most && c->prunes && claims_select(c, stored) && !is_named && !is_mixed &&
-        !source_has_name(d->heir->owner.name) && schedule_own_pause(stored) == SCHEDULE_PAUSE_OFF &&
+    if (has_moved && has_most && c->prunes && apply_selects(c->labels, stored) && !is_named &&
+        !is_mixed && !source_has_name(d->heir->owner.name) &&
+        schedule_own_pause(stored) == SCHEDULE_PAUSE_OFF &&
         (!d->root.is_prefix || has_moved_along(p, d, source) ||
          source_is_other_version(source, &d->heir->owner))) {
         /* An existing file at a path that is not similar is a live deployment. Its schedules get no
@@ -226,15 +229,15 @@ static enum fate judge_by_owner(const struct prune *p, const Chronos__V1__Schedu
     const enum schedule_claim claim = claims_by_owner(c, stored);
     const bool has_filter = c->labels->count > 0;
 
-    if (!c->prunes || !claims_select(c, stored))
+    if (!c->prunes || !apply_selects(c->labels, stored))
         return FATE_IGNORED;
-    if (claims_own(c, claims_source_of(stored)))
+    if (claims_own(c, source_of(stored)))
         return FATE_DELETED;
     if (!c->prune || kind == OWNER_KIND(MIRROR))
         return FATE_IGNORED;
     if (claim > SCHEDULE_CLAIM_EDIT ||
         (claim == SCHEDULE_CLAIM_EDIT &&
-         (!has_filter || claims_relation(c, claims_source_of(stored)) == SOURCE_PRESENT)))
+         (!has_filter || claims_relation(c, source_of(stored)) == SOURCE_PRESENT)))
         return FATE_NEEDS_TAKE_OVER;
     /* In a cluster without sources, a deployment prunes as it did in release 0.4.0. */
     return c->all || has_filter ||
@@ -246,7 +249,7 @@ static enum fate judge_by_owner(const struct prune *p, const Chronos__V1__Schedu
 
 bool prune_judge(void *arg, const Chronos__V1__Schedule *stored) {
     struct prune *p = arg;
-    const char *name = stored->spec->name, *source = claims_source_of(stored);
+    const char *name = stored->spec->name, *source = source_of(stored);
     const char *left_by = schedule_spec_label(stored->spec, LEFT_BY_LABEL);
     const struct source_path *heir = NULL;
     struct prune_extra x = {.fate = judge_by_owner(p, stored), .version = stored->version};
@@ -258,9 +261,11 @@ bool prune_judge(void *arg, const Chronos__V1__Schedule *stored) {
     }
     /* After the changes, another client can have joined the pipe that this command has created. */
     if (!p->last_extra && strcmp(source, p->pipe) == 0)
-        return !stored->paused && claims_select(p->claims, stored);
+        return !stored->paused && apply_selects(p->claims->labels, stored);
     if (x.fate == FATE_IGNORED || x.fate == FATE_DELETED || !p->last_extra)
         return x.fate == FATE_DELETED || x.fate == FATE_SUPERSEDED;
+    if (x.fate == FATE_LEFT || x.fate == FATE_DOUBTFUL)
+        prune_guard_note_left(p->guard, stored);
     x.name = TEXT(p, "%s", name);
     x.source = TEXT(p, "%s", source);
     x.text =
@@ -315,7 +320,7 @@ enum schedule_claim prune_claim(void *arg, const Chronos__V1__Schedule *stored,
                                 const char *source) {
     const struct prune *p = arg;
     const enum schedule_claim claim = claims_decide(p->claims, stored, source);
-    const struct prune_deployment *d = deployment_of(p, claims_source_of(stored));
+    const struct prune_deployment *d = deployment_of(p, source_of(stored));
 
     if (claim != SCHEDULE_CLAIM_MOVED || !source_has_name(source))
         return claim;
@@ -359,21 +364,6 @@ static size_t list_fate(const struct prune *p, enum fate fate, const char *what)
             fprintf(stderr, "  %s\n", x->text);
     }
     return count;
-}
-
-int prune_check_left(void *arg) {
-    const struct prune *p = arg;
-    const char *names = "";
-
-    for (const struct prune_extra *x = p->first_extra; x; x = x->next)
-        if (p->claims->fail_if_left_behind && (x->fate == FATE_LEFT || x->fate == FATE_DOUBTFUL))
-            names = TEXT(p, "%s%s%s", names, names[0] ? ", " : "", x->text);
-    if (!names[0])
-        return 0;
-    return cli_usage(
-        "the prune would leave schedules behind, so nothing was changed: %s; add them to the "
-        "files, delete them, or omit --fail-if-left-behind",
-        names);
 }
 
 /* Prints the schedules that further options would delete. */

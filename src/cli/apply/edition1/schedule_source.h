@@ -1,7 +1,9 @@
-/* Reads the files and directories of `schedule apply`. Thread: the caller's. */
+/* Locates the files and directories of `schedule apply`. Thread: the caller's.
+ *
+ * Frozen with edition 1; see by_path.h. */
 #pragma once
 
-#include "cli/schedule/source_root.h"
+#include "cli/apply/edition1/source_root.h"
 
 /* An argument of `apply`. */
 struct source_path {
@@ -20,7 +22,7 @@ bool source_exists_on_host(const char *source);
 struct source_root source_old_root(const char *old, const char *source,
                                    const struct source_path *path, struct arena *arena);
 
-/* Appends the schedules of the file or directory @path to @io, with their sources. @option is the
- * value of --source, or NULL. Returns 0, or the exit code after printing the error. */
-int source_read(const char *path, const char *option, struct arena *arena, struct schedule_list *io,
-                struct source_path *ret) _must_check_;
+/* Finds the host or repository of @a. If @a has no name, it derives the sources of its definitions
+ * from that. Returns 0, or the exit code after printing the error. */
+int source_locate(const struct schedule_argument *a, struct arena *arena,
+                  struct source_path *ret) _must_check_;

@@ -1,0 +1,21 @@
+/* The forms of ScheduleSpec.source that `schedule apply` records (ADR-0097).
+ *
+ * A deployment with the name billing records "billing:FILE". Only the name identifies the owner,
+ * and FILE is for people. Every other form comes from a deployment of edition 1 without a name.
+ * Pure. Thread: any. */
+#pragma once
+
+#include "lib/schedule/schedule_owner.h"
+
+#include <stddef.h>
+
+/* Returns the source of the file or pipe that owns @stored, or "". */
+const char *source_of(const Chronos__V1__Schedule *stored);
+/* Returns the length of the name that @source starts with, or 0 if it has none. */
+size_t source_name_length(const char *source);
+/* Returns true if @source starts with a name from the key `source` or from --source. */
+bool source_has_name(const char *source);
+/* Returns true if the name of @source is @name. The empty name matches any source without one. */
+bool source_name_is(const char *source, const char *name);
+/* Returns true if @source is that of a pipe without a name. */
+bool source_is_pipe(const char *source);
