@@ -582,8 +582,6 @@ void checker_heard_from(struct world *w, struct sim_node *n, struct slice payloa
 void checker_duties_final(struct world *w);
 
 /* checker_places.c */
-/* @k has the labels that @j asks for. */
-bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j);
 /* Job @seq waits for what may never come; and all that wait do. */
 bool checker_in_vain(const struct world *w, const struct fsm *f, uint64_t seq);
 bool checker_all_in_vain(const struct world *w, const struct fsm *f);

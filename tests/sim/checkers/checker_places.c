@@ -1,45 +1,73 @@
-/* Determines which workers may run a job by their labels, and which jobs are unschedulable, because
- * no worker has their labels or because they depend on such a job. An unschedulable job may stay
- * pending; every other job must finish. Labels are evaluated by the job model, not by the state
- * machine. Single-threaded. */
+/* Determines which workers may run a job, and which jobs are unschedulable, because no worker may
+ * run them or because they depend on such a job. An unschedulable job may stay pending; every other
+ * job must finish. Labels are evaluated by the job model, not by the state machine.
+ * Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include <fnmatch.h>
 
-static bool needs(const struct fsm_job *j, const char *word) {
-    struct slice all = fsm_job_eligibility(j);
+#define WORD_BYTES_MAX 256
 
-    return memmem(all.data, all.len, word, strlen(word));
+/* Moves the first word of the space-separated @list to @out. Returns false if there is none. */
+static bool take_word(struct slice *list, char out[WORD_BYTES_MAX]) {
+    size_t len = 0, taken;
+
+    while (len < list->len && list->data[len] != ' ')
+        len++;
+    ASSERT(len < WORD_BYTES_MAX);
+    memcpy(out, list->data, len);
+    out[len] = '\0';
+    taken = MIN(len + 1, list->len);
+    *list = slice_of(list->data + taken, list->len - taken);
+    return len > 0;
 }
 
-static bool lacks(const struct fsm_worker *k, const struct fsm_job *j, const char *word) {
-    return needs(j, word) && !(k->abilities && strstr(k->abilities, word));
+/* Returns true if one of the space-separated @patterns matches @name. */
+static bool any_matches(const char *patterns, const char *name) {
+    struct slice rest = slice_of_text(patterns);
+    char pattern[WORD_BYTES_MAX];
+
+    while (take_word(&rest, pattern))
+        if (fnmatch(pattern, name, 0) == 0)
+            return true;
+    return false;
 }
 
-bool checker_may_have(const struct fsm_worker *k, const struct fsm_job *j) {
+static bool has_capabilities(const struct fsm_worker *k, const struct fsm_job *j) {
+    struct slice needs = fsm_job_eligibility(j);
+    char need[WORD_BYTES_MAX];
+
+    while (take_word(&needs, need))
+        if (!k->abilities || !any_matches(k->abilities, need))
+            return false;
+    return true;
+}
+
+/* Returns true if @k may be given @j, which is not a task, now or when it has a free slot. */
+static bool may_have(const struct fsm_worker *k, const struct fsm_job *j) {
     char text[FSM_REQUIRE_BYTES_MAX];
     const char *require = fsm_requires(j, text);
 
-    if (lacks(k, j, "container") || lacks(k, j, "http") || lacks(k, j, "secrets") ||
-        lacks(k, j, "workflows") || lacks(k, j, "for_each") || lacks(k, j, "params"))
+    /* J13 */
+    if (k->ephemeral && (fsm_job_is_pinned(j) || (k->max_jobs > 0 && k->jobs_taken >= k->max_jobs)))
         return false;
-    return !k->tasks && (!k->queues || fnmatch(k->queues, j->lane->queue->name, 0) == 0) &&
+    return !k->apart && !k->tasks && has_capabilities(k, j) &&
+           (!k->queues || any_matches(k->queues, j->lane->queue->name)) &&
            (!require || jm_labels_hold(require, k->labels, k->id));
 }
 
-/* Returns true if no worker has the labels that @j requires. A job without required labels can run
- * on any future worker, so it does not count even if all workers were forgotten. */
+/* Returns true if no worker may be given @j. A job that requires neither labels nor capabilities
+ * can run on any future worker, so it does not count even if all workers were forgotten. */
 static bool nobody_may_have(const struct fsm *f, const struct fsm_job *j) {
     char text[FSM_REQUIRE_BYTES_MAX];
 
     if (fsm_job_task(j).len > 0)
         return slice_is(fsm_job_task(j), "unknown") ||
                (fsm_requires(j, text) && !jm_labels_hold(text, SIM_POLLER_LABELS, "app"));
-    if (!fsm_is_picky(j) && !needs(j, "container") && !needs(j, "http") && !needs(j, "secrets") &&
-        !needs(j, "workflows") && !needs(j, "for_each") && !needs(j, "params"))
+    if (!fsm_is_picky(j) && fsm_job_eligibility(j).len == 0)
         return false;
     for (const struct fsm_worker *k = fsm_worker_first(f); k; k = k->next)
-        if (!k->apart && checker_may_have(k, j))
+        if (may_have(k, j))
             return false;
     return true;
 }
