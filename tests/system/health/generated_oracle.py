@@ -1,16 +1,19 @@
 """The rules that the views of health must obey. They read only the operations and the ledger of the jobs.
 
 Agreed:   check, status, the overview, the metric and the alerts have the same verdict.
-Noticed:  a part of the system that is unhealthy makes check report at least the severity that the manual gives.
-Quiet:    check is OK while nothing is wrong, even if a job fails occasionally, and again after a recovery.
+Noticed:  check and the metrics report each unhealthy part of the system, with at least the severity in the manual.
+Quiet:    check is OK while nothing is wrong, even if a job fails occasionally, and again after a recovery. During an
+          incident, it reports no problem of a part that is certainly healthy.
 Steady:   an alarm for failing work stays until a job succeeds or an operator closes the failures.
 Notified: the last notification about a schedule, a task or an alarm matches its state, and has the right recipient.
 Usable:   every suggested command exists, errors name a lost quorum, and an alarm does not contradict itself.
 """
+import collections
+import dataclasses
 import itertools
 import re
 
-from tests.system.health.generated_record import CRITICAL, KINDS, OK, SCHEDULES, WARNING
+from tests.system.health.generated_record import CRITICAL, KINDS, NODES, OK, SCHEDULES, WARNING
 from tests.system.lib.generated import Violation
 
 NAMES = "OK", "WARNING", "CRITICAL", "UNKNOWN"
@@ -18,6 +21,35 @@ NAMES = "OK", "WARNING", "CRITICAL", "UNKNOWN"
 INDEPENDENT = {"ChronosTicksNotRun", "ChronosQueueWaits", "ChronosQueuePaused"}
 HARMLESS = "traffic", "submit", "add", "trigger", "delete", "retry", "dismiss", "repair", "wait", "inspect"
 RECOVERIES = "schedule.fixed", "job.fixed", "alarm.cleared"
+
+
+@dataclasses.dataclass(frozen=True)
+class Cause:
+    """A problem, and how the views identify it."""
+    description: str
+    severity: int  # The least severity.
+    name: str  # A pattern of its name in the verdict.
+    line: str  # A pattern of its line in the output of check.
+
+
+NO_QUORUM = Cause("a lost quorum", CRITICAL, "no_leader", "^cluster: .*(quorum|leader)")
+PAUSED = Cause("a pause of all work", WARNING, "work_paused", "^cluster: all work is paused")
+NO_WORKER = Cause("the absence of workers", CRITICAL, "no_live_worker", "^cluster: no worker is available")
+LOST_WORKER = Cause("a lost worker", WARNING, "worker_lost", "^(cluster: )?worker web1: .*(unreachable|shut down)")
+LOST_HOST = Cause("a lost crontab host", CRITICAL, "schedule_.*", "^schedule web1-")
+
+
+def node_down(node):
+    return Cause("a node that is down", WARNING, "dead", f"^cluster: node {node}: dead")
+
+
+def failing_schedule(name):
+    return Cause("a failing schedule", CRITICAL, "schedule_.*", f"^schedule {name}: ")
+
+
+def failing_jobs(kind, description="failing jobs"):
+    return Cause(f"{description} ({kind})", WARNING, "task_failing" if kind == "task" else "queue_failing",
+                 f"queue {kind}: failing since")
 
 
 class Moment:
@@ -41,26 +73,36 @@ class Moment:
         return list(itertools.takewhile(lambda x: x.failed and x.time > closed, reversed(self.outcomes_of(work))))
 
     def causes(self):
-        """Yields the name and the least severity of each problem that the cluster certainly has."""
+        """Yields each problem that the cluster certainly has."""
         facts = self.seen.facts
         if "quorum" not in facts:
-            yield "a lost quorum", CRITICAL
+            yield NO_QUORUM
             return
-        if any(fact.startswith("down") for fact in facts):
-            yield "a node that is down", WARNING
+        yield from (node_down(node) for node in NODES if f"down {node}" in facts)
         if "paused work" in facts:
-            yield "a pause of all work", WARNING
+            yield PAUSED
         if not facts & {"worker", "application"}:
-            yield "the absence of workers", CRITICAL
+            yield NO_WORKER
         if not facts & {"worker", "forgotten"} and self.last("kill worker") > self.last("stop worker"):
-            yield "a lost worker", WARNING  # After a clean stop, the manual allows ten minutes.
+            yield LOST_WORKER  # After a clean stop, the manual allows ten minutes.
         if "crontab" in facts and "worker" not in facts and self.last("forget") < 0 and "paused work" not in facts:
-            yield "a lost crontab host", CRITICAL
-        for name in SCHEDULES:
-            if name in facts and self.failures_in_a_row(name):
-                yield "a failing schedule", CRITICAL
+            yield LOST_HOST
+        yield from (failing_schedule(name) for name in SCHEDULES if name in facts and self.failures_in_a_row(name))
         for kind in KINDS:
             yield from self.failing_work(kind)
+
+    def absent_causes(self):
+        """Yields problems that the cluster certainly does not have."""
+        facts = self.seen.facts
+        if "quorum" not in facts:
+            return
+        yield NO_QUORUM
+        yield from (node_down(node) for node in NODES if f"down {node}" not in facts)
+        if "paused work" not in facts:
+            yield PAUSED
+        if "worker" in facts:
+            yield from (NO_WORKER, LOST_WORKER)
+        yield from (failing_jobs(kind) for kind in KINDS if not any(x.failed for x in self.outcomes_of(kind)))
 
     def failing_work(self, kind):
         failed, total = [x.time for x in self.failures_in_a_row(kind)], len(self.outcomes_of(kind))
@@ -68,11 +110,11 @@ class Moment:
             asked = [time for time, text in self.operations if text.startswith(f"submit {kind}") and "retrying" in text]
             if len(failed) >= 5 and min(failed) >= self.last(f"submit {kind}") == max(asked) and \
                     self.seen.time - max(failed) > 300:
-                yield f"a backlog of retries ({kind})", WARNING
+                yield failing_jobs(kind, "a backlog of retries")
         elif 5 <= len(failed) == total:
-            yield f"failing jobs ({kind})", WARNING
+            yield failing_jobs(kind)
         elif len(failed) >= 20 and max(failed) - min(failed) > 65:
-            yield f"a long run of failures ({kind})", WARNING
+            yield failing_jobs(kind, "a long run of failures")
 
     def is_healthy(self):
         return self.seen.is_final or all(text.startswith(HARMLESS) for _, text in self.operations)
@@ -90,6 +132,26 @@ def agreed(seen):
     if max(severities, default=OK) != seen.check:
         yield (f"Agreed: {verdict}, but the alerts are {NAMES[max(severities, default=OK)]}",
                f"{seen.alerts}; {seen.check_text}")
+
+
+def compare_causes(moment):
+    """Compares each cause separately, because the verdict shows only the worst one."""
+    seen, expected = moment.seen, list(moment.causes())
+    lines = [(NAMES.index(severity), text) for severity, text in
+             re.findall(r"^(?:CHRONOS )?(WARNING|CRITICAL): (.*)", seen.check_text, re.M)]
+    for cause in expected:
+        if seen.check < cause.severity or not any(severity >= cause.severity and re.search(cause.line, text)
+                                                  for severity, text in lines):
+            yield f"Noticed: check does not report {cause.description}", seen.check_text
+    for cause in moment.absent_causes():
+        if any(re.search(cause.line, text) for _, text in lines):
+            yield f"Quiet: check wrongly reports {cause.description}", seen.check_text
+    if "quorum" not in seen.facts:  # Only a leader has the metric.
+        return
+    for (pattern, least), count in collections.Counter((cause.name, cause.severity) for cause in expected).items():
+        if count > sum(number for (name, severity), number in seen.metric_causes.items()
+                       if severity >= least and re.fullmatch(pattern, name)):
+            yield f"Noticed: the metric counts too few causes {pattern}", f"{seen.metric_causes}; {seen.check_text}"
 
 
 def steady(before, moment):
@@ -131,11 +193,10 @@ def violations(record):
              for command, word in record.invalid_commands.items()]
     for before, seen in zip([None, *record.inspections], record.inspections):
         moment = Moment(record, seen)
-        found += [*agreed(seen), *notified(moment), *(steady(before, moment) if before else ())]
+        found += [*agreed(seen), *compare_causes(moment), *notified(moment)]
+        found += steady(before, moment) if before else ()
         if " 0% of its recent jobs" in seen.check_text:
             found.append(("Usable: work is failing, but the alarm reports no failure", seen.check_text))
-        found += [(f"Noticed: check does not report {cause}", seen.check_text)
-                  for cause, severity in moment.causes() if seen.check < severity]
         if moment.is_healthy() and seen.check != OK:
             found.append(("Quiet: check is not OK " + ("after the recovery" if seen.is_final else "without a cause"),
                           seen.check_text))

@@ -25,7 +25,12 @@ class Handler(http.server.BaseHTTPRequestHandler):
         pass
 
 
+class Server(http.server.HTTPServer):
+    # The kernel repeats a connection attempt beyond the backlog in real time, after the job's virtual timeout.
+    request_queue_size = 128
+
+
 if __name__ == "__main__":
-    server = http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler)
+    server = Server(("127.0.0.1", int(sys.argv[1])), Handler)
     while True:
         server.handle_request()

@@ -3,6 +3,7 @@ import dataclasses
 
 OK, WARNING, CRITICAL = range(3)
 KINDS = "command", "http", "task"  # Each kind of job has a queue of the same name.
+NODES = "123"
 SCHEDULES = "minutely", "report", "payout"
 
 
@@ -24,6 +25,7 @@ class Inspection:
     status_text: str = "Health  OK"
     overview: int = OK
     metric: "int | None" = OK  # chronos_health
+    metric_causes: dict = dataclasses.field(default_factory=dict)  # chronos_health_causes by (cause, severity)
     alerts: dict = dataclasses.field(default_factory=dict)  # The severity of each pending or firing alert.
     errors: list = dataclasses.field(default_factory=list)  # Without a quorum, the messages of other commands.
     notifications: list = dataclasses.field(default_factory=list)  # All webhook bodies so far, with the key "to".

@@ -46,6 +46,13 @@ class Prometheus:
         return next((int(samples[self.scrapes - 1]) for name, samples in self.series.items()
                      if name.startswith("chronos_health{") and self.scrapes - 1 in samples), None)
 
+    def causes(self):
+        """Returns chronos_health_causes in the last scrape, by the cause and its severity."""
+        found = ((re.match(r'chronos_health_causes{.*cause="(\w+)",severity="(\w+)"', name), samples)
+                 for name, samples in self.series.items() if self.scrapes - 1 in samples)
+        return {(labels[1], {"warning": WARNING, "critical": CRITICAL}[labels[2]]): int(samples[self.scrapes - 1])
+                for labels, samples in found if labels}
+
     def alerts(self, scrapes, path):
         """Returns the severities of the alerts that are pending or firing at each of these scrapes."""
         series = [{"series": name, "values": " ".join(samples.get(i, "stale") for i in range(self.scrapes))}

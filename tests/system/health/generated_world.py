@@ -14,7 +14,7 @@ import time
 from tests.system.cron import generated_world as cron_world
 from tests.system.cron.generated_world import FIRST_WALL_MS, LEDGER, STATE, Failure
 from tests.system.health import generated_views as views
-from tests.system.health.generated_record import KINDS, Inspection, Outcome, Record
+from tests.system.health.generated_record import KINDS, NODES, Inspection, Outcome, Record
 from tests.system.lib import processes
 from tests.system.lib.cluster import BIN
 from tests.system.lib.cron_host import OUT, write
@@ -76,7 +76,7 @@ class World:
         machine.new_boot()
         write(NOTIFICATIONS, "")
         self.machine, self.clock, self.first_ms = machine, machine.clock, machine.clock.monotonic
-        self.nodes, self.programs = "123"[:node_count], {}
+        self.nodes, self.programs = NODES[:node_count], {}
         self.record, self.trace, self.facts = Record(), [], set()
         self.prometheus, self.inspected_scrapes = views.Prometheus(FIRST_WALL_MS / 1000), []
         self.messages, self.ledger_read, self.stride_ms = [views.RULES.read_text()], 0, STRIDE_MS
@@ -414,7 +414,8 @@ class World:
                  *["quorum"] * self.has_quorum()}
         code, text = self.try_command("check")
         seen = Inspection(self.now, frozenset(facts), code, text, self.try_command("status")[1],
-                          metric=self.prometheus.health(), notifications=self.notifications())
+                          metric=self.prometheus.health(), metric_causes=self.prometheus.causes(),
+                          notifications=self.notifications())
         self.machine.overview.ask(address_of(self.live_nodes()[-1]))
         self.await_true(self.machine.overview.has_answer, "the overview")
         seen.overview = self.machine.overview.answer()

@@ -10,6 +10,7 @@ from tests.system.health import generated_oracle, generated_sequences, generated
 from tests.system.lib import generated
 
 SEEDS = 1, 5, 10, 14, 32, 117, 125, 138, 177, 259  # Each draws another kind of incident.
+FIXED = ["pause work; kill worker; inspect"]  # A critical cause must not hide a warning.
 
 
 def execute(machine, sequence):
@@ -31,7 +32,7 @@ def execute(machine, sequence):
 def main():
     enter()
     machine = generated_world.Machine()
-    generated.main(generated_sequences.generate, lambda sequence: execute(machine, sequence), SEEDS)
+    generated.main(generated_sequences.generate, lambda sequence: execute(machine, sequence), SEEDS, FIXED)
 
 
 if __name__ == "__main__":

@@ -3,11 +3,31 @@
 
 Method: each history is written out. It has one inspection, at second 1000.
 """
+import collections
+
 from tests.system.health import generated_oracle, generated_views
 from tests.system.health.generated_record import CRITICAL, OK, WARNING, Inspection, Outcome, Record
 from tests.system.lib import checks
 
 ALERTS = {OK: {}, WARNING: {"A": "warning"}, CRITICAL: {"A": "critical", "B": "warning"}}
+# For each problem, its severity, its name in the verdict and its line in the output of check.
+PROBLEMS = {
+    "no leader": (CRITICAL, "no_leader", "cluster: no leader: nothing can start until a quorum is reachable"),
+    "no worker": (CRITICAL, "no_live_worker", "cluster: no worker is available to run jobs"),
+    "lost worker": (WARNING, "worker_lost", "worker web1: unreachable since 12:00"),
+    "paused": (WARNING, "work_paused", "cluster: all work is paused"),
+    **{f"node {n}": (WARNING, "dead", f"cluster: node {n}: dead: unreachable since 12:00") for n in "23"},
+    **{kind: (WARNING, "queue_failing", f"queues: queue {kind}: failing since 12:00") for kind in ("command", "http")},
+    "report": (CRITICAL, "schedule_failed", "schedule report: its last run failed"),
+}
+
+
+def reports(*problems):
+    """Returns the views that name these problems."""
+    rows = [PROBLEMS[problem] for problem in problems]
+    lines = [f"{'CRITICAL' if severity == CRITICAL else 'WARNING'}: {line}" for severity, _, line in rows]
+    return {"check_text": "\n".join([f"CHRONOS {lines[0]} | schedules=1", *(lines if len(lines) > 1 else ())]),
+            "metric_causes": collections.Counter((name, severity) for severity, name, _ in rows)}
 
 
 def judge(verdict, operations=(), outcomes=(), facts=("quorum", "worker"), **views):
@@ -27,17 +47,44 @@ def test_agreed(c):
     c.equal("a healthy cluster", judge(OK), [])
     for name, value in {"status_text": "Health  OK", "overview": WARNING, "metric": None,
                         "alerts": ALERTS[WARNING]}.items():
-        c.equal(f"another {name}", judge(CRITICAL, ["kill worker"], facts=["quorum"], **{name: value}), ["Agreed"])
+        c.equal(f"another {name}", judge(CRITICAL, ["kill worker"], facts=["quorum"], **{name: value},
+                                         **reports("no worker", "lost worker")), ["Agreed"])
 
 
 def test_noticed_and_quiet(c):
     broken, run = ["break_work http"], [("http", False)] * 70 + [("http", True)] * 20
-    c.equal("a reported run of failures", judge(WARNING, broken, run), [])
-    c.equal("an unreported one", judge(OK, broken, run), ["Noticed"])
+    c.equal("a reported run of failures", judge(WARNING, broken, run, **reports("http")), [])
+    c.equal("an unreported one", judge(OK, broken, run), ["Noticed", "Noticed"])
     c.equal("one that has ended", judge(OK, broken, [*run, ("http", False)]), [])
-    c.equal("no workers, as a warning", judge(WARNING, ["stop worker"], facts=["quorum"]), ["Noticed"])
+    c.equal("no workers, as a warning", judge(WARNING, ["stop worker"], facts=["quorum"], **reports("no worker")),
+            ["Noticed"])
     c.equal("a warning without a cause", judge(WARNING, ["traffic http"], [("http", True)]), ["Quiet"])
     c.equal("a warning after the recovery", judge(WARNING, broken, is_final=True), ["Quiet"])
+
+
+def test_each_cause(c):
+    """Every history has the right verdict, because it has another cause of at least the same severity."""
+    def judge_http(facts, *problems, **views):
+        return judge(max(PROBLEMS[problem][0] for problem in problems), ["break_work http"], [("http", True)] * 5,
+                     ["quorum", *facts], **reports(*problems) | views)
+
+    paused = "worker", "paused work"
+    c.equal("two warnings", judge_http(paused, "paused", "http"), [])
+    c.equal("a pause hides failing jobs", judge_http(paused, "paused"), ["Noticed", "Noticed"])
+    c.equal("a critical cause hides them", judge_http([], "no worker"), ["Noticed", "Noticed"])
+    for view, value in reports("paused").items():
+        c.equal(f"only {view} omits them", judge_http(paused, "paused", "http", **{view: value}), ["Noticed"])
+    c.equal("the wrong queue", judge_http(["worker"], "command"), ["Noticed", "Quiet"])
+    c.equal("the wrong node", judge_http(["worker", "down 2"], "http", "node 3"), ["Noticed", "Quiet"])
+    c.equal("a pause that has ended", judge_http(["worker"], "http", "paused"), ["Quiet"])
+    both = ["break_work http"], [("http", True), ("command", True)] * 5
+    c.equal("two queues", judge(WARNING, *both, **reports("http", "command")), [])
+    c.equal("the metric counts one of them", judge(WARNING, *both, **reports("http", "command") | {
+        "metric_causes": reports("http")["metric_causes"]}), ["Noticed"])
+    for problems, expected in (["no worker", "report"], []), (["no worker"], ["Noticed", "Noticed"]):
+        c.equal(f"a failing schedule without workers, reported as {problems}",
+                judge(CRITICAL, ["stop worker"], [("report", True)], ["quorum", "report"], **reports(*problems),
+                      notifications=notifications("schedule.broken", schedule="report")), expected)
 
 
 def test_notified(c):
@@ -52,10 +99,11 @@ def test_notified(c):
 
 def test_usable(c):
     for text, expected in ("no leader", []), ("Connection refused", ["Usable"]):
-        c.equal(text, judge(CRITICAL, ["kill node 2"], facts=[], metric=None, errors=[text]), expected)
+        c.equal(text, judge(CRITICAL, ["kill node 2"], facts=[], metric=None, errors=[text], **reports("no leader")),
+                expected)
     for command, word in ("job list --state failed", None), ("job lsit", "lsit"), ("why NAME --deep", "--deep"):
         c.equal(command, generated_views.command_error(f"chronos {command}"), word)
 
 
 if __name__ == "__main__":
-    checks.run(test_agreed, test_noticed_and_quiet, test_notified, test_usable)
+    checks.run(test_agreed, test_noticed_and_quiet, test_each_cause, test_notified, test_usable)
