@@ -111,7 +111,9 @@ class Run:
     def _prepare_trees(self) -> list[tree.Tree]:
         runner = process.Runner()
         programs = {test.program for mutant in self._pending for test in mutant.tests}
-        build = tree.ReleaseBuild(runner, programs | {SIMULATOR for mutant in self._pending if mutant.is_simulated})
+        programs |= {SIMULATOR for mutant in self._pending if mutant.is_simulated}
+        tree.update_programs(runner, programs)
+        build = tree.ReleaseBuild(runner, programs)
         trees = [tree.Tree(self._options.work.resolve(), self._files, build)
                  for _ in range(max(1, min(self._options.jobs, len(self._pending))))]
         if tree.digest(tree.read_checkout()) != tree.digest(self._files):

@@ -23,6 +23,7 @@ from mutation.process import Runner
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 BUILD = "build/release"
 LINKED = "web"  # Tests need the generated files and the packages of the dashboard, and no mutant changes it.
+TSCONFIG = "sdk/typescript/tsconfig.json"
 PRESERVED = {"build", "dist", "node_modules", "__pycache__"}  # Tests create these folders in a tree.
 
 
@@ -59,21 +60,26 @@ def digest(files: dict[str, File]) -> str:
     return total.hexdigest()[:16]
 
 
+def _run_in_checkout(runner: Runner, *command: str) -> str:
+    done = runner.run(command, ROOT)
+    if done.code != 0:
+        raise BuildError(f"`{shlex.join(command)}` failed:\n{done.output[-4000:]}")
+    return done.output
+
+
+def update_programs(runner: Runner, programs: Iterable[str]) -> None:
+    """Brings these programs of build/release up to date."""
+    if not (ROOT / BUILD / "build.ninja").exists():
+        _run_in_checkout(runner, "cmake", "--preset", "release", "-DCHRONOS_WERROR=OFF")
+    _run_in_checkout(runner, "ninja", "-C", BUILD, *sorted(programs))
+
+
 class ReleaseBuild:
-    """Brings some programs of build/release up to date, and provides the commands that build them."""
+    """The commands that build some programs of build/release, which must be up to date."""
 
     def __init__(self, runner: Runner, programs: Iterable[str]) -> None:
-        def run(*command: str) -> str:
-            done = runner.run(command, ROOT)
-            if done.code != 0:
-                raise BuildError(f"`{shlex.join(command)}` failed:\n{done.output[-4000:]}")
-            return done.output
-
         self.programs = sorted(programs)
-        if not (ROOT / BUILD / "build.ninja").exists():
-            run("cmake", "--preset", "release", "-DCHRONOS_WERROR=OFF")
-        run("ninja", "-C", BUILD, *self.programs)
-        self.steps: list[dict[str, str]] = json.loads(run("ninja", "-C", BUILD, "-t", "compdb"))
+        self.steps: list[dict[str, str]] = json.loads(_run_in_checkout(runner, "ninja", "-C", BUILD, "-t", "compdb"))
         self.has_lld = "HAVE_LLD:INTERNAL=1" in (ROOT / BUILD / "CMakeCache.txt").read_text(encoding="utf-8")
 
     def link_command(self, program: str) -> list[str]:
@@ -98,12 +104,19 @@ class ReleaseBuild:
         return inputs | {str(path.relative_to(ROOT / BUILD)) for path in (ROOT / BUILD / "proto").rglob("*.h")}
 
 
+def _without_type_checks(tsconfig: File) -> File:
+    """Returns the TypeScript configuration for mutants, whose type checks would take longer than their tests."""
+    settings = json.loads(tsconfig.content)
+    settings["compilerOptions"]["noCheck"] = True
+    return File(json.dumps(settings).encode(), tsconfig.mode)
+
+
 class Tree:
     """One thread uses a tree at a time. A lock keeps other runs out of its directory until the process exits."""
 
     def __init__(self, work: pathlib.Path, files: dict[str, File], build: ReleaseBuild) -> None:
         self.runner = Runner()
-        self._files, self._build = files, build
+        self._files, self._build = files | {TSCONFIG: _without_type_checks(files[TSCONFIG])}, build
         self._unchanged: dict[str, pathlib.Path] = {}
         for number in itertools.count():
             self.root = work / f"tree{number}"
