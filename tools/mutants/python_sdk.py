@@ -4,6 +4,7 @@ from mutants import system_test
 CALLS = "sdk/python/chronos_tasks/_calls.py"
 EXECUTE = "sdk/python/chronos_tasks/_execute.py"
 HANDLER = "sdk/python/chronos_tasks/_handler.py"
+WORKER = "sdk/python/chronos_tasks/_worker.py"
 
 
 def conformance(scenario: str, says: str) -> dict[str, object]:
@@ -29,4 +30,8 @@ MUTANTS = [
     ("python-repeated-submit-has-no-key", CALLS,
      '"spec": request.spec, "idempotency_key": key})', '"spec": request.spec})',
      conformance("lost_responses", "repeated submits create each job once")),
+    ("python-report-is-dropped-after-an-error", WORKER,
+     "                self._endpoints.failed(node)\n",
+     "                self._endpoints.failed(node)\n                self._reports.clear()\n",
+     system_test("sdk/test_lost_reports.py", "test_python", says="the report is sent again")),
 ]

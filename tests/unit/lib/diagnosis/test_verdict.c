@@ -1,0 +1,91 @@
+/* The verdict that is derived from a cluster status: its severity, and its causes in order. */
+#include "lib/diagnosis/verdict.h"
+
+#include <inttypes.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+static Chronos__V1__GetClusterStatusResponse status;
+static Chronos__V1__WorkerStatus worker, *workers[] = {&worker};
+static Chronos__V1__Alarm alarms[3], *alarm_list[ARRAY_LEN(alarms)];
+static struct verdict verdict;
+
+/* Describes a healthy cluster with one worker. */
+static int set_up(_unused_ void **state) {
+    chronos__v1__get_cluster_status_response__init(&status);
+    chronos__v1__worker_status__init(&worker);
+    worker.is_alive = true;
+    status.leader_id = 1;
+    status.workers = workers;
+    status.n_workers = 1;
+    status.active_alarms = alarm_list;
+    return 0;
+}
+
+static void raise_alarm(const char *name, Chronos__V1__Severity severity) {
+    const size_t i = status.n_active_alarms++;
+
+    ASSERT(i < ARRAY_LEN(alarms));
+    chronos__v1__alarm__init(&alarms[i]);
+    alarms[i].name = (char *) (uintptr_t) name;
+    alarms[i].severity = severity;
+    alarm_list[i] = &alarms[i];
+}
+
+/* Checks the verdict on the status. @causes has "NAME=COUNT " for each cause. */
+static void expect(Chronos__V1__Severity severity, const char *causes) {
+    char text[256] = "";
+
+    verdict_attach(&verdict, &status);
+    for (size_t i = 0; i < status.verdict->n_causes; i++)
+        (void) snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s=%" PRIu64 " ",
+                        status.verdict->causes[i]->name, status.verdict->causes[i]->count);
+    assert_string_equal(text, causes);
+    assert_int_equal(status.verdict->severity, severity);
+}
+
+static void test_worst_cause_decides(_unused_ void **state) {
+    expect(SEVERITY(INFO), "");
+    status.work_paused = true;
+    expect(SEVERITY(WARNING), "work_paused=1 ");
+    raise_alarm("disk_full", SEVERITY(CRITICAL));
+    raise_alarm("dead", SEVERITY(WARNING));
+    expect(SEVERITY(CRITICAL), "disk_full=1 work_paused=1 dead=1 ");
+}
+
+static void test_problems_of_one_kind_are_counted(_unused_ void **state) {
+    raise_alarm("dead", SEVERITY(WARNING));
+    raise_alarm("scrub", SEVERITY(WARNING));
+    raise_alarm("dead", SEVERITY(WARNING));
+    expect(SEVERITY(WARNING), "dead=2 scrub=1 ");
+}
+
+static void test_workers(_unused_ void **state) {
+    worker.is_alive = false;
+    expect(SEVERITY(CRITICAL), "no_live_worker=1 ");
+    status.scaling = true;
+    expect(SEVERITY(INFO), "");
+}
+
+static void test_no_leader_is_the_only_cause(_unused_ void **state) {
+    status.leader_id = 0;
+    status.work_paused = true;
+    worker.is_alive = false;
+    raise_alarm("dead", SEVERITY(WARNING));
+    expect(SEVERITY(CRITICAL), "no_leader=1 ");
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_worst_cause_decides, set_up),
+        cmocka_unit_test_setup(test_problems_of_one_kind_are_counted, set_up),
+        cmocka_unit_test_setup(test_workers, set_up),
+        cmocka_unit_test_setup(test_no_leader_is_the_only_cause, set_up)};
+
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
