@@ -78,6 +78,8 @@ worker:
   lost_after: 2m                 # jobs of an unreachable worker are requeued after this time
   drain_timeout: 30s
   drain_grace: 1h                # lets the jobs that a drain stops use their whole kill_grace
+  cron_grace: 90s                # a crontab entry has at least this long to exit, as under cron
+  complete_after_stop: false     # if true, a stopped command that exits with 0 does not run again
   # data_dir: ./chronos-data/worker
   keep_jobs: false               # if true, running jobs survive a restart of the service
   # users: backup,deploy         # users that jobs may run as; requires root

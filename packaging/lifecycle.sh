@@ -71,8 +71,8 @@ after_install() {
     reload_units
     services try-restart
     if [ ! -e /etc/chronos/worker.env ]; then
-        echo 'Chronos is installed but not yet configured. To replace cron on a single server, run: chronos cron enable'
-        echo 'On the first machine of a cluster, run: chronos setup first'
+        echo 'Chronos is installed but not yet configured. To replace cron on a single server, run: chronos cron enable --edition 2'
+        echo 'On the first machine of a cluster, run: chronos setup first --edition 2'
         echo 'On the others, run "chronos setup node TOKEN" with a token from "chronos cluster join-token".'
     elif systemd_runs && ! systemctl is-active --quiet chronos-worker.service; then
         echo 'Chronos is configured but not running. To start it, run: systemctl enable --now chronos-worker'

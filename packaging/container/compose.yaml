@@ -1,5 +1,6 @@
 # Three nodes and a worker, with TLS and tokens. See docs/operations/containers.md.
 #
+#   echo CHRONOS_EDITION=2 >.env
 #   docker compose up -d
 #   docker compose exec node1 cat /etc/chronos/credentials/admin-token    # for https://localhost:7400/
 name: chronos
@@ -13,6 +14,7 @@ x-service: &service
       condition: service_completed_successfully
 
 x-node-settings: &node-settings
+  CHRONOS_SERVER_EDITION: ${CHRONOS_EDITION:-}
   CHRONOS_SERVER_BOOTSTRAP: "true"
   CHRONOS_SERVER_MEMBER: 1=node1:7402,node1:7400 2=node2:7402,node2:7400 3=node3:7402,node3:7400
   CHRONOS_SERVER_NODE_LISTEN: 0.0.0.0:7400
@@ -65,6 +67,7 @@ services:
     <<: *service
     command: [worker]
     environment:
+      CHRONOS_WORKER_EDITION: ${CHRONOS_EDITION:-}
       CHRONOS_TLS_CA: /etc/chronos/credentials/ca.crt
       CHRONOS_WORKER_TOKEN_FILE: /etc/chronos/credentials/worker-token
       CHRONOS_WORKER_NODE: node1:7400,node2:7400,node3:7400

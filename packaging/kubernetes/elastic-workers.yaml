@@ -56,6 +56,8 @@ spec:
           - name: worker
             image: chronos:0.8.0
             args: [worker]
+            envFrom:
+              - configMapRef: {name: chronos-edition, optional: true}
             env:
               - name: CHRONOS_WORKER_ID
                 valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -5,6 +5,7 @@
  * back as a node that has forgotten its votes. */
 #include "server/server_internal.h"
 
+#include "common/client/inherited_edition.h"
 #include "common/client/node_dir.h"
 #include "core/node/new_cluster.h"
 #include "platform/os/files.h"
@@ -202,9 +203,13 @@ static int prepare(struct server *s, const struct disk *disk, const uint8_t clus
 static int join(struct server *s, const struct disk *disk, struct meta_state *st,
                 struct errtext *why) {
     bool found = st->node_id != 0;
+    const bool inherits = !config_declares_edition(&s->config);
+    uint32_t edition = EDITION_DEFAULT;
     uint8_t id[16];
-    int rc = server_join_look(s, id, why);
+    int rc = server_join_look(s, id, &edition, why);
 
+    if (rc == 0 && inherits)
+        rc = inherited_edition_check(edition, why);
     if (rc == 0 && found &&
         (st->node_id != s->config.node.id || memcmp(id, st->cluster_id, sizeof(id)) != 0)) {
         log_info(&s->log,
@@ -227,6 +232,11 @@ static int join(struct server *s, const struct disk *disk, struct meta_state *st
         struct errtext ignored;
 
         (void) forget(disk, &ignored);
+    }
+    /* After a crash at this point, the node still has term 0, and joins again. */
+    if (rc == 0 && inherits) {
+        config_inherit_edition(&s->config, edition);
+        rc = inherited_edition_store(s->config.node.data_dir, edition, why);
     }
     return rc;
 }

@@ -171,6 +171,12 @@ static void options_from_config(struct server *s, struct replica_options *o) {
     list_shared_settings(s, o);
     o->hold_level = (uint32_t) c->cluster.hold_level;
     o->newer_settings = config_newer_settings(&s->config);
+    o->edition = c->edition;
+    if (c->cluster.hold_level > 0 && c->cluster.hold_level < FSM_FEATURE_LEVEL_MAX)
+        log_info(&s->log, "this node has a hold on the feature level",
+                 "hold_level=%u remove_before_downgrade=\"%s\" note=\"a new setting in the file, "
+                 "such as edition, prevents a downgrade\"",
+                 o->hold_level, o->newer_settings ? o->newer_settings : "");
     o->prepare_rise = server_backup_before_rise;
     o->prepare_rise_ctx = s;
     o->client_address = c->node.advertise;
@@ -401,6 +407,11 @@ static void worker_arguments(struct server *s) {
     if (config_is_given(c, "worker.drain_grace"))
         a[n++] = arena_printf(&s->arena, "--grace=%llums",
                               (unsigned long long) c->worker.drain_grace_ms);
+    if (config_is_given(c, "worker.cron_grace"))
+        a[n++] = arena_printf(&s->arena, "--cron-grace=%llums",
+                              (unsigned long long) c->worker.cron_grace_ms);
+    if (c->worker.complete_after_stop)
+        a[n++] = "--complete-after-stop";
     worker_nodes(s, &nodes);
     for (size_t i = 0; i < nodes.count; i++) {
         a[n++] = "--node";

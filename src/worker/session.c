@@ -224,11 +224,12 @@ int session_send_pb(struct session *s, const Chronos__V1__WorkerMessage *m) {
 
 static void beat(struct session *s) {
     Chronos__V1__WorkerHeartbeat hb = CHRONOS__V1__WORKER_HEARTBEAT__INIT;
+    _cleanup_(arena_done) struct arena a = {.max_bytes = MESSAGE_BYTES_MAX};
 
     hb.running = s->cb.running(s->arg);
     hb.sequence = ++s->sequence;
     hb.draining = s->cb.draining(s->arg);
-    s->cb.describe(s->arg, &hb);
+    s->cb.describe(s->arg, &a, &hb);
     if (hb.draining && s->drain_sequence == 0)
         s->drain_sequence = hb.sequence;
     lease_sent(&s->lease, hb.sequence, clock_boot());

@@ -19,6 +19,7 @@
 #pragma once
 
 #include "lib/job/lease.h"
+#include "base/arena.h"
 #include "base/log.h"
 #include "base/rand.h"
 #include "net/rpc/rpc_client.h"
@@ -59,8 +60,8 @@ struct session_callbacks {
     uint32_t (*running)(void *arg);
     /* The owner is stopping and takes no more work: said in every heartbeat. */
     bool (*draining)(void *arg);
-    /* Sets the problems that a heartbeat reports. The strings are borrowed. */
-    void (*describe)(void *arg, Chronos__V1__WorkerHeartbeat *io);
+    /* Sets the problems that a heartbeat reports. Its parts are borrowed, or allocated in @a. */
+    void (*describe)(void *arg, struct arena *a, Chronos__V1__WorkerHeartbeat *io);
     void (*on_welcome)(void *arg, const Chronos__V1__NodeWelcome *m);
     /* Any other message, heartbeat acknowledgements too; borrowed for the call. */
     void (*on_message)(void *arg, const Chronos__V1__NodeMessage *m);

@@ -424,6 +424,7 @@ void worker_stop(struct worker *w) {
     } else if (w->phase == WORKER_DRAINING) {
         enter_releasing(w);
     } else if (w->phase == WORKER_RELEASING && w->o.drain_grace_ms > CONFIG_DRAIN_GRACE_MS_MIN) {
+        w->grace_cut = true;
         worker_stop_all(w, KEEPER_CAUSE_RELEASED, /* grace_ms_max= */ 0);
     } else if (w->phase == WORKER_FLUSHING) {
         w->needs_consent = false;

@@ -436,10 +436,13 @@ static void explain_release(struct worker *w, const struct held *h,
                             Chronos__V1__AttemptReport *io) {
     const bool is_entry = h->is_entry || cron_run_is_name(h->attempt->ref.job_id);
 
-    if (h->attempt->grace_expired)
+    if (h->attempt->grace_expired && w->grace_cut)
+        log_warn(w->log, "killed a job during its cleanup, because the worker got another signal",
+                 "job=%s", h->attempt->ref.job_id);
+    else if (h->attempt->grace_expired)
         log_warn(w->log,
                  "killed a job that did not exit after SIGTERM; to allow a longer cleanup, raise "
-                 "worker.drain_grace (--grace) and the job's kill_grace",
+                 "the job's kill_grace, and raise worker.drain_grace (--grace) if it is lower",
                  "job=%s drain_grace_ms=%" PRIu64, h->attempt->ref.job_id, w->o.drain_grace_ms);
     if (!w->drained || is_entry) {
         io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
@@ -620,4 +623,6 @@ void worker_stop_all(struct worker *w, enum keeper_cause cause, uint64_t grace_m
         else
             worker_stop_attempt(w, h, cause, grace_ms_max);
     }
+    if (w->first)
+        session_tell(w->session); /* so that `chronos why` shows the stops at once */
 }

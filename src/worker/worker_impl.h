@@ -60,6 +60,7 @@ struct worker {
     enum worker_phase phase;
     bool leaving;       /* its attempts go on without it */
     bool host_stops;    /* it stops because its host is shutting down */
+    bool grace_cut;     /* a further signal has ended the grace period of its attempts */
     bool said_goodbye;  /* FLUSHING: it waits for the node to end the stream */
     bool settling;      /* FLUSHING: the timer ends it */
     bool drained;       /* RUNNING: an operator's drain has run out; what still comes is released */

@@ -15,6 +15,7 @@
 #include "worker/identity.h"
 #include "worker/session.h"
 #include "worker/worker.h"
+#include "worker/worker_edition.h"
 #include "base/address.h"
 
 #include <errno.h>
@@ -33,11 +34,13 @@
 struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
-    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output, *edition;
+    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
+    struct worker_edition_values by_edition;
     struct worker_containers containers;
-    uint64_t slots, drain_ms, drain_grace_ms, output_keep, exit_when_idle_ms, max_jobs;
+    uint64_t slots, drain_ms, output_keep, exit_when_idle_ms, max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
     bool keep_jobs, no_new_privileges, no_cron_guards, die_with_parent, ephemeral, await_node;
+    bool complete_after_stop;
 };
 
 /* What the worker's options point into. */
@@ -218,12 +221,18 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->data_dir = c->worker.data_dir;
     if (c->worker.slots > 0)
         v->slots = c->worker.slots;
-    if (config_file_sets(c, "edition"))
-        v->edition = c->edition_text;
+    if (config_declares_edition(c))
+        v->by_edition.edition = c->edition_text;
     if (config_file_sets(c, "worker.drain_timeout"))
         v->drain_ms = c->worker.drain_timeout_ms;
     if (config_file_sets(c, "worker.drain_grace"))
-        v->drain_grace_ms = c->worker.drain_grace_ms;
+        v->by_edition.drain_grace_ms = c->worker.drain_grace_ms;
+    if (config_file_sets(c, "worker.cron_grace") &&
+        !(v->by_edition.cron_grace =
+              arena_printf(&c->arena, "%" PRIu64 "ms", c->worker.cron_grace_ms)))
+        return errtext_fail(e, EXIT_CODE_FAILED, "out of memory");
+    if (config_file_sets(c, "worker.complete_after_stop"))
+        v->complete_after_stop = c->worker.complete_after_stop;
     if (config_file_sets(c, "worker.keep_jobs"))
         v->keep_jobs = c->worker.keep_jobs;
     if (config_file_sets(c, "worker.no_new_privileges"))
@@ -256,29 +265,8 @@ static int add_file_labels(struct main_options *o, const struct config *c, struc
     return 0;
 }
 
-/* Returns the default of the duration @setting in @edition. */
-static uint64_t edition_duration(uint32_t edition, const char *setting) {
-    uint64_t ms = 0;
-    const int r = units_parse_duration(edition_value(edition, setting), &ms, NULL);
-
-    ASSERT(r == 0);
-    return ms;
-}
-
-/* Fills in the options that depend on the edition. */
-static int apply_edition(struct main_options *o, const struct worker_values *v, struct errtext *e) {
-    struct errtext why;
-    uint32_t edition;
-
-    if (edition_parse(v->edition, &edition, &why) != 0)
-        return errtext_fail(e, EXIT_CODE_USAGE, "--edition: %s", why.s);
-    o->w.drain_grace_ms =
-        v->drain_grace_ms > 0 ? v->drain_grace_ms : edition_duration(edition, "worker.drain_grace");
-    return 0;
-}
-
 static int fill(struct main_options *o, const struct worker_values *v, struct errtext *e) {
-    int r;
+    int r = 0;
 
     *o =
         (struct main_options){.w = {.nodes = o->nodes,
@@ -290,6 +278,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .output_bytes_max = v->output_keep,
                                     .die_with_parent = v->die_with_parent,
                                     .keep_jobs = v->keep_jobs,
+                                    .complete_after_stop = v->complete_after_stop,
                                     .no_new_privileges = v->no_new_privileges,
                                     .no_cron_guards = v->no_cron_guards,
                                     .cgroup = v->cgroup,
@@ -299,8 +288,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .forward_output = v->forward_output,
                                     .users = {.users = v->users, .default_user = v->default_user}}};
     set_own(o, v);
-    r = apply_edition(o, v, e);
-    if (r == 0 && v->beside)
+    if (v->beside)
         r = take_beside(o, v, e);
     for (size_t i = 0; r == 0 && i < v->nodes.count; i++)
         r = add_nodes(o, (char *) (uintptr_t) v->nodes.items[i], e);
@@ -315,7 +303,9 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                     "this for the system service");
         r = EXIT_CODE_USAGE;
     }
-    return r == 0 ? set_parent(o, v, e) : r;
+    if (r == 0)
+        r = set_parent(o, v, e);
+    return r == 0 ? worker_edition_apply(&v->by_edition, v->join ? &o->token : NULL, &o->w, e) : r;
 }
 
 /* --- running --- */
@@ -461,7 +451,7 @@ static const struct arg_option options[] = {
     STRING_OPTION(
         "config", 0, "FILE", AT(config),
         "read edition, worker.* and log.* from this file, if it exists; they override the options"),
-    EDITION_OPTION(AT(edition)),
+    EDITION_OPTION(AT(by_edition.edition)),
     STRING_OPTION(
         "id", 0, "NAME", AT(id),
         "id of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME at the first start)"),
@@ -481,7 +471,12 @@ static const struct arg_option options[] = {
     {"grace", 0, ARG_DURATION, "TIME",
      "upper limit for the --kill-grace of a job that a drain or shutdown stops (default: by "
      "edition)",
-     NULL, NULL, AT(drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
+     NULL, NULL, AT(by_edition.drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN,
+     CONFIG_DRAIN_GRACE_MS_MAX},
+    STRING_OPTION("cron-grace", 0, "TIME", AT(by_edition.cron_grace),
+                  "minimum --kill-grace of a crontab entry in that case (default: by edition)"),
+    FLAG_OPTION("complete-after-stop", 0, AT(complete_after_stop),
+                "complete a command that exits with 0 in that case, instead of requeuing it"),
     {"output-keep", 0, ARG_SIZE, "SIZE", "disk space for the output of finished jobs", "1GiB", NULL,
      AT(output_keep), 0, 0},
     {"forward-output", 0, ARG_TEXT, "stdout|FILE|off",

@@ -118,8 +118,9 @@ static char *abilities(struct worker *w, struct arena *a) {
     for (size_t i = 0; r == 0 && executor_table[i]; i++)
         r = executor_table[i]->advertise(w->env.states[i], &words);
     if (r == 0)
-        r = buf_printf(&words, "secrets workflows for_each params mail place:%" PRIx64 " ",
-                       w->place);
+        r = buf_printf(&words,
+                       "secrets workflows for_each params mail place:%" PRIx64 " edition:%u ",
+                       w->place, w->o.edition);
     if (r == 0 && w->cron)
         r = buf_append_str(&words, "cron cron_waits ");
     if (r == 0 && access(SENDMAIL, X_OK) < 0)
@@ -196,7 +197,8 @@ static void tell_contact(struct worker *w) {
 }
 
 void worker_publish(struct worker *w) {
-    struct worker_facts f = {.incarnation = w->incarnation, .directory = w->directory};
+    struct worker_facts f = {
+        .incarnation = w->incarnation, .directory = w->directory, .edition = w->o.edition};
     int r;
 
     if (!w->mirror)
@@ -415,9 +417,28 @@ static bool cb_draining(void *arg) {
     return ((struct worker *) arg)->phase != WORKER_RUNNING;
 }
 
-static void cb_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
+/* Lists the attempts that a drain or shutdown is stopping. The list only informs users, so it is
+ * shortened if memory is exhausted. */
+static void describe_stopping(struct worker *w, struct arena *a, Chronos__V1__WorkerHeartbeat *io) {
+    for (const struct held *h = w->first; h; h = h->next) {
+        Chronos__V1__AttemptRef *ref;
+
+        if (h->attempt->cause != KEEPER_CAUSE_RELEASED)
+            continue;
+        if (!io->stopping)
+            io->stopping = arena_alloc(a, w->by_ref.count * sizeof(*io->stopping));
+        ref = io->stopping ? arena_alloc(a, sizeof(*ref)) : NULL;
+        if (!ref)
+            return;
+        ref_to_pb(&h->attempt->ref, ref);
+        io->stopping[io->n_stopping++] = ref;
+    }
+}
+
+static void cb_describe(void *arg, struct arena *a, Chronos__V1__WorkerHeartbeat *io) {
     struct worker *w = arg;
 
+    describe_stopping(w, a, io);
     io->trouble = w->hold_off.why;
     worker_cron_describe(w->cron, io);
     if (!mono_reached(clock_boot(), w->mail_problem_end))

@@ -111,7 +111,7 @@ def test_compose(c):
     c.require("docker-compose in PATH has version 2 or later, as in Debian 13 or conda-forge",
               not re.match(r"FAILED|v?1\.", version), version)  # conda-forge's build reports "dev".
     service = processes.start(["podman", "system", "service", "--time=0", f"unix://{WORK}/podman.sock"])
-    os.environ.update(DOCKER_HOST=f"unix://{WORK}/podman.sock", COMPOSE_PROJECT_NAME=NAME,
+    os.environ.update(DOCKER_HOST=f"unix://{WORK}/podman.sock", COMPOSE_PROJECT_NAME=NAME, CHRONOS_EDITION="2",
                       COMPOSE_FILE=str(ROOT / "packaging/container/compose.yaml"))
     checks.wait_for(lambda: os.path.exists(f"{WORK}/podman.sock"), 20)
 

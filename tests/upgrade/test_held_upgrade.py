@@ -17,6 +17,7 @@ from tests.system.lib import checks, cron_host, processes, rpc
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import BIN as NEW, FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.cron_host import OUT, write
+from tests.system.lib.joining import Machines
 from tests.system.lib.task_worker import TaskWorker
 from tests.upgrade.features import FEATURES
 
@@ -181,6 +182,21 @@ def check_newer_settings(c, w):
     c.equal("the status lists the settings", set(cluster.nodes[0].status().nodes[0].newer_settings.split()), new - old)
 
 
+def check_editions(c, _):
+    """Machines of the old release and of edition 2 join each other's clusters."""
+    w = Machines("--edition=2", f"--cluster.hold_level={HELD}")
+    w.server(2, "--join", w.token("node"), program=OLD)
+    w.worker("old", "--join", w.token("worker"), program=OLD)
+    w.expect(c, "an old node and an old worker accept the tokens of edition 2", {1: 2, 2: 1, "node2": 1, "old": 1})
+    checks.wait_for(lambda: w.cli("cluster", "join-token", node=2)[0] == 0, 30, 0.3)
+    w.worker("via-old", "--join", w.token("worker", node=2))
+    w.worker("by-old", "--join", w.token("worker", program=OLD))
+    w.worker("new", "--join", re.sub("@.*", f"@127.0.0.1:{w.port + 10}", w.token("worker")))
+    w.expect(c, "the edition is that of the token, whichever node accepts it", {"via-old": 1, "by-old": 1, "new": 2})
+    for name in w.running:
+        w.stop(name)
+
+
 def check_new_cluster(c, _):
     """The old program must open what the new one has recovered or restored from a held cluster."""
     cluster = Cluster(1, workers=False)
@@ -209,5 +225,5 @@ if __name__ == "__main__":
         for stage in start, go_and_return, check_ledger:
             stage(c, world)
 
-    checks.run(trip, *checks.bind(world, check_newer_settings, check_new_cluster),
+    checks.run(trip, *checks.bind(world, check_newer_settings, check_editions, check_new_cluster),
                on_failure=world.print_logs)

@@ -50,6 +50,9 @@ NOTES = {
                     "connects to it.",
     "worker.lost_after": "It must be at least `worker.lease`. If you set only `worker.lease`, this setting gets the "
                          "same value. A job's own `lost_after` takes precedence.",
+    "worker.cron_grace": "`worker.drain_grace` limits it too. It also applies to other jobs with `like_cron`.",
+    "worker.complete_after_stop": "Set it only if no command exits with 0 when it is interrupted. It does not apply to "
+                                  "`@reboot` entries.",
     "worker.drain_grace": "See [Draining a worker](../guide/workers.md#draining-a-worker).",
     "worker.data_dir": "It applies to this node's own worker.",
     "worker.keep_jobs": "See [Restarting without interrupting "

@@ -1,10 +1,12 @@
 /* `chronos cluster`: the cluster as its operators see it. */
 #include "cli/cluster/cmd_cluster.h"
+#include "cli/cluster/status_editions.h"
 #include "cli/commands.h"
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
 #include "lib/diagnosis/verdict.h"
+#include "lib/edition/edition.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -290,7 +292,10 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
                 s->jobs_cancelled);
     text_fieldf("Schedules", "%" PRIu64, s->schedules);
     text_fieldf("Feature level", "%u", s->feature_level);
+    status_editions_print(s, v->verbose);
     print_maintenance(s);
+    if (status_is_held(s))
+        text_field("Downgrade", EDITION_HOLD_NOTE);
     if (v->verbose)
         print_raft(s);
     putchar('\n');

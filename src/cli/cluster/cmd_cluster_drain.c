@@ -4,6 +4,7 @@
 #include "cli/call/cron_hosts.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
+#include "lib/edition/edition.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -19,7 +20,8 @@
 struct drain_values {
     struct cli_common common;
     const char *worker;
-    uint64_t drain_ms, wait_extra_ms;
+    uint64_t drain_ms;
+    const char *wait_extra; /* NULL if the editions of the workers decide */
     bool wait;
 };
 
@@ -148,8 +150,27 @@ static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest
     return r;
 }
 
+/* Returns the default of --wait-extra. It is the longest that the edition of a worker selects, of
+ * those that are alive and still have attempts. */
+static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
+                                const Chronos__V1__GetClusterStatusResponse *s) {
+    uint64_t ms = edition_duration_ms(EDITION_DEFAULT, "drain --wait-extra");
+
+    for (size_t i = 0; i < s->n_workers; i++) {
+        const Chronos__V1__WorkerStatus *w = s->workers[i];
+
+        if (w->edition > 0 && w->is_alive && w->running > 0 && drain_covers(req, s, w))
+            ms = MAX(ms, edition_duration_ms(MIN(w->edition, (uint32_t) EDITION_LATEST),
+                                             "drain --wait-extra"));
+    }
+    return (int64_t) ms;
+}
+
+/* @extra_ms is the value of --wait-extra, or -1 for its default. */
 static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jobs *jobs,
                         int64_t extra_ms) {
+    int64_t default_ms =
+        0; /* it never shrinks, because an election hides the workers for a moment */
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
 
@@ -167,7 +188,8 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         r = last_word(jobs, req, &warned);
         if (r != EXIT_CODE_OK)
             return r;
-        if (cli_now_ms() >= jobs->until_ms + extra_ms) {
+        default_ms = MAX(default_ms, default_extra_ms(req, s));
+        if (cli_now_ms() >= jobs->until_ms + (extra_ms >= 0 ? extra_ms : default_ms)) {
             fprintf(stderr, "chronos: drain: %s\n", lasts);
             return EXIT_CODE_UNAVAILABLE;
         }
@@ -197,7 +219,8 @@ static void print_drained(const struct drain_values *v, const Chronos__V1__SetDr
 
 /* The jobs are looked at on both sides of the order: before it some may still begin there, and
  * after it a short drain may be over. */
-static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
+static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
+                          int64_t extra_ms) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
     struct drain_jobs jobs = {0};
@@ -217,7 +240,7 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     if (r == EXIT_CODE_OK)
         drain_jobs_warn(&jobs, /* last= */ false);
     if (r == EXIT_CODE_OK)
-        r = wait_drained(req, &jobs, (int64_t) v->wait_extra_ms);
+        r = wait_drained(req, &jobs, extra_ms);
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
@@ -235,13 +258,19 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
 static int run_drain(void *values, char **rest, size_t rest_count) {
     const struct drain_values *v = values;
     Chronos__V1__SetDrainRequest req = CHRONOS__V1__SET_DRAIN_REQUEST__INIT;
+    const struct arg_option duration = {.kind = ARG_DURATION, .max = 24ULL * 3600 * 1000};
+    uint64_t extra_ms = 0;
+    struct errtext why;
     int r = target(v, rest, rest_count, &req);
 
     if (r != EXIT_CODE_OK)
         return r;
+    if (v->wait_extra && args_set(&duration, v->wait_extra, &extra_ms, &why) != 0)
+        return cli_usage("drain: --wait-extra: %s", why.s);
     req.on = true;
     req.timeout_ms = (int64_t) v->drain_ms;
-    return v->wait ? drain_and_wait(v, &req) : set_drain(v, &req);
+    return v->wait ? drain_and_wait(v, &req, v->wait_extra ? (int64_t) extra_ms : -1)
+                   : set_drain(v, &req);
 }
 
 static int run_undrain(void *values, char **rest, size_t rest_count) {
@@ -278,9 +307,8 @@ static const struct arg_option drain_options[] = {
      "how long running attempts may continue before they are stopped", "30s", NULL,
      offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
     FLAG_OPTION("wait", 0, offsetof(struct drain_values, wait), "wait until the drain is complete"),
-    {"wait-extra", 0, ARG_DURATION, "TIME",
-     "how long --wait continues after --timeout, while stopped jobs exit", "30s", NULL,
-     offsetof(struct drain_values, wait_extra_ms), 0, 24ULL * 3600 * 1000},
+    STRING_OPTION("wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
+                  "how long --wait continues after --timeout (default: by the worker's edition)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

@@ -5,6 +5,7 @@
 #include "cli/host/cmd_restore.h"
 #include "cli/host/setup_crontabs.h"
 #include "cli/host/setup_data.h"
+#include "cli/host/setup_edition.h"
 #include "cli/host/setup_files.h"
 #include "cli/host/setup_single.h"
 #include "common/config/config.h"
@@ -42,9 +43,21 @@ static bool is_host(const char *text) {
     return strchr(text, ':') ? inet_pton(AF_INET6, text, &ignored) == 1 : is_plain(text, ".-");
 }
 
-/* Checks the options, and parses @token into *ret unless it is NULL. Returns 0 or the exit code. */
-static int check(const struct setup_values *v, const char *token, struct join_token *ret) {
+static int parse_token(const char *token, struct join_token *ret) {
     struct errtext why = {""};
+
+    if (join_token_parse(token, ret, &why) != 0)
+        return cli_usage("setup: invalid join token: %s", why.s);
+    explicit_bzero(ret->secret, sizeof(ret->secret));
+    if (!is_plain(ret->addresses, ".-_:,[]%"))
+        return cli_usage("setup: invalid join token: its addresses contain other text");
+    return 0;
+}
+
+/* Checks the options, parses @token into *ret unless it is NULL, and chooses the edition. Returns 0
+ * or the exit code. */
+static int check(struct setup_values *v, const char *token, struct join_token *ret) {
+    int r;
 
     if (v->users[0] && (!is_plain(v->users, "._-,*") || strlen(v->users) > TEXT_BYTES / 2))
         return cli_usage(
@@ -54,14 +67,10 @@ static int check(const struct setup_values *v, const char *token, struct join_to
     if (v->reset && v->replace)
         return cli_usage(
             "setup: --reset keeps the settings and --replace overwrites them; choose one");
-    if (!token)
-        return 0;
-    if (join_token_parse(token, ret, &why) != 0)
-        return cli_usage("setup: invalid join token: %s", why.s);
-    explicit_bzero(ret->secret, sizeof(ret->secret));
-    if (!is_plain(ret->addresses, ".-_:,[]%"))
-        return cli_usage("setup: invalid join token: its addresses contain other text");
-    return 0;
+    r = token ? parse_token(token, ret) : 0;
+    if (r == 0)
+        r = setup_edition_choose(v, token ? ret->edition : 0);
+    return r == 0 && v->reset ? setup_edition_check_kept(v) : r;
 }
 
 /* ---- this machine ---------------------------------------------------------------------------- */
@@ -127,21 +136,26 @@ static int check_data(const struct setup_values *v, const char *dir) {
 
 /* Prints the result if the output is JSON. @dashboard may be NULL. */
 static void print_json(const struct setup_values *v, const char *services, const char *by_hand,
-                       const char *dashboard) {
+                       const char *dashboard, bool changed) {
     if (v->common.output == CLI_JSON)
         cli_print_object(AS_STRING("dir", v->dir), AS_STRING("services", services),
                          AS_STRING("command", by_hand),
-                         ONLY_IF(dashboard, AS_STRING("dashboard", dashboard)));
+                         ONLY_IF(dashboard, AS_STRING("dashboard", dashboard)),
+                         ONLY_IF(v->is_idempotent, AS_BOOL("changed", changed)));
 }
 
 /* Prints how to start the services. @address is the node's client address, or NULL if unknown. */
 static void say_next(const struct setup_values *v, const char *services, const char *by_hand,
-                     const char *scheme, const char *address) {
+                     const char *scheme, const char *address, bool changed) {
     FILE *out = cli_prose(v->common.output);
     char url[ADDRESS_BYTES + 16];
 
     (void) snprintf(url, sizeof(url), "%s://%s/", scheme, address ? address : "");
-    print_json(v, services, by_hand, address ? url : NULL);
+    print_json(v, services, by_hand, address ? url : NULL, changed);
+    if (!changed) {
+        fputs("This machine is already set up in this way; nothing was changed.\n", out);
+        return;
+    }
     if (access("/run/systemd/system", F_OK) == 0)
         fprintf(out, "To start Chronos now and at every boot, run:\n  systemctl enable --now %s\n",
                 services);
@@ -165,19 +179,23 @@ bool setup_is_missing(void) {
     return !setup_data_exists(SETUP_CONFIG_DIR) && !setup_data_exists(NODE_DATA_DIR);
 }
 
-int setup_write_single(void) {
-    return setup_files_write_first(&(struct setup_values){.users = "", .dir = SETUP_CONFIG_DIR},
-                                   SETUP_SINGLE_ADDRESS, NODE_DATA_DIR);
+int setup_write_single(const char *edition) {
+    struct setup_values v = {.users = "", .dir = SETUP_CONFIG_DIR, .edition_text = edition};
+    const int r = setup_edition_choose(&v, /* inherited= */ 0);
+
+    return r != 0 ? r : setup_files_write_first(&v, SETUP_SINGLE_ADDRESS, NODE_DATA_DIR, NULL);
 }
 
 /* Lets a single server listen on @listen. It keeps its data and its other settings. */
 static int grow(const struct setup_values *v, const char *listen) {
-    const int r = v->users[0] ? cli_usage(
-                                    "setup first: this machine keeps its settings; edit "
-                                    "worker.users in %s/chronos.yaml instead of using --users",
-                                    v->dir)
-                              : setup_single_leave(v->dir, listen);
+    int r = v->users[0] ? cli_usage(
+                              "setup first: this machine keeps its settings; edit "
+                              "worker.users in %s/chronos.yaml instead of using --users",
+                              v->dir)
+                        : setup_edition_check_kept(v);
 
+    if (r == 0)
+        r = setup_single_leave(v->dir, listen);
     if (r != 0)
         return r;
     fprintf(cli_prose(v->common.output),
@@ -200,10 +218,11 @@ static int start_again(const struct setup_values *v) {
     if (r == 0)
         r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
     if (r == 0)
-        r = setup_files_write_first(v, c.node.listen, c.node.data_dir);
+        r = setup_files_write_first(v, c.node.listen, c.node.data_dir, NULL);
     if (r != 0)
         return r;
-    print_json(v, "chronos chronos-worker", FIRST_COMMAND, /* dashboard= */ NULL);
+    print_json(v, "chronos chronos-worker", FIRST_COMMAND, /* dashboard= */ NULL,
+               /* changed= */ true);
     fputs(
         "This machine will create a new, empty cluster. To start it, run:\n"
         "  systemctl restart chronos chronos-worker\n"
@@ -213,9 +232,9 @@ static int start_again(const struct setup_values *v) {
 }
 
 static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
-    const struct setup_values *v = values;
+    struct setup_values *v = values;
     char host[HOST_BYTES], listen[ADDRESS_BYTES];
-    bool is_single, grows;
+    bool is_single, grows, changed = true;
     int r = check(v, NULL, NULL);
 
     if (r == 0 && v->reset)
@@ -227,14 +246,14 @@ static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_co
     format_address(host, CLIENT_PORT, listen);
     is_single = strcmp(listen, SETUP_SINGLE_ADDRESS) == 0;
     grows = !is_single && !v->replace && setup_single_is(v->dir);
-    r = grows ? grow(v, listen) : setup_files_write_first(v, listen, NODE_DATA_DIR);
+    r = grows ? grow(v, listen) : setup_files_write_first(v, listen, NODE_DATA_DIR, &changed);
     if (r != 0)
         return r;
-    if (!grows)
+    if (!grows && changed)
         fprintf(cli_prose(v->common.output), "This machine is set up as %s, at %s.\n",
                 is_single ? "a single server" : "the first node of a cluster", listen);
-    say_next(v, "chronos chronos-worker", FIRST_COMMAND, "https", listen);
-    if (!is_single)
+    say_next(v, "chronos chronos-worker", FIRST_COMMAND, "https", listen, changed);
+    if (!is_single && changed)
         say_join(v);
     return 0;
 }
@@ -256,12 +275,33 @@ static const char *joined_address(const struct config *c, const struct join_toke
     return out;
 }
 
+static void say_node(const struct setup_values *v, const char *data_dir,
+                     const struct join_token *t) {
+    if (setup_data_exists(data_dir))
+        fprintf(stderr,
+                "Warning: %s contains the data of a node, which will ignore the token if it has "
+                "already joined a cluster. To join as a new node, use --reset.\n",
+                data_dir);
+    if (t->replaces > 0)
+        fprintf(cli_prose(v->common.output), "This machine is set up to replace node %u.\n",
+                t->replaces);
+    else
+        fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
+    if (!v->reset)
+        fprintf(
+            cli_prose(v->common.output),
+            "Before you start it, copy your own settings, such as notify and worker.users, from\n"
+            "%s/chronos.yaml on another node. Copy the key file for secrets too, if you use one.\n",
+            v->dir);
+}
+
 static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
     struct setup_file files[3];
     char address[ADDRESS_BYTES];
     struct join_token t = {0};
+    bool changed;
     int r = read_settings(v, &c);
 
     v->can_reset = true;
@@ -276,8 +316,11 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
             v->dir);
     setup_files_fill_node(files, v, "", "--join ", rest[0]);
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
-    if (r == 0 && t.replaces > 0)
+    changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
+    if (r == 0 && t.replaces > 0 && changed)
         r = check_data(v, c.node.data_dir);
+    if (r == 0 && v->reset)
+        r = setup_edition_add_to_kept(v);
     if (r == 0 && v->reset)
         r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
     if (r == 0 && v->reset)
@@ -287,25 +330,11 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    if (setup_data_exists(c.node.data_dir))
-        fprintf(stderr,
-                "Warning: %s contains the data of a node, which will ignore the token if it has "
-                "already joined a cluster. To join as a new node, use --reset.\n",
-                c.node.data_dir);
-    if (t.replaces > 0)
-        fprintf(cli_prose(v->common.output), "This machine is set up to replace node %u.\n",
-                t.replaces);
-    else
-        fprintf(cli_prose(v->common.output), "This machine is set up as a node.\n");
-    if (!v->reset)
-        fprintf(
-            cli_prose(v->common.output),
-            "Before you start it, copy your own settings, such as notify and worker.users, from\n"
-            "%s/chronos.yaml on another node. Copy the key file for secrets too, if you use one.\n",
-            v->dir);
+    if (changed)
+        say_node(v, c.node.data_dir, &t);
     say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " SETUP_CONFIG_DIR "/chronos.yaml", "https",
-             joined_address(&c, &t, address));
+             joined_address(&c, &t, address), changed);
     return 0;
 }
 
@@ -315,6 +344,7 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_file files[2];
     char where[JOIN_TOKEN_TEXT_BYTES + 16];
     struct join_token t = {0};
+    bool changed;
     int r = read_settings(v, &c);
 
     v->can_reset = true;
@@ -327,6 +357,9 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     setup_files_fill_worker(&files[1], where);
     setup_files_keep_worker_options(&files[1], v, rest[0]);
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
+    changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
+    if (r == 0 && v->reset)
+        r = setup_edition_add_to_kept(v);
     if (r == 0 && v->reset)
         r = setup_single_leave(v->dir, NULL);
     if (r == 0)
@@ -335,12 +368,13 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     explicit_bzero(where, sizeof(where));
     if (r != 0)
         return r;
-    fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
+    if (changed)
+        fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
     t.addresses[strcspn(t.addresses, ",")] = '\0';
     say_next(v, "chronos-worker",
              "chronos worker --join TOKEN --config " SETUP_CONFIG_DIR
              "/chronos.yaml --data-dir " NODE_DATA_DIR "-worker",
-             "https", t.addresses);
+             "https", t.addresses, changed);
     if (v->reset)
         fprintf(cli_prose(v->common.output),
                 "If the worker has already joined this cluster, it ignores the token and keeps its "
@@ -410,6 +444,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     v->can_reset = true;
     if (r == 0)
         r = check(v, NULL, NULL);
+    v->is_idempotent = false; /* the files do not show which backup was restored */
     if (r == 0)
         r = place_restored(v, &c, host);
     if (r != 0)
@@ -442,7 +477,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
             c.node.advertise);
     say_next(v, "chronos chronos-worker",
              "chronos server --config " SETUP_CONFIG_DIR "/chronos.yaml",
-             c.tls.own || c.tls.cert ? "https" : "http", c.node.advertise);
+             c.tls.own || c.tls.cert ? "https" : "http", c.node.advertise, /* changed= */ true);
     if (c.tls.own && !setup_single_is(v->dir))
         say_join(v);
     return 0;
@@ -453,6 +488,8 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
 #define AT(field) offsetof(struct setup_values, field)
 /* clang-format off */
 #define COMMON_OPTIONS                                                                             \
+    STRING_OPTION("edition", 0, "N", AT(edition_text),                                             \
+                  "set of defaults; 2 is recommended (default: the join token's, or 1)"),          \
     {"users", 0, ARG_TEXT, "NAME[,NAME...]",                                                       \
      "users that jobs may run as (\"*\": all except root; default: none)", "", NULL,               \
      AT(users), 0, 0},                                                                             \
@@ -468,11 +505,15 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     {"reset", 0, ARG_FLAG, NULL,                                                                   \
      "set up again with the same settings; a node's data directory becomes DIR.old-TIME", NULL,    \
      NULL, AT(reset), 0, 0}
+#define IDEMPOTENT_OPTION                                                                          \
+    PLAIN_OPTION(ARG_SWITCH, "idempotent", 0, NULL, AT(idempotent),                                \
+                 "succeed if the machine is already set up in this way (default: by edition)")
 /* clang-format on */
 
 static const struct arg_option first_options[] = {ADDRESS_OPTION, RESET_OPTION, COMMON_OPTIONS,
+                                                  IDEMPOTENT_OPTION, CLI_OUTPUT_OPTION};
+static const struct arg_option other_options[] = {RESET_OPTION, COMMON_OPTIONS, IDEMPOTENT_OPTION,
                                                   CLI_OUTPUT_OPTION};
-static const struct arg_option other_options[] = {RESET_OPTION, COMMON_OPTIONS, CLI_OUTPUT_OPTION};
 static const struct arg_option restore_options[] = {
     ADDRESS_OPTION,
     RESET_OPTION,
@@ -492,8 +533,9 @@ static const struct arg_command first = {
         "network. To let it grow later, repeat the command with another address.\n\n"
         "If the node's data is lost and there is no backup, --reset creates a new cluster.",
     .examples =
-        "  chronos setup first\n  chronos setup first --address 10.0.0.1 --users backup,deploy\n"
-        "  chronos setup first --replace",
+        "  chronos setup first --edition 2\n"
+        "  chronos setup first --edition 2 --address 10.0.0.1 --users backup,deploy\n"
+        "  chronos setup first --edition 2 --replace",
     ARG_OPTIONS(first_options, struct setup_values),
     .run = run_first,
 };
@@ -530,8 +572,8 @@ static const struct arg_command restore = {
         "configuration. The new cluster has one node and a new CA. Stop the old cluster\n"
         "first, or both clusters will run the jobs.",
     .examples =
-        "  chronos setup restore chronos.backup            # on a new machine\n"
-        "  chronos setup restore chronos.backup --reset    # on a node of the old cluster\n"
+        "  chronos setup restore chronos.backup --edition 2   # on a new machine\n"
+        "  chronos setup restore chronos.backup --reset       # on a node of the old cluster\n"
         "  chronos setup restore chronos.backup --paused",
     ARG_OPTIONS(restore_options, struct setup_values),
     .run = run_restore,
@@ -546,9 +588,9 @@ const struct arg_command cmd_setup = {
         ".\n"
         "It does not start them, but prints the command that does.",
     .examples =
-        "  chronos setup first            # on the first machine\n"
-        "  chronos setup node TOKEN       # on the others\n"
-        "  chronos setup worker TOKEN     # on machines that only run jobs\n"
+        "  chronos setup first --edition 2      # on the first machine\n"
+        "  chronos setup node TOKEN             # on the others\n"
+        "  chronos setup worker TOKEN           # on machines that only run jobs\n"
         "  chronos setup restore FILE --reset   # after the loss of a single server's data",
     .children = children,
 };

@@ -23,7 +23,7 @@
 
 #define DEV_POLL_MS 40
 #define DEV_STATUS_TIMEOUT_MS 500
-#define DEV_STOP_MS 10000
+#define DEV_STOP_MS 8000 /* in addition to the grace period of jobs */
 #define DEV_MESSAGE_BYTES_MAX ((size_t) 4 * 1024 * 1024)
 #define PORT_STEP 10 /* node i: base + 10 i for clients, and + 2 for peers */
 #define PEER_OFFSET 2
@@ -115,12 +115,15 @@ static void close_handles(struct dev *d) {
 }
 
 static void poll_stop(struct dev *d) {
+    const uint64_t limit_ms =
+        DEV_STOP_MS + edition_duration_ms(d->o->edition, "worker.drain_grace");
     bool gone = true;
 
-    if (!d->forced && since_ms(d->stop_ns) > DEV_STOP_MS) {
-        fprintf(
-            stderr,
-            "chronos dev: the cluster did not stop within 10 s; killing the remaining processes\n");
+    if (!d->forced && since_ms(d->stop_ns) > limit_ms) {
+        fprintf(stderr,
+                "chronos dev: the cluster did not stop within %" PRIu64
+                " s; killing the remaining processes\n",
+                limit_ms / 1000);
         d->forced = true;
         kill_all(d, SIGKILL);
     }
@@ -166,7 +169,7 @@ static void on_signal(uv_signal_t *s, int signal) {
         return;
     }
     if (!d->o->json)
-        fprintf(stderr, "\nStopping the cluster...\n");
+        fprintf(stderr, "\nStopping the cluster... To kill it, press Ctrl-C again.\n");
     stop(d, d->state == DEV_READY ? EXIT_CODE_OK : EXIT_CODE_FAILED);
 }
 

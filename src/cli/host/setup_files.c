@@ -3,6 +3,7 @@
 
 #include "cli/host/setup_crontabs.h"
 #include "cli/host/setup_data.h"
+#include "cli/host/setup_repeat.h"
 #include "cli/host/setup_single.h"
 #include "common/client/node_dir.h"
 #include "common/config/config.h"
@@ -27,10 +28,34 @@ static void path_of(const struct setup_values *v, const struct setup_file *f, co
     (void) snprintf(out, PATH_MAX, "%s/%s%s", v->dir, f->name, end);
 }
 
+static bool exists(const struct setup_values *v, const struct setup_file *f) {
+    char path[PATH_MAX];
+
+    path_of(v, f, "", path);
+    return access(path, F_OK) == 0;
+}
+
+/* Returns true if the command keeps the existing files that agree with it. */
+static bool repeats(const struct setup_values *v) {
+    return v->is_idempotent && !v->replace && !v->reset;
+}
+
+bool setup_files_are_done(const struct setup_values *v, const struct setup_file *files,
+                          size_t count) {
+    for (size_t i = 0; i < count; i++)
+        if (!exists(v, &files[i]))
+            return false;
+    return repeats(v);
+}
+
 int setup_files_check_free(const struct setup_values *v, const struct setup_file *files,
                            size_t count) {
     char path[PATH_MAX];
 
+    if (repeats(v))
+        return setup_repeat_check(v, files, count);
+    if (v->replace && v->declares_edition && exists(v, &files[0]))
+        text_warn("%s", EDITION_HOLD_NOTE);
     for (size_t i = 0; i < count && !v->replace && !v->reset; i++) {
         path_of(v, &files[i], "", path);
         if (access(path, F_OK) == 0) {
@@ -54,7 +79,7 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
     path_of(v, f, "", path);
     path_of(v, f, ".new", fresh);
     path_of(v, f, ".old", old);
-    if (f->is_settings && v->reset && access(path, F_OK) == 0)
+    if (((f->is_settings && v->reset) || repeats(v)) && exists(v, f))
         return 0;
     (void) unlink(fresh);
     fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, f->mode);
@@ -93,6 +118,8 @@ static void list_stops(const struct setup_values *v) {
 int setup_files_write(const struct setup_values *v, const struct setup_file *files, size_t count) {
     int r = 0;
 
+    if (setup_files_are_done(v, files, count))
+        return 0;
     /* The node does not run as root, so the mode must not depend on the umask. */
     if (mkdir(v->dir, 0755) == 0 ? chmod(v->dir, 0755) < 0 : errno != EEXIST)
         r = fail(v->dir, errno);
@@ -104,8 +131,10 @@ int setup_files_write(const struct setup_values *v, const struct setup_file *fil
 }
 
 void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen) {
-    char node[ADDRESS_BYTES + 16] = "";
+    char node[ADDRESS_BYTES + 16] = "", edition[32] = "";
 
+    if (v->declares_edition)
+        (void) snprintf(edition, sizeof(edition), "edition: %u\n", v->edition);
     if (listen[0])
         (void) snprintf(node, sizeof(node), "  listen: \"%s\"\n", listen);
     *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644, .is_settings = true};
@@ -113,13 +142,14 @@ void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, c
         f->text, sizeof(f->text),
         "# Settings of this machine, written by \"chronos setup\". For all settings, see\n"
         "# \"chronos server --help\". After a change, restart chronos and chronos-worker.\n"
-        "node:\n"
+        "%snode:\n"
         "  data_dir: " NODE_DATA_DIR
         "\n%s"
         "worker:\n"
         "  # The users that jobs may run as, besides chronos-jobs, such as \"root,backup\".\n"
         "  # \"*\" stands for all users except root.\n"
         "  users: \"%s\"\n",
+        edition,
         strcmp(listen, SETUP_SINGLE_ADDRESS) == 0 ? SETUP_SINGLE_LINE
             "tls:\n  automatic: true\nnotify:\n  sendmail: true\n"
                                                   : node,
@@ -171,18 +201,23 @@ void setup_files_keep_worker_options(struct setup_file *f, const struct setup_va
     explicit_bzero(old, sizeof(old));
 }
 
-int setup_files_write_first(const struct setup_values *v, const char *listen,
-                            const char *data_dir) {
+int setup_files_write_first(const struct setup_values *v, const char *listen, const char *data_dir,
+                            bool *ret_changed) {
     struct setup_file files[3];
     char marker[PATH_MAX];
+    bool is_kept;
     int r;
 
     setup_files_fill_node(files, v, listen, "--bootstrap", "");
     path_of(v, &files[0], NODE_STARTED_SUFFIX, marker);
+    /* A repetition must not let a node that has lost its data create a new cluster. */
+    is_kept = repeats(v) && exists(v, &files[0]);
+    if (ret_changed)
+        *ret_changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
     if (r == 0)
         r = setup_files_write(v, files, ARRAY_LEN(files));
-    if (r == 0 && !setup_data_exists(data_dir) && unlink(marker) < 0 && errno != ENOENT)
+    if (r == 0 && !is_kept && !setup_data_exists(data_dir) && unlink(marker) < 0 && errno != ENOENT)
         r = fail(marker, errno);
     return r;
 }

@@ -5,8 +5,9 @@
  *   DIR/worker.env    how the worker finds the cluster
  *
  * Existing files are overwritten only with --replace, which keeps each as FILE.old. --reset keeps
- * the machine's settings and changes only its cluster. Each function that returns an int
- * returns 0, or the exit code after printing the reason. Thread: the caller's. */
+ * the machine's settings and changes only its cluster. An idempotent command keeps the files that
+ * agree with it. Each function that returns an int returns 0, or the exit code after printing the
+ * reason. Thread: the caller's. */
 #pragma once
 
 #include "cli/call/common.h"
@@ -22,7 +23,13 @@ struct setup_values {
     struct cli_common common;
     const char *address, *users, *dir;
     bool replace, reset, paused, clock_is_right;
-    bool can_reset; /* the command has that option */
+    bool can_reset;                        /* the command has that option */
+    const char *edition_text, *idempotent; /* NULL if the option was not given */
+    /* setup_edition_choose() sets these. */
+    uint32_t edition;
+    bool inherits_edition; /* the join token has an edition */
+    bool declares_edition; /* chronos.yaml gets the setting */
+    bool is_idempotent;
 };
 
 struct setup_file {
@@ -32,7 +39,11 @@ struct setup_file {
     char text[TEXT_BYTES];
 };
 
-/* Returns 0, or the exit code if one of the files exists and --replace was not given. */
+/* Returns true if the command is idempotent and all @files exist, so that it writes nothing. */
+bool setup_files_are_done(const struct setup_values *v, const struct setup_file *files,
+                          size_t count);
+/* Returns 0, or the exit code if one of the files exists, and may be neither overwritten nor kept.
+ */
 int setup_files_check_free(const struct setup_values *v, const struct setup_file *files,
                            size_t count) _must_check_;
 /* Writes the files, and lists the stops that another cluster would not know. */
@@ -50,6 +61,7 @@ void setup_files_fill_node(struct setup_file files[3], const struct setup_values
 void setup_files_keep_worker_options(struct setup_file *f, const struct setup_values *v,
                                      const char *token);
 /* Writes the files of a cluster's first node. If @data_dir is empty, the node then counts as one
- * that has never run. */
-int setup_files_write_first(const struct setup_values *v, const char *listen,
-                            const char *data_dir) _must_check_;
+ * that has never run, unless its settings were kept by an idempotent command. *ret_changed may be
+ * NULL. */
+int setup_files_write_first(const struct setup_values *v, const char *listen, const char *data_dir,
+                            bool *ret_changed) _must_check_;

@@ -2,6 +2,7 @@
 
 #include "cli/call/common.h"
 #include "cli/must.h"
+#include "common/config/config.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
@@ -23,6 +24,38 @@ static char *read_yaml(const char *dir, char path[PATH_MAX], struct stat *st) {
     return text;
 }
 
+/* Replaces the file @path, whose owner and mode are in @st. Returns 0 or the exit code. */
+static int write_yaml(const char *path, const char *text, const struct stat *st) {
+    int r = files_replace(path, text);
+
+    if (r == 0 && (chown(path, st->st_uid, st->st_gid) < 0 || chmod(path, st->st_mode & 0777) < 0))
+        r = -errno;
+    return r < 0 ? cli_error("setup: %s: %s", path, err_name(r)) : 0;
+}
+
+int setup_yaml_add(const char *dir, const char *line) {
+    _cleanup_(config_done) struct config c;
+    char path[PATH_MAX];
+    struct stat st;
+    struct errtext why;
+    _cleanup_(freep) char *text = read_yaml(dir, path, &st), *edited = NULL;
+    const char *at = text;
+
+    config_init(&c);
+    while (*at == '#' || *at == '\n' || strncmp(at, "---\n", 4) == 0) {
+        at += strcspn(at, "\n");
+        at += *at == '\n';
+    }
+    must_do(asprintf(&edited, "%.*s%s%s%s", (int) (at - text), text,
+                     at > text && at[-1] != '\n' ? "\n" : "", line, at) < 0
+                ? -ENOMEM
+                : 0);
+    if (config_read(&c, path, edited, strlen(edited), &why) != 0)
+        return cli_error("setup: cannot add a line to %s; add it yourself: %.*s", path,
+                         (int) strcspn(line, "\n"), line);
+    return write_yaml(path, edited, &st);
+}
+
 bool setup_single_is(const char *dir) {
     char path[PATH_MAX];
     struct stat st;
@@ -36,7 +69,6 @@ int setup_single_leave(const char *dir, const char *address) {
     struct stat st;
     _cleanup_(freep) char *text = read_yaml(dir, path, &st), *edited = NULL;
     const char *at = strstr(text, "\n" SETUP_SINGLE_LINE);
-    int r;
 
     if (!at)
         return 0;
@@ -45,8 +77,5 @@ int setup_single_leave(const char *dir, const char *address) {
                      at + strlen("\n" SETUP_SINGLE_LINE)) < 0
                 ? -ENOMEM
                 : 0);
-    r = files_replace(path, edited);
-    if (r == 0 && (chown(path, st.st_uid, st.st_gid) < 0 || chmod(path, st.st_mode & 0777) < 0))
-        r = -errno;
-    return r < 0 ? cli_error("setup: %s: %s", path, err_name(r)) : 0;
+    return write_yaml(path, edited, &st);
 }

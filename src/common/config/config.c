@@ -3,6 +3,7 @@
 #include "common/config/config.h"
 
 #include "base/log.h"
+#include "common/client/inherited_edition.h"
 #include "common/config/config_internal.h"
 #include "lib/args/args_env.h"
 #include "lib/yaml/yaml_escape.h"
@@ -165,6 +166,12 @@ const struct arg_option config_options[] = {
     {"worker.drain_grace", 0, ARG_DURATION, "TIME",
      "upper limit for the kill_grace of a job that a drain or shutdown stops", "2s", NULL,
      AT(worker.drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
+    {"worker.cron_grace", 0, ARG_DURATION, "TIME",
+     "minimum kill_grace of a crontab entry that a drain or shutdown stops", "0s", NULL,
+     AT(worker.cron_grace_ms), 0, CONFIG_DRAIN_GRACE_MS_MAX},
+    {"worker.complete_after_stop", 0, ARG_FLAG, NULL,
+     "complete a command that exits with 0 after a drain or shutdown has sent it SIGTERM", "false",
+     NULL, AT(worker.complete_after_stop), 0, 0},
     STRING_OPTION("worker.data_dir", 0, "DIR", AT(worker.data_dir),
                   "directory for attempts and their output (default: node.data_dir/worker)"),
     {"worker.keep_jobs", 0, ARG_FLAG, NULL,
@@ -370,7 +377,7 @@ const struct arg_command config_server_command = {
 
 void config_init(struct config *c) {
     args_defaults(&config_server_command, c);
-    c->edition = EDITION_DEFAULT;
+    c->edition = c->inherited_edition = EDITION_DEFAULT;
     arena_init(&c->arena, (size_t) 8 * CONFIG_FILE_BYTES_MAX);
 }
 
@@ -525,6 +532,9 @@ static int apply_final_edition(struct config *c, struct errtext *reterr) {
     char variable[ARGS_ENV_NAME_BYTES];
     struct errtext why;
 
+    if (!config_declares_edition(c) &&
+        inherited_edition_read(c->node.data_dir, &c->inherited_edition, reterr) != 0)
+        return 1;
     if (config_apply_edition(c, &why) == 0)
         return 0;
     return errtext_fail(reterr, 1, "%s: %s",

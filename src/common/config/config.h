@@ -53,8 +53,9 @@ struct config_origin {
 };
 
 struct config {
-    const char *edition_text; /* NULL or "" if no edition is declared */
-    uint32_t edition;         /* only for reporting and for edition.h; test the options instead */
+    const char *edition_text;   /* NULL or "" if no edition is declared */
+    uint32_t edition;           /* only for reporting and for edition.h; test the options instead */
+    uint32_t inherited_edition; /* applies if none is declared */
     struct {
         uint64_t id;
         const char *data_dir;
@@ -117,7 +118,8 @@ struct config {
         uint64_t heartbeat_interval_ms;
         uint64_t lease_ms;
         uint64_t lost_after_ms;
-        uint64_t drain_timeout_ms, drain_grace_ms;
+        uint64_t drain_timeout_ms, drain_grace_ms, cron_grace_ms;
+        bool complete_after_stop;
         const char *data_dir;
         bool keep_jobs;
         bool no_new_privileges, no_cron_guards;
@@ -217,6 +219,11 @@ int config_read_file(struct config *c, const char *path, struct errtext *reterr)
 bool config_file_sets(const struct config *c, const char *name);
 /* Returns true if the file, a variable or a flag specifies the setting @name. */
 bool config_is_given(const struct config *c, const char *name);
+
+/* Returns true if the file, a variable or a flag selects an edition. */
+bool config_declares_edition(const struct config *c);
+/* Applies the known @edition, unless one is declared. */
+void config_inherit_edition(struct config *c, uint32_t edition);
 
 /* Returns the settings in the file or in flags that the previous release would reject, separated by
  * spaces. That release ignores unknown variables. Returns NULL if memory is exhausted. */

@@ -4,8 +4,14 @@
 
 #include <string.h>
 
+bool config_declares_edition(const struct config *c) {
+    return c->edition_text && c->edition_text[0] != '\0';
+}
+
 int config_apply_edition(struct config *c, struct errtext *reterr) {
-    if (edition_parse(c->edition_text, &c->edition, reterr) != 0)
+    if (!config_declares_edition(c))
+        c->edition = c->inherited_edition;
+    else if (edition_parse(c->edition_text, &c->edition, reterr) != 0)
         return 1;
     for (size_t i = 0; i < edition_differences_count; i++) {
         const struct edition_difference *d = &edition_differences[i];
@@ -22,10 +28,20 @@ int config_apply_edition(struct config *c, struct errtext *reterr) {
     return 0;
 }
 
+void config_inherit_edition(struct config *c, uint32_t edition) {
+    int r;
+
+    c->inherited_edition = edition;
+    r = config_apply_edition(c, NULL);
+    ASSERT(r == 0); /* a declared edition was checked when the configuration was loaded */
+}
+
 const char *config_newer_settings(struct config *c) {
     /* The settings that were added after the previous release, 0.7.0. */
     static const char *const names[] = {
         "edition",
+        "worker.cron_grace",
+        "worker.complete_after_stop",
     };
     const char *list = "";
 

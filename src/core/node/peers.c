@@ -163,6 +163,7 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.disk_free_bytes = r->disk_space.free_bytes;
     f.is_indexing = !fsm_index_complete(r->fsm);
     f.feature_max = features_max(r);
+    f.edition = r->o.edition;
     f.hold_level = r->o.hold_level;
     if (r->o.hold_level > 0)
         f.newer_settings = (char *) (uintptr_t) r->o.newer_settings; /* packing only reads it */
@@ -303,6 +304,7 @@ static void on_facts(struct replica *r, struct peer *p, const Chronos__Internal_
     if (f->disk.len == sizeof(p->disk))
         memcpy(p->disk, f->disk.data, sizeof(p->disk));
     p->feature_max = f->feature_max;
+    p->edition = f->edition;
     p->hold_level = f->hold_level;
     (void) snprintf(p->newer_settings, sizeof(p->newer_settings), "%s", f->newer_settings);
     p->facts_at = r->now;

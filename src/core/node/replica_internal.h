@@ -176,7 +176,7 @@ struct peer {
     uint64_t digest_low, digest_high;
     uint8_t disk[16];
     char peer_address[RAFT_ADDRESS_BYTES_MAX]; /* as it says itself */
-    uint32_t feature_max, hold_level;
+    uint32_t feature_max, hold_level, edition;
     char newer_settings[256];
     struct mono facts_at;
     int64_t clock_ms;     /* how far its wall clock is ahead of this node's monotonic one, */

@@ -13,7 +13,9 @@
 #include "cli/call/cron_hosts.h"
 #include "cli/host/setup_single.h"
 #include "cli/must.h"
+#include "core/fsm/fsm_limits.h"
 #include "lib/cron/cron.h"
+#include "lib/edition/edition.h"
 #include "lib/job/job_payload.h"
 #include "lib/schema/field_rules.h"
 #include "platform/os/clock.h"
@@ -299,6 +301,23 @@ static bool is_single(const struct cron_values *v) {
     return !v->has_data_dir && setup_single_is(SETUP_CONFIG_DIR);
 }
 
+/* Checks that --edition agrees with a worker that is already set up. Changing its edition needs a
+ * restart and affects all its jobs, so this command does not do that. */
+static int check_edition(const struct mirror *x, const struct cron_values *v, bool is_new) {
+    const uint32_t running = MAX(x->worker.edition, (uint32_t) EDITION_DEFAULT);
+    struct errtext why;
+    uint32_t wanted;
+
+    if (edition_parse(v->edition, &wanted, &why) != 0)
+        return cli_usage("cron enable: --edition: %s", why.s);
+    if (!v->edition || is_new || wanted == running)
+        return 0;
+    return cli_error(
+        "cron enable: this host is already set up, and its worker has edition %u. Omit --edition, "
+        "or set \"edition: %u\" in " SETUP_CONFIG_DIR "/chronos.yaml and restart the services. %s",
+        running, wanted, x->feature_level < FSM_FEATURE_LEVEL_MAX ? EDITION_HOLD_NOTE : "");
+}
+
 /* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
 static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
     struct errtext why;
@@ -310,6 +329,9 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
         match_offline(&x->m);
     else if (fetch(x, v->data_dir, is_new) != 0)
         return EXIT_CODE_FAILED;
+    r = check_edition(x, v, is_new);
+    if (r != 0)
+        return r;
     cron_print_plan(x, v->output);
     (void) fflush(stdout);
     import_warn_about_passwords(&x->m);
@@ -338,7 +360,8 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
 static int prepare(struct mirror *x, const struct cron_values *v, bool is_new) {
     struct errtext why;
 
-    if (is_new && (cron_single_start() != 0 || fetch(x, v->data_dir, is_new) != 0 || check(x) != 0))
+    if (is_new &&
+        (cron_single_start(v->edition) != 0 || fetch(x, v->data_dir, is_new) != 0 || check(x) != 0))
         return EXIT_CODE_FAILED;
     if (host_units_apply("enable", /* to_all= */ false, &why) != 0)
         return cli_error("cron enable: %s", why.s);
@@ -499,6 +522,7 @@ static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_
 static const struct arg_option enable_options[] = {
     FLAG_OPTION("dry-run", 0, AT(dry_run), "run the checks and show the plan without applying it"),
     FLAG_OPTION("yes", 0, AT(yes), "do not ask for confirmation"),
+    EDITION_OPTION(AT(edition)),
     MIRROR_DATA_DIR_OPTION(AT(data_dir)),
     CLI_OUTPUT_OPTION_AT(AT(output)),
 };
@@ -516,10 +540,12 @@ static const struct arg_command cmd_enable = {
         "creates a schedule for each entry and stops cron, both in the same minute, so that no\n"
         "entry runs twice or is skipped. From then on, the worker applies every crontab change.\n\n"
         "If the host has not been set up, it becomes a single server, which listens only on\n"
-        "loopback and mails failures and alarms to root. The command needs no token.",
+        "loopback and mails failures and alarms to root. --edition selects its defaults. Any "
+        "other\n"
+        "host must already have that edition. The command needs no token.",
     .examples =
-        "  sudo chronos cron enable --dry-run\n  sudo chronos cron enable\n"
-        "  sudo chronos cron enable --yes",
+        "  sudo chronos cron enable --edition 2 --dry-run\n  sudo chronos cron enable --edition 2\n"
+        "  sudo chronos cron enable --edition 2 --yes",
     ARG_OPTIONS(enable_options, struct cron_values),
     .run = run_enable,
 };
@@ -545,7 +571,7 @@ const struct arg_command cmd_cron = {
     .name = "cron",
     .summary = "replace this host's cron daemon, and keep its crontabs",
     .examples =
-        "  sudo chronos cron enable\n  sudo chronos cron status\n"
+        "  sudo chronos cron enable --edition 2\n  sudo chronos cron status\n"
         "  sudo chronos cron disable",
     .children = children,
 };

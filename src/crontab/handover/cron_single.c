@@ -39,9 +39,9 @@ void cron_single_describe(bool is_new, FILE *out) {
           out);
 }
 
-int cron_single_start(void) {
+int cron_single_start(const char *edition) {
     struct errtext why;
-    const int r = setup_write_single();
+    const int r = setup_write_single(edition);
 
     if (r != 0 || (host_units_apply("enable", /* to_all= */ true, &why) == 0 &&
                    host_units_apply("start", /* to_all= */ true, &why) == 0))

@@ -1,12 +1,17 @@
 /* The table of the differences between editions. docs/reference/editions.md describes each row. */
 #include "lib/edition/edition.h"
 
+#include "base/units.h"
+
 #include <string.h>
 
 /* The values of a released edition never change. */
 const struct edition_difference edition_differences[] = {
     {EDITION_OF_HOST, "node.bootstrap_once", {"false", "true"}},
     {EDITION_OF_HOST, "worker.drain_grace", {"2s", "1h"}},
+    {EDITION_OF_HOST, "worker.cron_grace", {"0s", "90s"}},
+    {EDITION_OF_HOST, "drain --wait-extra", {"30s", "1h30s"}},
+    {EDITION_OF_HOST, "setup --idempotent", {"false", "true"}},
     {EDITION_OF_HOST, "dev --private", {"false", "true"}},
     {EDITION_OF_SCHEDULE_FILE, "schedule apply --source-only", {"false", "true"}},
     {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-paused", {"true", "false"}},
@@ -33,11 +38,19 @@ int edition_parse(const char *text, uint32_t *ret, struct errtext *reterr) {
 const char *edition_value(uint32_t edition, const char *option) {
     size_t i = 0;
 
-    ASSERT(edition >= 1 && edition <= EDITION_LATEST);
+    ASSERT(edition_is_known(edition));
     while (i < edition_differences_count && strcmp(edition_differences[i].option, option) != 0)
         i++;
     ASSERT(i < edition_differences_count);
     return edition_differences[i].values[edition - 1];
+}
+
+uint64_t edition_duration_ms(uint32_t edition, const char *option) {
+    uint64_t ms = 0;
+    const int r = units_parse_duration(edition_value(edition, option), &ms, NULL);
+
+    ASSERT(r == 0);
+    return ms;
 }
 
 bool edition_flag(uint32_t edition, const char *option, const char *given) {

@@ -11,6 +11,11 @@
 #define EDITION_DEFAULT 1 /* applies if no edition is declared */
 #define EDITION_LATEST 2
 
+/* Accompanies each message that suggests adding the setting to an existing chronos.yaml. */
+#define EDITION_HOLD_NOTE                                                                          \
+    "The setting \"edition\" prevents a downgrade to release 0.7.0, so finalize a held upgrade "   \
+    "first."
+
 /* The row of a command's option --edition, whose field is a string. It needs lib/args/args.h. */
 #define EDITION_OPTION(offset)                                                                     \
     STRING_OPTION("edition", 0, "N", offset, "set of defaults; 2 is recommended (default: 1)")
@@ -29,12 +34,19 @@ struct edition_difference {
 extern const struct edition_difference edition_differences[];
 extern const size_t edition_differences_count;
 
+static inline bool edition_is_known(uint32_t edition) {
+    return edition >= 1 && edition <= EDITION_LATEST;
+}
+
 /* Parses the edition @text. NULL and "" mean EDITION_DEFAULT. Returns 0, or 1 with the problem and
  * its remedy in *reterr. The caller adds the place to that message. */
 int edition_parse(const char *text, uint32_t *ret, struct errtext *reterr) _must_check_;
 
 /* Returns the default of @option in @edition. The option must be in the table. */
 const char *edition_value(uint32_t edition, const char *option);
+
+/* Like edition_value(), for an option that is a duration. */
+uint64_t edition_duration_ms(uint32_t edition, const char *option);
 
 /* Returns the value of the boolean @option. @given is the field of an ARG_SWITCH: "true" or "false"
  * if the user has given the option, which overrides @edition, and otherwise NULL. */

@@ -6,7 +6,11 @@
  * sending anything. SECRET authenticates the machine to the cluster. Both are in base64url.
  *
  * With "replace-3:" before HASH, the new node asks to replace node 3. The cluster does not store
- * this part, because every node that it admits may change the membership. Thread: any. */
+ * this part, because every node that it admits may change the membership.
+ *
+ * The secret can end with the edition that the new machine inherits. Its first 24 bytes are still
+ * random. Releases without editions treat all of it as random, so they accept the same tokens.
+ * Thread: any. */
 #pragma once
 
 #include "base/err.h"
@@ -20,6 +24,7 @@ struct join_token {
     uint8_t authority[32];
     uint8_t secret[JOIN_TOKEN_SECRET_BYTES];
     uint16_t replaces;                          /* the id of the node to replace, or 0 */
+    uint8_t edition;                            /* the edition in the secret, or 0 */
     char addresses[JOIN_TOKEN_ADDRESSES_BYTES]; /* client addresses, separated by commas */
 };
 
@@ -27,6 +32,8 @@ struct join_token {
 bool join_token_is(const char *text);
 /* Parses @text without validating the addresses. Returns 0, or ERR_PROTO with *reterr. */
 int join_token_parse(const char *text, struct join_token *ret, struct errtext *reterr) _must_check_;
+/* Puts @edition into the secret. Call it before the secret is hashed. */
+void join_token_set_edition(struct join_token *t, uint8_t edition);
 void join_token_print(const struct join_token *t, char out[JOIN_TOKEN_TEXT_BYTES]);
 /* Computes the hash of @secret that the cluster stores. Returns 0 or -ENOMEM. */
 int join_token_hash(const uint8_t secret[JOIN_TOKEN_SECRET_BYTES], uint8_t ret[32]) _must_check_;

@@ -108,6 +108,9 @@ static void end(struct keeper *k) {
         files_close(&k->output_fd);
     k->is_accepted = k->end.exit_code > 0 &&
                      k->plan.ok_codes.bits[k->end.exit_code / 8] >> k->end.exit_code % 8 & 1;
+    if (k->plan.complete_after_stop && k->cause == KEEPER_CAUSE_RELEASED && k->exited &&
+        !k->grace_expired && k->end.term_signal == 0 && k->end.exit_code == 0)
+        k->cause = KEEPER_CAUSE_NONE;
     if (k->exited && k->cause == KEEPER_CAUSE_NONE && k->end.term_signal == 0)
         (k->end.exit_code == 0 || k->is_accepted ? exchange_read_result : exchange_read_skip)(k);
     output_close(&k->output);
@@ -197,10 +200,20 @@ static void on_children(struct keeper *k) {
     }
 }
 
+/* Returns the end of a grace period that starts now and lasts at most @limit_ms. */
+static struct mono grace_end_of(const struct keeper *k, uint32_t cause, uint64_t limit_ms) {
+    const uint64_t own_ms = MIN(k->plan.kill_grace_ms, UINT64_MAX / 4 / NS_PER_MS);
+    const uint64_t ms =
+        cause == KEEPER_CAUSE_RELEASED ? MAX(own_ms, k->plan.release_grace_ms) : own_ms;
+    const struct mono end = mono_add_ms(clock_mono(), MIN(ms, limit_ms));
+
+    /* The cluster relies on the end of an attempt within its timeout and its own grace period. */
+    return k->run_end.ns == MONO_NEVER.ns ? end : mono_min(end, mono_add_ms(k->run_end, own_ms));
+}
+
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms) {
     enum keeper_phase before = k->phase;
-    struct mono grace_end = mono_add_ms(
-        clock_mono(), MIN(MIN(k->plan.kill_grace_ms, grace_ms), UINT64_MAX / 4 / NS_PER_MS));
+    const struct mono grace_end = grace_end_of(k, cause, grace_ms);
 
     /* A limit of 0 also applies to the processes that have outlived the main process. */
     if (before == KEEPER_PHASE_TERMINATING && grace_ms == 0)

@@ -68,6 +68,8 @@ struct keeper_plan {
     struct slice secrets;    /* see secrets.h */
     uint64_t run_timeout_ms; /* KEEPER_NEVER if there is no timeout */
     uint64_t kill_grace_ms;
+    uint64_t release_grace_ms; /* the minimum grace period if the cause is RELEASED */
+    bool complete_after_stop;  /* with that cause, exit code 0 still counts as success */
     uint64_t output_limit_bytes;
     uint64_t lost_after_ms; /* the lease duration; KEEPER_NEVER if it never expires */
     uint64_t contact_ns;    /* the last contact with the cluster, on CLOCK_BOOTTIME */

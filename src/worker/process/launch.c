@@ -323,6 +323,8 @@ static void set_limits(struct launch *l, const struct launch_base *base,
     l->lost_after_ms = limits.lost_after_ms;
     l->run_timeout_ms = limits.run_timeout_ms;
     l->kill_grace_ms = limits.kill_grace_ms;
+    l->has_cron_grace = a->is_entry || a->spec->like_cron;
+    l->is_boot_entry = a->is_entry && a->spec->queue_timeout_ms == 0;
     l->output_limit_bytes = a->spec->output_limit_bytes;
     for (size_t i = 0; i < a->spec->n_ok_exit_codes; i++) {
         const uint8_t code = (uint8_t) a->spec->ok_exit_codes[i];

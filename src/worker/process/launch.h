@@ -52,6 +52,8 @@ struct launch {
     struct keeper_container container; /* set by the container executor, as is `argv` */
     uint64_t run_timeout_ms;           /* LAUNCH_NO_TIMEOUT: none */
     uint64_t kill_grace_ms;
+    bool has_cron_grace; /* worker.cron_grace applies */
+    bool is_boot_entry;  /* it runs a mirrored @reboot entry */
     uint64_t output_limit_bytes;
     uint64_t lost_after_ms; /* KEEPER_NEVER: silence of the cluster does not end it */
 };

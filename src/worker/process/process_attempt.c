@@ -460,6 +460,7 @@ void process_attempt_free(struct attempt *base) {
 int process_attempt_start(struct attempt *base, struct mono contact) {
     struct process_attempt *a = of(base);
     char key[REF_KEY_TEXT_BYTES_MAX], output[REF_NAME_BYTES_MAX];
+    const struct worker_options *o = a->env->options;
     struct launch *l = a->launch;
     struct keeper_plan plan = {.key = key,
                                .output = output,
@@ -471,7 +472,7 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
                                .env_file = l->env_file,
                                .cgroup = l->cgroup,
                                .limits = l->limits,
-                               .no_new_privileges = a->env->options->no_new_privileges,
+                               .no_new_privileges = o->no_new_privileges,
                                .shares_files = l->as.name != NULL,
                                .other_user = l->as.changes,
                                .user = l->as.ids,
@@ -492,6 +493,9 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
                                .secrets = l->secrets,
                                .run_timeout_ms = l->run_timeout_ms,
                                .kill_grace_ms = l->kill_grace_ms,
+                               .release_grace_ms = l->has_cron_grace ? o->cron_grace_ms : 0,
+                               /* A daemon that exits with 0 must still start again. */
+                               .complete_after_stop = o->complete_after_stop && !l->is_boot_entry,
                                .output_limit_bytes = l->output_limit_bytes,
                                .lost_after_ms = l->lost_after_ms,
                                .contact_ns = contact.ns};

@@ -68,6 +68,14 @@ def test_banner(c: checks.Checks) -> None:
     dev.stop()
 
 
+def test_edition(c: checks.Checks) -> None:
+    for options, is_private in ((), True), (("--private=false",), False):
+        dev = Dev("--nodes", "1", "--edition", "2", *options)
+        c.equal(f"whether edition 2 is private with {options}", "can connect" in dev.banner, is_private)
+        c.check("its node has that edition", '"edition": 2' in cli("status", "--json", address=f"127.0.0.1:{dev.port}")[1])
+        dev.stop()
+
+
 def test_private(c: checks.Checks) -> None:
     checks.need_root("act as another user")
     dev = Dev("--private")
@@ -116,4 +124,4 @@ def test_slow_rejection(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_banner, test_private, test_slow_rejection)
+    checks.run(test_banner, test_edition, test_private, test_slow_rejection)

@@ -93,7 +93,7 @@ class Shell:
     def run(self, command, documented):
         """Runs one example. Returns its exit code and output."""
         command = self.localize(command)
-        if command == "chronos dev":
+        if command.startswith("chronos dev"):
             self.start("dev", f"{command} --base-port {self.port} --data {self.directory}/dev")
             checks.wait_for(lambda: "Ctrl-C" in self.output("dev"), 20)
             return 0, self.output("dev")
@@ -135,7 +135,7 @@ class Shell:
 
 def page_test(page, examples):
     def test(c):
-        shell = Shell(starts_cluster=examples[0][0] == "chronos dev")
+        shell = Shell(starts_cluster=examples[0][0].startswith("chronos dev"))
         for command, documented in examples:
             last = []
 

@@ -17,6 +17,7 @@
 #include "core/controllers/scheduler.h"
 #include "core/fsm/command.h"
 #include "core/fsm/cluster/numbers.h"
+#include "lib/edition/edition.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -552,6 +553,8 @@ static bool describe_host(const struct fsm_worker *w, struct arena *a,
             st->has_pam = true;
         else if (strcmp(word, "mail") == 0)
             st->has_mail = true;
+        else if (strncmp(word, "edition:", strlen("edition:")) == 0)
+            st->edition = (uint8_t) strtoul(word + strlen("edition:"), NULL, 10);
     }
     return true;
 }
@@ -594,6 +597,8 @@ static bool leases_status(struct replica *r, struct arena *a,
         if (!describe_host(w, a, st) || !split_names(w->tasks, a, &st->tasks, &st->n_tasks) ||
             !split_names(w->queues, a, &st->queues, &st->n_queues))
             return false;
+        if (st->edition == 0 && st->n_tasks == 0) /* older releases report none */
+            st->edition = EDITION_DEFAULT;
         if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
             st->version = rec->version;
             /* Copy the labels one by one. The two map entry types have the same fields, but

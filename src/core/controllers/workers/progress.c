@@ -18,58 +18,101 @@ static struct u64map *all_of(const struct replica *r) {
 }
 
 const struct job_progress *progress_find(const struct replica *r, uint64_t seq) {
-    return u64map_get(all_of(r), seq);
+    const struct job_progress *p = u64map_get(all_of(r), seq);
+
+    return p && p->is_reported ? p : NULL;
 }
 
-/* Stores @m if its attempt is running, and, unless @worker_id is NULL, on that worker. Returns true
- * if it did. Progress is optional, so it is dropped if memory is exhausted. */
-static bool store(struct replica *r, const Chronos__Internal__V1__JobProgress *m,
-                  const char *worker_id) {
+bool progress_is_stopping(const struct replica *r, uint64_t seq) {
+    const struct job_progress *p = u64map_get(all_of(r), seq);
+
+    return p && p->is_stopping;
+}
+
+/* Returns the entry for the attempt of @m if that is running, and, unless @worker_id is NULL, on
+ * that worker. Progress is optional, so this also returns NULL if memory is exhausted. */
+static struct job_progress *entry_of(struct replica *r, const Chronos__Internal__V1__JobProgress *m,
+                                     const char *worker_id) {
     const struct fsm_job *j = fsm_job_find(replica_fsm(r), m->job_seq);
     /* The leader's message can overtake its commit notice for the assignment. */
     const bool is_ahead = !worker_id && m->job_seq > 0 && m->fencing_token > replica_applied(r) &&
                           m->fencing_token <= raft_last_index(replica_raft(r));
     struct job_progress *p;
-    size_t len;
 
     if (!is_ahead && (!j || !j->worker || j->fencing_token != m->fencing_token ||
                       (worker_id && strcmp(j->worker->id, worker_id) != 0)))
-        return false;
+        return NULL;
     p = u64map_get(all_of(r), m->job_seq);
     if (!p) {
-        p = malloc(sizeof(*p));
+        p = calloc(1, sizeof(*p));
         if (!p || u64map_put(all_of(r), m->job_seq, p) < 0) {
             free(p);
-            return false;
+            return NULL;
         }
     }
-    *p = (struct job_progress){.fencing_token = m->fencing_token,
-                               .done_milli = MIN(m->done_milli, SCHEMA_PROGRESS_DONE_MILLI_MAX)};
+    if (p->fencing_token != m->fencing_token)
+        *p = (struct job_progress){.fencing_token = m->fencing_token};
+    return p;
+}
+
+/* Stores the progress @m. Returns its entry as entry_of() does. */
+static struct job_progress *store(struct replica *r, const Chronos__Internal__V1__JobProgress *m,
+                                  const char *worker_id) {
+    struct job_progress *p = entry_of(r, m, worker_id);
+    size_t len;
+
+    if (!p)
+        return NULL;
+    p->is_reported = true;
+    p->done_milli = MIN(m->done_milli, SCHEMA_PROGRESS_DONE_MILLI_MAX);
     len = utf8_cut(slice_of_text(m->text), sizeof(p->text) - 1);
     for (size_t i = 0; i < len; i++)
         p->text[i] = (uint8_t) m->text[i] < ' ' || m->text[i] == 0x7f ? ' ' : m->text[i];
-    return true;
+    p->text[len] = '\0';
+    return p;
+}
+
+static void tell_peers(struct replica *r, uint32_t field,
+                       const Chronos__Internal__V1__JobProgress *m) {
+    const struct raft_config *config = raft_config_latest(replica_raft(r));
+
+    for (size_t i = 0; i < config->count; i++)
+        if (config->members[i].id != replica_settings(r)->id)
+            replica_tell_peer(r, config->members[i].id, field, &m->base);
 }
 
 void progress_report(struct replica *r, const char *worker_id,
                      Chronos__V1__RunningAttempt *const *attempts, size_t count) {
-    const struct raft_config *config = raft_config_latest(replica_raft(r));
-
     for (size_t i = 0; i < count; i++) {
         Chronos__Internal__V1__JobProgress m = CHRONOS__INTERNAL__V1__JOB_PROGRESS__INIT;
         const Chronos__V1__RunningAttempt *a = attempts[i];
+        struct job_progress *p;
 
         if (!a->progress || !a->attempt || job_id_parse(a->attempt->job_id, &m.job_seq) != 0)
             continue;
         m.fencing_token = a->attempt->fencing_token;
         m.done_milli = a->progress->done_milli;
         m.text = a->progress->text;
-        if (!store(r, &m, worker_id))
+        p = store(r, &m, worker_id);
+        if (!p)
             continue;
-        m.text = ((struct job_progress *) u64map_get(all_of(r), m.job_seq))->text;
-        for (size_t k = 0; k < config->count; k++)
-            if (config->members[k].id != replica_settings(r)->id)
-                replica_tell_peer(r, config->members[k].id, FIELD_PEER_MESSAGE_PROGRESS, &m.base);
+        m.text = p->text;
+        tell_peers(r, FIELD_PEER_MESSAGE_PROGRESS, &m);
+    }
+}
+
+void progress_report_stopping(struct replica *r, const char *worker_id,
+                              Chronos__V1__AttemptRef *const *attempts, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        Chronos__Internal__V1__JobProgress m = CHRONOS__INTERNAL__V1__JOB_PROGRESS__INIT;
+        struct job_progress *p;
+
+        m.fencing_token = attempts[i]->fencing_token;
+        p = job_id_parse(attempts[i]->job_id, &m.job_seq) == 0 ? entry_of(r, &m, worker_id) : NULL;
+        if (!p)
+            continue;
+        p->is_stopping = true;
+        tell_peers(r, FIELD_PEER_MESSAGE_STOPPING, &m);
     }
 }
 
@@ -77,6 +120,12 @@ static void on_message(struct replica *r, _unused_ uint64_t from,
                        const Chronos__Internal__V1__PeerMessage *m) {
     for (size_t i = 0; i < m->n_progress; i++)
         (void) store(r, m->progress[i], NULL);
+    for (size_t i = 0; i < m->n_stopping; i++) {
+        struct job_progress *p = entry_of(r, m->stopping[i], NULL);
+
+        if (p)
+            p->is_stopping = true;
+    }
 }
 
 static void on_applied(struct replica *r, const struct fsm_output *out) {

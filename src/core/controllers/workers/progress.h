@@ -1,4 +1,4 @@
-/* The progress of running attempts.
+/* The progress of running attempts, and which of them their worker is stopping.
  *
  * Progress is frequent and short-lived, so it is not stored in the log. The node that receives it
  * from a worker sends it to the other nodes, and each keeps it in memory until the attempt ends. A
@@ -12,6 +12,8 @@
 
 struct job_progress {
     uint64_t fencing_token;
+    bool is_reported; /* done_milli and text are valid */
+    bool is_stopping;
     uint32_t done_milli;
     char text[SCHEMA_PROGRESS_TEXT_BYTES_MAX + 1];
 };
@@ -21,3 +23,8 @@ void progress_report(struct replica *r, const char *worker_id,
                      Chronos__V1__RunningAttempt *const *attempts, size_t count);
 /* Returns the progress of the running job @seq, or NULL. It is valid until the next iteration. */
 const struct job_progress *progress_find(const struct replica *r, uint64_t seq);
+/* Records that the worker @worker_id is stopping those @attempts that belong to it. */
+void progress_report_stopping(struct replica *r, const char *worker_id,
+                              Chronos__V1__AttemptRef *const *attempts, size_t count);
+/* Returns true if a drain or shutdown is known to be stopping the running job @seq. */
+bool progress_is_stopping(const struct replica *r, uint64_t seq);

@@ -193,6 +193,33 @@ static void on_goodbye(struct worker_session *s) {
         s->proposals_in_flight++;
 }
 
+static bool is_listed(const Chronos__V1__WorkerHeartbeat *h, const char *job_id) {
+    for (size_t i = 0; i < h->n_stopping; i++)
+        if (strcmp(h->stopping[i]->job_id, job_id) == 0)
+            return true;
+    return false;
+}
+
+/* Records the stops of the runs that @w has started itself, which it lists by their local ids. */
+static void report_stopping_runs(struct worker_session *s, const struct fsm_worker *w,
+                                 const Chronos__V1__WorkerHeartbeat *h) {
+    for (const struct fsm_job *j = w->first_job; j; j = j->worker_next) {
+        Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT, *refs[] = {&ref};
+        char id[SESSION_JOB_ID_BYTES] = "";
+
+        if (!j->by_host)
+            continue;
+        ref.job_id = id;
+        ref.attempt = j->attempt;
+        session_cron_translate(s, j->seq, &ref);
+        if (id[0] == '\0' || !is_listed(h, id))
+            continue;
+        job_id_format(j->seq, id);
+        ref.fencing_token = j->fencing_token;
+        progress_report_stopping(s->replica, s->worker_id, refs, ARRAY_LEN(refs));
+    }
+}
+
 static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHeartbeat *h) {
     const struct fsm_worker *w;
 
@@ -205,6 +232,9 @@ static void on_heartbeat(struct worker_session *s, const Chronos__V1__WorkerHear
     s->draining |= h->draining;
     beats_forward(s->replica, s->worker_id, s->incarnation, h);
     progress_report(s->replica, s->worker_id, h->progress, h->n_progress);
+    progress_report_stopping(s->replica, s->worker_id, h->stopping, h->n_stopping);
+    if (w && h->n_stopping > 0)
+        report_stopping_runs(s, w, h);
 }
 
 /* Sends a new leader a heartbeat for each connected worker. The leader assigns no jobs to a worker

@@ -4,6 +4,7 @@
 #include "base/words.h"
 #include "core/controllers/workers/inputs.h"
 #include "core/controllers/workers/leases.h"
+#include "core/controllers/workers/progress.h"
 #include "core/fsm/access/hosts.h"
 #include "lib/job/job_path.h"
 #include "lib/job/job_payload.h"
@@ -103,6 +104,24 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
                        outcome);
 }
 
+/* Describes a job that has received SIGTERM from a drain or shutdown. The drain may have ended. */
+static void add_cleanup(struct explanation *x, const struct fsm_worker *w,
+                        const Chronos__Internal__V1__JobRecord *rec) {
+    struct replica *r = x->call->api->replica;
+    const bool is_expired = w->draining && w->drain_until_ms <= replica_wall(r).ms;
+
+    explain_state(x, SITUATION(RUNNING), "is being stopped on worker %s", rec->worker_id);
+    explain_detail(
+        x, "%s",
+        is_expired ? "Its worker is draining, and the drain timeout has expired"
+        : leases_draining(r, w)
+            ? "Its worker is shutting down"
+            : "A drain has stopped it. Ending or extending the drain does not undo that");
+    explain_detail(x, "It has received SIGTERM, and may clean up until its grace period ends");
+    explain_detail(x, "An interrupted job %s",
+                   rec->max_attempts == 1 ? "with only one attempt fails" : "returns to its queue");
+}
+
 /* Describes what happens to @j, whose worker has been unreachable since @since_ms. */
 static void add_unreachable(struct explanation *x, const struct fsm_job *j,
                             const Chronos__Internal__V1__JobRecord *rec, int64_t since_ms) {
@@ -148,7 +167,11 @@ static void explain_running(struct explanation *x, const struct fsm_job *j,
     else if (rec->cancel_requested)
         explain_state(x, SITUATION(RUNNING), "was cancelled and is being %s",
                       rec->kill ? "killed" : "stopped");
-    add_drain(x, j->worker, rec);
+    if (unreachable_ms == 0 && !rec->cancel_requested &&
+        progress_is_stopping(x->call->api->replica, j->seq))
+        add_cleanup(x, j->worker, rec);
+    else
+        add_drain(x, j->worker, rec);
     if (unreachable_ms != 0)
         add_unreachable(x, j, rec, unreachable_ms);
     if (is_task(rec))

@@ -4,6 +4,7 @@
 
 #include "base/words.h"
 #include "core/controllers/workers/leases.h"
+#include "core/controllers/workers/progress.h"
 #include "core/fsm/record.h"
 #include "lib/schedule/health.h"
 #include "lib/schedule/host_permit.h"
@@ -248,8 +249,10 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
     if (fsm_read_job(replica_fsm(a->replica), rec->open_runs[0], &a->scratch, &job) == 0)
         explain_detail(x, "Run %s was created at %s and is still %s",
                        explain_id(x, rec->open_runs[0]), explain_time(x, job->created_at_ms),
-                       job->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ? "running"
-                                                                               : "pending");
+                       job->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ? "pending"
+                       : progress_is_stopping(a->replica, rec->open_runs[0])
+                           ? "cleaning up; a drain or shutdown is stopping it"
+                           : "running");
     j = fsm_job_find(replica_fsm(a->replica), rec->open_runs[0]);
     if (j && !explain_is_running(j))
         explain_held_by(x, j->seq);
