@@ -91,6 +91,7 @@ class Oracle:
             self.fail("Guarded: the error does not name the option", output)
         if after != before:
             self.fail("Atomic: a rejected apply changed something", output)
+            self.sources = {s: owner for s, owner in self.sources.items() if s in after}
 
     def judge(self, command: Command, code: int, output: str, before: Cluster, after: Cluster) -> None:
         """Takes the exit code and output of the command, and the stored schedules before and after it."""

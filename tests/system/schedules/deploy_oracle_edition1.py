@@ -89,6 +89,13 @@ def is_unrelated(command, holder):
     return general(holder.origin, directory_of(holder.file)) != general(command.origin, command.directory)
 
 
+def is_live(command, holder):
+    """Returns true if the holder's file exists, and its directory or its name is unrelated to those of the command."""
+    names = {path.rpartition("/")[2] for path in command.paths}
+    has_other_name = not names & {"", holder.file.rpartition("/")[2]}
+    return exists(command, holder) and (is_unrelated(command, holder) or has_other_name)
+
+
 def has_counterpart(command, holder):
     return command.paths[0].endswith("/") and command.paths[0] + holder.file.rpartition("/")[2] in command.disk
 
@@ -186,7 +193,7 @@ class Oracle:
             self.fail("Isolated: deleted a paused schedule of another path", schedule)
         elif "--take-over" not in command.options and is_unrelated(command, holder):
             self.fail("Owned: deleted from an unrelated file without --take-over", schedule)
-        elif exists(command, holder) and is_unrelated(command, holder):
+        elif is_live(command, holder):
             self.fail("Owned: deleted from an unrelated file that still exists", schedule)
 
     def check_warnings(self, command, output, before, after):
@@ -256,8 +263,8 @@ class Oracle:
                 self.fail("Complete: a move left a schedule behind silently", schedule)
             # The pipes of release 0.6.0 cannot be distinguished, so a few of their schedules prove nothing.
             legacy = [s for s, h in self.holders.items() if h.is_legacy]
-            is_live = exists(command, holder) and is_unrelated(command, holder) and not is_marked(output, schedule)
-            if is_taken and not is_live and (not holder.is_legacy or 2 * len(found) > len(legacy)):
+            is_kept = is_live(command, holder) and not is_marked(output, schedule)
+            if is_taken and not is_kept and (not holder.is_legacy or 2 * len(found) > len(legacy)):
                 holder.left_by = command
 
     def record(self, command, before, after):
