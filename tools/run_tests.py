@@ -35,7 +35,7 @@ LOGS = ROOT / "build/test-logs"
 CORES = len(os.sched_getaffinity(0))
 LANES = 2 * CORES  # The number of timed tasks that run concurrently.
 # These limits only end a task that hangs. A low-priority task can wait long for the CPU.
-TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 2400, Load.EXCLUSIVE: 900, Load.ALONE: 86400}
+TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 2400, Load.EXCLUSIVE: 900, Load.ALONE: 1500}
 EXIT_TIMEOUT = 124  # The exit status of timeout(1).
 # Other CHRONOS_ variables would direct the tests at the user's own cluster or configuration.
 INHERITED = ("CHRONOS_KEEP", "CHRONOS_COVERAGE_SEEDS", "CHRONOS_SEED")

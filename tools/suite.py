@@ -51,7 +51,7 @@ class Load(enum.Enum):
     COMPUTE = enum.auto()  # Needs only CPU time, so it can run at a low priority.
     TIMED = enum.auto()  # Runs real processes or timers, and mostly waits.
     EXCLUSIVE = enum.auto()  # Timed, and no other timed task may run concurrently.
-    ALONE = enum.auto()  # It measures time or builds in the shared directories, so no other task may run concurrently.
+    ALONE = enum.auto()  # Measures time, so no other task may run concurrently.
 
 
 @dataclasses.dataclass(eq=False)
@@ -129,12 +129,6 @@ class Steps:
         self.old_programs = {old.version: Task(f"old_program.{old.version}", ["tools/previous_release.sh", old.version],
                                                is_test=False) for old in releases()}
         self.previous = self.old_programs[releases()[0].version]
-
-
-def make_test(steps: Steps, name: str, *arguments: str) -> Task:
-    """Returns a test that runs a make target. It inherits no variable from an outer make."""
-    return Task(name, ["env", "-u", "MAKEFLAGS", "-u", "ONLY", "make", *arguments], Load.ALONE,
-                (steps.release, steps.web, steps.django6), ("all",))
 
 
 def script_command(path: pathlib.Path) -> list[str]:
@@ -257,7 +251,7 @@ def bounds_wall_time(script: pathlib.Path) -> bool:
 def with_strict_bounds(test: Task) -> Task:
     """Returns the same system test on an idle machine, where its bounds on wall time do not grow with the load."""
     return dataclasses.replace(test, name=f"strict.{test.name.removeprefix('system.')}", load=Load.ALONE,
-                               command=["env", "CHRONOS_TEST_PATIENCE=1", *test.command], timeout_s=900)
+                               command=["env", "CHRONOS_TEST_PATIENCE=1", *test.command])
 
 
 def race_tests(system: list[Task]) -> Iterator[Task]:
@@ -336,11 +330,13 @@ def own_tests(steps: Steps) -> list[Task]:
                                 *script_command(ROOT / "tests/system/storage/test_slow_disk.py"), CHRONOS],
              Load.EXCLUSIVE, (program,), ("chronos",)),
         Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.ALONE,
-             (program,), ("chronos",), timeout_s=1500),
+             (program,), ("chronos",)),
         # clang-tidy generates headers in build/release, so it must not run during the build.
         *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
           for name in LINTERS),
         Task("tidy.changed", ["tools/lint.sh", "tidy", releases()[0].commit], needs=(release,)),
         Task("tidy.deep", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
-        make_test(steps, "mutant.all", "mutants"),
+        Task("mutant.changed", ["tools/mutate.py", "--changed", releases()[0].commit], needs=(release, steps.web),
+             targets=("all",)),
+        Task("mutant.all", ["tools/mutate.py"], needs=(release, steps.web), targets=("all",), timeout_s=86400),
     ]
