@@ -41,6 +41,8 @@ NEED_DJANGO6 = ("django6", "python_libraries", "python314", "task_groups")
 # the same disk by a second, and a leader then resigns by design.
 NEED_QUIET_DISK = ("large_batch", "leader_freeze", "long_outage", "malformed", "pki", "schedule_failover",
                    "schedule_load", "slow_disk")
+# These system tests are too slow for CI, but their subject has no other test. The test sample.NAME runs some parts.
+SAMPLES = {"system.pages": ("test_incident", "test_queues")}
 SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
 LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
 
@@ -254,6 +256,11 @@ def with_strict_bounds(test: Task) -> Task:
                                command=["env", "CHRONOS_TEST_PATIENCE=1", *test.command])
 
 
+def sample_of(test: Task) -> Task:
+    return dataclasses.replace(test, name=f"sample.{test.name.removeprefix('system.')}",
+                               command=["env", f"CHRONOS_TEST_PARTS={','.join(SAMPLES[test.name])}", *test.command])
+
+
 def race_tests(system: list[Task]) -> Iterator[Task]:
     """Yields the system tests that tools/races.sh can run, with its delays and a fixed seed."""
     for test in system:
@@ -304,6 +311,7 @@ def own_tests(steps: Steps) -> list[Task]:
     return [
         *system,
         *(on_date(test, "later") for test in system if test.name in CALENDAR_SYSTEM),
+        *(sample_of(test) for test in system if test.name in SAMPLES),
         *(with_strict_bounds(test) for test in system if bounds_wall_time(script_of(test))),
         *race_tests(system),
         Task("model", ["model/run.sh"]),
@@ -336,7 +344,8 @@ def own_tests(steps: Steps) -> list[Task]:
           for name in LINTERS),
         Task("tidy.changed", ["tools/lint.sh", "tidy", releases()[0].commit], needs=(release,)),
         Task("tidy.deep", ["env", "TIDY_DEEP=1", "tools/lint.sh", "tidy"], needs=(release,)),
-        Task("mutant.changed", ["tools/mutate.py", "--changed", releases()[0].commit], needs=(release, steps.web),
-             targets=("all",)),
-        Task("mutant.all", ["tools/mutate.py"], needs=(release, steps.web), targets=("all",), timeout_s=86400),
+        # Some mutants are detected by system tests.
+        Task("mutant.changed", ["tools/mutate.py", "--changed", releases()[0].commit], Load.TIMED, (release, steps.web),
+             ("all",), timeout_s=7200),
+        Task("mutant.all", ["tools/mutate.py"], Load.TIMED, (release, steps.web), ("all",), timeout_s=86400),
     ]
