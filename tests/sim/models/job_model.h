@@ -31,13 +31,15 @@
 #define JM_HTTP_LEVEL                                                                              \
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
-#define JM_DEADLINE_LEVEL 6 /* tasks wait for an unreachable worker as long as commands */
-#define JM_BROKER_LEVEL 7   /* recorded starts, and jobs that cannot be retried */
-#define JM_STOPS_LEVEL 7    /* the rules for the stops of crontab entries */
-#define JM_CALLBACK_LEVEL 7 /* a batch is kept as long as its automatic key */
-#define JM_APPS_LEVEL 5     /* shared losses of tasks are excused, and steps use all slots */
-#define JM_BACKSTOP_LEVEL 5 /* a breaker excuses a limited number of failures */
-#define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
+#define JM_DEADLINE_LEVEL 6   /* tasks wait for an unreachable worker as long as commands */
+#define JM_BROKER_LEVEL 7     /* recorded starts, and jobs that cannot be retried */
+#define JM_STOPS_LEVEL 7      /* the rules for the stops of crontab entries */
+#define JM_KEEP_PAUSE_LEVEL 8 /* a timed pause can keep a longer one */
+#define JM_LOST_BOOT_LEVEL 8  /* a lost host's @reboot entries are cancelled */
+#define JM_CALLBACK_LEVEL 7   /* a batch is kept as long as its automatic key */
+#define JM_APPS_LEVEL 5       /* shared losses of tasks are excused, and steps use all slots */
+#define JM_BACKSTOP_LEVEL 5   /* a breaker excuses a limited number of failures */
+#define JM_HOSTS_LEVEL 5      /* interruptions, goodbyes and retired schedules */
 
 struct schedule_model;
 
@@ -439,6 +441,9 @@ struct jm_event {
     uint64_t released;
 };
 
+/* What has happened to a pause that was longer than a requested one. */
+enum jm_longer_pause { JM_PAUSE_NOT_LONGER, JM_PAUSE_KEPT, JM_PAUSE_SHORTENED };
+
 struct jm_result {
     int code; /* enum fsm_code */
     uint64_t seq;
@@ -446,6 +451,7 @@ struct jm_result {
     uint64_t schedule_seq;
     uint64_t node_id; /* that a join token has assigned */
     bool unique_held; /* seq is another job that holds the unique key */
+    enum jm_longer_pause longer_pause;
 };
 
 /* What an entry came to. */
@@ -695,6 +701,12 @@ void jm_start_by_host(struct job_model *m, struct jm_job *j, struct jm_worker *w
 /* Returns true if @j is the run of an @reboot entry, which a shutdown or a crash cancels. */
 bool jm_is_boot_run(struct job_model *m, const struct jm_job *j);
 void jm_cancel_boot_run(struct job_model *m, struct jm_job *j);
+/* J41: cancels @j and returns true if it is a run of an @reboot entry, whose host is gone. */
+bool jm_cancel_lost_boot_run(struct job_model *m, struct jm_job *j);
+/* J20: returns the effect of a pause until @until_ms on a stored pause that ends at @end_ms. An end
+ * of 0 is never reached. */
+enum jm_longer_pause jm_meet_pause(struct job_model *m, int64_t end_ms, int64_t until_ms,
+                                   bool keep_longer);
 void jm_finish_by_host(struct job_model *m, struct jm_job *j,
                        const Chronos__Internal__V1__UpdateJobStatus *x);
 struct jm_result jm_cancel(struct job_model *m, uint64_t seq, bool only_pending);

@@ -656,6 +656,24 @@ struct jm_result jm_cancel(struct job_model *m, uint64_t seq, bool only_pending)
     return result(FSM_OK, seq);
 }
 
+bool jm_cancel_lost_boot_run(struct job_model *m, struct jm_job *j) {
+    Chronos__Internal__V1__UpdateJobStatus x = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+
+    if (m->level < JM_LOST_BOOT_LEVEL || !jm_is_boot_run(m, j))
+        return false;
+    m->stats[SIM_STAT_BOOT_RUNS_DECLARED_LOST]++;
+    if (j->state == JM_STATE(PENDING)) {
+        cancel(m, j, /* kill= */ false, /* by_schedule= */ false);
+        return true;
+    }
+    x = as_stopped(x);
+    x.job_seq = j->seq;
+    x.fencing_token = j->token;
+    x.stopped = !j->worker->old_process;
+    (void) update(m, &x, j->by_host);
+    return true;
+}
+
 void jm_cancel_run(struct job_model *m, uint64_t seq, bool kill) {
     struct jm_job *j = live(m, seq);
 

@@ -99,7 +99,7 @@ static void fail_pinned(struct job_model *m, const struct jm_worker *w) {
         struct jm_job *j = u64map_get(&m->jobs, seq);
 
         if (!j || j->state != JM_STATE(PENDING) || j->batch ||
-            strcmp(j->spec.wants.host, w->id) != 0)
+            strcmp(j->spec.wants.host, w->id) != 0 || jm_cancel_lost_boot_run(m, j))
             continue;
         j->failure_reason = (int) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
         jm_move(m, j, JM_STATE(FAILED), false);
@@ -142,6 +142,8 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
         j->forced_token = x->declared ? j->token : j->forced_token;
         if (x->unseen_token != 0)
             abandon(m, j, held, x);
+        else if (x->declared && jm_cancel_lost_boot_run(m, j))
+            continue;
         else if (x->declared || x->exited || costs(m, j, x->silent_ms))
             lose(m, j, held);
     }

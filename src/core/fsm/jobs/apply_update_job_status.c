@@ -283,8 +283,7 @@ static int keep(struct fsm *f, const struct apply *a, const struct item_update *
     return r;
 }
 
-/* Returns true if @rec is a run of a mirrored @reboot entry, to which the rules for stops apply. */
-static bool is_boot_run(const struct fsm *f, const struct record_job *rec) {
+bool jobs_is_boot_run(const struct fsm *f, const struct record_job *rec) {
     const struct fsm_schedule *s =
         rec->schedule_seq ? fsm_schedule_by_seq(f, rec->schedule_seq) : NULL;
 
@@ -334,7 +333,7 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
     }
     /* A worker does not recognize the run if release 0.6.0 or a user has started it. */
     if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED &&
-        is_interruption(f, s) && !s->host_continues && is_boot_run(f, &rec)) {
+        is_interruption(f, s) && !s->host_continues && jobs_is_boot_run(f, &rec)) {
         stopped = as_stopped(*s);
         s = &stopped;
     }
@@ -379,21 +378,38 @@ int jobs_finish_by_host(struct fsm *f, struct apply *a, const struct fsm_job *j,
     return update(f, a, result, /* from_host= */ true, &ignored);
 }
 
-int jobs_cancel_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j) {
-    const struct item_update report = as_stopped((struct item_update){
-        .job_seq = j->seq,
-        .fencing_token = j->fencing_token,
-        .message = slice_of_text("its host has crashed, or its worker's directory was restored")});
+/* Cancels the running job @j with the message @why if it is a run of an @reboot entry. If
+ * @ends_failure, its schedule is then healthy. Returns as jobs_cancel_boot_run() does. */
+static int cancel_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why,
+                           bool ends_failure) {
+    struct item_update report = as_stopped((struct item_update){
+        .job_seq = j->seq, .fencing_token = j->fencing_token, .message = slice_of_text(why)});
     struct fsm_result ignored = {0};
     struct overlay_entry *e;
     struct record_job rec;
     int r;
 
-    if (j->by_host || j->schedule_seq == 0)
+    if (j->schedule_seq == 0)
         return 0;
     r = jobs_load(f, a, j, &rec, &e);
-    if (r < 0 || !is_boot_run(f, &rec))
+    if (r < 0 || !jobs_is_boot_run(f, &rec))
         return r;
-    r = update(f, a, &report, /* from_host= */ false, &ignored);
+    report.stopped = ends_failure;
+    r = update(f, a, &report, /* from_host= */ j->by_host, &ignored);
     return r < 0 ? r : 1;
+}
+
+int jobs_cancel_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j) {
+    return j->by_host
+               ? 0
+               : cancel_boot_run(f, a, j,
+                                 "its host has crashed, or its worker's directory was restored",
+                                 /* ends_failure= */ true);
+}
+
+int jobs_cancel_lost_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) {
+    /* The run of a superseded worker is older than any failure on the new installation. */
+    return f->feature_level < FSM_LOST_BOOT_LEVEL
+               ? 0
+               : cancel_boot_run(f, a, j, why, /* ends_failure= */ !j->worker->apart);
 }

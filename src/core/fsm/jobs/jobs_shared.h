@@ -70,6 +70,10 @@ int jobs_finish_by_host(struct fsm *f, struct apply *a, const struct fsm_job *j,
  * has lost track of all attempts. A daemon never succeeds, so a failure would be permanent. Returns
  * 1 if it has done so, 0 if not, or a negative error. */
 int jobs_cancel_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j) _must_check_;
+/* Does the same from level 8 on if the worker of @j was declared lost, also if the host has started
+ * the run. @why is the job's message. */
+int jobs_cancel_lost_boot_run(struct fsm *f, struct apply *a, struct fsm_job *j,
+                              const char *why) _must_check_;
 
 /* ---- apply_dismiss_jobs.c -------------------- */
 
@@ -83,7 +87,8 @@ int jobs_close_failure(struct fsm *f, struct apply *a, const struct record_job *
 /* Fails the pending jobs that may run only on @w, from feature level 4 on. @fate completes the
  * failure message, as in "which was forgotten". Adds their number to res->pinned_jobs, and sets
  * res->code to FSM_PARTIAL if there are more than FSM_PINNED_MAX. Examines every unfinished job.
- * Returns 0 or a negative error. */
+ * From level 8 on, the run of an @reboot entry is cancelled instead, and not counted. Returns 0 or
+ * a negative error. */
 int jobs_fail_pinned(struct fsm *f, struct apply *a, const struct fsm_worker *w, const char *fate,
                      struct fsm_result *res) _must_check_;
 

@@ -30,13 +30,18 @@ static int find_pinned(const struct fsm *f, const struct fsm_worker *w, struct s
     return 0;
 }
 
-static int fail(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why) {
+static int fail(struct fsm *f, struct apply *a, struct fsm_job *j, const char *why,
+                struct fsm_result *res) {
     struct overlay_entry *e;
     struct record_job rec;
     int r = jobs_load(f, a, j, &rec, &e);
 
     if (r < 0)
         return r;
+    /* A daemon never succeeds, so its schedule would keep failing on the host's replacement. */
+    if (f->feature_level >= FSM_LOST_BOOT_LEVEL && jobs_is_boot_run(f, &rec))
+        return jobs_cancel_because(f, a, j, why);
+    res->pinned_jobs++;
     rec.failure_reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
     rec.failure_message = slice_of_text(why);
     return jobs_transition(f, a, j, &rec, e, JOB_EVENT_EXPIRE);
@@ -57,8 +62,7 @@ int jobs_fail_pinned(struct fsm *f, struct apply *a, const struct fsm_worker *w,
 
         if (!j) /* its schedule cancelled it when an earlier job failed */
             continue;
-        r = fail(f, a, j, why);
-        res->pinned_jobs++;
+        r = fail(f, a, j, why, res);
     }
     if (pinned.count > FSM_PINNED_MAX)
         res->code = FSM_PARTIAL;

@@ -36,7 +36,9 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
         next = j->worker_next;
         if (!s->declared && !exited && fsm_job_lost_in_ms(f, j, s->silent_ms, a->now_ms) > 0)
             continue;
-        r = jobs_lose(f, a, j, shared, s->declared ? declared_message : why);
+        r = s->declared ? jobs_cancel_lost_boot_run(f, a, j, declared_message) : 0;
+        if (r == 0)
+            r = jobs_lose(f, a, j, shared, s->declared ? declared_message : why);
         if (r < 0)
             return r;
         res->changed = true;
