@@ -18,6 +18,7 @@ node:
   # advertise: 127.0.0.1:7400    # address given to clients; default: this member's client_address
   # advertise_peer: 127.0.0.1:7402 # address given to peers; default: peer_listen
   bootstrap_once: true           # a packaged node that has lost its data refuses to start
+  keep_longer_pauses: true       # a timed pause does not shorten another pause
 
 cluster:
   name: chronos                  # the cluster id is derived from it at --bootstrap

@@ -10,6 +10,7 @@ NOTES = {
     "node.advertise_peer": "The other nodes connect to this address. A wildcard is an address such as `0.0.0.0`.",
     "node.bootstrap_once": "It applies to the packaged service. Without it, such a node logs an error and creates a "
                            "new, empty cluster.",
+    "node.keep_longer_pauses": "See [Overlapping pauses](pauses.md).",
     "cluster.name": "It has 1 to 64 of the characters `A-Za-z0-9._-`. Changing it later has no effect.",
     "cluster.hold_level": "See [Upgrade](../operations/upgrade.md).",
     "cluster.raft.election_timeout": "It must be at least twice `heartbeat_timeout`. Each wait is chosen at random.",

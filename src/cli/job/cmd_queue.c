@@ -4,6 +4,7 @@
 #include "cli/call/cron_hosts.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
+#include "cli/call/pause_options.h"
 #include "cli/job/queue_metrics.h"
 #include "cli/must.h"
 
@@ -185,6 +186,8 @@ static int change(struct client *c, const char *name, const ProtobufCMessage *re
 
     for (size_t i = 0; r == EXIT_CODE_OK && i < res->n_warnings; i++)
         text_warn("%s", res->warnings[i]);
+    if (r == EXIT_CODE_OK)
+        pause_options_advise(res->longer_pause);
     return r == EXIT_CODE_OK ? show(c, &res->base, res->queue, NULL, output) : r;
 }
 
@@ -279,7 +282,8 @@ static const struct arg_command cmd_queue_set = {
 
 struct pause_values {
     struct cli_common common;
-    const char *until, *reason, *task;
+    struct pause_options end;
+    const char *reason, *task;
 };
 
 /* Sends @req for each of @names, which it stores in the request's field *name. Returns the exit
@@ -290,7 +294,11 @@ static int change_each(const struct pause_values *v, const ProtobufCMessage *req
     int worst = cli_connect(&v->common, &c);
     bool has_changed = false;
 
-    for (size_t i = 0; c && i < count; i++) {
+    if (worst == EXIT_CODE_OK)
+        worst = pause_options_require(c, "queue pause", &v->end);
+    if (worst != EXIT_CODE_OK)
+        return worst;
+    for (size_t i = 0; i < count; i++) {
         int r;
 
         *name = names[i];
@@ -307,12 +315,13 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseQueueRequest req = CHRONOS__V1__PAUSE_QUEUE_REQUEST__INIT;
     Chronos__V1__PauseTaskRequest task = CHRONOS__V1__PAUSE_TASK_REQUEST__INIT;
-    int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
+    int r = pause_options_read(&v->end, &req.until_ms, &req.if_longer);
 
     /* The casts are safe because serializing the request does not modify the strings. */
     task.reason = req.reason = (char *) (uintptr_t) v->reason;
     task.task = (char *) (uintptr_t) v->task;
     task.until_ms = req.until_ms;
+    task.if_longer = req.if_longer;
     if (r == 0 && v->task)
         return change_each(v, &task.base, &task.name, rest, rest_count);
     return r == 0 ? change_each(v, &req.base, &req.name, rest, rest_count) : r;
@@ -337,9 +346,7 @@ static const struct arg_option resume_options[] = {
 
 static const struct arg_option pause_options[] = {
     STRING_OPTION("task", 0, "NAME", offsetof(struct pause_values, task), "pause only this task"),
-    STRING_OPTION(
-        "until", 0, "TIME", offsetof(struct pause_values, until),
-        "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),
+    PAUSE_OPTIONS(offsetof(struct pause_values, end)),
     {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", "", NULL,
      offsetof(struct pause_values, reason), 0, 0},
     CLI_COMMON_OPTIONS,

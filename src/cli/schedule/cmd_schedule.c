@@ -5,6 +5,7 @@
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/call/job_level.h"
+#include "cli/call/pause_options.h"
 #include "cli/workflow/cli_workflow.h"
 
 #include <inttypes.h>
@@ -62,7 +63,7 @@ struct pause_values {
     struct cli_common common;
     struct arg_list labels;
     bool all, drop_buffered;
-    const char *until;
+    struct pause_options end;
     const char *reason;
 };
 
@@ -89,6 +90,7 @@ static int send_pause(struct client *c, const char *name, const char *done,
         return r;
     for (size_t i = 0; i < res->n_warnings; i++)
         text_warn("%s", res->warnings[i]);
+    pause_options_advise(res->longer_pause);
     if (output == CLI_JSON)
         return cli_print_message(&res->base);
     printf("%s %s%s", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
@@ -166,6 +168,8 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
     if (r == 0 && p->v->drop_buffered)
         r = job_level_require(p->client, "schedule pause",
                               SCHEMA_PAUSE_SCHEDULE_REQUEST_DROP_BUFFERED_LEVEL, "--drop-buffered");
+    if (r == 0)
+        r = pause_options_require(p->client, "schedule pause", &p->v->end);
     if (r != 0) {
         p->client = client_free(p->client);
         return r;
@@ -190,7 +194,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseScheduleRequest req = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
     struct pausing p = {.v = v, .done = "paused", .request = &req.base, .name = &req.name};
-    int r = v->until ? cli_time("until", v->until, /* ahead= */ true, &req.until_ms) : 0;
+    int r = pause_options_read(&v->end, &req.until_ms, &req.if_longer);
 
     if (v->all && v->drop_buffered)
         return cli_usage("--drop-buffered cannot be combined with --all");
@@ -209,9 +213,7 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
 #define PAUSE_AT(field) offsetof(struct pause_values, field)
 
 static const struct arg_option pause_options[] = {
-    STRING_OPTION(
-        "until", 0, "TIME", PAUSE_AT(until),
-        "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),
+    PAUSE_OPTIONS(PAUSE_AT(end)),
     {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", NULL, NULL, PAUSE_AT(reason), 0,
      0},
     LIST_OPTION("label", 'l', "KEY=VALUE", PAUSE_AT(labels),

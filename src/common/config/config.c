@@ -57,6 +57,9 @@ const struct arg_option config_options[] = {
     {"node.bootstrap_once", 0, ARG_FLAG, NULL,
      "refuse to create a new cluster in an empty data directory if this node has run before",
      "false", NULL, AT(node.bootstrap_once), 0, 0},
+    {"node.keep_longer_pauses", 0, ARG_FLAG, NULL,
+     "let a timed pause leave a longer pause in force, unless the request has --shorten", "false",
+     NULL, AT(node.keep_longer_pauses), 0, 0},
 
     {"cluster.name", 0, ARG_STRING, "NAME",
      "cluster name; part of the cluster's identity at --bootstrap", "chronos", NULL,

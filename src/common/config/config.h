@@ -64,6 +64,7 @@ struct config {
         const char *advertise;      /* the client address told to others */
         const char *advertise_peer; /* the peer address told to others */
         bool bootstrap_once;
+        bool keep_longer_pauses;
     } node;
     struct {
         const char *name;

@@ -42,6 +42,7 @@ const char *config_newer_settings(struct config *c) {
         "edition",
         "worker.cron_grace",
         "worker.complete_after_stop",
+        "node.keep_longer_pauses",
     };
     const char *list = "";
 

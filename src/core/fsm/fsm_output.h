@@ -74,6 +74,17 @@ struct fsm_event {
 /* Returns the hash by which events name the queue @name. It is not stored. */
 uint64_t fsm_queue_hash(struct slice name);
 
+/* The pause that a timed pause with an earlier end has met. */
+struct fsm_longer_pause {
+    const char *reason; /* NULL if there was no such pause; borrowed until the next apply */
+    int64_t until_ms;   /* 0 if it is indefinite */
+    bool kept;          /* false if the command has replaced it */
+};
+
+/* Returns true if a pause that ends at @end_ms is in force at @now_ms, and outlasts a pause until
+ * @until_ms. An end of 0 means that the pause is indefinite. */
+bool fsm_pause_is_longer(int64_t end_ms, int64_t until_ms, int64_t now_ms);
+
 struct fsm_output {
     Chronos__Internal__V1__LogCommand__BodyCase kind; /* which command it was */
     int64_t now_ms;                                   /* its stamp, made monotonic */
@@ -87,7 +98,8 @@ struct fsm_output {
     size_t schedules_count;
     const struct fsm_tick *ticks; /* every outcome, in the order of decision */
     size_t ticks_count;
-    bool schedules_pause_changed; /* the global pause */
+    struct fsm_longer_pause longer_pause; /* PauseSchedule, SetQueue */
+    bool schedules_pause_changed;         /* the global pause */
     bool work_pause_changed;
     bool jobs_released;     /* jobs that were held are ready, or a slot limit has changed */
     bool retention_changed; /* a retention rule has changed or come into use */

@@ -8,6 +8,7 @@
 /* The values of a released edition never change. */
 const struct edition_difference edition_differences[] = {
     {EDITION_OF_HOST, "node.bootstrap_once", {"false", "true"}},
+    {EDITION_OF_HOST, "node.keep_longer_pauses", {"false", "true"}},
     {EDITION_OF_HOST, "worker.drain_grace", {"2s", "1h"}},
     {EDITION_OF_HOST, "worker.cron_grace", {"0s", "90s"}},
     {EDITION_OF_HOST, "drain --wait-extra", {"30s", "1h30s"}},

@@ -51,6 +51,7 @@ struct api_options {
     size_t sessions_max;           /* worker streams of this node. Default 10,000 */
     const char *admin_token_path;  /* borrowed; gets the first admin's token; NULL: no file does */
     bool closing;                  /* see api_set_closing() */
+    bool keep_longer_pauses;       /* the default of a request's if_longer is KEEP */
     bool requires_tokens;          /* reject calls while authentication is off */
     const char *trusted_proxies;   /* borrowed; addresses and ranges; may be NULL */
     const char *public_url;        /* borrowed; the dashboard's URL; may be NULL */

@@ -223,6 +223,9 @@ static void check_result(struct world *w, const struct checker_answer *a) {
         return;
     }
     must = &m->results[o->first_result + a->item];
+    if (is->longer_pause != must->longer_pause)
+        sim_fail(w, "entry %llu has the effect %d on a longer pause, must have %d",
+                 (unsigned long long) a->index, (int) is->longer_pause, (int) must->longer_pause);
     if (!same_result(is, must))
         sim_fail(w,
                  "entry %llu was answered code %d job %llu+%llu schedule %llu in item %zu, must be "
@@ -296,6 +299,11 @@ static void answers_add(struct world *w, struct checker_answer a) {
 }
 
 void checker_model_answered(struct world *w, const struct replica_proposed *res) {
+    const struct fsm_longer_pause *longer = &res->output->longer_pause;
+    const enum jm_longer_pause longer_pause = !longer->reason ? JM_PAUSE_NOT_LONGER
+                                              : longer->kept  ? JM_PAUSE_KEPT
+                                                              : JM_PAUSE_SHORTENED;
+
     for (size_t i = 0; i < res->output->results_count; i++) {
         const struct fsm_result *r = &res->output->results[i];
 
@@ -308,7 +316,8 @@ void checker_model_answered(struct world *w, const struct replica_proposed *res)
                                                           .more = r->more_jobs,
                                                           .schedule_seq = r->schedule_seq,
                                                           .node_id = r->node_id,
-                                                          .unique_held = r->unique_held}});
+                                                          .unique_held = r->unique_held,
+                                                          .longer_pause = longer_pause}});
     }
 }
 

@@ -41,6 +41,19 @@ static uint32_t began(const struct job_model *m, const struct jm_queue *q, int64
     return n;
 }
 
+/* ---- longer pauses --------------------------------------------------------------------------- */
+
+enum jm_longer_pause jm_meet_pause(struct job_model *m, int64_t end_ms, int64_t until_ms,
+                                   bool keep_longer) {
+    const int64_t old_ms = end_ms ? end_ms : INT64_MAX, new_ms = until_ms ? until_ms : INT64_MAX;
+    const bool keeps = keep_longer && m->level >= JM_KEEP_PAUSE_LEVEL;
+
+    if (old_ms <= m->now_ms || old_ms <= new_ms)
+        return JM_PAUSE_NOT_LONGER;
+    m->stats[keeps ? SIM_STAT_LONGER_PAUSES_KEPT : SIM_STAT_LONGER_PAUSES_SHORTENED]++;
+    return keeps ? JM_PAUSE_KEPT : JM_PAUSE_SHORTENED;
+}
+
 /* ---- the pauses of tasks --------------------------------------------------------------------- */
 
 /* Returns the slot of @task, which is "" for a free slot, or NULL. */
@@ -101,6 +114,7 @@ static bool names(const Chronos__Internal__V1__SetQueue *x, unsigned field) {
 struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__SetQueue *x) {
     uint64_t name = job_model_hash(x->name, strlen(x->name));
     struct jm_queue *q = find(m, name);
+    struct jm_result r = {.code = FSM_OK};
 
     if (!q) {
         q = calloc(1, sizeof(*q));
@@ -113,8 +127,13 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         m->queues = q;
     }
     if (x->task[0] && m->level >= 7) {
-        pause_task(m, q, x);
-        return (struct jm_result){.code = FSM_OK};
+        const struct jm_task_pause *p = find_pause(q, x->task);
+
+        if (p && x->paused)
+            r.longer_pause = jm_meet_pause(m, p->until_ms, x->paused_until_ms, x->keep_longer);
+        if (r.longer_pause != JM_PAUSE_KEPT)
+            pause_task(m, q, x);
+        return r;
     }
     if (names(x, 3))
         q->max_running = x->max_running;
@@ -139,7 +158,9 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
     }
     if (names(x, 28) && m->level >= 6)
         m->scale_up_ms_max = MAX(m->scale_up_ms_max, x->scale_up_within_ms);
-    if (names(x, 9)) {
+    if (names(x, 9) && x->paused && q->paused)
+        r.longer_pause = jm_meet_pause(m, q->paused_until_ms, x->paused_until_ms, x->keep_longer);
+    if (names(x, 9) && r.longer_pause != JM_PAUSE_KEPT) {
         q->paused = x->paused;
         q->paused_until_ms = x->paused_until_ms;
     }
@@ -163,7 +184,7 @@ struct jm_result jm_set_queue(struct job_model *m, const Chronos__Internal__V1__
         q->notify = jm_rule_read(x->notify);
     q->changed_index = m->index;
     m->stats[SIM_STAT_QUEUES_SET]++;
-    return (struct jm_result){.code = FSM_OK};
+    return r;
 }
 
 /* ---- limits ---------------------------------------------------------------------------------- */

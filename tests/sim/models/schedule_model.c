@@ -389,26 +389,30 @@ static void set_pause(struct schedule_model *m, struct model_pause *p, bool on, 
 }
 
 static int pause(struct schedule_model *m, const Chronos__Internal__V1__PauseSchedule *p,
-                 uint64_t *ret_seq) {
+                 struct jm_result *r) {
     struct model_schedule *s = model_by_name(m, p->name);
+    struct model_pause *current = !p->name[0] ? &m->pause : s ? &s->pause : NULL;
 
     if (p->until_ms < 0 || (p->on && p->until_ms > 0 && p->until_ms <= m->now_ms))
         return FSM_REFUSED;
-    if (!p->name[0]) {
-        set_pause(m, &m->pause, p->on, p->until_ms);
-        return FSM_OK;
-    }
-    if (!s)
+    if (!current)
         return FSM_NOT_FOUND;
-    *ret_seq = s->seq;
-    if (p->on && s->host != 0) {
-        model_touch(m, &s->pause);
-        s->paused_at_ms = s->pause.on ? s->paused_at_ms : m->now_ms;
+    if (p->on)
+        model_touch(m, current);
+    if (p->on && current->on)
+        r->longer_pause =
+            jm_meet_pause(m->job_model, current->until_ms, p->until_ms, p->keep_longer);
+    if (s && p->on && s->host != 0 && !s->pause.on)
+        s->paused_at_ms = m->now_ms;
+    if (r->longer_pause != JM_PAUSE_KEPT)
+        set_pause(m, current, p->on, p->until_ms);
+    if (!s)
+        return FSM_OK;
+    r->schedule_seq = s->seq;
+    if (r->longer_pause != JM_PAUSE_KEPT) {
+        s->pause.for_cron = p->on && strcmp(p->reason, "the entry is left to cron") == 0;
+        s->deferred_boot_s = s->pause.for_cron ? 0 : s->deferred_boot_s;
     }
-    set_pause(m, &s->pause, p->on, p->until_ms);
-    s->pause.for_cron = p->on && strcmp(p->reason, "the entry is left to cron") == 0;
-    if (s->pause.for_cron)
-        s->deferred_boot_s = 0;
     if (p->drop_buffered && m->level >= JM_ADMISSION_LEVEL)
         model_drop_waits(m, s, TICK_REASON(PAUSED));
     return FSM_OK;
@@ -709,7 +713,7 @@ struct jm_result schedule_model_command(struct schedule_model *m,
     else if (c->body_case == BODY(DELETE_SCHEDULE))
         r.code = delete (m, c->delete_schedule, &r.schedule_seq);
     else if (c->body_case == BODY(PAUSE_SCHEDULE))
-        r.code = pause(m, c->pause_schedule, &r.schedule_seq);
+        r.code = pause(m, c->pause_schedule, &r);
     else
         r.code = run(m, c->run_schedule, &r.schedule_seq);
     return r;

@@ -28,6 +28,8 @@ static void propose(struct sim_node *n, Chronos__Internal__V1__SetQueue *body) {
 
     command.body_case = SIM_BODY(SET_QUEUE);
     command.set_queue = body;
+    body->keep_longer =
+        body->paused && sim_level(n) >= FSM_KEEP_PAUSE_LEVEL && sim_now_ms(n->world) % 3 != 0;
     command.caller = sim_caller(n, "SetQueue", false);
     sim_propose(n, &command, 0);
 }

@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
-The other scripts in web/test cover workflows, batches, problems, queues, failures, incidents, edits, buttons and
-Firefox, each on its own node.
+The other scripts in web/test cover workflows, batches, problems, queues, failures, incidents, edits, buttons, pauses
+and Firefox, each on its own node.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
@@ -14,8 +14,9 @@ from tests.system.lib import checks, processes
 from tests.system.lib.cluster import BIN, ROOT, Cluster
 
 
-def run_script(c, name, browser="chromium"):
-    world = Cluster(1, flags=["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1"], start=False)
+def run_script(c, name, browser="chromium", flags=()):
+    world = Cluster(1, flags=["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1", *flags],
+                    start=False)
     world.start()
     status, out, err = processes.run(
         ["node", str(ROOT / "web/test" / name)], seconds=600,
@@ -74,6 +75,10 @@ def test_buttons(c):
     run_script(c, "test_buttons.js")
 
 
+def test_pauses(c: checks.Checks) -> None:
+    run_script(c, "test_pauses.js", flags=("--edition", "2"))
+
+
 def test_firefox(c):
     if not any(map(shutil.which, ("firefox-esr", "firefox"))):
         raise checks.Skip("Firefox is not installed")
@@ -88,7 +93,7 @@ def main():
         checks.skip_script("Chromium is not installed")
     checks.run(test_pages, test_workflows, test_batches, test_revisions, test_params,
                test_diagnosis, test_queues, test_failures, test_on_call, test_incident, test_edits, test_buttons,
-               test_firefox)
+               test_pauses, test_firefox)
 
 
 if __name__ == "__main__":

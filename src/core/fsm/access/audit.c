@@ -474,7 +474,8 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
             object.detail = text_cut(slice_of_text(fsm_host_find(f, object.name)->token.queues),
                                      FSM_AUDIT_OBJECT_BYTES_MAX);
         job_seq = why[0] ? 0 : audit_created_job(f, v->kind, &f->results[i]);
-        if (audit_values(v->kind, &item, &values) < 0)
+        if (audit_values(v->kind, &item, &values) < 0 ||
+            (f->output.longer_pause.kept && buf_append_str(&values, "longer_pause=kept\n") < 0))
             return -ENOMEM;
     }
     if (!refused || !object.kind)

@@ -4,6 +4,7 @@
  * reset to their defaults, the queue's record is deleted. Resuming the queue or removing its
  * breaker closes its circuits. */
 #include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/longer_pause.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workers/workers_shared.h"
@@ -13,7 +14,7 @@
 static void take(const struct fsm *f, const struct item_set_queue *s, struct record_queue *r) {
     queue_settings_take(s, f->feature_level, r);
     r->scale_up_within_ms = MAX(MIN(r->scale_up_within_ms, FSM_SCALE_UP_MS_MAX), 0);
-    if (s->fields & QUEUE_SET_PAUSE) {
+    if ((s->fields & QUEUE_SET_PAUSE) && !f->output.longer_pause.kept) {
         r->paused = s->paused;
         r->paused_until_ms = s->paused_until_ms;
         r->pause_reason = text_cut(s->pause_reason, FSM_SCHEDULE_REASON_BYTES_MAX);
@@ -39,6 +40,10 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
     struct record_queue rec;
     int r = queue_record_open(f, a, q, &rec, &e);
 
+    if (r == 0 && (s->fields & QUEUE_SET_PAUSE) && s->paused)
+        r = longer_pause_decide(
+            f, a, (struct stored_pause){rec.paused, rec.paused_until_ms, rec.pause_reason},
+            s->paused_until_ms, s->keep_longer);
     if (r < 0)
         return r;
     take(f, s, &rec);

@@ -3,6 +3,7 @@
  * Each pause has a record of its own, so the settings of the queue cannot change it. It keeps its
  * backlog and its queue in memory. DueJobs removes it when it expires, so the log alone determines
  * whether a task is paused. Thread: the loop. */
+#include "core/fsm/longer_pause.h"
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/store.h"
 
@@ -64,7 +65,7 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
                                           text_cut(s->pause_reason, FSM_SCHEDULE_REASON_BYTES_MAX)};
     struct fsm_backlog *b = find_paused(f, &rec);
     uint8_t key[RECORD_KEY_BYTES_MAX];
-    int r;
+    int r = 0;
 
     if (!is_valid(&rec) || (s->paused && !b && f->paused_tasks >= FSM_TASK_PAUSES_MAX))
         return refuse(res, is_valid(&rec)
@@ -73,6 +74,12 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
     res->changed = s->paused || b;
     if (!s->paused)
         return b ? resume(f, a, b) : 0;
+    if (b)
+        r = longer_pause_decide(
+            f, a, (struct stored_pause){true, b->paused_until_ms, slice_of_text(b->pause_reason)},
+            rec.until_ms, s->keep_longer);
+    if (r < 0 || f->output.longer_pause.kept)
+        return r;
     r = store_write_flat(f, queues_lane_record_key(TASK_PAUSES_KEY, rec.queue, rec.task, key),
                          &record_shape_task_pause, &rec);
     return r < 0 ? r : enter(f, &rec);

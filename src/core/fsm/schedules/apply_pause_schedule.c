@@ -4,12 +4,19 @@
  * one which is processed late, after the pause was lifted, is not run either. */
 #include "core/fsm/schedules/schedule_internal.h"
 
+#include "core/fsm/longer_pause.h"
+
 #include <errno.h>
 
 static int pause_all(struct fsm *f, struct apply *a, const struct item_pause_schedule *s,
                      struct slice reason, struct fsm_result *res) {
     struct schedules_pause *p = &f->schedules_pause;
+    const struct stored_pause current = {p->paused, p->until_ms,
+                                         slice_of(p->reason, p->reason_len)};
+    int r = s->on ? longer_pause_decide(f, a, current, s->until_ms, s->keep_longer) : 0;
 
+    if (r < 0 || f->output.longer_pause.kept)
+        return r;
     if (p->paused && p->until_ms > 0 && a->now_ms >= p->until_ms) { /* over by itself */
         *p = (struct schedules_pause){.resumed_ms = MAX(p->resumed_ms, p->until_ms)};
         f->output.schedules_pause_changed = true;
@@ -38,18 +45,26 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
     struct record_schedule *rec = &f->work->rec;
     int r = schedule_load(f, a, view);
 
+    if (r == 0 && s->on)
+        r = longer_pause_decide(
+            f, a, (struct stored_pause){rec->paused, rec->paused_until_ms, rec->pause_reason},
+            s->until_ms, s->keep_longer);
     if (r < 0)
         return r;
     res->schedule_seq = rec->seq;
-    res->changed = s->on ? !rec->paused || rec->paused_until_ms != s->until_ms ||
-                               !slice_equal(rec->pause_reason, reason)
-                         : rec->paused;
     if (s->drop_buffered && f->feature_level >= FSM_ADMISSION_LEVEL) {
         res->ordinals = f->work->waits_count;
         r = schedule_drop_waits(f, a, REASON(PAUSED));
         if (r < 0)
             return r;
     }
+    /* The record is stored, because loading it may have restored a pause that a wrong clock had
+     * ended. */
+    if (f->output.longer_pause.kept)
+        return schedule_store(f, a, FSM_SCHEDULE_STATE);
+    res->changed = s->on ? !rec->paused || rec->paused_until_ms != s->until_ms ||
+                               !slice_equal(rec->pause_reason, reason)
+                         : rec->paused;
     if (!res->changed && res->ordinals == 0) {
         f->work->view = NULL;
         return 0;

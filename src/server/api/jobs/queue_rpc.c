@@ -7,7 +7,7 @@
 #include "server/api/access/access.h"
 #include "server/api/jobs/queue_activity.h"
 #include "server/api/notify/notify_rule.h"
-#include "server/api/pause_warning.h"
+#include "server/api/timed_pause.h"
 
 #include "chronos/generated/queue_api_copies.h"
 
@@ -17,6 +17,7 @@
 
 #define CIRCUITS_SHOWN 100
 #define CIRCUITS_LISTED 5 /* for each queue of a list */
+#define NO_RULE CHRONOS__V1__LONGER_PAUSE_RULE__LONGER_PAUSE_RULE_UNSPECIFIED
 
 /* A Queue message together with its submessages. */
 struct view {
@@ -108,7 +109,7 @@ static int add_activity(struct api *a, Chronos__V1__ActivityPeriod period,
 struct target {
     char queue[FSM_QUEUE_BYTES_MAX + 1];
     char task[FSM_TALLY_TASK_BYTES_MAX + 1]; /* "" for the queue itself */
-    struct errtext shortened;                /* a warning, or "" */
+    int64_t until_ms;                        /* the requested end of a pause, or 0 */
 };
 
 /* Returns a sentence if a name in @t may be misspelled, and NULL otherwise. */
@@ -124,16 +125,17 @@ static const char *task_warning(struct api *a, const struct target *t, bool has_
                         t->queue);
 }
 
-static void on_changed(struct api_call *call, const struct replica_proposed *res) {
-    struct target *t = call->data;
-    const struct fsm_result *result = api_accepted(call, res);
+/* Responds with the queue of the call's target as of @index. @has_changed is false if a task was
+ * to be resumed, but was not paused. */
+static void answer(struct api_call *call, uint64_t index, bool has_changed,
+                   const struct fsm_longer_pause *longer) {
+    const struct target *t = call->data;
+    struct timed_pause_report report;
     Chronos__V1__SetQueueResponse resp = CHRONOS__V1__SET_QUEUE_RESPONSE__INIT;
     struct view v;
     char *warning, *warnings[2];
     int r;
 
-    if (!result)
-        return;
     r = view_of(call->api, t->queue, CIRCUITS_SHOWN, &v);
     if (r == 0 && t->task[0])
         r = add_activity(call->api, CHRONOS__V1__ACTIVITY_PERIOD__ACTIVITY_PERIOD_HOUR, &v.queue);
@@ -141,17 +143,26 @@ static void on_changed(struct api_call *call, const struct replica_proposed *res
         api_fail_read(call, "a queue", r);
         return;
     }
-    warning = (char *) (uintptr_t) (t->task[0] ? task_warning(call->api, t,
-                                                              result->changed) /* only read */
-                                               : cron_rpc_queue_warning(call->api, t->queue));
+    warning =
+        (char *) (uintptr_t) (t->task[0] ? task_warning(call->api, t, has_changed) /* only read */
+                                         : cron_rpc_queue_warning(call->api, t->queue));
     resp.warnings = warnings;
     if (warning)
         warnings[resp.n_warnings++] = warning;
-    if (t->shortened.s[0])
-        warnings[resp.n_warnings++] = t->shortened.s;
+    resp.longer_pause =
+        timed_pause_report(t->task[0] ? t->task : t->queue, t->until_ms, longer, &report);
+    if (resp.longer_pause)
+        warnings[resp.n_warnings++] = report.warning.s;
     resp.queue = &v.queue;
-    resp.index = res->index;
+    resp.index = index;
     api_answer(call, &resp.base);
+}
+
+static void on_changed(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_accepted(call, res);
+
+    if (result)
+        answer(call, res->index, result->changed, &res->output->longer_pause);
 }
 
 /* Rejects the queue names "." and "..", because HTTP clients remove them from a URL path. Earlier
@@ -167,33 +178,40 @@ static bool reject_dot_name(struct api_call *call, const char *name) {
     return true;
 }
 
-/* Sets t->shortened if @until_ms precedes the end of the current pause of @t. */
-static void note_shortened(struct api *a, struct target *t, int64_t until_ms) {
-    struct fsm *f = replica_fsm(a->replica);
-    const struct fsm_queue *q = fsm_queue_find(f, t->queue);
+/* Responds to the call if the local state has a longer pause than its target. Returns true if it
+ * has done so. */
+static bool answer_if_longer(struct api_call *call) {
+    const struct target *t = call->data;
+    struct api *a = call->api;
+    const struct fsm_queue *q = fsm_queue_find(replica_fsm(a->replica), t->queue);
     const struct fsm_backlog *b =
         q && t->task[0] ? bytesmap_get(&q->tasks, slice_of_text(t->task)) : NULL;
-    Chronos__Internal__V1__QueueRecord *rec;
+    struct fsm_longer_pause longer = {.kept = true};
+    struct view v;
+    int r = view_of(a, t->queue, /* circuits_max= */ 0, &v);
 
-    if (b && b->paused)
-        pause_warning(t->task, until_ms, b->paused_until_ms, b->pause_reason, &t->shortened);
-    else if (q && !t->task[0] && fsm_queue_paused(q, replica_wall(a->replica).ms))
-        pause_warning(t->queue, until_ms, q->limits.paused_until_ms,
-                      fsm_read_queue(f, t->queue, &a->scratch, &rec) == 0 ? rec->pause_reason : "",
-                      &t->shortened);
+    if (r < 0) {
+        api_fail_read(call, "a queue", r);
+        return true;
+    }
+    if (t->task[0] ? !b || !b->paused : !v.queue.paused)
+        return false;
+    longer.until_ms = b ? b->paused_until_ms : v.queue.paused_until_ms;
+    longer.reason = b ? b->pause_reason : v.queue.pause_reason;
+    if (!fsm_pause_is_longer(longer.until_ms, t->until_ms, replica_wall(a->replica).ms))
+        return false;
+    answer(call, replica_applied(a->replica), /* has_changed= */ true, &longer);
+    return true;
 }
 
-static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body) {
+/* @if_longer matters only for a timed pause. */
+static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body,
+                    Chronos__V1__LongerPauseRule if_longer) {
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_QUEUE, set_queue, body);
+    const enum timed_pause_plan plan = timed_pause_plan(call, body->paused_until_ms, if_longer);
     struct target *t;
 
-    if (body->paused_until_ms != 0 &&
-        body->paused_until_ms <= replica_wall(call->api->replica).ms) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: must be in the future, or 0 to pause until resumed");
-        return;
-    }
-    if (reject_dot_name(call, body->name))
+    if (plan == TIMED_PAUSE_RETURN || reject_dot_name(call, body->name))
         return;
     call->data = t = calloc(1, sizeof(*t));
     call->data_free = free;
@@ -203,7 +221,10 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
     }
     (void) snprintf(t->queue, sizeof(t->queue), "%s", body->name);
     (void) snprintf(t->task, sizeof(t->task), "%s", body->task);
-    note_shortened(call->api, t, body->paused_until_ms);
+    t->until_ms = body->paused_until_ms;
+    if (plan == TIMED_PAUSE_CHECK && answer_if_longer(call))
+        return;
+    body->keep_longer = plan == TIMED_PAUSE_KEEP;
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_changed);
 }
@@ -241,7 +262,7 @@ void handle_set_queue(struct api_call *call, void *request) {
         return;
     body.name = req->name;
     queue_settings_to_command(s, &body);
-    propose(call, &body);
+    propose(call, &body, NO_RULE);
 }
 
 void handle_pause_queue(struct api_call *call, void *request) {
@@ -253,7 +274,7 @@ void handle_pause_queue(struct api_call *call, void *request) {
     body.paused = true;
     body.paused_until_ms = req->until_ms;
     body.pause_reason = req->reason;
-    propose(call, &body);
+    propose(call, &body, req->if_longer);
 }
 
 void handle_resume_queue(struct api_call *call, void *request) {
@@ -262,7 +283,7 @@ void handle_resume_queue(struct api_call *call, void *request) {
 
     body.name = req->name;
     body.fields = QUEUE_SET_PAUSE;
-    propose(call, &body);
+    propose(call, &body, NO_RULE);
 }
 
 void handle_pause_task(struct api_call *call, void *request) {
@@ -274,7 +295,7 @@ void handle_pause_task(struct api_call *call, void *request) {
     body.paused = true;
     body.paused_until_ms = req->until_ms;
     body.pause_reason = req->reason;
-    propose(call, &body);
+    propose(call, &body, req->if_longer);
 }
 
 void handle_resume_task(struct api_call *call, void *request) {
@@ -283,7 +304,7 @@ void handle_resume_task(struct api_call *call, void *request) {
 
     body.name = req->name;
     body.task = req->task;
-    propose(call, &body);
+    propose(call, &body, NO_RULE);
 }
 
 /* ---- reads ----------------------------------------------------------------------------------- */

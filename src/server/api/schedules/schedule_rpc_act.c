@@ -4,8 +4,9 @@
 
 #include "lib/codec/wire.h"
 #include "server/api/access/access.h"
-#include "server/api/pause_warning.h"
+#include "server/api/timed_pause.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -48,20 +49,60 @@ void handle_delete_schedule(struct api_call *call, void *request) {
 
 /* ---- pause and resume ------------------------------------------------------------------------ */
 
+/* The parts of a pause request that its response needs. */
+struct pause_request {
+    char name[SCHEMA_SCHEDULE_SPEC_NAME_BYTES_MAX + 1];
+    int64_t until_ms;
+    /* With TIMED_PAUSE_CHECK: the longer pause, which the command repeats. */
+    struct fsm_longer_pause kept;
+    char kept_reason[FSM_SCHEDULE_REASON_BYTES_MAX + 1];
+};
+
+/* Returns the record of the schedule @name if it exists and the caller may see it, or NULL. */
+static const Chronos__Internal__V1__ScheduleRecord *find_visible(struct api_call *call,
+                                                                 const char *name) {
+    struct fsm *f = replica_fsm(call->api->replica);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
+
+    return fsm_schedule_find(f, slice_of_text(name), &s) == 0 &&
+                   fsm_read_schedule(f, s->seq, &call->api->scratch, &rec) == 0 &&
+                   access_sees_schedule(access_token(call), rec)
+               ? rec
+               : NULL;
+}
+
+/* Completes @resp with the report of @longer, and sends it. */
+static void answer_pause(struct api_call *call, Chronos__V1__PauseScheduleResponse resp,
+                         struct fsm_longer_pause longer) {
+    const struct pause_request *p = call->data;
+    struct timed_pause_report report;
+    char *warning = report.warning.s;
+
+    if (longer.reason) {
+        /* The scope was checked before the command, when the schedule may have been another. */
+        if (p->name[0] && !find_visible(call, p->name))
+            longer.reason = "";
+        resp.longer_pause = timed_pause_report(p->name[0] ? p->name : "every schedule", p->until_ms,
+                                               &longer, &report);
+        resp.warnings = &warning;
+        resp.n_warnings = 1;
+    }
+    api_answer(call, &resp.base);
+}
+
 static void on_paused(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__PauseScheduleResponse resp = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
     const struct fsm_result *result = schedule_rpc_result(call, res, "name");
-    struct errtext *shortened = call->data;
-    char *warning = shortened && shortened->s[0] ? shortened->s : NULL;
+    const struct pause_request *p = call->data; /* NULL for a resume */
 
     if (!result)
         return;
-    resp.warnings = &warning;
-    resp.n_warnings = warning != NULL;
     resp.index = res->index;
     resp.changed = result->changed;
     resp.dropped_ticks = (uint32_t) result->ordinals;
-    api_answer(call, &resp.base);
+    answer_pause(call, resp,
+                 res->output->longer_pause.reason || !p ? res->output->longer_pause : p->kept);
 }
 
 static void propose_pause(struct api_call *call, Chronos__Internal__V1__PauseSchedule *body) {
@@ -90,50 +131,73 @@ static int check_target(struct api_call *call, const char *name) {
     return 0;
 }
 
-/* Sets @ret if @req shortens the current pause. */
-static void note_shortened(struct api_call *call, const Chronos__V1__PauseScheduleRequest *req,
-                           struct errtext *ret) {
-    struct fsm *f = replica_fsm(call->api->replica);
+/* Sets p->kept if the local state has a longer pause than @p. Returns 0 or a negative error. */
+static int find_longer(struct api *a, struct pause_request *p) {
+    struct fsm *f = replica_fsm(a->replica);
     Chronos__Internal__V1__ScheduleRecord *rec;
+    struct fsm_schedules_pause current;
     const struct fsm_schedule *s;
-    struct fsm_schedules_pause all;
 
-    fsm_schedules_pause(f, &all);
-    if (!req->name[0] && all.paused)
-        pause_warning("every schedule", req->until_ms, all.until_ms, all.reason, ret);
-    else if (req->name[0] && fsm_schedule_find(f, slice_of_text(req->name), &s) == 0 && s->paused &&
-             fsm_read_schedule(f, s->seq, &call->api->scratch, &rec) == 0 &&
-             access_sees_schedule(access_token(call), rec))
-        pause_warning(req->name, req->until_ms, s->paused_until_ms, rec->pause_reason, ret);
+    fsm_schedules_pause(f, &current);
+    if (p->name[0]) {
+        int r = fsm_schedule_find(f, slice_of_text(p->name), &s);
+
+        if (r == 0)
+            r = fsm_read_schedule(f, s->seq, &a->scratch, &rec);
+        if (r != 0)
+            return MIN(r, 0); /* the command reports a missing schedule */
+        current = (struct fsm_schedules_pause){
+            .paused = s->paused, .until_ms = s->paused_until_ms, .reason = rec->pause_reason};
+    }
+    if (current.paused &&
+        fsm_pause_is_longer(current.until_ms, p->until_ms, replica_wall(a->replica).ms)) {
+        (void) snprintf(p->kept_reason, sizeof(p->kept_reason), "%s", current.reason);
+        p->kept = (struct fsm_longer_pause){p->kept_reason, current.until_ms, .kept = true};
+    }
+    return 0;
 }
 
 void handle_pause_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PauseScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
+    Chronos__V1__PauseScheduleResponse unchanged = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
+    enum timed_pause_plan plan;
+    struct pause_request *p;
+    int r;
 
     if (check_target(call, req->name) != 0)
         return;
-    if (req->until_ms != 0 && req->until_ms <= replica_wall(call->api->replica).ms) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: must be in the future, or 0 to pause until resumed");
+    plan = timed_pause_plan(call, req->until_ms, req->if_longer);
+    if (plan == TIMED_PAUSE_RETURN)
         return;
-    }
     if (req->drop_buffered && req->name[0] == '\0') {
         api_fail(call, RPC_INVALID_ARGUMENT, "drop_buffered: requires the name of a schedule");
         return;
     }
-    call->data = calloc(1, sizeof(struct errtext));
+    call->data = p = calloc(1, sizeof(*p));
     call->data_free = free;
-    if (!call->data) {
+    if (!p) {
         api_fail_memory(call);
         return;
     }
-    note_shortened(call, req, call->data);
+    (void) snprintf(p->name, sizeof(p->name), "%s", req->name);
+    p->until_ms = req->until_ms;
+    r = plan == TIMED_PAUSE_CHECK ? find_longer(call->api, p) : 0;
+    if (r < 0) {
+        api_fail_read(call, "a schedule", r);
+        return;
+    }
+    if (p->kept.kept && !req->drop_buffered) {
+        unchanged.index = replica_applied(call->api->replica);
+        answer_pause(call, unchanged, p->kept);
+        return;
+    }
     body.name = req->name;
     body.on = true;
     body.drop_buffered = req->drop_buffered;
-    body.until_ms = req->until_ms;
-    body.reason = req->reason;
+    body.until_ms = p->kept.kept ? p->kept.until_ms : req->until_ms;
+    body.reason = p->kept.kept ? p->kept_reason : req->reason;
+    body.keep_longer = plan == TIMED_PAUSE_KEEP;
     propose_pause(call, &body);
 }
 

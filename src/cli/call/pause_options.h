@@ -1,0 +1,32 @@
+/* The options with which `schedule pause` and `queue pause` end a pause automatically. Thread: the
+ * caller's. */
+#pragma once
+
+#include "common/client/client.h"
+
+#include "chronos/v1/pause.pb-c.h"
+
+struct pause_options {
+    const char *until;
+    bool shorten, keep_longer;
+};
+
+/* The rows of these options. @at is the offset of the struct in the command's values. */
+#define PAUSE_OPTIONS(at)                                                                          \
+    STRING_OPTION(                                                                                 \
+        "until", 0, "TIME", (at) + offsetof(struct pause_options, until),                          \
+        "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),       \
+        FLAG_OPTION("shorten", 0, (at) + offsetof(struct pause_options, shorten),                  \
+                    "let --until replace a longer pause (the default of edition 1 nodes)"),        \
+        FLAG_OPTION("keep-longer", 0, (at) + offsetof(struct pause_options, keep_longer),          \
+                    "leave a longer pause in force (the default of edition 2 nodes)")
+
+/* Converts @o to the fields of a request. Returns 0, or the exit code after printing an error. */
+int pause_options_read(const struct pause_options *o, int64_t *ret_until_ms,
+                       Chronos__V1__LongerPauseRule *ret_rule) _must_check_;
+/* Checks that the cluster supports @o, because an older node would ignore --keep-longer. Returns 0,
+ * or the exit code after printing an error about @what. */
+int pause_options_require(struct client *c, const char *what,
+                          const struct pause_options *o) _must_check_;
+/* Names the option that shortens @longer, if that pause was kept. @longer may be NULL. */
+void pause_options_advise(const Chronos__V1__LongerPause *longer);
