@@ -1,22 +1,28 @@
 """The rules for the entries of a crontab host. A stop is a hold, a drain, or a pause of a schedule, queue or cluster.
+A timed pause ends at the time that pause_end() returns.
 
 Once      An entry starts at most once for a minute or a boot, whether cron or Chronos starts it.
 Allowed   When Chronos starts an entry, the line is in its file, cron is stopped, and no stop is in force. The same was
           true when the tick was due. An @reboot line was in its file at the boot.
 Complete  A tick that nothing hinders starts if cron or the worker runs in its minute. Each @reboot line starts for each
           boot, when its stops have ended.
+Triggered A trigger starts its entry once. It waits only for a drain, or a pause of its queue or of all work.
+Gentle    In edition 2, an entry that a drain or shutdown stops can finish its cleanup, as under cron.
 Honest    The history, `check` and `why` agree with the ledger and the stops, `cron disable` names the stops that it
-          ends, and `check` returns to OK.
+          ends, a pause names a longer one that it meets, and `check` returns to OK.
 
 Each exception quotes the manual. The oracle reads only the record of the test, and knows nothing else of Chronos.
 """
 import bisect
 import collections
+import dataclasses
 import itertools
+import math
 import re
 import time
+from collections.abc import Iterator
 
-from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, TIMED
+from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, JOB_STOPS, TIMED, Moment
 from tests.system.lib.generated import Violation
 
 EFFECT_S = 1  # An operation takes effect within this time.
@@ -24,11 +30,32 @@ CONNECT_S = 20  # A worker that can reach the node has done so, and has exchange
 HEARTBEAT_S = 5
 START_S = 20  # A due entry starts within this time.
 CATCH_UP_S = 10  # Like cron, the worker takes this long for each minute that it catches up.
+OLD_GRACE_S = 2  # In edition 1, SIGKILL follows SIGTERM after this time.
+AMNESIA = "restored", "rolled back", "replaced"  # These events lose results.
 CONTACT = {"worker", "link", "node"}
 HOST_STOPS = {"hold", *CLUSTER_STOPS}
 WORDS = {"hold": r"\b(hold|held)\b", "pause": r"\bpaused?\b", "drain": r"\bdrain"}
 EXITED = {"COMPLETED", "FAILED"}  # These outcomes state that the command has run.
 RUN_STATES = EXITED | {"RUNNING", "PENDING", "LOST", "CANCELLED"}
+
+
+def pause_end(edition: int, option: str, current: float, requested: float) -> float:
+    """Returns the end of a pause after a request for another end. Only edition 1 shortens a pause by default."""
+    shortens = option == "--shorten" or (edition == 1 and option != "--keep-longer")
+    return requested if shortens else max(current, requested)
+
+
+def with_terms(m: Moment) -> Moment:
+    """Adds a fact "until END PAUSE" for each pause. A host that misses a change keeps the end that it knows."""
+    terms = {f"until {m.pause_ends.get(fact, math.inf)} {fact}" for fact in m.facts if "pause" in fact}
+    return dataclasses.replace(m, facts=m.facts | terms)
+
+
+def unexpired(facts: frozenset[str], wall: float) -> frozenset[str]:
+    """Removes the pauses for which these facts contain no end after this time."""
+    terms = [fact.split(" ", 2) for fact in facts if fact.startswith("until ")]
+    lasting = {pause for _, end, pause in terms if float(end) > wall}
+    return frozenset(fact for fact in facts if "pause" not in fact or fact.startswith("until ") or fact in lasting)
 
 
 def stops_of(entry, facts):
@@ -51,7 +78,7 @@ class Timeline:
     """Answers questions about the moments of a record, which it identifies by their indexes."""
 
     def __init__(self, record):
-        self.record, self.moments = record, record.moments
+        self.record, self.moments = record, [with_terms(m) for m in record.moments]
         self.times = [m.time for m in self.moments]
         self.steps = [i for i, m in enumerate(self.moments) if m.event.startswith("step")]
         self.due = collections.defaultdict(list)  # The moments at which the clock has reached each minute.
@@ -101,6 +128,7 @@ class Timeline:
                 copy = known[-1] | {"hold"}, suspected[-1] - {"hold"}
             if m.event == "rolled back":
                 known[-1], suspected[-1] = known[-1] & copy[0], suspected[-1] | copy[1]
+            known[-1], suspected[-1] = unexpired(known[-1], m.wall), unexpired(suspected[-1], m.wall - EFFECT_S)
         return known[1:], suspected[1:]
 
     def version(self, entry, i):
@@ -119,7 +147,12 @@ class Oracle(Timeline):
     def __init__(self, record):
         super().__init__(record)
         self.starts = collections.defaultdict(list)  # The starts of each entry, by minute or by boot.
-        for s in record.starts:
+        self.triggered_starts = [(t, [s for s in record.starts if s.job_id == t.job_id and s.entry == t.entry and
+                                      s.moment >= t.moment and s.tick == int(self.moments[t.moment].wall)])
+                                 for t in record.triggers]
+        self.manual = {id(s) for _, starts in self.triggered_starts for s in starts}
+        # The triggered run of an @reboot entry "counts as the entry's run for this boot".
+        for s in (s for s in record.starts if s.entry in AT_BOOT or id(s) not in self.manual):
             self.starts[s.entry, self.moments[s.moment].boot if s.entry in AT_BOOT else s.tick].append(s)
         self.ticks = [(entry, minute, due[0]) for minute, due in self.due.items() for entry in TIMED
                       if f"line {entry}" in self.moments[due[0]].facts and (entry != "even" or minute % 120 == 0)]
@@ -127,11 +160,15 @@ class Oracle(Timeline):
 
     def violations(self):
         return [Violation(f"{rule.__name__.capitalize()}: {kind}", detail)
-                for rule in (self.once, self.allowed, self.complete, self.honest) for kind, detail in rule()]
+                for rule in (self.once, self.allowed, self.complete, self.triggered, self.gentle, self.honest)
+                for kind, detail in rule()]
 
     def counts(self):
         return {"ticks": len(self.ticks), "required ticks": sum(self.must_start(*tick) for tick in self.ticks),
-                "starts": len(self.record.starts), "minutes": len(self.due), "boots": len(self.boots)}
+                "starts": len(self.record.starts), "minutes": len(self.due), "boots": len(self.boots),
+                "overlapping pauses": len(self.record.overlaps), "triggers": len(self.record.triggers),
+                "cleanups": sum(s.terminated is not None for s in self.record.starts),
+                "replacements": sum(m.event == "replaced" for m in self.moments)}
 
     def describe(self, s):
         return f"{s.entry} started at {clock(self.moments[s.moment].wall)} for {clock(s.tick)}"
@@ -140,10 +177,13 @@ class Oracle(Timeline):
         return s.attempt > 1 and any(f"retry {s.entry}" in facts for facts in self.suspected[:s.moment])
 
     def was_drained(self, s):
-        return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[s.ended]
+        stopped = s.terminated or s.ended
+        return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[stopped]
 
     def may_follow(self, earlier, s):
         """Returns true if the manual permits this second start for the same minute or boot."""
+        if id(s) in self.manual:
+            return True
         if self.is_retry(s):
             # After a restore of the cluster, "a retry of any entry" can run again.
             return (earlier.exit_code != 0 and earlier.attempt == 1) or (
@@ -173,7 +213,7 @@ class Oracle(Timeline):
         return f"a {kind_of(stops)} was in force" if (stops := stops_of(s.entry, stops)) else None
 
     def allowed(self):
-        for s in (s for s in self.record.starts if s.attempt > 0):
+        for s in (s for s in self.record.starts if s.attempt > 0 and id(s) not in self.manual):
             what = "a retry" if self.is_retry(s) else "an @reboot entry" if s.entry in AT_BOOT else "a tick"
             if reason := self.obstacle(s, s.moment, self.known[s.moment]):
                 yield f"{what} started while {reason}", self.describe(s)
@@ -231,7 +271,8 @@ class Oracle(Timeline):
         previous = self.at(due, -60 - EFFECT_S)
         is_open = f"overlap {entry}" in self.ever(previous, due) and (
             {f"running {entry}", f"retry {entry}"} & self.ever(previous, due) or
-            not CONTACT <= self.always(previous, self.at(due, -55)))
+            not CONTACT <= self.always(previous, self.at(due, -55)) or
+            any(t.entry == entry and self.at(previous, -60) <= t.moment <= due for t in self.record.triggers))
         contact = next((i for i in range(served, self.at(due, 60 - CONNECT_S)) if CONTACT <= self.moments[i].facts), 0)
         if is_open or not contact or (last := self.at(contact, CONNECT_S + START_S)) is None:
             return False
@@ -263,7 +304,7 @@ class Oracle(Timeline):
                 all(f"retry {s.entry}" in facts for facts in self.known[self.at(s.moment, -CONNECT_S):reported]) and
                 f"line {s.entry} {s.version}" in self.always(s.moment, last) and
                 "cron" not in self.ever(s.moment, last) and self.was_collected(s) and
-                not any(self.happened(event, s.moment, last) for event in ("restored", "rolled back")))
+                not any(self.happened(event, s.moment, last) for event in AMNESIA))
 
     def complete(self):
         for entry, minute, due in self.ticks:
@@ -286,7 +327,34 @@ class Oracle(Timeline):
                 if "worker" in self.settled(s.ended) and "enabled" not in self.recent(s.ended):
                     yield "a drain stopped an @reboot entry that belongs to cron", self.describe(s)
 
+    def triggered(self) -> Iterator[tuple[str, str]]:
+        for t, starts in self.triggered_starts:
+            for earlier, s in zip(starts, starts[1:]):
+                is_retry = self.is_retry(s) and earlier.exit_code != 0
+                if not is_retry and not self.happened("restored", earlier.moment, s.moment):
+                    yield "a trigger ran twice", self.describe(s)
+            for s in starts:
+                if stops := JOB_STOPS & self.known[s.moment]:
+                    yield f"a trigger started while a {kind_of(stops)} was in force", self.describe(s)
+            first, last = self.at(t.moment, -EFFECT_S), self.at(t.moment, CONNECT_S + EFFECT_S)
+            if not starts and last and CONTACT | {"enabled"} <= self.always(first, last) and \
+                    not JOB_STOPS & self.ever(first, last):
+                yield "a trigger never started", f"{t.entry} at {clock(self.moments[t.moment].wall)}"
+
+    def gentle(self) -> Iterator[tuple[str, str]]:
+        for s in self.record.starts:
+            if s.terminated is None or s.ended is None or self.moments[s.ended].event == "power lost":
+                continue
+            seconds = self.times[s.ended] - self.times[s.terminated]
+            if self.record.edition == 2 and not s.cleaned:
+                yield "a cleanup was killed", f"{self.describe(s)}, and was killed {seconds:.0f} s after SIGTERM"
+            elif self.record.edition == 1 and s.cleaned and self.was_drained(s):
+                yield f"a cleanup had more than {OLD_GRACE_S} seconds in edition 1", self.describe(s)
+
     def honest(self):
+        for output in self.record.overlaps:
+            if "was already paused" not in output:
+                yield "a pause did not name the longer one", output.strip()
         for before, output in self.record.disables:
             for stop in sorted(self.known[before] & HOST_STOPS):
                 if not names(output, stop):
@@ -329,7 +397,7 @@ class Oracle(Timeline):
         starts = [s for s in self.record.starts if s.entry == entry and s.attempt > 0 and s.moment <= until]
         runs = [(tick, outcome) for tick, outcome in history if outcome in RUN_STATES]
         # "Ticks handled since the backup show no record", and a rollback "loses the results" that the host had kept.
-        forgotten = max((i for i in range(until) if self.moments[i].event in ("restored", "rolled back")), default=-1)
+        forgotten = max((i for i in range(until) if self.moments[i].event in AMNESIA), default=-1)
         if entry in AT_BOOT:
             if len(runs) < len({self.moments[s.moment].boot for s in starts if s.moment > forgotten}) or \
                     len(starts) < sum(outcome in EXITED for _, outcome in runs):
@@ -340,7 +408,7 @@ class Oracle(Timeline):
             if (outcome in EXITED and not codes) or (outcome == "COMPLETED" and 0 not in codes):
                 yield "the history has a run that did not happen", f"{entry} for {clock(tick)} is {outcome}"
         # "The history shows the ticks since the backup as no record".
-        if not self.happened("rolled back", 0, until):
+        if not self.happened("rolled back", 0, until) and not self.happened("replaced", 0, until):
             for s in (s for s in starts if s.moment <= forgotten):
                 if {(s.tick, "MISSED"), (s.tick, "WINDOW")} & set(history) and s.tick not in dict(runs):
                     yield "the history denies a run before a restore", self.describe(s)

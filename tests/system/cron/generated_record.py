@@ -13,7 +13,8 @@ ENTRIES = {
 }
 AT_BOOT = [name for name, times in ENTRIES.items() if times == "@reboot"]
 TIMED = [name for name in ENTRIES if name not in AT_BOOT]
-CLUSTER_STOPS = {"queue pause", "cluster pause", "worker drain", "node drain"}  # These apply to all entries.
+JOB_STOPS = {"queue pause", "cluster pause", "worker drain", "node drain"}  # These also delay a trigger.
+CLUSTER_STOPS = {"global pause", *JOB_STOPS}  # These apply to all entries.
 
 
 @dataclasses.dataclass
@@ -22,8 +23,8 @@ class Moment:
 
     The facts of the host are "up", "enabled", "hold", "cron" (the daemon runs), "worker" (it runs and is not frozen),
     "line NAME", "line NAME VERSION" and "running NAME". "node" means that the node runs and is not frozen, and "link"
-    that the host can reach it. The facts of the cluster are "schedule pause NAME", "queue pause", "cluster pause",
-    "worker drain", "node drain", "overlap NAME", "retry NAME" and "queue limit".
+    that the host can reach it. The facts of the cluster are "schedule pause NAME", "global pause" (of all schedules),
+    "queue pause", "cluster pause", "worker drain", "node drain", "overlap NAME", "retry NAME" and "queue limit".
     """
 
     time: float  # The time since the start of the sequence.
@@ -31,6 +32,7 @@ class Moment:
     boot: int
     facts: frozenset[str]
     event: str = ""  # The operation that has led to this moment.
+    pause_ends: dict[str, float] = dataclasses.field(default_factory=dict)  # The wall time for each timed pause.
 
 
 @dataclasses.dataclass
@@ -44,6 +46,18 @@ class Start:
     attempt: int  # It is 0 if cron has started the job.
     exit_code: int | None = None  # A job that is killed has none.
     ended: int | None = None  # The first moment without its process.
+    job_id: str = ""
+    terminated: int | None = None  # The moment at which SIGTERM has started a slow cleanup.
+    cleaned: bool = False  # That cleanup has finished.
+
+
+@dataclasses.dataclass
+class Trigger:
+    """A trigger that has created a job."""
+
+    moment: int
+    entry: str
+    job_id: str
 
 
 @dataclasses.dataclass
@@ -59,7 +73,10 @@ class Inspection:
 
 @dataclasses.dataclass
 class Record:
+    edition: int = 1
     moments: list[Moment] = dataclasses.field(default_factory=list)
     starts: list[Start] = dataclasses.field(default_factory=list)
+    triggers: list[Trigger] = dataclasses.field(default_factory=list)
+    overlaps: list[str] = dataclasses.field(default_factory=list)  # The output of each pause that met a longer one.
     inspections: list[Inspection] = dataclasses.field(default_factory=list)
     disables: list[tuple[int, str]] = dataclasses.field(default_factory=list)  # The moment before, and the output.

@@ -2,7 +2,12 @@
 
 An episode is an operation and those that end it. A sequence consists of scenes, in each of which a few episodes begin,
 time passes, and the episodes end in any order. Some episodes last into later scenes, or until the end of the sequence.
+
+The seed also chooses the edition, unless the variable EDITION sets it.
 """
+import os
+import random
+
 from tests.system.cron.generated_record import AT_BOOT, ENTRIES, TIMED
 
 SCENES = 5
@@ -14,8 +19,17 @@ def setting(fact):
 
 def stops(rng):
     return rng.choice([setting(f"schedule pause {rng.choice(['plain', 'fixed', 'slow', 'app', 'app'])}"),
-                       setting("queue pause"), setting("cluster pause"),
+                       setting("queue pause"), setting(rng.choice(["cluster pause", "cluster pause", "global pause"])),
                        setting(rng.choice(["worker drain", "worker drain", "node drain"])), ["hold", "release"]])
+
+
+def timed_pauses(rng: random.Random) -> list[str]:
+    """Up to three people pause the same thing, each for the time that they need. One of them may resume it."""
+    fact = rng.choice(["schedule pause plain", "schedule pause app", "queue pause", "global pause"])
+    requests = [f"begin_for {rng.choice([4, 10, 25, 60, 100])} {fact}" +
+                rng.choice([""] * 8 + [" --shorten", " --keep-longer"]) if rng.random() < 0.75 else f"begin {fact}"
+                for _ in range(rng.choice([1, 2, 2, 3]))]
+    return ["; ".join(requests), rng.choice([f"end {fact}"] + ["wait 2"] * (f"begin {fact}" not in requests))]
 
 
 def restarts(rng):
@@ -61,10 +75,23 @@ def recoveries(rng):
     return rng.choice([["backup", "restore"], ["snapshot", "rollback"]])
 
 
+def replacements(_: random.Random) -> list[str]:
+    return ["replace"]
+
+
+def triggers(rng: random.Random) -> list[str]:
+    return [f"trigger {rng.choice(['plain', 'slow', 'app', 'daemon'])}"]
+
+
+def cleanups(rng: random.Random) -> list[str]:
+    return [f"cleanup {rng.choice([0, 5, 5, 20])}"]
+
+
 # Each scene has one to three of these, which affect the whole host.
-WEIGHTS = {stops: 9, restarts: 6, reboots: 5, outages: 2, freezes: 3, clock_steps: 1, handovers: 3, recoveries: 2}
+WEIGHTS = {stops: 8, timed_pauses: 5, restarts: 6, reboots: 5, outages: 3, freezes: 3, clock_steps: 1, handovers: 3,
+           recoveries: 2, replacements: 1}
 # These mostly affect one entry, and thus hide little. Each scene has them with this probability.
-BESIDES = {edits: 0.7, policies: 0.45}
+BESIDES = {edits: 0.7, policies: 0.45, triggers: 0.3, cleanups: 0.15}
 
 
 def passage(rng):
@@ -74,7 +101,10 @@ def passage(rng):
 
 
 def generate(rng):
-    sequence, unfinished = [], []
+    edition = rng.choice("12")
+    sequence, unfinished = [f"edition {os.environ.get('EDITION', edition)}", *cleanups(rng)], []
+    if rng.random() < 0.35:  # Many hosts have had a daemon since their boot.
+        sequence += ["add daemon", "crash", "boot", "wait 6"]
 
     def add(operations):
         for text in rng.sample(operations, len(operations)):

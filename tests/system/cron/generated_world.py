@@ -5,6 +5,7 @@ Each method that is marked as an operation does nothing and returns False if it 
 """
 import datetime
 import json
+import math
 import os
 import pathlib
 import re
@@ -15,7 +16,8 @@ import subprocess
 import sys
 import uuid
 
-from tests.system.cron.generated_record import CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record, Start
+from tests.system.cron import generated_oracle
+from tests.system.cron.generated_record import CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record, Start, Trigger
 from tests.system.lib import cron_host, processes, virtual_time
 from tests.system.lib.cluster import BIN, ROOT, temporary_directory
 from tests.system.lib.cron_host import OUT, write
@@ -32,13 +34,29 @@ FIRST_LINES = "plain", "fixed", "slow", "app"
 # With longer strides, the worker would miss the response to a heartbeat.
 MARKS_MS = 1000, *range(2500, 60000, 2500), 59900, 60000
 COMMAND_MS = 120_000
+STEP_REACH_S = 200  # No step sets the clock back by more than this.
 
 JOB = f"""#!/bin/sh
 name=${{0##*/}} code=0
-echo "start $$ $name $1 ${{CHRONOS_ATTEMPT:-0}} $CHRONOS_SCHEDULED_AT" >>{LEDGER}
+echo "start $$ $name $1 ${{CHRONOS_ATTEMPT:-0}} $CHRONOS_SCHEDULED_AT $CHRONOS_JOB_ID" >>{LEDGER}
+clean_up() {{
+    trap '' TERM
+    read -r seconds <{OUT}/cleanup
+    if [ "$seconds" != 0 ]; then
+        echo "term $$" >>{LEDGER}
+        sleep "$seconds" && echo "cleaned $$" >>{LEDGER}
+    fi
+    trap - TERM
+    kill $$
+}}
+work() {{
+    trap clean_up TERM
+    sleep "$1" &
+    wait
+}}
 case $name in
-slow) sleep 70 ;;
-daemon) [ -e {OUT}/broken-$name ] || exec sleep 1000000 ;;
+slow) work 70 ;;
+daemon) [ -e {OUT}/broken-$name ] || work 1000000 ;;
 esac
 [ -e {OUT}/fails-$name ] && [ "$CHRONOS_ATTEMPT" = 1 ] && code=1
 [ -e {OUT}/broken-$name ] && code=1
@@ -48,9 +66,10 @@ exit $code
 # The commands that begin and end each fact of the cluster.
 SETTINGS = {
     "schedule pause": ("schedule pause {}", "schedule resume {}"),
+    "global pause": ("schedule pause --all", "schedule resume --all"),
     "queue pause": ("queue pause default", "queue resume default"),
     "cluster pause": ("cluster pause", "cluster resume"),
-    "worker drain": ("worker drain web1", "worker undrain web1"),
+    "worker drain": ("worker drain web1 --timeout 10s", "worker undrain web1"),
     "node drain": ("cluster drain 1", "cluster undrain 1"),
     "overlap": ("schedule update {} --overlap skip", "schedule update {} --overlap allow"),
     "retry": ("schedule update {} --retry 1 --retry-delay 25s", "schedule update {} --max-attempts 1"),
@@ -136,21 +155,27 @@ class Machine:
         for directory in STATE, OUT, "/etc/cron.d", "/var/spool/mail":
             empty(directory)
         write(LEDGER, "", 0o666)
+        write(OUT / "cleanup", "0\n")
         self.clock.reset(FIRST_WALL_MS)
 
 
 class World:
-    def __init__(self, machine):
+    def __init__(self, machine, edition):
         machine.reset()
         self.machine, self.clock = machine, machine.clock
-        self.record, self.trace = Record(), []
+        self.record, self.trace = Record(edition), []
+        # Release 0.7.0 ignores these variables, so the rules of edition 2 can be applied to it.
+        self.editions = {"node": {"CHRONOS_SERVER_EDITION": "2"}, "worker": {"CHRONOS_WORKER_EDITION": "2"}
+                         } if edition == 2 else {}
         self.facts, self.boots, self.event = {"link"}, 0, ""
         self.first_ms, self.stride_ms = self.clock.monotonic, 250
         self.programs: dict = {"node": None, "worker": None}
         self.frozen = {}  # The stopped processes of "node" and "worker".
         self.versions = dict.fromkeys(ENTRIES, 1)
         self.ledger_read, self.open_starts = 0, {}
-        self.backed_up = None  # The settings in the backup.
+        self.backed_up = None  # The settings and the ends of the pauses in the backup.
+        self.pause_ends: dict[str, float] = {}  # The wall time at which each timed pause ends.
+        self.last_pause_end = self.last_step = -math.inf  # The first is a wall time, and the second a monotonic one.
 
     # ---- time and the record ----
 
@@ -164,16 +189,28 @@ class World:
             what, pid, *rest = line.split()
             if what == "exit":
                 self.open_starts[pid].exit_code = int(rest[0])
+            elif what == "term":
+                self.open_starts[pid].terminated = len(self.record.moments)
+            elif what == "cleaned":
+                self.open_starts[pid].cleaned = True
+            if what != "start":
+                self.note(f"    {self.open_starts[pid].entry}: {what} {' '.join(rest)}")
                 continue
             tick = datetime.datetime.fromisoformat(rest[3]).timestamp() if rest[3:] else self.clock.wall // 60000 * 60
-            self.open_starts[pid] = Start(len(self.record.moments), rest[0], int(rest[1]), int(tick), int(rest[2]))
+            self.open_starts[pid] = Start(len(self.record.moments), rest[0], int(rest[1]), int(tick), int(rest[2]),
+                                          job_id=rest[4] if rest[4:] else "")
             self.record.starts.append(self.open_starts[pid])
             self.note(f"    {rest[0]} starts" + (f" for {rest[3]}, attempt {rest[2]}" if rest[3:] else " under cron"))
         for pid in [pid for pid in self.open_starts if not processes.alive(pid)]:
             self.open_starts.pop(pid).ended = len(self.record.moments)
+        for fact in [fact for fact, end in self.pause_ends.items() if end <= self.clock.wall / 1000]:
+            self.note(f"    the {fact} should end")
+            self.facts.remove(fact)
+            del self.pause_ends[fact]
+            self.stride_ms = 250
         facts = frozenset(self.facts | {f"running {start.entry}" for start in self.open_starts.values()})
         self.record.moments.append(Moment((self.clock.monotonic - self.first_ms) / 1000, self.clock.wall / 1000,
-                                          self.boots, facts, self.event))
+                                          self.boots, facts, self.event, dict(self.pause_ends)))
         self.event = ""
         for name, process in self.programs.items():
             if name in self.facts and process.poll() is not None:
@@ -185,7 +222,8 @@ class World:
 
     def advance(self, limit_ms=60000):
         within_ms = self.clock.wall % 60000
-        self.clock.advance(min(limit_ms, self.stride_ms, next(m for m in MARKS_MS if m > within_ms) - within_ms))
+        self.clock.advance(min(limit_ms, self.stride_ms, next(m for m in MARKS_MS if m > within_ms) - within_ms,
+                               *(round(end * 1000) - self.clock.wall for end in self.pause_ends.values())))
         self.stride_ms = min(self.stride_ms * 2, 2500)
         self.observe()
 
@@ -303,6 +341,10 @@ class World:
         self.perform("inspect")
         self.record.inspections[-1].is_final = True
 
+    @operation
+    def edition(self, _: str) -> None:
+        """Does nothing, because the edition applies from the start of the sequence."""
+
     # ---- operations: time ----
 
     @operation
@@ -319,6 +361,10 @@ class World:
     def step(self, seconds):
         if "cron" in self.facts:  # The ledger could not tell for which minute cron starts a job.
             return False
+        # The host and the cluster notice a step at different times, so a timed pause would have no single end.
+        if self.clock.wall / 1000 < self.last_pause_end + STEP_REACH_S:
+            return False
+        self.last_step = self.clock.monotonic / 1000
         self.clock.set_wall(self.clock.wall + int(seconds) * 1000)
         return True
 
@@ -326,13 +372,17 @@ class World:
 
     def change(self, words, begins):
         fact, name = " ".join(words), words[-1] if words[-1] in ENTRIES else ""
-        if (fact in self.facts) == begins or not self.has_cluster() or (name and not self.has_schedule(name)):
+        if ((fact in self.facts) == begins and fact not in self.pause_ends) or not self.can_change(name):
             return False
-        self.facts ^= {fact}
+        self.facts = self.facts | {fact} if begins else self.facts - {fact}
+        self.pause_ends.pop(fact, None)
         if words[0] == "retry":
             (OUT / f"fails-{name}").touch() if begins else (OUT / f"fails-{name}").unlink(missing_ok=True)
         self.command(SETTINGS[fact.removesuffix(name).strip()][not begins].format(name))
         return True
+
+    def can_change(self, name: str) -> bool:
+        return self.has_cluster() and (not name or self.has_schedule(name))
 
     def has_schedule(self, name):
         event, self.event = self.event, ""
@@ -349,12 +399,47 @@ class World:
         return self.change(words, False)
 
     @operation
+    def begin_for(self, seconds: str, *words: str) -> bool:
+        """Requests a timed pause. The words are those of its fact, and optionally an option."""
+        option = words[-1] if words[-1].startswith("--") else ""
+        fact = " ".join(word for word in words if word != option)
+        name = fact.split()[-1] if fact.split()[-1] in ENTRIES else ""
+        if self.clock.monotonic / 1000 < self.last_step + STEP_REACH_S or not self.can_change(name):
+            return False
+        requested = (self.clock.wall + int(seconds) * 1000) / 1000
+        current = self.pause_ends.get(fact, math.inf) if fact in self.facts else -math.inf
+        self.facts.add(fact)
+        if (end := generated_oracle.pause_end(self.record.edition, option, current, requested)) < math.inf:
+            self.pause_ends[fact] = end
+        self.last_pause_end = max(self.last_pause_end, requested)
+        pause = SETTINGS[fact.removesuffix(name).strip()][0].format(name)
+        output = self.command(f"{pause} --until {seconds}s {option}")
+        self.record.overlaps += [output] * (current > requested)
+        return True
+
+    @operation
+    def trigger(self, name: str) -> bool:
+        """Nobody starts a second daemon on purpose."""
+        is_running = any(start.entry == name == "daemon" for start in self.open_starts.values())
+        if is_running or not {"enabled", f"line {name}"} <= self.facts or not self.can_change(name):
+            return False
+        moment = len(self.record.moments)
+        code, output = self.try_command(f"schedule trigger {name} -o json")
+        if "{" not in output or (code != 0 and f"overlap {name}" not in self.facts):
+            raise Failure("schedule trigger fails", output.strip()[-500:])
+        outcome = json.JSONDecoder().raw_decode(output, output.index("{"))[0]["outcome"]
+        if outcome["fired"]:
+            self.record.triggers.append(Trigger(moment, name, outcome["job_id"]))
+        return True
+
+    @operation
     def backup(self):
         if not self.has_cluster():
             return False
         BACKUP.unlink(missing_ok=True)
         self.command(f"backup create {BACKUP}")
-        self.backed_up = self.settings() - {"node drain"}  # A restored cluster does not have the old nodes.
+        # A restored cluster does not have the old nodes.
+        self.backed_up = self.settings() - {"node drain"}, dict(self.pause_ends)
         return True
 
     @operation
@@ -366,7 +451,8 @@ class World:
         self.kill("node")
         shutil.rmtree(NODE_DIR)
         self.event = "restored"
-        self.facts = self.facts - self.settings() | self.backed_up
+        self.facts = self.facts - self.settings() | self.backed_up[0]
+        self.pause_ends = dict(self.backed_up[1])
         for path in OUT.glob("fails-*"):
             path.unlink()
         self.command(f"restore {BACKUP} --data-dir {NODE_DIR} --node-id 1 --peer-address {PEER}")
@@ -401,7 +487,7 @@ class World:
             "worker": [BIN, "worker", "--node", RELAY, "--id", "web1", "--data-dir", WORKER_DIR, "--slots", "16",
                        "--keep-jobs", "--drain", "30s"]}[name]
         with open(STATE / f"{name}.log", "ab") as log:
-            process = processes.start(arguments, stdout=log, stderr=log, env=ENVIRONMENT)
+            process = processes.start(arguments, stdout=log, stderr=log, env=ENVIRONMENT | self.editions.get(name, {}))
         self.machine.children.append(process)
         if name != "cron":
             self.programs[name] = process
@@ -453,18 +539,24 @@ class World:
 
     @operation
     def shutdown(self):
-        if "worker" in self.facts:
+        if had_worker := "worker" in self.facts:
             pathlib.Path("/run/utmp").write_bytes(struct.pack("hxxi376x", 1, ord("6")))  # The run level is 6.
             self.stop("worker")
-        return self.crash()
+        # A worker that is stopped or frozen cannot delay the shutdown.
+        return self.power_off("" if had_worker else "power lost")
 
     @operation
     def crash(self):
+        return self.power_off("power lost")
+
+    def power_off(self, event: str) -> bool:
         if "up" not in self.facts:
             return False
+        self.event = event
         self.facts -= {"up", "worker", "cron", "hold"}
         self.frozen.pop("worker", None)
-        return self.machine.kill(self.programs["node"])
+        self.machine.kill(self.programs["node"])
+        return True
 
     @operation
     def boot(self, speed="fast"):
@@ -478,6 +570,26 @@ class World:
         if "enabled" not in self.facts:
             self.start("cron")
         return speed == "slow" or self.start("worker")
+
+    @operation
+    def replace(self) -> bool:
+        """Follows "Replacing a failed node" for the host: a new machine has its name and its crontabs."""
+        if self.facts & CLUSTER_STOPS or not {"enabled", "link"} <= self.facts or not self.has_cluster():
+            return False
+        self.crash()
+        self.settle()
+        for _ in range(12):
+            self.pass_time(5000)
+            if self.try_command("worker declare-lost web1")[0] == 0:
+                break
+        else:
+            self.command("worker declare-lost web1")
+        for directory in WORKER_DIR, SNAPSHOT:
+            shutil.rmtree(directory, ignore_errors=True)
+        self.facts.remove("enabled")
+        self.event = "replaced"
+        self.boot()
+        return self.enable()
 
     @operation
     def snapshot(self):
@@ -549,6 +661,11 @@ class World:
     def break_entry(self, name):
         """Makes all runs fail from now on."""
         (OUT / f"broken-{name}").touch()
+
+    @operation
+    def cleanup(self, seconds: str) -> None:
+        """Sets the time that the entries "slow" and "daemon" need after SIGTERM."""
+        write(OUT / "cleanup", f"{seconds}\n")
 
     # ---- operations: asking Chronos ----
 

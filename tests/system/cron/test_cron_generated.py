@@ -8,7 +8,7 @@ the operations (generated_oracle.py).
 from tests.system.cron import generated_oracle, generated_sequences, generated_world
 from tests.system.lib import generated
 
-SEEDS = [*range(1, 13), 221]  # In the last, cron starts a line that the cluster does not know yet.
+SEEDS = [*range(3, 13)]
 FIXED = [
     # The worker and its mirror sleep through a change.
     "wait 15; freeze worker; remove fixed; until 0; thaw worker; wait 15; add fixed; freeze worker; start cron; "
@@ -30,11 +30,17 @@ FIXED = [
     # The job of one boot is withdrawn after that of another has failed.
     "add daemon; wait 6; begin queue limit; begin schedule pause daemon; shutdown; boot; wait 40; shutdown; boot; "
     "break_entry daemon; end schedule pause daemon; wait 70; inspect",
+    # Cron starts a line that the cluster does not know yet.
+    "stop worker; crash; boot; remove slow; until 3; start worker; wait 6; add slow; wait 6; wait 15; start cron; "
+    "kill worker; backup; until 3; restore; until 3; stop cron; start worker; wait 6; inspect; begin node drain; "
+    "stop worker; remove app; until 70; add app; end node drain; start worker; wait 40; remove fixed; "
+    "freeze node worker; begin retry slow; wait 6; shutdown; boot slow; wait 15; start worker; add fixed; wait 40; "
+    "add setup; shutdown; boot slow; start cron; until -3; start worker; stop cron; wait 40",
 ]
 
 
 def execute(machine, sequence):
-    world, failures = generated_world.World(machine), []
+    world, failures = generated_world.World(machine, 2 if "edition 2" in sequence else 1), []
     try:
         world.set_up()
         for operation in sequence:

@@ -3,10 +3,11 @@
 
 Method: each history is written by hand. It begins 10 seconds into minute 0, on a connected host with one entry.
 """
+import math
 import random
 
-from tests.system.cron.generated_oracle import Oracle
-from tests.system.cron.generated_record import Inspection, Moment, Record, Start
+from tests.system.cron.generated_oracle import Oracle, pause_end
+from tests.system.cron.generated_record import Inspection, Moment, Record, Start, Trigger
 from tests.system.lib import checks, generated
 
 REBOOT = {20: "-up -worker", 25: "+up", 26: "+worker"}
@@ -14,8 +15,16 @@ RETRY, FAILS = {10: "+retry_plain"}, (60, 60, 1, 1)
 NO_ANSWERS = {"check": (0, "OK"), "why": {}, "history": {}}
 
 
-def judge(entry, changes, starts, answers=None, disable=None):
-    """Returns the kinds of violations in a history that ends at second 170.
+def violations(record: Record) -> list[str]:
+    return [violation.kind for violation in Oracle(record).violations()]
+
+
+def judge(*arguments, **options):
+    return violations(history(*arguments, **options))
+
+
+def history(entry, changes, starts, answers=None, disable=None):
+    """Returns a history that ends at second 170.
 
     changes maps seconds to facts that begin (+) or end (-), with underscores for spaces. A start is (second, tick,
     attempt, exit code), where the last two are optional. answers has the fields of an inspection at the end, and
@@ -36,7 +45,7 @@ def judge(entry, changes, starts, answers=None, disable=None):
         record.inspections.append(Inspection(len(record.moments) - 1, **NO_ANSWERS | answers))
     if disable:
         record.disables.append((len(record.moments) - 1, disable))
-    return [violation.kind for violation in Oracle(record).violations()]
+    return record
 
 
 def test_ticks(c):
@@ -110,6 +119,54 @@ def test_answers(c):
             ["Honest: cron disable ended a hold without naming it"])
 
 
+def test_timed_pauses(c: checks.Checks) -> None:
+    for edition, option, wanted in (1, "", 5), (1, "--keep-longer", math.inf), (2, "", math.inf), (2, "--shorten", 5):
+        c.equal(f"a shorter pause in edition {edition} {option}", pause_end(edition, option, math.inf, 5), wanted)
+        c.equal("a longer one", pause_end(edition, option, 5, 9), 9)
+    # The host learns of a timed pause, and is then cut off. The cluster may still extend the pause.
+    for name, known_end, end, starts, wanted in (
+            ("a host that is cut off ends a pause", 50, 50, [(60, 60)], None),
+            ("it ends the pause too late", 50, 50, [], "Complete: the host did not start a tick"),
+            ("it misses an extension", 50, 110, [(60, 60)], None),
+            ("it ends the pause too early", 110, 110, [(60, 60)],
+             "Allowed: a tick started while a queue pause was in force")):
+        record = history("plain", {32: "+queue_pause", 40: "-link", end: "-queue_pause"}, starts)
+        for m in record.moments:
+            m.pause_ends = {"queue pause": known_end if m.time < 45 else end}
+        c.equal(name, violations(record), [wanted] if wanted else [])
+    record = history("plain", {}, [(60, 60)])
+    record.overlaps = ["warning: plain was already paused until further notice", "plain paused"]
+    c.equal("a pause hides a longer one", violations(record), ["Honest: a pause did not name the longer one"])
+
+
+def test_triggers(c: checks.Checks) -> None:
+    for name, changes, seconds, wanted in (
+            ("a trigger starts", {}, [80], None),
+            ("it ignores a hold", {70: "+hold"}, [80], None),
+            ("it is lost", {}, [], "never started"),
+            ("it starts twice", {}, [80, 90], "ran twice"),
+            ("it waits for a drain", {70: "+worker_drain"}, [], None),
+            ("it ignores a drain", {70: "+worker_drain"}, [80], "started while a worker drain was in force")):
+        record = history("plain", changes, [(60, 60), *((second, 80) for second in seconds)])
+        record.triggers.append(Trigger(70, "plain", "j2"))
+        for s in record.starts[1:]:
+            s.job_id = "j2"
+        c.equal(name, violations(record), [f"Triggered: a trigger {wanted}"] if wanted else [])
+
+
+def test_cleanups(c: checks.Checks) -> None:
+    for name, edition, is_cleaned, event, wanted in (
+            ("a cleanup finishes", 2, True, "", None),
+            ("it is killed", 2, False, "", "a cleanup was killed"),
+            ("the host crashes", 2, False, "power lost", None),
+            ("edition 1 kills it", 1, False, "", None),
+            ("edition 1 lets it finish", 1, True, "", "a cleanup had more than 2 seconds in edition 1")):
+        record = history("plain", {65: "+worker_drain"}, [(60, 60, 1, None)])
+        record.edition, record.moments[90].event = edition, event
+        record.starts[0].terminated, record.starts[0].ended, record.starts[0].cleaned = 85, 90, is_cleaned
+        c.equal(name, violations(record), [f"Gentle: {wanted}"] if wanted else [])
+
+
 def test_shrinking(c):
     rng = random.Random(checks.SEED)
     for size in 0, 1, 3:
@@ -119,4 +176,4 @@ def test_shrinking(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_ticks, test_boots, test_answers, test_shrinking)
+    checks.run(test_ticks, test_boots, test_answers, test_timed_pauses, test_triggers, test_cleanups, test_shrinking)
