@@ -58,6 +58,13 @@ finish() {
     [[ $failed -eq 0 ]]
 }
 
+# Runs the function $1 and reports the total. Any other name is rejected, so that it cannot run a program as root.
+run_scenario() {
+    declare -F "$1" >/dev/null || { echo "There is no scenario $1. See tools/suite_platforms.py." >&2; exit 2; }
+    "$1"
+    finish
+}
+
 need_root() {
     [[ $(id -u) -eq 0 ]] || { echo "SKIPPED only root can create a root file system"; exit 77; }
 }

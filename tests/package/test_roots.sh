@@ -126,5 +126,4 @@ oldest() {
     ok "notifications work" in_root --private-network -E LD_LIBRARY_PATH=/test /test/test_sender
 }
 
-"$scenario"
-finish
+run_scenario "$scenario"

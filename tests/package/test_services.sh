@@ -95,5 +95,9 @@ cron() {
     suite "Chronos replaces cron" tests/package/replace_cron.sh
 }
 
-"$scenario"
-finish
+reboot_cleanup() {
+    tools/hosts.sh init "$new"/*.deb cron
+    suite "cleanups finish at a reboot, as under cron" tests/package/reboot_cleanup.sh
+}
+
+run_scenario "$scenario"
