@@ -21,6 +21,7 @@ import support_code
 from support_code import SETUP, TODAY, WHOLE, Key, Tree, read, tree
 
 EQUIVALENT = "tests/released/equivalent.txt"
+BLOCKS = "tests/system/lib/manual.py", "blocks"  # Code that uses this function reads only the examples of a page.
 HARNESS_SAMPLES = ("test_http.py", "test_clients.py", "test_first_contact.py")
 
 
@@ -32,8 +33,20 @@ def statements(source: str) -> set[str]:
     return {x.strip() for x in re.split(r"\n(?=[a-zA-Z])", source)}
 
 
-def file_differs(path: str, old: Tree, new: Tree) -> bool:
-    """Returns true if a file has changed, except by new definitions, imports and test cases."""
+def code_blocks(page: str) -> dict[str, list[str]]:
+    """Returns the fenced blocks of each section that has some."""
+    found: dict[str, list[str]] = {}
+    heading = ""
+    for piece in re.findall(r"^#+ .*|^ *```(?s:.*?)^ *```$", page, re.M):
+        if piece.startswith("#"):
+            heading = piece.lstrip("#")
+        else:
+            found.setdefault(heading, []).append(piece)
+    return found
+
+
+def file_differs(path: str, old: Tree, new: Tree, reads_blocks: bool) -> bool:
+    """Returns true if a file has changed, except by new definitions, imports, test cases and sections."""
     if path.endswith(".py"):
         before, after = old.module(path), new.module(path)
         # A decorated function also belongs to the setup, but its addition alters nothing else.
@@ -43,6 +56,8 @@ def file_differs(path: str, old: Tree, new: Tree) -> bool:
             name not in after.definitions or after.definitions[name].code != definition.code
             for name, definition in before.definitions.items() if name != SETUP)
     texts = read(old.blobs[path]), read(new.blobs[path])
+    if path.endswith(".md") and reads_blocks:
+        return not code_blocks(texts[0]).items() <= code_blocks(texts[1]).items()
     if path.endswith((".js", ".mjs")):
         first, second = map(statements, texts)
         additions = r"import |(export )?(async )?(function|class|const) |test\(|withApp\("
@@ -56,7 +71,7 @@ def differences(old: Tree, new: Tree, *roots: Key) -> Iterator[Key]:
     for path, name in sorted(support.keys):
         if old.blobs[path] == new.blobs.get(path):
             continue
-        if path not in new.blobs or name == WHOLE and file_differs(path, old, new):
+        if path not in new.blobs or name == WHOLE and file_differs(path, old, new, BLOCKS in support.keys):
             yield path, name
         elif name != WHOLE:
             before, after = old.module(path).definitions, new.module(path).definitions

@@ -17,6 +17,7 @@ from support_code import git  # noqa: E402
 
 SCRIPT, LIB, APP = "tests/system/a/test_x.py", "tests/system/lib/outer.py", "tests/system/a/programs/app.mjs"
 TASKS, SUITE, SUITE_SCRIPT = "tests/system/a/tasks.py", "tests/system/lib/suite.py", "tests/system/a/test_suite.py"
+PAGE_SCRIPT = "tests/system/a/test_page.py"
 FILES = {
     SCRIPT: '''"""A script."""
 from tests.system.lib import checks, outer
@@ -46,6 +47,9 @@ if __name__ == "__main__":
     TASKS: "app = App()\n@app.task\ndef add(): return 1\n", "docs/guide/page.md": "1", "docs/other.md": "1",
     SUITE: "def one(c): c(1)\ndef two(c): c(2)\nSCENARIOS = (one, two)\ndef main(): run(SCENARIOS)\n",
     SUITE_SCRIPT: "from tests.system.lib import suite\nsuite.main()\n",
+    PAGE_SCRIPT: "from tests.system.lib import checks, manual\ndef test_page(c): manual.blocks('docs/page.md')\n"
+                 "checks.run(test_page)\n",
+    "tests/system/lib/manual.py": "def blocks(page): pass\n", "docs/page.md": "# One\nText.\n```sh\n# a\nrun\n```\n",
     "tests/system/a/test_http.py": "x = 1\n", unchanged.EQUIVALENT: "",
 }
 ALL = "first second third alone programs"
@@ -121,6 +125,11 @@ class ComparisonTest(unittest.TestCase):
     def test_scenarios(self) -> None:
         self.expect((SUITE, "c(2)", "c(3)", "two"), (SUITE, "(one, two)", "(two,)", "one"),
                     (SUITE, "run(", "other(", "one two"), script=SUITE_SCRIPT)
+
+    def test_examples_of_a_page(self) -> None:
+        page = "docs/page.md"
+        self.expect((page, "Text.", "Words.", ""), (page, "run", "run --new", "page"), (page, "One", "Two", "page"),
+                    (page, "Text.", "```sh\nadapt\n```", "page"), script=PAGE_SCRIPT)
 
     def test_a_removed_script_and_a_sample_of_the_harness_run(self) -> None:
         (self.root / SCRIPT).unlink()
