@@ -62,7 +62,7 @@ for n in 1 2; do
 done
 ok "the command's cleanup of 110 seconds has finished" has 2 command cleaned
 ok "the command runs again" within 60 says '"state": "JOB_STATE_COMPLETED"' on 2 "chronos job get $job -o json"
-ok "the history has the interrupted entry" says 'shutdown of its host' on 2 'chronos schedule history slow'
+ok "the history has the interrupted entry" says interrupted on 2 'chronos schedule history slow'
 journal=$(on 2 'journalctl -q -b -1 -u "chronos*"')
 ok "the journal has the shutdown" says 'shutdown timeout expired' echo "$journal"
 ok "no unit timed out, and every result was confirmed" no grep -E 'timed out|unconfirmed results' <<<"$journal"

@@ -72,7 +72,8 @@ def test_edition(c: checks.Checks) -> None:
     for options, is_private in ((), True), (("--private=false",), False):
         dev = Dev("--nodes", "1", "--edition", "2", *options)
         c.equal(f"whether edition 2 is private with {options}", "can connect" in dev.banner, is_private)
-        c.check("its node has that edition", '"edition": 2' in cli("status", "--json", address=f"127.0.0.1:{dev.port}")[1])
+        status = cli("status", "--json", address=f"127.0.0.1:{dev.port}")[1]
+        c.check("its node has that edition", '"edition": 2' in status, status)
         dev.stop()
 
 

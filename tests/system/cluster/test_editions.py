@@ -46,7 +46,7 @@ def test_unknown(c: checks.Checks) -> None:
     for command in (("server", "--print-config"), ("worker", "--node", silent_address()), ("dev",),
                     ("setup", *FIRST, "--dir", f"{home}/etc")):
         code, _, err = cli(*command, "--edition", "3", cwd=home)
-        c.check(f"{command[0]} rejects an unknown edition", code == 2 and "use a number from 1 to 2" in err, (code, err))
+        c.check(f"{command[0]} rejects an unknown edition", code == 2 and "use a number from 1 to 2" in err, err)
     for command in ("worker", "--join", make_token(3)), ("setup", "node", make_token(3), "--dir", f"{home}/etc"):
         code, _, err = cli(*command, cwd=home)
         c.check(f"{command[0]} does not inherit one", code == 2 and "pass --edition 2" in err, (code, err))
@@ -56,7 +56,8 @@ def test_unknown(c: checks.Checks) -> None:
 def test_repeated_setup(c: checks.Checks) -> None:
     etc = Etc()
     command = (*FIRST, "--edition", "2", "--users", "ann")
-    c.equal("setup reports a change", json.loads(cli("setup", *command, "--dir", str(etc.path), "--json")[1])["changed"], True)
+    results = [json.loads(cli("setup", *command, "--dir", str(etc.path), "--json")[1]) for _ in range(2)]
+    c.equal("setup reports a change only once", [result["changed"] for result in results], [True, False])
     c.check("and declares the edition", "\nedition: 2\n" in etc.text(), etc.text())
     etc.yaml.write_text(etc.text() + "  slots: 7\n", encoding="utf-8")
     (etc.path / "chronos.yaml.started").touch()
@@ -117,7 +118,8 @@ def test_tokens(c: checks.Checks) -> None:
     w.worker("declares", "--join", token, "--edition=1")
     w.expect(c, "an option overrides the token", {"declares": 1})
     out = w.cli("status")[1]
-    c.check("the status shows the mixture", "edition 1: worker declares\n" in out and "edition 2: node 1, node 2," in out, out)
+    c.check("the status shows the mixture",
+            "edition 1: worker declares\n" in out and "edition 2: node 1, node 2," in out, out)
 
     for name in "inherits", "declares":
         w.stop(name)

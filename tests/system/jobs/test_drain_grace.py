@@ -133,7 +133,8 @@ def test_why(c: checks.Checks) -> None:
     job = w.must("job", "list").splitlines()[1].split()[0]
 
     def shown_by_all(text: str) -> bool:
-        return bool(checks.poll_for(lambda: all(text in cli("why", job, address=n.address)[1] for n in w.nodes), 20, 0.2))
+        return bool(checks.poll_for(
+            lambda: all(text in cli("why", job, address=n.address)[1] for n in w.nodes), 20, 0.2))
 
     c.check("a running job is not being stopped", shown_by_all("is running on worker slow"))
     waiting = processes.start([BIN, "worker", "drain", "slow", "--timeout=1ms", "--wait", "-a", w.addresses],
@@ -159,7 +160,8 @@ def test_complete_after_stop(c: checks.Checks) -> None:
         checks.wait_for(ready.exists, 30)
     drain(w, w.nodes[0].worker_id)
     states = [json.loads(w.must("job", "get", job, "--json"))["state"] for job in jobs]
-    c.equal("with the option, only exit code 0 completes a stopped job", states, ["JOB_STATE_COMPLETED", "JOB_STATE_PENDING"])
+    c.equal("with the option, only exit code 0 completes a stopped job", states,
+            ["JOB_STATE_COMPLETED", "JOB_STATE_PENDING"])
     w.stop()
 
 

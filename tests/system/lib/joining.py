@@ -16,7 +16,7 @@ class Machines:
         self.port = free_base_port(4)
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.server(1, "--bootstrap", "--tls.automatic", *flags, program=program)
-        checks.wait_for(lambda: self.status().get("leader_id") and not self.status().get("feature_level_pending"), 30, 0.2)
+        checks.wait_for(lambda: (s := self.status()).get("leader_id") and not s.get("feature_level_pending"), 30, 0.2)
 
     def start(self, name: str, *argv: str) -> None:
         (self.root / name).mkdir(exist_ok=True)
