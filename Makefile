@@ -209,7 +209,7 @@ test-upgrade:
 
 test-portable:
 	@$(INSTALL) test dist arm64 portable
-	@tools/run_tests.py release portable$(if $(ONLY),.$(ONLY))
+	@tools/run_tests.py all portable$(if $(ONLY),.$(ONLY))
 
 image:
 	@tools/packages.sh image

@@ -19,7 +19,7 @@ import time
 import parts
 import run_tests
 import tiers
-from run_tests import FAILED, Result
+from run_tests import FAILED, PASSED, SKIPPED, Result
 from suite import ROOT, Task
 
 JOURNALS = ROOT / "build/release-check"
@@ -64,8 +64,9 @@ def failures(results: list[Result]) -> list[Result]:
     return [result for result in results if result.status == FAILED] + run_tests.unlisted_skips(results)
 
 
-def passed_names(results: list[Result]) -> set[str]:
-    return {result.name for result in results if not failures([result])}
+def names_with(status: str, results: list[Result]) -> set[str]:
+    """Returns the names of the tasks that have this status, and only allowed skips."""
+    return {result.name for result in results if result.status == status and not failures([result])}
 
 
 def busy_seconds(results: list[Result]) -> float:
@@ -78,13 +79,14 @@ def busy_seconds(results: list[Result]) -> float:
 
 
 def print_status(sources: Sources, tests: dict[str, list[Task]]) -> int:
-    """Prints the state of each part, and the total. Returns 0 if every test has passed."""
+    """Prints the state of each part, and the total. Returns 0 if every test has passed or has an allowed skip."""
     def print_row(name: str, state: str, count: str, results: list[Result]) -> None:
         print(f"{name:12} {state:11} {count:>11} {busy_seconds(results) / 60:7.1f} min "
               f"{sum(result.cpu_seconds for result in results) / 60:7.1f} min")
 
     results = sources.results()
-    passed = passed_names(results)
+    passed, skipped = names_with(PASSED, results), names_with(SKIPPED, results)
+    finished = passed | skipped
     steps = [result for result in results if not result.is_test]
     print(f"The release check of {sources.description}:\n")
     print(f"{'PART':12} {'STATE':11} {'PASSED':>11} {'RUNNING':>11} {'CPU':>11}")
@@ -92,39 +94,53 @@ def print_status(sources: Sources, tests: dict[str, list[Task]]) -> int:
     for part, members in tests.items():
         names = {test.name for test in members}
         own = [result for result in results if result.name in names]
-        state = "FAILED" if failures(own) else "passed" if names <= passed else "incomplete" if own else "not run"
+        state = "FAILED" if failures(own) else "passed" if names <= finished else "incomplete" if own else "not run"
         print_row(part, state, f"{len(names & passed)} of {len(names)}", own)
         selected += own
     print_row("builds", "", "", steps)
     print_row("total", "", "", selected + steps)
     print()
+    for result in selected:
+        for skip in result.skips:
+            print(f"skipped {result.name}: {skip}")
     for result in failures(selected + steps):
         run_tests.print_result(result)
     wanted = {test.name for members in tests.values() for test in members}
-    failed = {result.name for result in selected} - passed
-    if missing := len(wanted - passed - failed):
+    failed = {result.name for result in selected} - finished
+    if missing := len(wanted - finished - failed):
         print(f"{missing} tests have not run. `make release-check` continues with them.")
-    print(f"{len(wanted & passed)} passed, {len(failed)} failed")
-    return int(not wanted <= passed)
+    print(f"{len(wanted & passed)} passed, {len(failed)} failed, {len(wanted & skipped)} skipped")
+    return int(not wanted <= finished)
 
 
 def run(sources: Sources, tests: list[Task]) -> None:
-    """Runs the tests that have not passed on these sources, and records their results."""
+    """Runs the tests that have not passed on these sources. A result is recorded only after the sources have been
+    found unchanged."""
+    unrecorded: list[Result] = []
     checked = time.monotonic()
 
-    def record(result: Result) -> None:
+    def record() -> None:
         nonlocal checked
+        results, unrecorded[:] = list(unrecorded), []
+        if results and current_sources().tree != sources.tree:
+            sys.exit("The sources have changed during the release check. Undo the change to resume it, or start it "
+                     "again. `git status` shows the change.")
+        for result in results:
+            run_tests.append_to_journal(sources.journal, result)
+        checked = time.monotonic()
+
+    def on_result(result: Result) -> None:
+        unrecorded.append(result)
         if time.monotonic() - checked >= SOURCE_CHECK_INTERVAL_S:
-            if current_sources().tree != sources.tree:
-                sys.exit("The sources have changed during the release check. Undo the change to resume it, or start "
-                         "it again. `git status` shows the change.")
-            checked = time.monotonic()
-        run_tests.append_to_journal(sources.journal, result)
+            record()
 
     JOURNALS.mkdir(parents=True, exist_ok=True)
-    passed = passed_names(sources.results())
-    if remaining := [test for test in tests if test.name not in passed]:
-        run_tests.run(remaining, record)
+    passed = names_with(PASSED, sources.results())
+    try:
+        if remaining := [test for test in tests if test.name not in passed]:
+            run_tests.run(remaining, on_result)
+    finally:
+        record()
 
 
 def main() -> int:

@@ -7,7 +7,7 @@ test is kept in build/test-logs.
 
 If CHRONOS_TEST_JOURNAL names a file, results are appended to that file, tests that are already
 in it do not run again, and no total is printed. `report` then prints the total of all runs, and
-counts each skip that tests/skips.txt does not allow as a failure. The tiers release and soak also
+counts each skip that tests/skips.txt does not allow as a failure. The later tiers also
 count such skips. tools/release_check.py runs the tier release in parts, and can resume.
 """
 import argparse
@@ -39,6 +39,8 @@ TIMEOUT_S = {Load.COMPUTE: 3600, Load.TIMED: 2400, Load.EXCLUSIVE: 900, Load.ALO
 EXIT_TIMEOUT = 124  # The exit status of timeout(1).
 # Other CHRONOS_ variables would direct the tests at the user's own cluster or configuration.
 INHERITED = ("CHRONOS_KEEP", "CHRONOS_COVERAGE_SEEDS", "CHRONOS_SEED")
+# These variables would make a script run only some of its parts, or test another release's SDKs.
+WITHHELD = ("SCENARIOS", "RELEASE")
 PASSED, FAILED, SKIPPED = "ok", "FAILED", "skipped"
 
 
@@ -132,7 +134,7 @@ class Scheduler:
         if not timed and self.can_disturb(task):
             command = ["nice", "-n", "19", *command]
         env = {name: value for name, value in os.environ.items()
-               if name in INHERITED or not name.startswith("CHRONOS_")}
+               if name in INHERITED or not (name.startswith("CHRONOS_") or name in WITHHELD)}
         env.pop("PYTHONDONTWRITEBYTECODE", None)  # Tests start thousands of Python processes.
         with open(self.logs / f"{task.name}.log", "wb") as log:
             # Linux can share the CPU by session (autogroups), so a timed task gets its own.
@@ -303,7 +305,7 @@ def main() -> int:
     run(tests, record)
     if journal:
         return int(any(result.status == FAILED for result in results))
-    return print_total(results + (unlisted_skips(results) if args.tier in ("release", "soak") else []))
+    return print_total(results + (unlisted_skips(results) if args.tier in ("release", "soak", "all") else []))
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ import suite_platforms
 from suite import ROOT, Task
 
 TABLE = "tests/tiers.txt"
-TIERS = ("quick", "ci", "release", "soak")  # Each of the first three includes those before it.
+TIERS = ("quick", "ci", "release", "soak", "all")  # Each of the first three includes those before it.
 GROUPS = ("lint", "released")  # These select all tests whose name starts with that word.
 
 
@@ -41,7 +41,7 @@ def matching(tests: list[Task], pattern: str) -> list[Task]:
 def assign(tests: list[Task], table: list[str], only_ci: bool = False) -> dict[Task, str]:
     """Returns the first word of the line that decides each test's tier: quick, soak or a part. Exits
     if the table is malformed, stale or incomplete. A set can take long to compute, so `only_ci`
-    passes over the sets of the later tiers, whose members then keep the word of an earlier line."""
+    ignores the sets of the later tiers, whose members then keep the word of an earlier line."""
     for name, count in collections.Counter(test.name for test in tests).items():
         if count > 1:
             sys.exit(f"Two tests are named {name}. Rename one of their files.")
@@ -65,9 +65,9 @@ def assign(tests: list[Task], table: list[str], only_ci: bool = False) -> dict[T
     return tiers
 
 
-def by_part(tests: list[Task]) -> dict[str, list[Task]]:
-    """Returns the tests of each part of the release check."""
-    tiers = assign(tests, read_list(ROOT / TABLE))
+def by_part(tests: list[Task], only_ci: bool = False) -> dict[str, list[Task]]:
+    """Returns the tests of each part of the release check. `only_ci` is passed to assign()."""
+    tiers = assign(tests, read_list(ROOT / TABLE), only_ci)
     return {part: [test for test in tests if part == ("ci" if tiers[test] == "quick" else tiers[test])]
             for part in parts.parts()}
 
@@ -80,7 +80,7 @@ def select(tests: list[Task], selection: str, only: list[str]) -> list[Task]:
         members = named(tests, f"{selection}.*")
     else:
         words = {"ci": ("quick", "ci"), "release": ("quick", *parts.parts())}.get(selection, (selection,))
-        members = [test for test in tests if tiers[test] in words]
+        members = [test for test in tests if selection == "all" or tiers[test] in words]
     chosen = set() if only else set(members)
     for pattern in only:
         found = matching(members, pattern) or matching(tests, pattern)

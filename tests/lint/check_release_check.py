@@ -14,6 +14,7 @@ from unittest import mock
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tools"))
 
+import mutants  # noqa: E402
 import parts  # noqa: E402
 import release_check  # noqa: E402
 import suite  # noqa: E402
@@ -66,14 +67,21 @@ class ReleaseCheckTest(unittest.TestCase):
         self.assertEqual(self.main("status"), (1, ["not run", "passed"], ""))
         self.assertEqual(self.main("run"), (0, ["passed", "passed"], "ab"))
         self.assertEqual(self.main("run"), (0, ["passed", "passed"], ""))
-        self.assertTrue(self.printed.endswith("\n4 passed, 0 failed\n"))
+        self.assertTrue(self.printed.endswith("\n4 passed, 0 failed, 0 skipped\n"))
 
     def test_failures_and_unlisted_skips_run_again(self):
         self.scripts |= {"a": "false", "c": "exit 77", "d": "echo SKIPPED a case"}
         self.assertEqual(self.main("run"), (1, ["FAILED", "FAILED"], "abcd"))
-        self.assertTrue(self.printed.endswith("\n1 passed, 3 failed\n"))
+        self.assertTrue(self.printed.endswith("\n1 passed, 3 failed, 0 skipped\n"))
         self.scripts = dict.fromkeys(self.scripts, "true")
         self.assertEqual(self.main("run"), (0, ["passed", "passed"], "acd"))
+
+    def test_an_allowed_skip_is_reported_and_runs_again(self):
+        self.scripts["c"] = "echo SKIPPED no browser; exit 77"
+        self.enterContext(mock.patch("run_tests.allowed_skips", return_value=["c: * -- A reason."]))
+        self.assertEqual(self.main("run"), (0, ["passed", "passed"], "abcd"))
+        self.assertTrue(self.printed.endswith("\nskipped c: no browser\n3 passed, 0 failed, 1 skipped\n"))
+        self.assertEqual(self.main("run")[2], "c")
 
     def test_a_run_resumes_after_a_crash(self):
         self.main("run")
@@ -100,6 +108,12 @@ class ReleaseCheckTest(unittest.TestCase):
             self.assertRaisesRegex(SystemExit, "sources have changed", self.main, "run")
         release_check.git("checkout", "source")
         self.assertEqual(self.main("status"), (1, ["incomplete", "not run"], ""))
+
+    def test_a_change_shortly_before_the_end_is_noticed(self):
+        self.scripts["d"] = "echo changed >../source"
+        self.assertRaisesRegex(SystemExit, "sources have changed", self.main, "run")
+        release_check.git("checkout", "source")
+        self.assertEqual(self.main("status")[0], 1)
 
     def test_arguments(self):
         self.assertRaisesRegex(SystemExit, "no part fast. Its parts are: ci, slow", self.main, "run", "fast")
@@ -129,6 +143,11 @@ class TableTest(unittest.TestCase):
         for part in parts.parts().values():
             self.assertEqual([glob for glob in part.paths if not fnmatch.filter(files, glob)], [], part.name)
             self.assertEqual([group for group in part.packages if f"[{group}]" not in lines], [], part.name)
+
+    def test_a_change_of_a_mutated_file_affects_the_mutants(self):
+        tests = dict.fromkeys(parts.parts(), [])
+        paths = {path for mutant in mutants.load() for path in mutant.paths}
+        self.assertEqual([path for path in paths if "mutants" not in parts.affected([path], tests)], [])
 
     def test_scripts_with_bounds_on_wall_time_are_found(self):
         for source, found in (("c.check('x', took < 2 * checks.patience())", True),

@@ -128,8 +128,8 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(scheduler.results[late].status, PASSED)
 
     def test_user_settings_are_not_inherited(self):
-        with mock.patch.dict("os.environ", CHRONOS_TOKEN="secret"):
-            self.assertEqual(self.statuses(self.task("t", 'test -z "$CHRONOS_TOKEN"')), [PASSED])
+        with mock.patch.dict("os.environ", CHRONOS_TOKEN="secret", SCENARIOS="drain"):
+            self.assertEqual(self.statuses(self.task("t", 'test -z "$CHRONOS_TOKEN$SCENARIOS"')), [PASSED])
 
     def test_selection(self):
         tests = [self.task(name, "true") for name in ("unit.wal", "unit.wal_damage", "fuzz.wal", "lint.tidy")]
@@ -148,6 +148,7 @@ class RunnerTest(unittest.TestCase):
         self.assertEqual(names("ci", "unit.wal"), ["unit.wal"])
         self.table.write_text("system *\nsoak asan.*\n")
         self.assertEqual((names("soak"), len(names("release"))), (["asan.unit.wal"], 4))
+        self.assertEqual(names("all", "wal"), ["unit.wal", "fuzz.wal", "asan.unit.wal"])
 
     def test_the_table_must_be_complete_and_current(self):
         tests = [self.task(name, "true") for name in "ab"]
