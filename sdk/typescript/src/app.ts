@@ -76,7 +76,8 @@ export type RemoteTaskOptions<Input = unknown, Result = unknown, Given = Input> 
 // `onSuccess` would allow that too, but a hook for any result would then make the inferred `Result` unknown.
 export interface TaskOptions<
   Input = unknown,
-  /** @ts-expect-error The annotation overrides the variance that `onSuccess` implies. */
+  // eslint-disable-next-line @typescript-eslint/ban-ts-comment -- The error occurs only with `strictFunctionTypes`.
+  /** @ts-ignore The annotation overrides the variance that `onSuccess` implies. */
   out Result = unknown,
   Given = Input,
 > extends RemoteTaskOptions<Input, Result, Given>, OwnOptions, SuccessOptions<Result> {}

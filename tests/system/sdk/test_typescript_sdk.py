@@ -78,6 +78,9 @@ def test_libraries(c, w):
 def test_released_types(c, w):
     c.equal("the uses of types that earlier releases allow compile",
             w.compile("--noEmit", "released_types.mts"), (0, ""))
+    w.write("lenient.mts", "export * from 'chronos-tasks';\n")
+    options = ("--strict", "false", "--exactOptionalPropertyTypes", "false", "--skipLibCheck", "false")
+    c.equal("the declarations compile without strict", w.compile("--noEmit", *options, "lenient.mts"), (0, ""))
 
 
 def test_example(c, w):
