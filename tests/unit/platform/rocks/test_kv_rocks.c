@@ -418,6 +418,21 @@ static void test_removed(void **state) {
     os_test_rmdir(dir);
 }
 
+/* Returns the monotonic time in nanoseconds, less the time for which this thread has waited for a
+ * CPU, so that other processes cannot make a test fail. Waits for the disk and for locks count. */
+static uint64_t own_time_ns(void) {
+    FILE *file = fopen("/proc/thread-self/schedstat", "re");
+    char line[128] = "", *waited;
+
+    if (!file) /* The kernel keeps no such statistics. */
+        return uv_hrtime();
+    assert_non_null(fgets(line, sizeof(line), file));
+    assert_int_equal(fclose(file), 0);
+    waited = strchr(line, ' ');
+    assert_non_null(waited);
+    return uv_hrtime() - strtoull(waited, NULL, 10);
+}
+
 static void test_speed(void **state) {
     enum { BATCH = 256, BATCHES = 400 };
     static uint8_t keys[BATCH][16], value[200];
@@ -430,7 +445,7 @@ static void test_speed(void **state) {
     (void) state;
     os_test_dir(dir);
     assert_int_equal(kv_rocks_open(dir, &kv, NULL), 0);
-    t0 = uv_hrtime();
+    t0 = own_time_ns();
     for (unsigned b = 0; b < BATCHES; b++) {
         uint64_t t = uv_hrtime();
 
@@ -442,7 +457,7 @@ static void test_speed(void **state) {
         assert_int_equal(kv->ops->write(kv, ops, BATCH), 0);
         worst = MAX(worst, uv_hrtime() - t);
     }
-    total = uv_hrtime() - t0;
+    total = own_time_ns() - t0;
     print_message("%llu puts/s, worst batch %llu us\n",
                   (unsigned long long) (BATCH * BATCHES * 1000000000ULL / total),
                   (unsigned long long) (worst / 1000));
