@@ -37,6 +37,28 @@ static void record_sources(struct plan *p) {
     }
 }
 
+/* Deletes the schedule of @s. A pause does not change its version, so a schedule that must not be
+ * deleted while it is paused is read again first. Returns the gRPC code. */
+static int delete_schedule(struct plan *p, const struct step *s, struct client_error *e) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+
+    if (p->o->guard && !p->o->guard->permits[PRUNE_RISK_PAUSED]) {
+        const int r = schedule_try_get(p->client, s->name, &res, e);
+
+        if (r != 0)
+            return r;
+        if (schedule_own_pause(res->schedule) != SCHEDULE_PAUSE_OFF) {
+            *e = (struct client_error){
+                .code = RPC_FAILED_PRECONDITION,
+                .message =
+                    "it was paused after the plan was made, so it was not deleted; add "
+                    "--prune-paused to delete it"};
+            return RPC_FAILED_PRECONDITION;
+        }
+    }
+    return schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);
+}
+
 /* Makes the change of one step. Returns the gRPC code. */
 static int take_step(struct plan *p, struct step *s, struct client_error *e) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
@@ -57,7 +79,7 @@ static int take_step(struct plan *p, struct step *s, struct client_error *e) {
             r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, "", e);
         break;
     case ACTION_DELETE:
-        r = schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);
+        r = delete_schedule(p, s, e);
         break;
     }
     return r;

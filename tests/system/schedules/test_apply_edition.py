@@ -5,9 +5,12 @@ Goal: "Sources" in docs/reference/schedule-file.md and "Schedule files" in docs/
 that test_deploy_generated.py does not draw, such as overridden options, JSON, tokens and a switch of the edition.
 Method: the CLI against one node with authentication. Each case starts without schedules.
 """
+import fcntl
 import json
+import os
 
-from tests.system.lib import checks
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN
 from tests.system.schedules.test_prune import JOB, LABEL, World, document, expect
 
 SHOP = {"source": "shop", "edition": 2}
@@ -94,6 +97,24 @@ def test_cluster_pause(c: checks.Checks, w: World) -> None:
            "may hide", PAUSED)
     w.cli("cluster", "resume")
     expect(c, "the prune succeeds after it", w.deploy("s.yaml", "a", "--prune", **SHOP), 0, "- b")
+
+
+def test_pause_after_the_plan(c: checks.Checks, w: World) -> None:
+    """The plan exceeds the capacity of the pipe, so the command waits between its plan and its changes."""
+    w.clear()
+    w.deploy("s.yaml", "ab", **SHOP)
+    w.write("s.yaml", document(["a", *(f"{'n' * 60}{i}" for i in range(200))], **SHOP))
+    reader, writer = os.pipe()
+    fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
+    command = processes.start([BIN, "schedule", "apply", "s.yaml", "--prune", "-a", w.cluster.addresses], cwd=w.tree,
+                              env={"CHRONOS_TOKEN": w.cluster.token}, stdout=writer, stderr=writer)
+    os.close(writer)
+    with open(reader, "rb", buffering=0) as output:
+        output.read(1)
+        w.cluster.must("schedule", "pause", "b")
+        text = output.readall().decode()
+    expect(c, "the prune reports the pause", (command.wait(30), text[-500:]), 1, "paused after the plan", PAUSED)
+    c.check("and keeps the schedule", "b" in w.stored())
 
 
 def test_copy_without_prune(c: checks.Checks, w: World) -> None:
@@ -205,5 +226,6 @@ def test_export(c: checks.Checks, w: World) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_key, test_mixed_files, test_options, test_cluster_pause,
-                            test_copy_without_prune, test_label, test_switch, test_switch_leaves_nothing_unnamed,
-                            test_workflows_and_calendars, test_scoped_tokens, test_export))
+                            test_pause_after_the_plan, test_copy_without_prune, test_label, test_switch,
+                            test_switch_leaves_nothing_unnamed, test_workflows_and_calendars, test_scoped_tokens,
+                            test_export))
