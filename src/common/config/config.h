@@ -226,8 +226,9 @@ bool config_declares_edition(const struct config *c);
 /* Applies the known @edition, unless one is declared. */
 void config_inherit_edition(struct config *c, uint32_t edition);
 
-/* Returns the settings in the file or in flags that the previous release would reject, separated by
- * spaces. That release ignores unknown variables. Returns NULL if memory is exhausted. */
+/* Returns the settings in the file or in flags that the release of the held feature level would
+ * reject, separated by spaces. Without a hold, that is the previous release. A release ignores
+ * unknown variables. Returns NULL if memory is exhausted. */
 const char *config_newer_settings(struct config *c);
 
 /* Fill what follows from other settings and check the whole. Call once, after all sources.

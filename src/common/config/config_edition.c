@@ -2,6 +2,8 @@
  */
 #include "common/config/config_internal.h"
 
+#include "core/fsm/fsm_limits.h"
+
 #include <string.h>
 
 bool config_declares_edition(const struct config *c) {
@@ -37,17 +39,30 @@ void config_inherit_edition(struct config *c, uint32_t edition) {
 }
 
 const char *config_newer_settings(struct config *c) {
-    /* The settings that were added after the previous release, 0.7.0. */
-    static const char *const names[] = {
-        "edition",
-        "worker.cron_grace",
-        "worker.complete_after_stop",
-        "node.keep_longer_pauses",
+    /* Each setting has the feature level of the release that added it. Release 0.6.0 is the oldest
+     * to which a held upgrade can return. */
+    static const struct {
+        const char *name;
+        uint32_t level;
+    } settings[] = {
+        {"node.bootstrap_once", 7},
+        {"cluster.hold_level", 7},
+        {"worker.drain_grace", 7},
+        {"worker.no_cron_guards", 7},
+        {"edition", 8},
+        {"worker.cron_grace", 8},
+        {"worker.complete_after_stop", 8},
+        {"node.keep_longer_pauses", 8},
     };
+    const uint64_t held = c->cluster.hold_level ? c->cluster.hold_level : FSM_FEATURE_LEVEL_MAX - 1;
     const char *list = "";
 
-    for (size_t i = 0; list && i < ARRAY_LEN(names); i++)
-        if (config_file_sets(c, names[i]) || c->origins[config_find(names[i])].flag)
-            list = arena_printf(&c->arena, "%s%s%s", list, list[0] ? " " : "", names[i]);
+    for (size_t i = 0; list && i < ARRAY_LEN(settings); i++) {
+        const char *name = settings[i].name;
+
+        if (settings[i].level > held &&
+            (config_file_sets(c, name) || c->origins[config_find(name)].flag))
+            list = arena_printf(&c->arena, "%s%s%s", list, list[0] ? " " : "", name);
+    }
     return list;
 }
