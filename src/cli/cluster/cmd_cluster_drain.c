@@ -169,8 +169,8 @@ static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
 /* @extra_ms is the value of --wait-extra, or -1 for its default. */
 static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jobs *jobs,
                         int64_t extra_ms) {
-    int64_t default_ms =
-        0; /* it never shrinks, because an election hides the workers for a moment */
+    /* This value never shrinks, because an election hides the workers for a moment. */
+    int64_t default_ms = 0;
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
 

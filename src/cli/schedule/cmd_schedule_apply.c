@@ -19,7 +19,7 @@ struct apply_values {
     struct cli_common common;
     struct arg_list files, labels;
     const char *source;
-    const char *source_only, *prune_paused, *prune_whole_source; /* NULL = as the edition has it */
+    const char *source_only, *prune_paused, *prune_whole_source; /* NULL if the edition decides */
     bool dry_run, check, prune, all, take_over, fail_if_left_behind;
 };
 

@@ -540,9 +540,8 @@ static const struct arg_command cmd_enable = {
         "creates a schedule for each entry and stops cron, both in the same minute, so that no\n"
         "entry runs twice or is skipped. From then on, the worker applies every crontab change.\n\n"
         "If the host has not been set up, it becomes a single server, which listens only on\n"
-        "loopback and mails failures and alarms to root. --edition selects its defaults. Any "
-        "other\n"
-        "host must already have that edition. The command needs no token.",
+        "loopback and mails failures and alarms to root. --edition selects its defaults. Any\n"
+        "other host must already have that edition. The command needs no token.",
     .examples =
         "  sudo chronos cron enable --edition 2 --dry-run\n  sudo chronos cron enable --edition 2\n"
         "  sudo chronos cron enable --edition 2 --yes",

@@ -111,12 +111,15 @@ static void add_cleanup(struct explanation *x, const struct fsm_worker *w,
     const bool is_expired = w->draining && w->drain_until_ms <= replica_wall(r).ms;
 
     explain_state(x, SITUATION(RUNNING), "is being stopped on worker %s", rec->worker_id);
-    explain_detail(
-        x, "%s",
-        is_expired ? "Its worker is draining, and the drain timeout has expired"
-        : leases_draining(r, w)
-            ? "Its worker is shutting down"
-            : "A drain has stopped it. Ending or extending the drain does not undo that");
+    /* Only the leader knows that a worker is shutting down. */
+    if (is_expired)
+        explain_detail(x, "Its worker is draining, and the drain timeout has expired");
+    else if (leases_draining(r, w))
+        explain_detail(x, "Its worker is shutting down");
+    else
+        explain_detail(x,
+                       "A drain or shutdown has stopped it. Ending or extending a drain does "
+                       "not undo that");
     explain_detail(x, "It has received SIGTERM, and may clean up until its grace period ends");
     explain_detail(x, "An interrupted job %s",
                    rec->max_attempts == 1 ? "with only one attempt fails" : "returns to its queue");
