@@ -56,7 +56,8 @@ static bool owner_draining(void *arg) {
     return ((struct owner *) arg)->draining;
 }
 
-static void owner_describe(void *arg, Chronos__V1__WorkerHeartbeat *io) {
+static void owner_describe(void *arg, struct arena *arena, Chronos__V1__WorkerHeartbeat *io) {
+    (void) arena;
     (void) arg;
     (void) io;
 }
