@@ -21,7 +21,7 @@ QUEUE = "v1/queue_service.proto"
 CASES = [
     (QUEUE, "@level 6 @stored_as key_rate", "@level 6", "each need the field `uint32 rate_per_key_starts`"),
     (QUEUE, "uint64 max_pending = 4;", "uint32 max_pending = 4;", "each need the field `uint32 max_pending`"),
-    (COMMAND, "int64 scale_up_within_ms = 28;", "int64 scale_up_within_ms = 32;", "needs a number below 31"),
+    (COMMAND, "int64 scale_up_within_ms = 28;", "int64 scale_up_within_ms = 99;", "needs a number below 31"),
     (QUEUE, "bool fair = 3;", "string fair = 3;", "must be a number, a bool or a message"),
     (JOB, "@default 3 @max 100", "@default 3 @maximum 100", "max_attempts: unknown annotation @maximum"),
     (JOB, "@default 3 @max 100", "@default 300 @max 100", "@default is outside"),

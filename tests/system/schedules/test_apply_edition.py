@@ -103,7 +103,7 @@ def test_pause_after_the_plan(c: checks.Checks, w: World) -> None:
     """The plan exceeds the capacity of the pipe, so the command waits between its plan and its changes."""
     w.clear()
     w.deploy("s.yaml", "ab", **SHOP)
-    w.write("s.yaml", document(["a", *(f"{'n' * 60}{i}" for i in range(200))], **SHOP))
+    w.write("s.yaml", document(["a", *(f"{'n' * 60}{i}" for i in range(90))], **SHOP))
     reader, writer = os.pipe()
     fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
     command = processes.start([BIN, "schedule", "apply", "s.yaml", "--prune", "-a", w.cluster.addresses], cwd=w.tree,

@@ -18,9 +18,11 @@
 #include "lib/job/job_id.h"
 #include "core/fsm/calendars/calendars.h"
 #include "core/fsm/cluster/numbers.h"
+#include "core/fsm/longer_pause.h"
 #include "core/fsm/overlay.h"
 #include "core/fsm/record.h"
 #include "core/fsm/secrets/secrets.h"
+#include "core/fsm/workflows/level_6_workflows.h"
 #include "unit/base/nth_memory.h"
 
 #define JOBS 30
@@ -313,6 +315,30 @@ static void test_reads(void **state) {
     fixture_end(&r.x);
 }
 
+static int level_8_scenario(void *arg) {
+    const struct record_job step = {.step = slice_of("s", 1), .schedule_seq = 1};
+    const struct stored_pause indefinite = {.paused = true, .reason = slice_of("incident", 8)};
+    struct fsm *f = arg;
+    int rc = fsm_step_is_from_level_6(f, &step);
+
+    assert_true(rc <= 0);
+    arena_done(&f->arena); /* The copy of the reason must then allocate. */
+    if (rc == 0)
+        rc = longer_pause_decide(f, &(struct apply){.now_ms = 1000}, indefinite, 2000, true);
+    assert_int_equal(f->output.longer_pause.kept, rc == 0);
+    return rc;
+}
+
+/* Goal: the decisions of feature level 8 report a failed allocation, and keep no pause then. */
+static void test_level_8(void **state) {
+    struct fixture x;
+
+    (void) state;
+    fixture_begin(&x, (struct fixture_setup){.level = FSM_KEEP_PAUSE_LEVEL});
+    assert_true(nth_memory_loop(level_8_scenario, x.f) >= 1);
+    fixture_end(&x);
+}
+
 /* ---- parts -------------------------------------------------------------------------------------
  */
 
@@ -442,6 +468,7 @@ static void test_codecs(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_reads),
+        cmocka_unit_test(test_level_8),
         cmocka_unit_test(test_parts),
         cmocka_unit_test(test_codecs),
     };
