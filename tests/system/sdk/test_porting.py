@@ -192,7 +192,7 @@ def test_decorators(c):
     c.check("a wrapper with its own parameters is checked exactly", "'day'" in error_of(explicit.request))
     swapping = functools.wraps(welcome)(lambda day, connection: welcome(connection, day))
     inputs = [app.task("swapping")(swapping).request(day, "db").spec["task"]["input"]]
-    swapping.__signature__ = inspect.signature(welcome)
+    swapping.__signature__ = inspect.signature(welcome)  # type: ignore[attr-defined]
     inputs.append(app.task("restored")(swapping).request("db", day).spec["task"]["input"])
     c.equal(
         "positions follow the wrapper, or else its __signature__",
