@@ -174,7 +174,8 @@ static const struct arg_option apply_options[] = {
                 "with --prune, delete only schedules with this label; in edition 1, even if they "
                 "have no owner"),
     STRING_OPTION("source", 0, "NAME", AT(source),
-                  "name of the deployment, for files without the key \"source\""),
+                  "name of the deployment, like the key \"source\"; only edition 1 has a default "
+                  "(default: the git repository and the path in it)"),
     FLAG_OPTION("take-over", 0, AT(take_over), "also change schedules that another source owns"),
     FLAG_OPTION("fail-if-left-behind", 0, AT(fail_if_left_behind),
                 "reject a prune that keeps schedules which these files may have defined earlier"),

@@ -147,7 +147,8 @@ def test_triggers(c: checks.Checks) -> None:
             ("it starts twice", {}, [80, 90], "ran twice"),
             ("it waits for a drain", {70: "+worker_drain"}, [], None),
             ("it ignores a drain", {70: "+worker_drain"}, [80], "started while a worker drain was in force")):
-        record = history("plain", changes, [(60, 60), *((second, 80) for second in seconds)])  # type: ignore[attr-defined]
+        ticks = [(second, 80) for second in seconds]  # type: ignore[attr-defined]
+        record = history("plain", changes, [(60, 60), *ticks])
         record.triggers.append(Trigger(70, "plain", "j2"))
         for s in record.starts[1:]:
             s.job_id = "j2"
