@@ -26,8 +26,8 @@ DEBIAN13_TESTS = (
 # qemu-user 7.2 rejects PR_SET_CHILD_SUBREAPER, turns clone(CLONE_VM | CLONE_VFORK) into fork(), reports no memory use
 # in /proc/self/stat, and aborts at a stack overflow.
 NEED_KERNEL = {
-    "processes": ("crash", "os_small", "spawn", "worker_keepers"),
-    "workers": ("worker_jobs", "worker_limits", "worker_node", "worker_reconnect", "worker_users"),
+    "processes": ("crash", "os_small", "spawn"),
+    "workers": ("worker_jobs", "worker_keepers", "worker_limits", "worker_node", "worker_reconnect", "worker_users"),
 }
 
 
