@@ -77,6 +77,5 @@ WITH_SUITES = [release for release in releases() if release.has_suites]
 # The patterns of tests/tiers.txt that a glob cannot express.
 SETS: dict[str, Callable[[list[Task]], list[Task]]] = {
     "@distinct": functools.partial(distinct, WITH_SUITES),
-    "@changed": functools.partial(distinct, WITH_SUITES[:1]),
     **{f"@distinct.{release.version}": functools.partial(distinct, [release]) for release in WITH_SUITES},
 }

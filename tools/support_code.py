@@ -24,6 +24,7 @@ HARNESS = (*(f"tests/system/lib/{name}.py" for name in ("checks", "cluster", "pr
 # Released tests use today's version of these paths (tests/released/tree.py), except for the guides of the SDKs.
 PRODUCT = re.compile(r"(src|web/src|sdk|packaging/systemd|packaging/container)/(?!\w+/README.md)|tools/dist.py")
 QUOTED_PATH = re.compile(r"""["']([\w.-]+/[\w./-]*|README\.md|docs)(?=["'{])""")
+BARE_PATH = re.compile(r"(?<![\w./-])[\w.-]+/[\w./-]+")  # A shell script needs no quotes.
 QUOTED_NAME = re.compile(r"""["'/]([\w.-]+)(?=["':/])""")
 IMPORTED_NAME = re.compile(r"\b(?:from|import) (\w+)")  # This also finds the imports of a program in a string.
 MODULE = re.compile(r"^\s*(?:from ([\w.]+) )?import (\([^)]*\)|.*)", re.M)
@@ -198,6 +199,8 @@ class Tree:
             return set(), set(), set()
         names = {*QUOTED_NAME.findall(text), *IMPORTED_NAME.findall(text)}
         paths = {f"{base}{x.rstrip('/')}" for x in QUOTED_PATH.findall(text) for base in ("", "tests/")}
+        if path.endswith(".sh"):
+            paths |= set(BARE_PATH.findall(re.sub(r"(?m)^\s*#.*", "", text)))
         paths |= {f"{folder}/{x}{suffix}" for x in names for suffix in ("", ".py")}
         if path.endswith(".js"):  # Its npm package determines its libraries.
             paths.add(f"{folder}/package-lock.json")

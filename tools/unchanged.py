@@ -3,7 +3,7 @@
 The tests of a release are compared with those of the next release, and the tests of the newest release with today's.
 A test that is left out is thus repeated by a newer one that runs. A part is repeated if the newer script has that part,
 and the part, the setup and their support code (support_code.py) are the same. The newer part may have more statements
-at its end, and a program that the test starts may have more definitions. The comparison passes over the changes that
+at its end, and a program that the test starts may have more definitions. The comparison ignores the changes that
 tests/released/equivalent.txt lists.
 
 The harness is not compared. Instead, a few scripts always run: those that use the released harness and schemas most,

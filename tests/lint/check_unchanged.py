@@ -50,6 +50,7 @@ if __name__ == "__main__":
     PAGE_SCRIPT: "from tests.system.lib import checks, manual\ndef test_page(c): manual.blocks('docs/page.md')\n"
                  "checks.run(test_page)\n",
     "tests/system/lib/manual.py": "def blocks(page): pass\n", "docs/page.md": "# One\nText.\n```sh\n# a\nrun\n```\n",
+    "tests/system/a/test_shell.sh": "tools/tour.sh $1\n", "tools/tour.sh": "one\n",
     "tests/system/a/test_http.py": "x = 1\n", unchanged.EQUIVALENT: "",
 }
 ALL = "first second third alone programs"
@@ -130,6 +131,13 @@ class ComparisonTest(unittest.TestCase):
         page = "docs/page.md"
         self.expect((page, "Text.", "Words.", ""), (page, "run", "run --new", "page"), (page, "One", "Two", "page"),
                     (page, "Text.", "```sh\nadapt\n```", "page"), script=PAGE_SCRIPT)
+
+    def test_a_shell_script_names_a_tool_without_quotes(self) -> None:
+        for text, is_repeated in ("one\n", True), ("two\n", False):
+            (self.root / "tools/tour.sh").write_text(text)
+            self.running()  # This clears the caches.
+            comparison = unchanged.comparison("1", {"1": self.first})
+            self.assertEqual(comparison.is_repeated("tests/system/a/test_shell.sh"), is_repeated)
 
     def test_a_removed_script_and_a_sample_of_the_harness_run(self) -> None:
         (self.root / SCRIPT).unlink()
