@@ -42,7 +42,7 @@ def run_script(root: pathlib.Path, script: pathlib.Path, log: pathlib.Path, vari
     command = [str(root / "tools/with_cluster.sh"), BIN, *command] if needs_cluster else [*command, BIN]
     # These variables would select only some parts.
     env = {name: value for name, value in os.environ.items() if name not in ("SCENARIOS", "CHRONOS_TEST_PARTS")}
-    env |= {"PYTHONPATH": str(root), **variables}
+    env |= {"PYTHONPATH": str(root), "CHRONOS_TEST_CHECKOUT": str(tree.ROOT), **variables}
     if needs_cluster or script.suffix == ".sh":  # The other scripts reserve their own ports.
         env["BASE_PORT"] = str(free_base_port())
     if script.name == "test_interop.js":  # This script ignores its argument.

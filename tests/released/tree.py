@@ -2,7 +2,8 @@
 
 Everything that stands for a user's program is taken from the release: the tests with their libraries and golden files,
 the schemas from which they generate clients, the examples, the Kubernetes manifests, and the manual, including the
-README of each SDK. The release's source code is absent, so that no test can use it by mistake.
+README of each SDK. The source code of the release's program is absent, so that no test can use it by mistake. That of
+its dashboard remains, because the browser tests derive their cases from it; today's program serves the pages.
 """
 import compileall
 import contextlib
@@ -12,6 +13,7 @@ import os
 import pathlib
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 
 from tests.released.differences import Edit
@@ -56,11 +58,13 @@ def edited(text: str, edit: Edit) -> str:
 def extract(commit: str, tree: pathlib.Path, edits: list[Edit]) -> None:
     remove(tree)
     (tree / "build").mkdir(parents=True)
-    archive = subprocess.check_output(["git", "archive", commit, ".", ":!src", ":!web/src"], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, ".", ":!src"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", tree], input=archive, check=True)
     for name in LINKED:
         remove(tree / name)
         (tree / name).symlink_to(ROOT / name)
+    subprocess.run([sys.executable, "tools/generate/generate.py", tree / "web/generated/types.ts"], cwd=tree,
+                   check=True)
     for edit in edits:
         (tree / edit.file).write_text(edited((tree / edit.file).read_text("utf-8"), edit), "utf-8")
 
