@@ -3,6 +3,7 @@
 #include "base/codec.h"
 #include "core/fsm/access/logins.h"
 #include "core/fsm/fsm.h"
+#include "core/fsm/workflows/level_6_workflows.h"
 #include "core/storage/snapshot_format.h"
 #include "base/hex.h"
 #include "platform/os/files.h"
@@ -32,8 +33,9 @@ void backup_count(struct backup_counts *c, struct slice key, struct slice value,
         c->nodes += one;
         return;
     }
-    /* A restore adds a record to the audit trail, and deletes the sessions. */
-    if (key.data[0] == 'a' ||
+    /* A restore adds a record to the audit trail, and deletes the sessions. An upgrade notes the
+     * workflows of level 6. Neither changes the users' data. */
+    if (key.data[0] == 'a' || key.data[0] == LEVEL_6_WORKFLOWS_KEY ||
         (key.len > 1 && key.data[0] == LOGINS_KEY && key.data[1] == LOGINS_SESSION)) {
         c->others += one;
         return;

@@ -8,7 +8,7 @@
 #include "core/fsm/queues/queues_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/secrets/secrets_internal.h"
-#include "core/fsm/workflows/workflows_shared.h"
+#include "core/fsm/workflows/level_6_workflows.h"
 
 /* Defines the function count_NAME. */
 #define COUNTER(name, expression)                                                                  \

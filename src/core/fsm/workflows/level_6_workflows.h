@@ -8,6 +8,8 @@
 
 #include "core/fsm/fsm.h"
 
+#define LEVEL_6_WORKFLOWS_KEY 'W' /* first byte of the keys */
+
 /* Returns 1 if the job @rec is a step whose definition was stored at level 6 or lower, in a cluster
  * that is at level 6 or has risen directly from it to level 8 or higher. Otherwise returns 0 or a
  * negative error. */

@@ -46,7 +46,6 @@ int workflow_create_run(struct fsm *f, struct apply *a, const struct admission *
 /* Returns the cost of one run of @rec, in the unit of apply.created_bytes. */
 size_t workflow_run_bytes(const struct record_schedule *rec);
 
-#define LEVEL_6_WORKFLOWS_KEY 'W' /* first byte of the keys of level_6_workflows.c */
 /* Records the current revision of each workflow if the feature level is about to rise from 6 to
  * @level, and skips level 7. Returns 0 or a negative error. */
 int level_6_workflows_record(struct fsm *f, uint32_t level) _must_check_;
