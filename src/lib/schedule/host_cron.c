@@ -98,7 +98,7 @@ struct host_cron *host_cron_new(const struct host_cron_options *o, struct wall n
     h->o.stored = NULL;
     h->seen_s = minute_of(now);
     h->inherited_s = o->stored ? last_minute(o->stored) : 0;
-    h->watched_ms = now.ms;
+    h->started_ms = h->watched_ms = now.ms;
     h->claim = first_claim(o, h->seen_s);
     for (size_t i = 0; o->stored && o->stored->boot_id == o->boot_id && i < o->stored->items_count;
          i++)

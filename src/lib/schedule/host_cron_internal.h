@@ -71,6 +71,7 @@ struct host_cron {
 
     struct host_claim claim; /* its items are owned */
     size_t items_capacity;
+    int64_t started_ms;    /* when the worker started */
     int64_t watched_ms;    /* since then, the worker has woken up on time */
     int64_t inherited_s;   /* the last minute that an earlier worker has claimed, or 0 */
     int64_t seen_s;        /* the clock's minute at the last call */

@@ -16,6 +16,16 @@ static bool skips_missed(const struct host_entry *e) {
     return e->line->spec->missed == CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP;
 }
 
+/* Returns true if the worker was not running when @tick_s was due. A worker that has just started
+ * has not seen the stops at the tick, even if the tick is still on time. */
+static bool is_unwatched(const struct host_cron *h, int64_t tick_s, struct wall now) {
+    const int64_t tick_ms = tick_s * 1000;
+
+    if (now.ms - tick_ms <= ON_TIME_MS)
+        return tick_ms < h->started_ms && h->started_ms <= now.ms;
+    return tick_ms < h->watched_ms || tick_s > h->claim.woke_s;
+}
+
 enum host_permit host_entry_permit(const struct host_cron *h, const struct host_entry *e,
                                    int64_t tick_s, struct wall now) {
     struct host_facts f = {.now_ms = now.ms, .tick_ms = tick_s * 1000};
@@ -23,8 +33,7 @@ enum host_permit host_entry_permit(const struct host_cron *h, const struct host_
     h->o.ops->describe(h->o.arg, &f);
     if (e) {
         f.start = e->line->start;
-        f.is_unwatched = tick_s != 0 && now.ms - f.tick_ms > ON_TIME_MS &&
-                         (f.tick_ms < h->watched_ms || tick_s > h->claim.woke_s) && skips_missed(e);
+        f.is_unwatched = tick_s != 0 && is_unwatched(h, tick_s, now) && skips_missed(e);
         f.edited_ms = f.is_unwatched ? e->line->edited_ms : e->returned_ms;
         /* A boot ends a hold without a trace. */
         f.resumed_ms = MAX(e->resumed_ms, f.is_unwatched ? h->o.booted_s * 1000 : 0);

@@ -14,6 +14,8 @@ FIXED = [
     "wait 15; freeze worker; remove fixed; until 0; thaw worker; wait 15; add fixed; freeze worker; start cron; "
     "until 3; thaw worker",
     "begin overlap plain; wait 15; freeze worker; edit plain; until 0; thaw worker",
+    # A drain ends, and the worker starts, while a tick is still on time.
+    "kill worker; begin node drain; until 1; end node drain",
     # A rollback or a crash takes runs from the worker.
     "begin overlap slow; add daemon; snapshot; shutdown; boot; until 5; rollback; wait 15; inspect; shutdown; boot; "
     "wait 15; snapshot; rollback",
