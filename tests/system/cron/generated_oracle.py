@@ -247,6 +247,9 @@ class Oracle(Timeline):
         # "Like cron, the host notices a step of the clock only when it next wakes up".
         if end is None or any(self.at(due, -70) <= i <= end for i in self.steps):
             return False
+        # The clock passed this minute before the record began. "Only entries with * in the minute or hour run again."
+        if entry == "fixed" and minute <= self.moments[0].wall:
+            return False
         if {"cron", f"line {entry}"} <= self.always(first, self.at(due, 2 * EFFECT_S)):
             return True
         served = next((i for i in range(due, end) if "worker" in self.moments[i].facts), None)

@@ -8,7 +8,7 @@ the operations (generated_oracle.py).
 from tests.system.cron import generated_oracle, generated_sequences, generated_world
 from tests.system.lib import generated
 
-SEEDS = [*range(3, 13)]
+SEEDS = [*range(1, 13)]
 FIXED = [
     # The worker and its mirror sleep through a change.
     "wait 15; freeze worker; remove fixed; until 0; thaw worker; wait 15; add fixed; freeze worker; start cron; "
