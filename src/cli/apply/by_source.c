@@ -215,7 +215,7 @@ static void warn(void *arg) {
 
     print_kept(&s->shared, "the source already has schedules, and the files define none of them",
                "A prune with these files would delete them. If the files are a copy, give them "
-               "their own \"source\".");
+               "their own \"source\", and apply them once with --take-over.");
     print_kept(&s->left, "these schedules keep running, because they do not belong to this source",
                "If no other deployment defines one, remove it with \"chronos schedule delete "
                "NAME\".");

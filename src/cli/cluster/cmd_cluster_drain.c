@@ -166,10 +166,20 @@ static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
     return (int64_t) ms;
 }
 
+/* Returns true if a worker of the drain accepts jobs, as it does after `undrain`. Its attempts are
+ * then no longer being stopped, so there is no cleanup to wait for. */
+static bool is_undrained(const Chronos__V1__SetDrainRequest *req,
+                         const Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < s->n_workers; i++)
+        if (drain_covers(req, s, s->workers[i]) && strcmp(s->workers[i]->state, "live") == 0)
+            return true;
+    return false;
+}
+
 /* @extra_ms is the value of --wait-extra, or -1 for its default. */
 static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jobs *jobs,
                         int64_t extra_ms) {
-    /* This value never shrinks, because an election hides the workers for a moment. */
+    /* An election hides the workers for a moment, so only an undrain reduces this value. */
     int64_t default_ms = 0;
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
@@ -188,7 +198,10 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         r = last_word(jobs, req, &warned);
         if (r != EXIT_CODE_OK)
             return r;
-        default_ms = MAX(default_ms, default_extra_ms(req, s));
+        if (is_undrained(req, s))
+            default_ms = (int64_t) edition_duration_ms(EDITION_DEFAULT, "drain --wait-extra");
+        else
+            default_ms = MAX(default_ms, default_extra_ms(req, s));
         if (cli_now_ms() >= jobs->until_ms + (extra_ms >= 0 ? extra_ms : default_ms)) {
             fprintf(stderr, "chronos: drain: %s\n", lasts);
             return EXIT_CODE_UNAVAILABLE;

@@ -13,8 +13,8 @@
 
 /* Accompanies each message that suggests adding the setting to an existing chronos.yaml. */
 #define EDITION_HOLD_NOTE                                                                          \
-    "The setting \"edition\" prevents a downgrade to release 0.7.0, so finalize a held upgrade "   \
-    "first."
+    "Adding the setting \"edition\" prevents a downgrade to release 0.7.0, so finalize a held "    \
+    "upgrade first."
 
 /* The row of a command's option --edition, whose field is a string. It needs lib/args/args.h. */
 #define EDITION_OPTION(offset)                                                                     \

@@ -145,6 +145,7 @@ def test_why(c: checks.Checks) -> None:
     c.check("--wait outlasts the 30 seconds of edition 1", waiting.poll() is None)
     w.must("worker", "undrain", "slow")
     c.check("and an undrain does not hide it", shown_by_all("does not undo that"), w.must("why", job))
+    c.equal("--wait then has only the 30 seconds, which are over", waiting.wait(20), 4)
     path.touch()
     c.check("the next attempt is running normally", shown_by_all("is running on worker slow"), w.must("why", job))
     w.stop()
