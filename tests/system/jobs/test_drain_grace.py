@@ -146,8 +146,16 @@ def test_why(c: checks.Checks) -> None:
     w.must("worker", "undrain", "slow")
     c.check("and an undrain does not hide it", shown_by_all("does not undo that"), w.must("why", job))
     c.equal("--wait then has only the 30 seconds, which are over", waiting.wait(20), 4)
+    path.with_suffix(".up").unlink()
     path.touch()
+    checks.wait_for(path.with_suffix(".up").exists, 30)
     c.check("the next attempt is running normally", shown_by_all("is running on worker slow"), w.must("why", job))
+    path.unlink()
+    w.must("worker", "drain", "slow", "--timeout=1h")
+    w.must("job", "cancel", job)
+    c.check("a cancelled job does not restart after the drain",
+            shown_by_all("was cancelled and is being") and "restarts" not in w.must("why", job), w.must("why", job))
+    path.touch()
     w.stop()
 
 

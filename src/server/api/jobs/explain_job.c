@@ -170,8 +170,7 @@ static void explain_running(struct explanation *x, const struct fsm_job *j,
     else if (rec->cancel_requested)
         explain_state(x, SITUATION(RUNNING), "was cancelled and is being %s",
                       rec->kill ? "killed" : "stopped");
-    if (unreachable_ms == 0 && !rec->cancel_requested &&
-        progress_is_stopping(x->call->api->replica, j->seq))
+    else if (unreachable_ms == 0 && progress_is_stopping(x->call->api->replica, j->seq))
         add_cleanup(x, j->worker, rec);
     else
         add_drain(x, j->worker, rec);
