@@ -1,5 +1,5 @@
 /* See by_source.h. The first part makes the decisions. The second only reports the schedules that
- * the command keeps although its user may expect otherwise. */
+ * the command keeps or deletes although its user may expect otherwise. */
 #include "cli/apply/by_source.h"
 
 #include "cli/apply/owner_edits.h"
@@ -19,23 +19,23 @@ struct name_entry {
     const char *name;
 };
 
-/* A stored schedule that the command neither defines nor deletes. */
-struct kept_schedule {
-    struct kept_schedule *next;
+/* A stored schedule that the command does not define. */
+struct listed_schedule {
+    struct listed_schedule *next;
     const char *name, *source;
 };
 
-struct kept_list {
-    struct kept_schedule *first, *last;
+struct schedule_warning {
+    struct listed_schedule *first, *last;
 };
 
 struct survey {
     struct apply_round *round;
-    struct name_entry *continued; /* own sources of which the files define an existing schedule */
-    struct name_entry *previous;  /* other sources from which the files take over a schedule */
-    bool starts_source;           /* an own source is not among `continued` */
-    struct kept_list left;        /* schedules of other owners that are left behind */
-    struct kept_list shared;      /* schedules of own sources that are not among `continued` */
+    struct name_entry *previous;    /* other sources from which the files take over a schedule */
+    bool starts_source;             /* the files define no existing schedule of an own source */
+    struct schedule_warning left;   /* schedules of other owners that are left behind */
+    struct schedule_warning shared; /* kept schedules of such a source */
+    struct schedule_warning unread; /* deleted schedules of a file that the command has not read */
 };
 
 /* ---- decisions ------------------------------------------------------------------------------- */
@@ -102,10 +102,11 @@ static void add_entry(struct survey *s, struct name_entry **first, const char *s
     *first = must_have(arena_memdup(s->round->arena, &entry, sizeof(entry)));
 }
 
-static void add_kept(struct survey *s, struct kept_list *l, const Chronos__V1__Schedule *stored) {
-    const struct kept_schedule kept = {.name = TEXT(s, "%s", stored->spec->name),
-                                       .source = TEXT(s, "%s", source_of(stored))};
-    struct kept_schedule *k = must_have(arena_memdup(s->round->arena, &kept, sizeof(kept)));
+static void add_listed(struct survey *s, struct schedule_warning *l,
+                       const Chronos__V1__Schedule *stored) {
+    const struct listed_schedule listed = {.name = TEXT(s, "%s", stored->spec->name),
+                                           .source = TEXT(s, "%s", source_of(stored))};
+    struct listed_schedule *k = must_have(arena_memdup(s->round->arena, &listed, sizeof(listed)));
 
     *(l->last ? &l->last->next : &l->first) = k;
     l->last = k;
@@ -120,8 +121,9 @@ static int note_defined(void *arg, const Chronos__V1__Schedule *stored) {
 
     if (i == SIZE_MAX)
         return 0;
-    if (source[0])
-        add_entry(s, is_own(round->request, source) ? &s->continued : &s->previous, source);
+    prune_guard_note_defined(round->plan.guard, stored);
+    if (source[0] && !is_own(round->request, source))
+        add_entry(s, &s->previous, source);
     /* Another team's apply of edition 1 can set this label, which must not fail a check here. */
     if (round->request->check)
         owner_set_left_by(round->wanted.items[i], schedule_spec_label(stored->spec, LEFT_BY_LABEL),
@@ -147,20 +149,40 @@ static bool is_left_behind(const struct survey *s, const Chronos__V1__Schedule *
            (request->labels->count > 0 && apply_selects(request->labels, stored));
 }
 
-/* Notes @stored if the command keeps it, and if that needs a warning. */
-static int note_kept(void *arg, const Chronos__V1__Schedule *stored) {
+/* Returns true if the command has received single files of @source, but not the file that @source
+ * records. A directory or a pipe stands for the whole source. */
+static bool omits_file(const struct survey *s, const char *source) {
+    const struct schedule_files *files = &s->round->request->files;
+    const char *file = source + source_name_length(source) + 1, *slash = strrchr(file, '/');
+
+    for (size_t i = 0; i < files->count; i++) {
+        const struct schedule_argument *a = &files->arguments[i];
+
+        if (source_name_is(source, a->name) &&
+            (a->kind != ARGUMENT_FILE ||
+             strcmp(slash ? slash + 1 : file,
+                    source_escape(a->first_file->relative, s->round->arena)) == 0))
+            return false;
+    }
+    return file[0];
+}
+
+/* Notes @stored if the files do not define it, and if it needs a warning. */
+static int note_undefined(void *arg, const Chronos__V1__Schedule *stored) {
     struct survey *s = arg;
     const struct apply_round *round = s->round;
     const char *source = source_of(stored);
 
-    if (schedule_list_find(&round->wanted, stored->spec->name) != SIZE_MAX ||
-        (round->plan.prune && may_prune(s, stored)))
+    if (schedule_list_find(&round->wanted, stored->spec->name) != SIZE_MAX)
         return 0;
-    if (is_own(round->request, source)) {
-        if (!has_entry(s->continued, source))
-            add_kept(s, &s->shared, stored);
+    if (round->plan.prune && may_prune(s, stored)) {
+        if (omits_file(s, source))
+            add_listed(s, &s->unread, stored);
+    } else if (is_own(round->request, source)) {
+        if (!prune_guard_is_defined(round->plan.guard, source))
+            add_listed(s, &s->shared, stored);
     } else if (is_left_behind(s, stored)) {
-        add_kept(s, &s->left, stored);
+        add_listed(s, &s->left, stored);
         prune_guard_note_left(round->plan.guard, stored);
     }
     return 0;
@@ -178,28 +200,30 @@ static int run_survey(void *arg, struct client *client, bool knows_sources) {
             FSM_HOSTS_LEVEL);
     r = schedule_each_of(client, &s->round->wanted, note_defined, s);
     for (size_t i = 0; i < files->count; i++)
-        s->starts_source |= !has_entry(s->continued, TEXT(s, "%s:", files->arguments[i].name));
+        s->starts_source |=
+            !prune_guard_is_defined(s->round->plan.guard, TEXT(s, "%s:", files->arguments[i].name));
     /* The usual apply without a prune does not need to list all schedules. */
     if (r != 0 || !(s->round->plan.prune || s->starts_source || s->previous))
         return r;
-    return schedule_each(client, &(struct schedule_filter){0}, note_kept, s);
+    return schedule_each(client, &(struct schedule_filter){0}, note_undefined, s);
 }
 
 static void show_left(void *arg, struct buf *json) {
     const struct survey *s = arg;
 
-    for (const struct kept_schedule *k = s->left.first; json && k; k = k->next)
+    for (const struct listed_schedule *k = s->left.first; json && k; k = k->next)
         cli_json_add(json, AS_STRING("name", k->name), AS_STRING("source", k->source),
                      AS_BOOL("gets_label", false));
 }
 
-static void print_kept(const struct kept_list *l, const char *heading, const char *advice) {
+static void print_warning(const struct schedule_warning *l, const char *heading,
+                          const char *advice) {
     size_t count = 0;
 
     if (!l->first)
         return;
     text_warn("%s:", heading);
-    for (const struct kept_schedule *k = l->first; k; k = k->next) {
+    for (const struct listed_schedule *k = l->first; k; k = k->next) {
         _cleanup_(freep) char *source = text_line(k->source[0] ? k->source : "no source");
 
         if (count++ < LISTED_MAX)
@@ -213,12 +237,15 @@ static void print_kept(const struct kept_list *l, const char *heading, const cha
 static void warn(void *arg) {
     const struct survey *s = arg;
 
-    print_kept(&s->shared, "the source already has schedules, and the files define none of them",
-               "A prune with these files would delete them. If the files are a copy, give them "
-               "their own \"source\", and apply them once with --take-over.");
-    print_kept(&s->left, "these schedules keep running, because they do not belong to this source",
-               "If no other deployment defines one, remove it with \"chronos schedule delete "
-               "NAME\".");
+    print_warning(&s->shared, "the source already has schedules, and the files define none of them",
+                  "A prune with these files would delete them. If the files are a copy, give them "
+                  "their own \"source\", and apply them once with --take-over.");
+    print_warning(&s->unread, "the plan deletes schedules of files that this command has not read",
+                  "If these files still exist, pass all files of the source, or their directory.");
+    print_warning(&s->left,
+                  "these schedules keep running, because they do not belong to this source",
+                  "If no other deployment defines one, remove it with \"chronos schedule delete "
+                  "NAME\".");
 }
 
 void by_source_start(struct apply_round *round) {

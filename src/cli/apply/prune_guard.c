@@ -28,8 +28,8 @@ static const struct {
     const char *remedy; /* if it is rejected */
 } risks[PRUNE_RISK_COUNT] = {
     [PRUNE_RISK_PAUSED] = {"paused", "--prune-paused",
-                           "delete paused schedules, which a later apply would create without "
-                           "their pauses",
+                           "delete paused schedules, which a later apply would start again unless "
+                           "its files pause them",
                            "Keep them in the files, or add --prune-paused to delete them."},
     [PRUNE_RISK_WHOLE_SOURCE] = {"whole_source", "--prune-whole-source",
                                  "delete schedules of a source although the files define none of "
@@ -41,7 +41,7 @@ static const struct {
                                 "--fail-if-left-behind."},
 };
 
-static bool is_defined(const struct prune_guard *g, const char *source) {
+bool prune_guard_is_defined(const struct prune_guard *g, const char *source) {
     const struct defined_source *s = g->first_source;
 
     while (s && !source_name_is(source, s->name))
@@ -83,7 +83,7 @@ void prune_guard_note_defined(struct prune_guard *g, const Chronos__V1__Schedule
     struct defined_source s = {.next = g->first_source};
 
     ASSERT(!g->has_deletions); /* Each deletion is judged immediately. */
-    if (!source[0] || is_defined(g, source))
+    if (!source[0] || prune_guard_is_defined(g, source))
         return;
     s.name = TEXT(g, "%.*s", (int) source_name_length(source), source);
     g->first_source = must_have(arena_memdup(g->arena, &s, sizeof(s)));
@@ -96,7 +96,7 @@ void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule
     /* If a pause of the whole cluster hides the schedule's own pause, it counts as paused. */
     if (schedule_own_pause(stored) != SCHEDULE_PAUSE_OFF)
         add_finding(g, PRUNE_RISK_PAUSED, stored);
-    if (source[0] && !is_defined(g, source))
+    if (source[0] && !prune_guard_is_defined(g, source))
         add_finding(g, PRUNE_RISK_WHOLE_SOURCE, stored);
 }
 
@@ -126,10 +126,13 @@ static void print_risk(const struct prune_guard *g, enum prune_risk risk) {
         if (text)
             fprintf(stderr, "  %s\n", text);
     }
-    if (count > 0 && g->permits[risk])
-        fprintf(stderr, "With %s=false, such a plan is rejected.\n", risks[risk].option);
-    else if (count > 0)
+    if (count > 0 && !g->permits[risk])
         fprintf(stderr, "%s\n", risks[risk].remedy);
+    else if (count > 0 && g->is_explicit[risk])
+        fprintf(stderr, "%s permits this.\n", risks[risk].option);
+    else if (count > 0)
+        fprintf(stderr, "With \"edition: 2\" in the files, or %s=false, such a plan is rejected.\n",
+                risks[risk].option);
 }
 
 void prune_guard_print(const struct prune_guard *g) {

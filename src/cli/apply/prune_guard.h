@@ -23,6 +23,7 @@ struct prune_guard {
     /* The caller sets these, and zeroes the rest. */
     struct arena *arena;
     bool permits[PRUNE_RISK_COUNT];
+    bool is_explicit[PRUNE_RISK_COUNT]; /* an option, and not the edition, has decided */
 
     struct defined_source *first_source;
     struct prune_finding *first_finding, *last_finding;
@@ -31,6 +32,8 @@ struct prune_guard {
 
 /* Notes that the files define the existing schedule @stored. Call it before any deletion. */
 void prune_guard_note_defined(struct prune_guard *g, const Chronos__V1__Schedule *stored);
+/* Returns true if prune_guard_note_defined() has received a schedule with the name of @source. */
+bool prune_guard_is_defined(const struct prune_guard *g, const char *source);
 /* Notes that the plan deletes @stored. */
 void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule *stored);
 /* Notes that the plan leaves @stored behind. If that is permitted, the caller reports it. */

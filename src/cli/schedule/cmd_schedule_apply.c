@@ -72,6 +72,8 @@ static struct prune_guard make_guard(const struct apply *a, struct arena *arena)
         edition_flag(edition, "schedule apply --prune-paused", a->v->prune_paused);
     g.permits[PRUNE_RISK_WHOLE_SOURCE] =
         edition_flag(edition, "schedule apply --prune-whole-source", a->v->prune_whole_source);
+    g.is_explicit[PRUNE_RISK_PAUSED] = a->v->prune_paused;
+    g.is_explicit[PRUNE_RISK_WHOLE_SOURCE] = a->v->prune_whole_source;
     g.permits[PRUNE_RISK_LEFT_BEHIND] = !a->v->fail_if_left_behind;
     return g;
 }

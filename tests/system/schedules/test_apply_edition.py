@@ -125,6 +125,20 @@ def test_copy_without_prune(c: checks.Checks, w: World) -> None:
     c.check("but only once", "warning" not in w.deploy("blue/s.yaml", "xy", **SHOP)[1])
 
 
+def test_omitted_file(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.write("d/a.yaml", document("ax", **SHOP))
+    w.write("d/sub/b.yaml", document("by", **SHOP))
+    w.apply("d")
+    expect(c, "a prune with one file names the schedules of the other", w.apply("d/a.yaml", "--prune", "--dry-run"), 0,
+           "has not read", "  b (shop:sub/b.yaml)", "  y (")
+    w.write("d/sub/b.yaml", document("b", **SHOP))
+    w.write("e/a.yaml", document("a", **SHOP))
+    for paths in (["d/a.yaml", "d/sub/b.yaml"], ["d"], ["e"]):
+        code, text = w.apply(*paths, "--prune", "--dry-run")
+        c.check(f"{paths} deletes without a warning", code == 0 and "- y" in text and "warning" not in text, text)
+
+
 def test_label(c: checks.Checks, w: World) -> None:
     w.clear()
     w.deploy("s.yaml", "ab", labels={"env": "prod"}, **SHOP)
@@ -226,6 +240,6 @@ def test_export(c: checks.Checks, w: World) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_key, test_mixed_files, test_options, test_cluster_pause,
-                            test_pause_after_the_plan, test_copy_without_prune, test_label, test_switch,
-                            test_switch_leaves_nothing_unnamed, test_workflows_and_calendars, test_scoped_tokens,
-                            test_export))
+                            test_pause_after_the_plan, test_copy_without_prune, test_omitted_file, test_label,
+                            test_switch, test_switch_leaves_nothing_unnamed, test_workflows_and_calendars,
+                            test_scoped_tokens, test_export))
