@@ -32,6 +32,8 @@ MUTANTS = [
     ("proto/chronos/v1/job.proto", "@default 5m", "@default 6m", "message JobSpec: run_timeout_ms has changed"),
     ("sdk/python/chronos_tasks/_app.py", "drain_timeout: float = 20", "drain_timeout: float = 21",
      "python App.run(): drain_timeout has changed"),
+    ("sdk/python/chronos_tasks/_editions.py", "strict=False", "strict=True",
+     "python App.__init__(): strict has changed"),
     ("sdk/python/chronos_tasks/_client.py", "def close(self)", "def close(self, how)",
      "python Client.close(): how is new and required"),
     ("sdk/typescript/src/index.ts", "export { useSentry }", "export { useSentry as sentry }",

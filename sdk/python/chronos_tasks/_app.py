@@ -22,6 +22,7 @@ from ._batches import is_batch_result
 from ._calls import TraceHook, WarnOnce, log
 from ._client import AsyncClient, AsyncJob, Client, Job
 from ._credentials import Path
+from ._editions import defaults_of
 from ._errors import ChronosError
 from ._execute import retries_timeouts
 from ._handler import Context
@@ -65,6 +66,7 @@ class TaskOptions(Options, total=False):
     check_policy: bool
     supplied: Sequence[str] | None
     cancel_tasks_on_failure: bool
+    isolate: bool
 
 
 def _predicate(retry_on: Any) -> Callable[[BaseException], object] | None:
@@ -90,6 +92,20 @@ def _program_name(module: Mapping[str, Any]) -> str:
     return pathlib.Path(module.get("__file__", "")).stem if name == "__main__" else name.partition(".")[0]
 
 
+def _name_and_address(meaning: str, first: Any, name: str, address: Any) -> tuple[str, Any]:
+    """Returns the name and the address of an app whose positional argument `first` has this meaning."""
+    if first is None:
+        return name, address
+    if meaning == "address" and address is not None:
+        raise TypeError("the first argument of App is its address, so address= cannot be given too")
+    if meaning == "address":
+        return name, first
+    if name or not isinstance(first, str) or re.search("[:,]", first):
+        raise TypeError(f"the first argument of App is its name in this edition; if {first!r} is an address, pass it "
+                        "as address=")
+    return first, address
+
+
 _CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)", "s": "request(...)",
                    "si": "request(...)"}
 
@@ -111,6 +127,7 @@ class Task(Generic[P, R, C]):
         self._retry_on: Callable[[BaseException], object] | None = None
         self._retries_timeouts = True
         self._cancels_tasks = False
+        self._is_isolated = False
         self._on_failure: FailureHook | None = None
         self._on_success: SuccessHook | None = None
         self._check_policy = PolicyCheck(name, {})
@@ -223,13 +240,19 @@ class _Decorator:
 class App:
     """A set of tasks and schedules, and the connection to their cluster.
 
+    Write `App("shop", edition=2)`. The edition selects the defaults of the other arguments. In edition 1, which applies
+    if none is given, the positional argument is the address instead of the name.
+
     `name` identifies the app in the cluster. With `namespaced`, the names and keys of its tasks have the prefix
     "NAME:", their default queue is NAME, and its schedules have the prefix "NAME.". With `convert`, the arguments and
     results of tasks are converted by their annotations; otherwise they are plain JSON. `strict` also converts them,
-    and rejects any that would not arrive equal. `defaults` has options for all tasks. `plain_names` is for the switch
-    to `namespaced`: the app also serves its tasks without the prefix, and takes over the schedules without an owner
-    that run them. With `max_memory_grace`, a worker's process that has reached its memory limit waits this many seconds
-    for its background work, instead of 5. The other arguments are those of Client.
+    and rejects any that would not arrive equal. Edition 2 is namespaced and strict. `defaults` has options for all
+    tasks. `plain_names` is for the switch to `namespaced`: the app also serves its tasks without the prefix, and takes
+    over the schedules without an owner that run them.
+
+    With `track_leftovers`, the default of edition 1, a worker tries to find the attempt that owns each thread, asyncio
+    task and program. With `max_memory_grace`, a process of such a worker that has reached its memory limit waits this
+    many seconds for its background work, instead of 5. The other arguments are those of Client.
     """
 
     _time_zone = "UTC"  # This is the default of the declared schedules.
@@ -237,23 +260,30 @@ class App:
     _sync_command = "`chronos-tasks --sync-schedules`"
     task_class: type[Task[Any, Any, Any]] = Task  # A subclass can give its tasks more methods.
 
-    def __init__(self, address: str | Sequence[str] | None = None, *, name: str = "", token: str | None = None,
-                 token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
-                 trace: TraceHook | None = None, convert: bool = False, strict: bool = False,
-                 namespaced: bool = False, plain_names: bool = False, defaults: TaskOptions | None = None,
+    def __init__(self, first_argument: str | Sequence[str] | None = None, /, *, edition: int = 1, name: str = "",
+                 address: str | Sequence[str] | None = None, token: str | None = None, token_file: Path | None = None,
+                 tls: ssl.SSLContext | None = None, timeout: float = 30, trace: TraceHook | None = None,
+                 convert: bool = False, strict: bool | None = None, namespaced: bool | None = None,
+                 plain_names: bool = False, defaults: TaskOptions | None = None,
                  on_failure: FailureHook | None = None, on_success: SuccessHook | None = None,
-                 max_memory_grace: float | None = None) -> None:
+                 track_leftovers: bool | None = None, max_memory_grace: float | None = None) -> None:
+        preset = defaults_of(edition)
+        name, address = _name_and_address(preset.first_argument, first_argument, name, address)
+        namespaced = preset.namespaced if namespaced is None else namespaced
+        strict = preset.strict if strict is None else strict
+        self._track_leftovers = preset.track_leftovers if track_leftovers is None else track_leftovers
         if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
             raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
         if namespaced and not name:
-            raise ValueError('a namespaced app needs a name, as in App(name="shop", namespaced=True)')
+            raise ValueError('a namespaced app needs a name, as in App(name="shop", edition=2)')
         if namespaced and "." in name:  # The schedules of "shop.eu" would be inside the namespace "shop".
             raise ValueError(f"the name of the namespaced app {name} cannot contain a dot; use - or _")
         if plain_names and not namespaced:
             raise ValueError("plain_names needs an app with namespaced=True")
         self._set_max_memory_grace(max_memory_grace)
         self._prefix = f"{name}:" if namespaced else ""
-        self._program = _program_name(sys._getframe(1).f_globals)
+        caller = getattr(inspect.currentframe(), "f_back", None)
+        self._program = _program_name(caller.f_globals if caller else {})
         self._defaults: dict[str, Any] = dict(defaults or {})
         self._queue: str = self._defaults.get("queue") or (name if namespaced else "")
         if self._queue == "default":  # This option is added for the switch, so the earlier requests had no queue.
@@ -263,7 +293,8 @@ class App:
         self._default_on_success = _hook(self._defaults.pop("on_success", None), "on_success")
         self._default_filter_timeouts = self._defaults.pop("filter_timeouts", False)
         self._default_check_policy: bool = self._defaults.pop("check_policy", True)
-        self._default_supplied = self._defaults.pop("supplied", None)
+        self._default_supplied = self._defaults.pop("supplied", preset.supplied)
+        self._default_isolate = self._defaults.pop("isolate", False)
         self._default_cancels_tasks = self._defaults.pop("cancel_tasks_on_failure", False)
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:
             raise ValueError(f"the option {min(keys)} cannot apply to all tasks of an app")
@@ -316,10 +347,12 @@ class App:
         retried. With `filter_timeouts`, it also decides about timeouts, as if they raised `Stopped`. `on_failure`
         and `on_success` are called as described for the methods of the same names, before the app's functions.
         Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
-        `supplied` has the names of the arguments that the function's decorators add. With `cancel_tasks_on_failure`,
-        the asyncio tasks of a failed attempt are cancelled at once, even if the job cannot be retried.
+        `supplied` has the names of the arguments that the function's decorators add. With `isolate`, an async handler
+        has a process to itself, as a synchronous one always has. With `cancel_tasks_on_failure`, an app with
+        `track_leftovers` cancels the asyncio tasks of a failed attempt at once, even if the job cannot be retried.
         """
         cancels_tasks = options.pop("cancel_tasks_on_failure", self._default_cancels_tasks)
+        isolate = options.pop("isolate", self._default_isolate)
         supplied = options.pop("supplied", self._default_supplied)
         has_own_retry_on = "retry_on" in options
         check_policy = options.pop("check_policy", self._default_check_policy)
@@ -340,7 +373,7 @@ class App:
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure, task._on_success = retry_on, on_failure, on_success
             task._retries_timeouts = not (filter_timeouts and retry_on) or retries_timeouts(key, retry_on)
-            task._cancels_tasks = cancels_tasks
+            task._cancels_tasks, task._is_isolated = cancels_tasks, bool(isolate)
             if supplied is not None:
                 task._set_parameters(Parameters(key, function, strings(supplied)))
             if check_policy:
@@ -504,26 +537,33 @@ class App:
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
             kill_leftovers: bool | None = None, complete_after_stop: bool = False, plain_names: bool = False,
-            reload: bool = False, exit_when_idle: float | None = None) -> None:
+            reload: bool = False, exit_when_idle: float | None = None, isolate: bool = False,
+            debug: bool = False) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
-        Synchronous handlers run in `processes` processes, by default one for each CPU. Async handlers share one
-        more process, which runs `async_concurrency` of them at a time. While handlers are short, the worker
-        accepts up to `prefetch` jobs for each process. At shutdown, handlers have `drain_timeout` seconds to finish.
+        Synchronous handlers run in `processes` processes, by default one for each CPU, and isolated async handlers in
+        as many more. With `isolate`, all async handlers are isolated. The others share one process, which runs
+        `async_concurrency` of them at a time. While synchronous handlers are short, the worker accepts up to
+        `prefetch` jobs for each process. At shutdown, handlers have `drain_timeout` seconds to finish.
         If `queues` maps a queue to a number, that queue has its own processes, and the number replaces `processes`
         and `async_concurrency`. With `plain_names`, a namespaced app also serves its tasks without their prefix.
         The worker polls with `token` or `token_file` if one is given, while the app's clients keep the app's token.
         A process is replaced after `max_jobs` jobs, or after a job that leaves it with `max_memory` MiB.
-        The programs and threads that a handler leaves running are ended if it fails or is stopped. If `kill_leftovers`
-        is true, they are also ended after a success, and if it is false, only after a stop.
+        The programs, threads and tasks that an isolated handler leaves running are ended unless its job completes. If
+        `kill_leftovers` is true, they are always ended, and if it is false, only after a stop.
+        With `debug`, handlers can read the terminal, as breakpoint() does. Each kind of handler then runs one job at a
+        time, without time limits, and logs are not captured.
         With `complete_after_stop`, a handler that returns after a stop completes its job, unless it timed out.
         With `reload`, the whole program is started again whenever its source files change.
         With `exit_when_idle`, the call returns after that many seconds without a job.
         `queues` defaults to the token's queues, or else to all. A job's `require` selects workers by their `labels`,
         and `name` is the prefix of the worker's id. With `capture_logs`, a handler's log becomes its job's output.
         """
+        if not hasattr(os, "fork"):
+            raise ChronosError("a Python worker needs fork(), which this system lacks; on Windows, run the worker in "
+                               "WSL or in a container")
         from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
-        from ._child import Program
+        from ._process import Program
         if processes is None:
             processes = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
         if not self.tasks:
@@ -538,6 +578,13 @@ class App:
         if threading.current_thread() is not threading.main_thread():
             raise ValueError("a worker forks and handles signals, so it needs the main thread; run it as a separate "
                              "program, as in `chronos-tasks tasks:app`")
+        if debug:  # Concurrent debuggers would compete for the terminal, and their sessions would become job output.
+            processes, async_concurrency, prefetch, capture_logs, limits = 1, 1, 1, False, dict.fromkeys(limits)
+        plain_names = plain_names or self._namespace.plain_names
+        program = Program(self._served_tasks(plain_names), self._hooks, max_jobs or math.inf, max_memory or math.inf,
+                          capture_logs, kill_leftovers, complete_after_stop, self._max_memory_grace,
+                          self._track_leftovers, isolate, debug)
+        _worker.check_options(program)
         if reload and not _reload.is_supervised():
             _reload.supervise()
             return
@@ -547,17 +594,13 @@ class App:
         groups = [dataclasses.replace(shared, processes=limit, async_concurrency=limit, queues=[queue])
                   for queue, limit in limits.items() if limit]
         groups = [shared, *groups] if shared.queues or not groups else groups
-        plain_names = plain_names or self._namespace.plain_names
         if not plain_names and self._adds_default_queue(list(limits)):
             groups = [dataclasses.replace(group, extra_queues=("default",)) if self._name in group.queues else group
                       for group in groups]
-        tasks = self._served_tasks(plain_names)
         credentials = (token or None, token_file) if token or token_file else (self._token, self._token_file)
         endpoints = Endpoints(self._address, *credentials, self._tls)
         configure_default()
         self._warn_of_outdated_schedules(endpoints.token.get())
-        program = Program(tasks, self._hooks, max_jobs or math.inf, max_memory or math.inf, capture_logs,
-                          kill_leftovers, complete_after_stop, self._max_memory_grace)
         with contextlib.ExitStack() as stack:
             enter(stack, self._hooks.around_worker, self)
             _worker.run(endpoints, groups, program, exit_when_idle)

@@ -28,6 +28,8 @@ from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, pars
 
 SNOOZES_MAX = 100
 INPUTS_BYTES = 1 << 20
+# These apps are inside a synchronous block of lifespan(), which cannot call their async start hooks.
+lacking_async_hooks: list[App] = []
 
 
 @contextlib.contextmanager
@@ -41,6 +43,9 @@ def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, fai
                   "labels": spec.get("labels"), "member_of": spec.get("in_batch", ""),
                   "retry_delay_ms": declared_retry_delay(spec, failures), **request.fields, **fields}
     context = Context(assignment, notify, inspect.iscoroutinefunction(task.function))
+    if context.is_async and app in lacking_async_hooks:
+        raise RuntimeError(f"task {task.name} needs the app's async on_process_start functions; use `async with "
+                           "lifespan(app)`, and in it `await run_async()` or `await task.submit_async()`")
     token = current.set(context)
     try:
         yield task, context

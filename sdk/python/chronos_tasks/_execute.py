@@ -11,8 +11,8 @@ from typing import Any, Protocol
 
 from ._advice import PolicyCheck
 from ._calls import log
-from ._handler import (Context, Final, InvalidInput, RetryAfter, Snooze, Stopped, deciding, excuse_for, is_final,
-                       leaves_of, raised)
+from ._handler import (Context, Final, InvalidInput, Phase, RetryAfter, Snooze, Stopped, deciding, is_final, leaves_of,
+                       raised)
 from ._hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
 from ._jobs import to_json
 from ._types import TaskTypes, UnknownMember
@@ -35,6 +35,7 @@ class Executable(Protocol):
     _on_success: SuccessHook | None
     _retries_timeouts: bool
     _cancels_tasks: bool
+    _is_isolated: bool
 
     @property
     def _hooks(self) -> Hooks:
@@ -86,11 +87,7 @@ def _arguments(task: Executable, context: Context) -> dict[str, Any]:
 
 def _result(task: Executable, context: Context, value: object) -> bytes:
     context._reject_late_result()
-    if context._has_lost_task and not context.stop_reason:  # A TaskGroup ignores such a task, whose work is undone.
-        log.warning("discarding the result of job %s, because a child of its task group awaited work that the "
-                    "worker cancelled with another job; start the tasks that jobs share inside shared(), and await "
-                    "them through asyncio.shield()", context.job_id)
-        raise asyncio.CancelledError
+    context._check_result()
     try:
         result = b"null" if value is None else to_json(task._types.encode_result(value))
     except (TypeError, ValueError, RecursionError) as error:
@@ -156,8 +153,7 @@ def _is_excluded(task: Executable, context: Context, error: BaseException) -> bo
 
 def _final_error(task: Executable, context: Context, error: BaseException) -> BaseException | None:
     """Applies retry_on. Returns the exception for the on_failure functions, or None unless the job now fails."""
-    context._excuse = excuse_for(context, error, task._retries_timeouts)
-    if context._excuse:
+    if context._is_excused(error, task._retries_timeouts):
         return None
     cause = deciding(error)
     if context._has_expired or context.stop_reason == "timeout":
@@ -167,9 +163,7 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    # A bystander reaches this point only with Final, which fails its job.
-    is_stopped_by_exit = context._is_bystander and context.stop_reason == "shutdown"
-    if context.stop_reason and not is_stopped_by_exit or isinstance(cause, Snooze):
+    if context._stop_decides_outcome() or isinstance(cause, Snooze):
         return None
     context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)
@@ -179,14 +173,14 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
 @contextlib.contextmanager
 def _failing(task: Executable, context: Context, error: BaseException) -> Iterator[BaseException | None]:
     """Yields the result of _final_error(). The worker learns the outcome first, so that a later stop cannot hide it."""
-    context._is_failing = True
+    context._advance(Phase.FAILING)
     try:
         final = _final_error(task, context, error)
         if final is not None and failure_hooks(task):
             context._notify("failed" if final is error else "timed out", raised(error, context._is_final))
         yield final
     finally:
-        context._is_failing = False
+        context._advance(Phase.FAILED)
 
 
 def _bind(task: Executable, context: Context) -> None:

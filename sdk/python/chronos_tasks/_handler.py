@@ -1,8 +1,8 @@
 """The handler's view of an attempt, and the conversion of its outcome to a report."""
 from __future__ import annotations
 
-import asyncio
 import builtins
+import enum
 import errno
 import time
 import traceback
@@ -16,7 +16,6 @@ from ._errors import ChronosError
 from ._jobs import Duration, to_ms
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
-EXITED = "raised SystemExit or KeyboardInterrupt in an asyncio task or callback"
 MESSAGE_BYTES = 1024
 YEAR_MS = 365 * 86_400_000
 
@@ -81,39 +80,42 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
                            item["failure_message"], item["last_line"])
 
 
+class Phase(enum.IntEnum):
+    """The state of an attempt in the process of its handler. _attempt.py has the state in the main process."""
+
+    HANDLING = enum.auto()  # The middleware or the handler is running.
+    FAILING = enum.auto()  # retry_on and on_failure are running, and a request to stop must not interrupt them.
+    FAILED = enum.auto()  # The handler's exception is on its way to the worker.
+    FINISHED = enum.auto()  # The worker has the outcome.
+
+
+_NEXT_PHASES = {
+    Phase.HANDLING: (Phase.FAILING, Phase.FINISHED),
+    Phase.FAILING: (Phase.FAILED, Phase.FINISHED),  # A lack of memory can skip FAILED.
+    Phase.FAILED: (Phase.FINISHED,),
+    Phase.FINISHED: (),
+}
+
+
 class Context:
     """The attempt that the current handler runs."""
 
-    __slots__ = ("_assignment", "_notify", "_progress", "_kept", "_tasks", "_batch_names", "_is_final",
-                 "_convert_inputs", "_completes_after_stop", "_is_failing", "_has_expired", "_omitted_prefix",
-                 "_has_neighbours", "_is_abandoned", "_has_launched", "_disturbed_by", "_excuse", "is_async",
-                 "stop_reason", "_tag", "_saw_stop", "_has_lost_task", "_exit", "_is_bystander", "__weakref__")
+    __slots__ = ("_assignment", "_notify", "_progress", "_phase", "_batch_names", "_is_final", "_convert_inputs",
+                 "_completes_after_stop", "_has_expired", "_omitted_prefix", "is_async", "stop_reason", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
         self._assignment = assignment
-        self._notify = notify  # It receives the attempt's messages, which _child.py lists.
+        self._notify = notify  # It receives the attempt's messages, which _channel.py lists.
         self._progress = (-1, "")
-        self._kept = False  # It is true if the attempt has ended, and its background work may continue.
+        self._phase = Phase.HANDLING
         self._is_final = False  # It is true if the attempt's failure must not be retried.
-        self._has_neighbours = False  # It is true if the process has run other attempts at the same time.
-        self._is_abandoned = False  # It is true if the attempt was stopped and has ended, so it can start no program.
-        self._has_launched = False  # It is true if the attempt has started a program.
-        self._tag: int | None = None  # The number in the tag of the attempt's programs.
-        self._disturbed_by = ""  # The last job whose asyncio tasks were cancelled while this attempt ran.
-        self._saw_stop = False  # It is true if another attempt's handler was cancelled while this one ran.
-        self._has_lost_task = False  # It is true if a child of its task groups was cancelled with another job.
-        self._excuse = ""  # The result of excuse_for(), once the handler has raised an exception.
-        self._exit: BaseException | None = None  # The exit that has stopped the event loop and fails this attempt.
-        self._is_bystander = False  # It is true if the handler was stopped because the task of another attempt exited.
-        self._is_failing = False  # While it is true, retry_on and on_failure run, which a stop does not interrupt.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
         self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
         self._convert_inputs: Callable[[Context, dict[str, Any]], dict[str, Any]] | None = None
         self._batch_names: set[str] = set()
-        self._tasks: set[asyncio.Future[Any]] = set()
         self._completes_after_stop = completes_after_stop
-        self.is_async = is_async  # It is true if the handler shares its event loop with other attempts.
+        self.is_async = is_async  # It is true if the handler is an async function.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
         self.stop_reason: str | None = None
 
@@ -263,6 +265,14 @@ class Context:
             self._progress = progress
             self._notify("progress", progress)
 
+    def _advance(self, phase: Phase) -> None:
+        assert phase in _NEXT_PHASES[self._phase], f"job {self.job_id} went from {self._phase.name} to {phase.name}"
+        self._phase = phase
+
+    @property
+    def _is_failing(self) -> bool:
+        return self._phase is Phase.FAILING
+
     def _stop(self, reason: str) -> None:
         """Records a request to stop. A handler sees the end of the total timeout as a cancellation."""
         self._has_expired = reason == "expired"
@@ -272,6 +282,19 @@ class Context:
         """Raises Stopped if the handler or middleware caught a request to stop, because the work may be incomplete."""
         if self.stop_reason and not self._completes_after_stop:
             raise Stopped(self.stop_reason)
+
+    # A worker with track_leftovers overrides the following methods, because it lets other jobs affect an outcome.
+
+    def _check_result(self) -> None:
+        """Raises an exception if the value that the handler has returned must be discarded."""
+
+    def _is_excused(self, error: BaseException, retries_timeouts: bool) -> bool:
+        """Returns True if the job runs again after this exception, without using a retry."""
+        return False
+
+    def _stop_decides_outcome(self) -> bool:
+        """Returns True if a request to stop takes precedence over the handler's exception."""
+        return bool(self.stop_reason)
 
 
 current: ContextVar[Context] = ContextVar("chronos_tasks.context")
@@ -332,20 +355,13 @@ def is_final(cause: BaseException) -> bool:
     return isinstance(cause, Final) and not isinstance(cause, InvalidInput)
 
 
-def excuse_for(context: Context, error: BaseException, retries_timeouts: bool) -> str:
-    """Returns the event in a shared process because of which the job runs again without using a retry, or ""."""
-    if context._exit or any(map(is_final, leaves_of(error))):
-        return ""
-    if context._is_bystander:
-        return EXITED
-    if context._has_neighbours and not context.stop_reason and is_out_of_memory(error):
-        return "ran out of memory"
-    is_cancelled = not context.stop_reason and isinstance(error, asyncio.CancelledError)
-    if context._disturbed_by and (is_cancelled or context.stop_reason == "timeout" and retries_timeouts):
-        return "cancelled the asyncio tasks of another job"
-    if (context._saw_stop or context._has_lost_task) and is_cancelled:
-        return "cancelled the handler of another job"
-    return ""
+def _describe(error: BaseException) -> str:
+    """Returns the error message of a job. The text of an exception group would not name the cause."""
+    leaf = next((leaf for leaf in leaves_of(error) if not isinstance(leaf, (RetryAfter, Snooze))), error)
+    text = "".join(traceback.format_exception_only(type(leaf), leaf)).strip()
+    if text == "bdb.BdbQuit":
+        text += ": the debugger has quit; it can read the terminal only if the worker has the option --debug"
+    return text if leaf is error else f"{text} (in {type(error).__name__})"
 
 
 def raised(error: BaseException, final: bool = False) -> dict[str, Any]:
@@ -364,13 +380,4 @@ def raised(error: BaseException, final: bool = False) -> dict[str, Any]:
         return failure(str(cause), output=output, **fields)
     if isinstance(cause, RetryAfter):
         return failure(str(cause) or "the handler requested a retry", output=output, retry_after_ms=cause.delay_ms)
-    return failure("".join(traceback.format_exception_only(type(cause), cause)).strip(), output=output, **fields)
-
-
-def explain_exit(ending: dict[str, Any], exit_error: BaseException) -> dict[str, Any]:
-    """Returns the failure with a message and an output that name the exit that has cancelled the handler."""
-    cause, message = raised(exit_error), ending["message"]
-    if message == "asyncio.exceptions.CancelledError":
-        message += f" after {cause['message']}"
-    output = f"{ending['output']}\nThe handler was cancelled, because its process {EXITED}:\n{cause['output']}"
-    return {**ending, **failure(message, output=output)}
+    return failure(_describe(cause), output=output, **fields)

@@ -34,9 +34,17 @@ def _run_in_thread(function: Callable[[], Any]) -> Awaitable[Any]:
     return asyncio.get_running_loop().run_in_executor(_executor(os.getpid()), copy_context().run, function)
 
 
+def _has_running_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
 def _run_coroutine(function: Callable[[], Coroutine[Any, Any, Any]]) -> Any:
     """Calls an async function from synchronous code, even if that code blocks an event loop."""
-    if asyncio._get_running_loop() is None:
+    if not _has_running_loop():
         return asyncio.run(function())
     call: Callable[[], Any] = functools.partial(copy_context().run, _run_coroutine, function)
     with ThreadPoolExecutor(1) as pool:
@@ -61,6 +69,32 @@ class Hooks:
     # These call an async function from synchronous code, and the reverse. Django needs its own adapters.
     run_coroutine: Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any] = field(default=_run_coroutine)
     run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = field(default=_run_in_thread)
+
+    def call_start_hooks(self) -> None:
+        """Calls the on_process_start functions of a process that has no event loop."""
+        for hook in synchronous(self.process_start):
+            hook()
+
+    def call_exit_hooks(self) -> None:
+        """Calls the on_process_exit functions of a process that has no event loop."""
+        for hook in reversed(synchronous(self.process_exit)):
+            with logging_failure("on_process_exit"):
+                hook()
+
+    async def call_start_hooks_async(self) -> None:
+        for hook in self.process_start:
+            if inspect.isawaitable(value := hook()):
+                await value
+
+    async def call_exit_hooks_async(self) -> None:
+        for hook in reversed(self.process_exit):
+            with logging_failure("on_process_exit"):
+                if inspect.isawaitable(value := hook()):
+                    await value
+
+
+def synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]]:
+    return [hook for hook in hooks if not inspect.iscoroutinefunction(hook)]
 
 
 @contextlib.contextmanager

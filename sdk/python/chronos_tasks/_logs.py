@@ -1,6 +1,6 @@
 """The job id in log records, and the capture of a handler's log as the job's output.
 
-Nothing here runs unless a handler logs, prints or uses a thread.
+Nothing here runs unless a handler logs or prints.
 """
 from __future__ import annotations
 
@@ -12,62 +12,21 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Iterable
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, TextIO
 
 from ._handler import Context, current
-from ._shared import is_sharing
-
-SHARED = Context({}, lambda *_: None, False)  # This owns everything that starts inside shared().
 
 # The running attempt of a process that runs one at a time.
 sole_attempt: Context | None = None
-
-
-def owner_of(thread: threading.Thread) -> Context | None:
-    """Returns the attempt that started the thread, or that submitted the last call of a pool's thread."""
-    return getattr(thread, "_chronos_attempt", None)
-
-
-def thread_owner() -> Context | None:
-    """Returns the attempt for which this thread works, even if the attempt has ended."""
-    if is_sharing.get():
-        return SHARED
-    return current.get(None) or owner_of(threading.current_thread())
+# Returns True if the calling thread works for that attempt. Only a worker with track_leftovers excludes any thread.
+works_for: Callable[[Context], bool] = bool
 
 
 def thread_attempt() -> Context | None:
-    """Returns the attempt for which this thread works. A thread can outlive its attempt, and then has none."""
+    """Returns the attempt for which this thread works, if any. A new thread inherits no context variables."""
     if attempt := current.get(None):
         return attempt
-    return sole_attempt if owner_of(threading.current_thread()) is sole_attempt else None
-
-
-def _assign(thread: threading.Thread, attempt: Context | None) -> None:
-    setattr(thread, "_chronos_attempt", attempt)
-
-
-def track_threads() -> None:
-    """Assigns new threads and the calls of thread pools to the caller's attempt. They inherit no context variables."""
-    start, submit = threading.Thread.start, ThreadPoolExecutor.submit
-
-    @functools.wraps(start)
-    def start_tracked(thread: threading.Thread) -> None:
-        _assign(thread, thread_owner())
-        start(thread)
-
-    def call(attempt: Context | None, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        _assign(threading.current_thread(), attempt)
-        return function(*args, **kwargs)
-
-    @functools.wraps(submit)
-    def submit_tracked(pool: ThreadPoolExecutor, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        if type(pool) is not ThreadPoolExecutor:  # A subclass may pickle the arguments.
-            return submit(pool, function, *args, **kwargs)
-        return submit(pool, call, thread_owner(), function, *args, **kwargs)
-
-    setattr(threading.Thread, "start", start_tracked)
-    setattr(ThreadPoolExecutor, "submit", submit_tracked)
+    return attempt if (attempt := sole_attempt) and works_for(attempt) else None
 
 
 @functools.lru_cache(maxsize=None)
@@ -143,12 +102,16 @@ class Capture:
         self._pid = os.getpid()
         sources = _sources()
         sys.stdout, sys.stderr = _Tee(sys.stdout, self), _Tee(sys.stderr, self)  # type: ignore[assignment]
-        for source in sources:
-            setattr(source, "emit", functools.partial(self._emit, source, source.emit))
+        self._observe(sources)
 
-    def _emit(self, source: logging.Handler, emit: Callable[[logging.LogRecord], None],
-              record: logging.LogRecord) -> None:
-        emit(record)
+    def _observe(self, sources: Iterable[logging.Handler]) -> None:
+        """Arranges a call of copy() after each record that one of these handlers has emitted."""
+        copier = _Copier(self)
+        for source in sources:
+            source.addFilter(_LastFilter(source, copier))
+        logging.root.addHandler(copier)
+
+    def copy(self, source: logging.Handler, record: logging.LogRecord) -> None:
         if thread_attempt() and not isinstance(getattr(source, "stream", None), _Tee) and _is_public(record, source):
             with contextlib.suppress(Exception):  # emit() has reported a record that cannot be formatted.
                 self.write(source.format(record) + "\n")
@@ -156,6 +119,42 @@ class Capture:
     def write(self, text: str) -> None:
         if (attempt := thread_attempt()) and os.getpid() == self._pid:  # A forked process must not use the channel.
             attempt._notify("log", text.encode(errors="replace"))
+
+
+class _Copier(logging.Handler):
+    """The last handler of the root logger. It copies a record after its source has had the chance to redact it."""
+
+    def __init__(self, capture: Capture) -> None:
+        super().__init__()
+        self._capture = capture
+        self._thread = threading.local()
+
+    def accepted(self) -> dict[logging.Handler, logging.LogRecord]:
+        """Returns the record that each source has accepted in this thread since the last call of handle()."""
+        records: dict[logging.Handler, logging.LogRecord] = vars(self._thread).setdefault("records", {})
+        return records
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        records = self.accepted()
+        while records:
+            self._capture.copy(*records.popitem())
+        return True
+
+
+class _LastFilter(logging.Filter):
+    """Records that all other filters of a source have accepted a record."""
+
+    def __init__(self, source: logging.Handler, copier: _Copier) -> None:
+        super().__init__()
+        self._source = source
+        self._copier = copier
+
+    def filter(self, record: logging.LogRecord) -> bool:
+        if (last := self._source.filters[-1]) is self:
+            self._copier.accepted()[self._source] = record
+        elif not isinstance(last, _LastFilter):  # The application has added a filter, which must decide first.
+            self._source.addFilter(_LastFilter(self._source, self._copier))
+        return True
 
 
 class _Tee:

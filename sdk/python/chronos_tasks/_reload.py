@@ -13,8 +13,8 @@ import sysconfig
 import time
 
 from ._calls import log
-from ._child import PR_SET_PDEATHSIG, prctl
 from ._logs import configure_default
+from ._system import PR_SET_PDEATHSIG, prctl
 
 SUPERVISED = "CHRONOS_TASKS_SUPERVISED"  # This variable is set for the supervised program.
 INTERVAL = 0.25

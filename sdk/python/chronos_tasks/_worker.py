@@ -1,13 +1,14 @@
 """The worker's parent process, which speaks the worker protocol and never runs a handler.
 
-Synchronous and async handlers have different capacities, so each kind has its own pool and registers
-as a separate worker. So does each queue with its own concurrency. Everything here runs on one event loop in the main
-thread.
+Synchronous, isolated async and shared async handlers have different capacities, so each kind has its own pool and
+registers as a separate worker. So does each queue with its own concurrency. Everything here runs on one event loop in
+the main thread.
 """
 from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import dataclasses
 import inspect
 import itertools
@@ -16,15 +17,20 @@ import signal
 import time
 from typing import Any
 
+from ._attempt import RELEASED, Attempt, State, key_of
 from ._calls import backoff, log
-from ._child import Program, lease_time
+from ._child import OwnDescriptors
 from ._errors import ApiError, ChronosError
 from ._execute import success_hooks
 from ._handler import OUTPUT_BYTES, Ending, failure
 from ._http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, fits_one_body, weight
+from ._isolated_pools import IsolatedAsyncPool, SyncPool
 from ._jobs import declared_retry_delay, to_json
 from ._lifeline import Lifelines
-from ._pool import RELEASED, Attempt, OwnDescriptors, Pool, key_of
+from ._pool import Pool
+from ._process import Program
+from ._shared_pool import SharedPool
+from ._system import lease_time, restoring_terminal
 from ._version import __version__
 
 # All times are in seconds.
@@ -116,7 +122,7 @@ class Session:
         self._transport = AsyncTransport(endpoints)
         self._settings = settings
         self._loop = asyncio.get_running_loop()
-        self._capacity = settings.async_concurrency if pool.is_async else settings.processes
+        self._capacity = settings.async_concurrency if pool.is_shared else settings.processes
         self._depth = 1  # The worker has this many slots for each unit of capacity.
         self._no_prefetch_until = 0.0
         self._attempts: dict[Key, Attempt] = {}  # The attempts that the pool owns.
@@ -228,7 +234,7 @@ class Session:
 
     @property
     def _slots(self) -> int:
-        if self.pool.is_degraded() and not (self.pool.is_async and self.pool.ready()):
+        if self.pool.is_degraded() and not (self.pool.is_shared and self.pool.ready()):
             return max(self.pool.ready(), len(self.pool.running()), 1)
         return min(self._capacity * self._depth, SLOTS_MAX)
 
@@ -451,14 +457,13 @@ class Session:
                 self._attempts[attempt.key] = attempt
                 self.pool.backlog.append(attempt)
         for kill in response.get("kill", ()):
-            if (victim := self._attempts.get(key_of(kill["attempt"]))) and "result" not in victim.assignment:
+            if (victim := self._attempts.get(key_of(kill["attempt"]))) and not victim.is_success_call:
                 if kill.get("cancelled"):
                     # A node enforces the total timeout as a cancellation.
                     expired = 0 < victim.assignment.get("ends_in_ms", 0) / 1000 <= now - victim.received + EXPIRY_SLACK
                     self.pool.stop(victim, "expired" if expired else "cancelled", 0 if kill.get("now") else math.inf)
                 else:
-                    self._stale.add(victim.key)
-                    self.pool.stop(victim, "lost", STALE_GRACE)
+                    self._abandon(victim)
         if self._is_draining() or lease_time() > start_by:
             self._release(keep=0)
         if response.get("no_prefetch"):  # Nothing is released, because a second start would count against the rate.
@@ -469,12 +474,23 @@ class Session:
         self.pool.dispatch()
         self._arm()
 
+    def _abandon(self, attempt: Attempt) -> None:
+        """Stops an attempt that the cluster no longer assigns to this worker, unless it may be in a debugger."""
+        is_news = attempt.key not in self._stale
+        self._stale.add(attempt.key)
+        if not (self.pool.program.debug and attempt.started):
+            self.pool.stop(attempt, "lost", STALE_GRACE)
+        elif is_news:
+            log.warning("the cluster has given up on this attempt of job %s; its handler continues for the debugger, "
+                        "but its outcome will be discarded; to prevent that, pass timeout=None", attempt.key[0])
+
     def _ended(self, attempt: Attempt, ending: Ending) -> None:
+        attempt.advance(State.ENDED)
         del self._attempts[attempt.key]
         self._active_at = time.monotonic()
         if attempt.key in self._stale:
             self._stale.remove(attempt.key)
-            if "result" in attempt.assignment and not isinstance(ending, bytes):
+            if attempt.is_success_call and not isinstance(ending, bytes):
                 cause = attempt.stop_reason or ending.get("message") or "no process was available"
                 log.warning("the on_success functions of job %s did not finish: %s", attempt.key[0], cause)
             if self._is_draining():
@@ -510,7 +526,7 @@ class Session:
             self._waiting_poll = None  # The reports must travel with the new number of slots.
             calls = []
             while self.pool.backlog and len(self._attempts) - len(self._stale) > keep:
-                if "result" in (attempt := self.pool.backlog.pop()).assignment:
+                if (attempt := self.pool.backlog.pop()).is_success_call:
                     calls.append(attempt)
                 else:
                     self._ended(attempt, RELEASED)
@@ -550,17 +566,16 @@ class Session:
                 attempt.add_log(f"{message}\n".encode())
 
     def _check_limits(self, attempt: Attempt, now: float) -> None:
-        if attempt.child and now >= attempt.kill_at and not attempt.child.defers_kill(attempt, now):
-            attempt.child.end_overdue(attempt, now)
+        if now >= attempt.kill_at and self.pool.end_overdue(attempt, now):
             return
-        limit, lost_after = (attempt.assignment.get(name, 0) / 1000 for name in ("run_timeout_ms", "lost_after_ms"))
+        limit, lost_after = (0 if self.pool.program.debug else attempt.assignment.get(name, 0) / 1000
+                             for name in ("run_timeout_ms", "lost_after_ms"))
         silence = lease_time() - self._confirmed
         if 0 < LOST_STOP * lost_after < silence:
             # If the whole time passed during a suspend, the handler is already stale.
             self.pool.stop(attempt, "lost", STALE_GRACE if silence > lost_after else LOST_KILL * lost_after - silence)
         elif attempt.stop_reason:
-            if attempt.child:
-                attempt.child.repeat_stop(attempt, now)
+            self.pool.repeat_stop(attempt, now)
         elif 0 < limit <= now - attempt.started:
             self.pool.stop(attempt, "timeout")
         elif self._drain_at is not None and now >= self._drain_at:
@@ -614,18 +629,39 @@ async def _serve(endpoints: Endpoints, pools: list[tuple[Pool, Settings]], exit_
             raise session.error
 
 
+def _create_pool(program: Program, is_async: bool, is_shared: bool, size: int, descriptors: OwnDescriptors) -> Pool:
+    if is_async and not is_shared:
+        return IsolatedAsyncPool(program, size, descriptors)
+    if program.track_leftovers:
+        from ._edition1 import pools  # No other worker may load the modules that wrap the standard library.
+        return pools.SharedPool(program, descriptors) if is_shared else pools.SyncPool(program, size, descriptors)
+    return SharedPool(program, descriptors) if is_shared else SyncPool(program, size, descriptors)
+
+
+def check_options(program: Program) -> None:
+    """Raises ValueError for an option that would have no effect, because it needs the owners of leftovers."""
+    if program.track_leftovers:
+        return
+    if program.max_memory_grace is not None:
+        raise ValueError("max_memory_grace needs an app with track_leftovers=True, because no other worker waits for "
+                         "background work; remove the option, and await that work in on_process_exit")
+    for task in filter(program.shares_process, program.tasks.values()):
+        if program.kill_leftovers or task._cancels_tasks:
+            option = "kill_leftovers" if program.kill_leftovers else "cancel_tasks_on_failure"
+            raise ValueError(f"{option} cannot apply to task {task.name}, which shares its process with other jobs; "
+                             "give the task isolate=True, or remove the option")
+
+
 def run(endpoints: Endpoints, groups: list[Settings], program: Program, exit_when_idle: float | None) -> None:
     """Runs the worker. Each group of queues has its own pools."""
     endpoints.credentials()  # If a file is unusable, this raises before any process starts.
     descriptors = OwnDescriptors()
-    pools = []
-    for is_async in (False, True):
-        if own := {name: t for name, t in program.tasks.items() if inspect.iscoroutinefunction(t.function) == is_async}:
+    pools: list[tuple[Pool, Settings]] = []
+    for kind in ((False, False), (True, False), (True, True)):
+        if own := {name: task for name, task in program.tasks.items()
+                   if (inspect.iscoroutinefunction(task.function), program.shares_process(task)) == kind}:
             part = dataclasses.replace(program, tasks=own)
-            for group in groups:
-                pools.append((Pool(part, is_async, 1 if is_async else group.processes, descriptors), group))
-    loop = asyncio.SelectorEventLoop(descriptors)
-    try:
-        loop.run_until_complete(_serve(endpoints, pools, exit_when_idle))
-    finally:
-        loop.close()
+            pools.extend((_create_pool(part, *kind, group.processes, descriptors), group) for group in groups)
+    with contextlib.closing(asyncio.SelectorEventLoop(descriptors)) as loop:
+        with restoring_terminal() if program.debug else contextlib.nullcontext():
+            loop.run_until_complete(_serve(endpoints, pools, exit_when_idle))

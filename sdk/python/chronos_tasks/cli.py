@@ -12,7 +12,7 @@ __all__ = ["add_worker_arguments", "execute"]
 
 _RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
                 "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "complete_after_stop", "plain_names",
-                "reload", "exit_when_idle")
+                "reload", "exit_when_idle", "isolate", "debug")
 
 
 def _label(text: str) -> str:
@@ -28,12 +28,14 @@ def _concurrency(queues: Sequence[str]) -> dict[str, int | None]:
     return {name: int(number) if sign else None for name, sign, number in parts}
 
 
-def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
-    """Adds the options. Each is None unless it is given."""
+def add_worker_arguments(parser: argparse.ArgumentParser, *, async_concurrency: int = 100) -> None:
+    """Adds the options. Each is None unless it is given. `async_concurrency` is the default that the help shows."""
     add = parser.add_argument
     add("-p", "--processes", type=int, metavar="N",
-        help="processes for synchronous handlers (default: one for each CPU)")
-    add("--async-concurrency", type=int, metavar="N", help="async handlers at a time (default: 100)")
+        help="processes for synchronous handlers, and for isolated async ones (default: one for each CPU)")
+    add("--async-concurrency", type=int, metavar="N",
+        help=f"async handlers at a time in the shared process (default: {async_concurrency})")
+    add("--isolate", action="store_true", default=None, help="give each running async handler a process to itself")
     add("-q", "--queue", dest="queues", action="append", metavar="NAME[=N]",
         help="take jobs only from this queue, and with N, run that many of them at a time; can be repeated")
     add("-l", "--label", dest="labels", action="append", type=_label, metavar="KEY=VALUE", help="add a worker label")
@@ -47,17 +49,19 @@ def add_worker_arguments(parser: argparse.ArgumentParser) -> None:
     add("--max-jobs", type=int, metavar="N", help="replace a process after this many jobs")
     add("--max-memory", type=float, metavar="MIB", help="replace a process that has this much memory after a job")
     add("--max-memory-grace", type=float, metavar="SECONDS",
-        help="time for the background work of a process that has reached --max-memory (default: 5)")
+        help="in edition 1, time for the background work of a process that has reached --max-memory (default: 5)")
     add("--no-capture-logs", dest="capture_logs", action="store_false", default=None,
         help="do not store the log of a handler as the job's output")
     add("--kill-leftovers", action=argparse.BooleanOptionalAction,
-        help="end the programs and threads that a handler leaves running also after a success, or only after a stop "
-             "(default: after a failure or a stop)")
+        help="end the programs and threads that an isolated handler leaves running also after a success, or only after "
+             "a stop (default: after a failure or a stop)")
     add("--complete-after-stop", action="store_true", default=None,
         help="complete the job of a handler that catches a request to stop and returns, unless it timed out")
     add("--plain-names", action="store_true", default=None,
         help="in a namespaced app, also run the jobs that name a task without the app's prefix")
     add("--reload", action="store_true", default=None, help="restart when a source file changes, for development")
+    add("--debug", action="store_true", default=None,
+        help="let breakpoint() and debuggers use the terminal: run one job at a time, without time limits")
     add("--sync-schedules", action="store_true", default=None,
         help="instead of running a worker, create, update and delete the app's schedules as it declares them")
     add("--dry-run", action="store_true", default=None, help="with --sync-schedules, only print the changes")

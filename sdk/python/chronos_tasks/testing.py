@@ -12,13 +12,14 @@ from ._app import App, Task
 from ._batches import LOCAL_ID, Member, count, local_members, local_tasks
 from ._calls import Params, param_text
 from ._capture import Blocks, Recorder
-from ._eager import Runner, attempt_of
+from ._eager import Runner, attempt_of, lacking_async_hooks
 from ._execute import execute, execute_async
 from ._handler import Context, UpstreamFailure
+from ._hooks import synchronous
 from ._jobs import JobRequest, Progress, task_name, to_json
 from ._types import encode
 
-__all__ = ["capture", "eager", "run", "run_async", "run_batch", "run_batch_async"]
+__all__ = ["capture", "eager", "lifespan", "run", "run_async", "run_batch", "run_batch_async"]
 
 R = TypeVar("R")
 _NO_ITEM: Any = object()
@@ -168,6 +169,39 @@ async def run_batch_async(app: App, requests: Sequence[JobRequest[Any]]) -> Any:
         with _member(app, request, callback, results) as call:
             results.append(_Result(call[0].name, json.loads(await execute_async(*call))))
     return await run_async(app, callback, results=results) if _is_needed(callback, results) else None
+
+
+class _Lifespan:
+    def __init__(self, app: App) -> None:
+        self._app = app
+        self._stack = contextlib.ExitStack()
+
+    def __enter__(self) -> None:
+        hooks = self._app._hooks
+        hooks.call_start_hooks()
+        self._stack.callback(hooks.call_exit_hooks)
+        if synchronous(hooks.process_start) != hooks.process_start:
+            lacking_async_hooks.append(self._app)
+            self._stack.callback(lacking_async_hooks.remove, self._app)
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    async def __aenter__(self) -> None:
+        await self._app._hooks.call_start_hooks_async()
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._app._hooks.call_exit_hooks_async()
+
+
+def lifespan(app: App) -> _Lifespan:
+    """Returns a context manager that calls the on_process_start functions first, and on_process_exit last.
+
+    `with` calls the synchronous functions, like the process of synchronous handlers. `async with` calls all of them on
+    the running event loop, like the process of async handlers.
+    """
+    app._load_tasks()
+    return _Lifespan(app)
 
 
 @contextlib.contextmanager

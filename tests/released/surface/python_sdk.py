@@ -45,6 +45,15 @@ def add_class(name, cls):
         del members["base dict"]
 
 
+def apply_first_edition():
+    """Replaces the parts of App's signature that an edition decides with their meaning for a program without one."""
+    if importlib.util.find_spec(f"{PACKAGE}._editions"):
+        members = surface["python App.__init__()"]
+        defaults = importlib.import_module(f"{PACKAGE}._editions").defaults_of(int(members["edition"]))._asdict()
+        members["#1"] = defaults.pop(members["#1"])
+        members.update({name: repr(value) for name, value in defaults.items() if members.get(name) == "None"})
+
+
 def add_worker_options(cli):
     parser = argparse.ArgumentParser(add_help=False)
     cli.add_worker_arguments(parser)
@@ -67,6 +76,7 @@ def main():
                 add_function(name, value)
         if module.__name__.endswith(".cli"):
             add_worker_options(module)
+    apply_first_edition()
     print(json.dumps(surface))
 
 

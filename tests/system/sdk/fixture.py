@@ -1,6 +1,7 @@
 """The Python SDK's worker and client for the conformance suite. README.md states the contract.
 
-With FIXTURE_ASYNC set, the handlers are coroutines and the client is AsyncClient.
+With FIXTURE_ASYNC set, the handlers are coroutines and the client is AsyncClient. With FIXTURE_PLAIN set, the worker
+is that of edition 2, and with FIXTURE_ISOLATE, its async handlers are isolated.
 """
 import asyncio
 import builtins
@@ -17,7 +18,9 @@ from datetime import datetime, timedelta
 import chronos_tasks as sdk
 
 ASYNC = bool(os.environ.get("FIXTURE_ASYNC"))
-app = sdk.App(timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000, convert=True)
+app = sdk.App(timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000, convert=True,
+              track_leftovers=not os.environ.get("FIXTURE_PLAIN"),
+              defaults={"isolate": bool(os.environ.get("FIXTURE_ISOLATE"))})
 config = {}
 
 

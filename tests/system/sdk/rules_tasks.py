@@ -10,7 +10,8 @@ import threading
 import time
 from os import posix_spawnp
 
-from chronos_tasks import App, Final, _pool, _worker, context, shared
+from chronos_tasks import App, Final, _shared_pool, _worker, context, shared
+from chronos_tasks._edition1 import pools as tracking
 
 app = App()
 cache, pools, lookups, futures, programs = [], [], [], [], []
@@ -18,9 +19,9 @@ turns = {}
 if "SUCCESS_MS" in os.environ:
     _worker.SUCCESS_LIMITS["run_timeout_ms"] = int(os.environ["SUCCESS_MS"])
 if "OVERSIZED_S" in os.environ:
-    _pool.OVERSIZED_TIMEOUT = float(os.environ["OVERSIZED_S"])
+    tracking.OVERSIZED_TIMEOUT = float(os.environ["OVERSIZED_S"])
 if "BLOCKED_CHECKS" in os.environ:
-    _pool.BLOCKED_CHECKS_MAX = int(os.environ["BLOCKED_CHECKS"])
+    _shared_pool.BLOCKED_CHECKS_MAX = int(os.environ["BLOCKED_CHECKS"])
     _worker.SUCCESS_LIMITS["kill_grace_ms"] = 100
 
 

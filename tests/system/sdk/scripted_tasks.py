@@ -17,7 +17,6 @@ import threading
 import time
 
 import chronos_tasks as sdk
-from chronos_tasks import _pool
 
 CONFIG = json.loads(sys.argv[1])
 LEDGER = pathlib.Path("ledger")
@@ -328,7 +327,8 @@ POLICIES = {"any": {}, "listed": {"retry_on": Unreachable}}
 if not CONFIG["released"]:
     POLICIES["filtered"] = {"retry_on": Unreachable, "filter_timeouts": True}
     app.on_success(succeeded)
-    _pool.THROTTLE_TIMEOUT = 2
+    from chronos_tasks._edition1 import pools as tracking
+    tracking.THROTTLE_TIMEOUT = 2
 for policy, options in POLICIES.items():
     app.task(policy, **options)(play_blocking if CONFIG["kind"] == "processes" else play)
 app.on_failure(lambda _, attempt: note("on_failure", attempt=attempt))

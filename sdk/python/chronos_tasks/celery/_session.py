@@ -26,11 +26,11 @@ from celery.exceptions import ImproperlyConfigured
 from celery.worker import state
 
 from .._calls import TRY_TIMEOUT, _parts, backoff, log
-from .._child import lease_time
 from .._errors import ApiError
 from .._http import AsyncTransport, Node, Request, connection_error
 from .._jobs import to_json
 from .._lifeline import Lifelines
+from .._system import lease_time
 from .._worker import FATAL, LOST_STOP
 from ._broker import Broker
 

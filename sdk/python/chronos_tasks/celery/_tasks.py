@@ -23,9 +23,9 @@ from celery.exceptions import Ignore, Retry, TimeLimitExceeded
 from celery.worker import state
 
 from .._calls import log
-from .._child import lease_time
 from .._handler import OUTPUT_BYTES
-from .._leftovers import kill_descendants
+from .._programs import kill_descendants
+from .._system import lease_time
 from .._worker import SLOTS_MAX
 from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name, safe_text, task_name, unpack
 from ._session import Attempt, Session

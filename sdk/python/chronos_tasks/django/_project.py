@@ -13,13 +13,15 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules
 
 from .. import App
+from .._editions import defaults_of
 from . import _connections
 
 # Each async job can hold a database connection, and PostgreSQL allows 100 by default.
 ASYNC_CONCURRENCY = 20
 # The timeout is below the usual limit of a web server, so that a view can still respond during an outage.
 _DEFAULTS = {"NAME": "", "ADDRESS": None, "TOKEN": None, "TOKEN_FILE": None, "TLS": None, "TIMEOUT": 10, "IMPORTS": (),
-             "NAMESPACED": False, "PLAIN_NAMES": False, "STRICT": False, "DEFAULTS": None}
+             "EDITION": 1, "NAMESPACED": None, "PLAIN_NAMES": False, "STRICT": None, "TRACK_LEFTOVERS": None,
+             "DEFAULTS": None}
 
 
 def _read_settings() -> dict[str, Any]:
@@ -29,9 +31,14 @@ def _read_settings() -> dict[str, Any]:
             raise ImproperlyConfigured(f"CHRONOS has the unknown key {key!r}; the keys are {', '.join(_DEFAULTS)}")
     if isinstance(given.get("IMPORTS"), str):
         raise ImproperlyConfigured('CHRONOS["IMPORTS"] must be a list of module names')
-    if given.get("NAMESPACED") and not given.get("NAME"):
+    values: dict[str, Any] = {**_DEFAULTS, **given}
+    try:
+        preset = defaults_of(values["EDITION"])
+    except ValueError as error:
+        raise ImproperlyConfigured(f'CHRONOS["EDITION"]: {error}') from None
+    if (preset.namespaced if values["NAMESPACED"] is None else values["NAMESPACED"]) and not values["NAME"]:
         raise ImproperlyConfigured('set CHRONOS["NAME"], which is the prefix of a namespaced project')
-    return {**_DEFAULTS, **given}
+    return values
 
 
 class TaskSource(abc.ABC):
@@ -66,10 +73,7 @@ class _ProjectApp(App):
 
 
 _settings = _read_settings()
-app: App = _ProjectApp(_settings["ADDRESS"], name=_settings["NAME"], token=_settings["TOKEN"],
-                       token_file=_settings["TOKEN_FILE"], tls=_settings["TLS"], timeout=_settings["TIMEOUT"],
-                       convert=True, strict=_settings["STRICT"], namespaced=_settings["NAMESPACED"],
-                       plain_names=_settings["PLAIN_NAMES"], defaults=_settings["DEFAULTS"])
+app: App = _ProjectApp(convert=True, **{key.lower(): value for key, value in _settings.items() if key != "IMPORTS"})
 app._program = (getattr(settings, "SETTINGS_MODULE", None) or "").partition(".")[0]
 # With these adapters, the ORM runs in the thread that holds the caller's connection.
 app._hooks.run_coroutine = lambda function: async_to_sync(function)()  # type: ignore

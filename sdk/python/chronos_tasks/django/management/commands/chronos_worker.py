@@ -12,9 +12,7 @@ class Command(BaseCommand):
     help = "Runs a Chronos worker for the project's tasks."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        cli.add_worker_arguments(parser)
-        action, = (action for action in parser._actions if action.dest == "async_concurrency")
-        action.help = f"async handlers at a time (default: {ASYNC_CONCURRENCY})"
+        cli.add_worker_arguments(parser, async_concurrency=ASYNC_CONCURRENCY)
 
     def handle(self, *args: str, **options: Any) -> None:
         discover()  # An error in a module needs its traceback.

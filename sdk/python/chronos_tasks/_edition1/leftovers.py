@@ -1,4 +1,4 @@
-"""Finds the threads, tasks and programs that handlers leave behind, and kills process trees. Programs need /proc.
+"""Finds the threads, tasks and programs that handlers leave behind. Programs need /proc.
 
 When an attempt ends, the process either keeps its leftovers as background work, or discards them. A kept program
 that has left the handlers' process group is detached, and outlives the process and the worker.
@@ -14,123 +14,29 @@ import concurrent.futures
 import contextlib
 import fcntl
 import functools
-import itertools
 import math
 import os
-import signal
 import subprocess
 import sys
 import threading
 import time
 import weakref
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from multiprocessing.process import BaseProcess
-from typing import Any, NamedTuple
+from typing import Any
 
-from . import _shared
-from ._calls import log
-from ._cancellations import tracer
-from ._handler import Context, Stopped, current
-from ._logs import SHARED, owner_of, thread_owner, track_threads
-from ._tags import Tags
+from .. import _shared
+from .._calls import log
+from .._handler import Stopped
+from .._programs import KILL_WAIT, Process, children_by_parent, kill, own_children, read_file, tie_group, trees
+from .cancellations import tracer
+from .context import Context, running_attempt
+from .tags import Tags
+from .threads import SHARED, owner_of, thread_owner, track_threads
 
-TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
-KILL_WAIT = 1.0  # The process waits this many seconds for killed programs to exit.
 RECORD_WAITS_MAX = 100
 POLL_INTERVAL = 0.02
 ENV_POSITION = 10  # The index of `env` among the arguments of subprocess.Popen.
-
-
-class Process(NamedTuple):
-    pid: int
-    group: int
-    is_zombie: bool
-    start_tick: int  # The start, in clock ticks since the boot.
-
-    def may_follow(self, boot_time: float) -> bool:
-        """Returns True unless the process started before this value of CLOCK_BOOTTIME."""
-        return self.start_tick + 1 > boot_time * TICKS_PER_SECOND
-
-    def is_in(self, ids: Container[int]) -> bool:
-        return self.pid in ids or self.group in ids
-
-
-def _read(path: str) -> bytes:
-    with open(path, "rb", buffering=0) as file:
-        return file.read()
-
-
-def _children_of(pid: int | str) -> list[str]:
-    """Returns the ids of a process's children. Raises OSError if a thread exits, or the kernel does not list them."""
-    return [child for thread in os.listdir(f"/proc/{pid}/task")
-            for child in _read(f"/proc/{pid}/task/{thread}/children").decode().split()]
-
-
-def _candidates(root: int) -> Iterable[str]:
-    """Returns the ids of the descendants of `root`, or of all processes if they cannot be listed reliably."""
-    with contextlib.suppress(OSError):
-        found = _children_of(root)
-        direct = set(found)
-        for pid in found:
-            found.extend(_children_of(pid))
-        if direct == set(_children_of(root)):  # Otherwise an orphan may have moved during the search.
-            return found
-    return filter(str.isdigit, os.listdir("/proc"))
-
-
-def _children_by_parent(root: int) -> dict[int, list[Process]]:
-    """Returns a table that includes all descendants of `root`."""
-    table: dict[int, list[Process]] = {}
-    for name in _candidates(root) if sys.platform == "linux" else ():
-        with contextlib.suppress(OSError, ValueError, IndexError):
-            fields = _read(f"/proc/{name}/stat").rpartition(b")")[2].split()
-            process = Process(int(name), int(fields[2]), fields[0] == b"Z", int(fields[19]))
-            table.setdefault(int(fields[1]), []).append(process)
-    return table
-
-
-def own_children() -> set[int]:
-    """Returns the ids of this process's children, including zombies. It costs one system call if there are none."""
-    if sys.platform != "linux":
-        return set()
-    try:
-        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-    except ChildProcessError:
-        return set()
-    with contextlib.suppress(OSError):
-        return set(map(int, _children_of("self")))
-    return {child.pid for child in _children_by_parent(os.getpid()).get(os.getpid(), ())}
-
-
-def _kill(pids: Iterable[int]) -> None:
-    """Suspends all the processes first. Otherwise a shell could run its next command when its child is killed."""
-    for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.kill(pid, number)
-
-
-def _trees(table: dict[int, list[Process]], roots: Iterable[Process],
-           omit: Callable[[Process], bool] = lambda _: False) -> list[Process]:
-    """Returns the processes and their descendants, except the trees of the processes that `omit` selects."""
-    found = [root for root in roots if not omit(root)]
-    for process in found:
-        found.extend(child for child in table.get(process.pid, ()) if not omit(child))
-    return found
-
-
-def kill_descendants(leader: int, kept: Container[int]) -> None:
-    """Kills the descendants of a handler process, also in other sessions. It spares the detached ones in `kept`."""
-    table = _children_by_parent(leader)
-    _kill(p.pid for p in _trees(table, table.get(leader, ()), lambda p: p.group != leader and p.is_in(kept)))
-
-
-def tie_group(group: int, pipe: tuple[int, int]) -> None:
-    """Makes Linux kill the process group when either end of the pipe is closed."""
-    if sys.platform == "linux":
-        for end in pipe:
-            fcntl.fcntl(end, fcntl.F_SETOWN, -group)
-            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
-            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)
 
 
 def _group_exists(group: int) -> bool:
@@ -341,8 +247,8 @@ class Leftovers:
         self._untie(lambda group: not _group_exists(group))
         if attempt._is_abandoned:
             _warn_of_late_program(attempt, pid)
-            table = _children_by_parent(pid)
-            _kill([pid, *(p.pid for p in _trees(table, table.get(pid, ())))])
+            table = children_by_parent(pid)
+            kill([pid, *(p.pid for p in trees(table, table.get(pid, ())))])
         elif attempt._kept:
             self.kept.add(pid)
         elif pid not in self._ties and _group_exists(pid):
@@ -353,7 +259,7 @@ class Leftovers:
         for thread, attempt in list(self._shells.items()):
             with contextlib.suppress(OSError):
                 # The list is in the order of creation. That of the main thread also receives the orphans.
-                pids = [] if thread == self._pid else _read(f"/proc/self/task/{thread}/children").split()
+                pids = [] if thread == self._pid else read_file(f"/proc/self/task/{thread}/children").split()
                 for pid in set(map(int, pids[-1:])) - (self.kept - self.doubtful):
                     if attempt is SHARED:
                         self._baseline.add(pid)
@@ -392,7 +298,7 @@ class Leftovers:
                 self._table()  # This reads their tags.
                 unrecorded -= self._known()
             self._baseline |= unrecorded
-            if unrecorded and (attempt := current.get(None)) and attempt._has_neighbours:
+            if unrecorded and (attempt := running_attempt()) and attempt._has_neighbours:
                 log.warning("treating the processes %s as shared, although another job may have started them; start "
                             "a shared daemon in on_process_start", ", ".join(map(str, sorted(unrecorded))))
 
@@ -417,7 +323,7 @@ class Leftovers:
                 task = factory(*args, **options)
             finally:
                 self._is_starting_shared = was_sharing
-            if (attempt := current.get(None)) and not _shared.is_sharing.get():
+            if (attempt := running_attempt()) and not _shared.is_sharing.get():
                 attempt._tasks.add(task)
                 self._tasks[task] = attempt
                 task.add_done_callback(self._end_task)
@@ -469,7 +375,7 @@ class Leftovers:
     def _group_owner(self, child: asyncio.Task[Any]) -> Context | None:
         """Returns the attempt that needs a new child of a task group. The groups of a shared task serve no attempt."""
         is_shared = self._is_starting_shared or asyncio.current_task(child.get_loop()) in self._shared_tasks
-        return None if is_shared else current.get(None)
+        return None if is_shared else running_attempt()
 
     def _end_task(self, task: asyncio.Future[Any]) -> None:
         attempt = self._tasks.pop(task)
@@ -515,7 +421,7 @@ class Leftovers:
                 await asyncio.sleep(0.001)
 
     def _table(self) -> dict[int, list[Process]]:
-        table = _children_by_parent(self._pid) if own_children() else {}
+        table = children_by_parent(self._pid) if own_children() else {}
         self._adopt_shells()
         self._adopt_orphans(table.get(self._pid, ()))
         return table
@@ -529,13 +435,13 @@ class Leftovers:
     def _unrecorded(self, table: dict[int, list[Process]], since: float) -> list[Process]:
         """Returns the trees of the children that have started since that time, and whose owner is not known."""
         known = self._known()
-        return _trees(table, [child for child in self._programs(table)
-                              if child.may_follow(since) and not child.is_in(known)])
+        return trees(table, [child for child in self._programs(table)
+                             if child.may_follow(since) and not child.is_in(known)])
 
     def _owned(self, table: dict[int, list[Process]], is_owner: Callable[[Context], bool]) -> list[Process]:
         """Returns the trees of the recorded programs. Their parent can be a fork server."""
         own = {pid for pid, owner in list(self._owners.items()) if is_owner(owner)}
-        return _trees(table, [program for program in _trees(table, self._programs(table)) if program.is_in(own)])
+        return trees(table, [program for program in trees(table, self._programs(table)) if program.is_in(own)])
 
     def _ids(self, programs: Iterable[Process]) -> set[int]:
         return {number for program in programs for number in (program.pid, program.group)} - {self._pid}
@@ -550,7 +456,7 @@ class Leftovers:
         pooled, table = set(self._pooled), self._table()
         self._pooled -= pooled - {program.pid for children in table.values() for program in children}
         others = {pid for pid, owner in list(self._owners.items()) if not owner._kept}
-        kept = _trees(table, self._programs(table), lambda program: program.is_in(others))
+        kept = trees(table, self._programs(table), lambda program: program.is_in(others))
         self.doubtful = self._ids(self._unrecorded(table, self._oldest_start(attempt)))
         self.kept = self._ids(kept)
         self.zombies = sum(program.is_zombie for program in kept)
@@ -577,7 +483,7 @@ class Leftovers:
         for program in owned:  # A killed program can become an orphan, and loses its environment before it has exited.
             self._owners.setdefault(program.pid, attempt)
         running = {p.pid for p in (*owned, *unrecorded) if not p.is_zombie}
-        _kill(running)
+        kill(running)
         if attempt._has_neighbours and (uncertain := sorted(running & {p.pid for p in unrecorded})):
             self._owners.update(dict.fromkeys(uncertain, attempt))  # One that exits slowly gets no second warning.
             log.warning("killed the background processes %s, which the stopped job %s or another job has started; "
@@ -600,7 +506,7 @@ class Leftovers:
             if not (running or is_in_shell) or time.monotonic() > deadline:
                 break
             time.sleep(0.002)
-        pools = sorted(p.pid for p in _trees(table, self._programs(table))
+        pools = sorted(p.pid for p in trees(table, self._programs(table))
                        if p.pid in self._pooled and not p.is_zombie and (spares_pools or p.pid in self.kept))
         if pools:
             log.warning("kept the pool processes %s, which may still work for the stopped job %s; if jobs share the "
@@ -609,13 +515,13 @@ class Leftovers:
         return bool(killed)
 
     def _unkept(self, table: dict[int, list[Process]]) -> list[Process]:
-        return _trees(table, self._owned(table, lambda owner: not owner._kept) + self._programs(table),
-                      lambda program: program.is_zombie or program.is_in(self.kept))
+        return trees(table, self._owned(table, lambda owner: not owner._kept) + self._programs(table),
+                     lambda program: program.is_zombie or program.is_in(self.kept))
 
     def discard(self) -> bool:
         """Kills all programs that are neither kept nor shared. Returns True if any ran. No attempt may be running."""
         programs = self._unkept(self._table())
-        _kill(program.pid for program in programs)
+        kill(program.pid for program in programs)
         self._owners.clear()
         return bool(programs)
 

@@ -23,9 +23,9 @@ import weakref
 from collections.abc import Callable
 from typing import Any
 
-from ._calls import log
-from ._handler import Context, current
-from ._shared import is_sharing
+from .._calls import log
+from .._shared import is_sharing
+from .context import Context, running_attempt
 
 _Method = Callable[..., object]
 
@@ -123,7 +123,7 @@ class Tracer:
             if self._observes(task):
                 if self._is_cause():
                     self._reach(task)
-                    self._callers[task] = current.get(None)
+                    self._callers[task] = running_attempt()
                 else:
                     self._traced.discard(task)
             return original(task, msg)
@@ -186,7 +186,7 @@ class Tracer:
 
     def _is_cause(self) -> bool:
         """Returns True if the calling code acts because of a cancellation by the worker."""
-        error, attempt = sys.exc_info()[1], current.get(None)
+        error, attempt = sys.exc_info()[1], running_attempt()
         # A connection keeps the context of an ended attempt, and runs the callbacks of later jobs in it.
         is_stopping = attempt and attempt.stop_reason and not attempt._is_abandoned and not is_sharing.get()
         return bool(self._is_spreading or is_stopping or _is_marked(error)

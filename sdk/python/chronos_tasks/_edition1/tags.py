@@ -17,10 +17,10 @@ import weakref
 from collections.abc import Mapping
 from typing import Any
 
-from ._handler import Context
-from ._logs import thread_owner
+from .._programs import TAG_VARIABLE as VARIABLE
+from .context import Context
+from .threads import thread_owner
 
-VARIABLE = "CHRONOS_OWNER_TAG"
 EXEC_WAIT = 0.1  # The environment of a process is unreadable during an exec, which may take this many seconds.
 
 

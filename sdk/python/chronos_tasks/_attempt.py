@@ -1,0 +1,84 @@
+"""An attempt as the worker's main process sees it, from its assignment until its outcome is known."""
+from __future__ import annotations
+
+import enum
+import math
+from typing import Any
+
+from ._handler import OUTPUT_BYTES, Ending
+from ._process import Crash
+
+RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
+
+
+class State(enum.IntEnum):
+    QUEUED = enum.auto()  # The attempt is in the backlog of its pool.
+    SENT = enum.auto()  # A process has it, but is not known to have started it.
+    RUNNING = enum.auto()  # Its time limit is running.
+    STOPPING = enum.auto()  # Its process has been asked to stop it.
+    EXITING = enum.auto()  # Its handler has finished, and its report waits for the exit of its process.
+    ENDED = enum.auto()  # The pool has passed its ending to the session.
+
+
+# RUNNING can return to QUEUED, because the time limit starts before a process has confirmed the start.
+_NEXT_STATES = {
+    State.QUEUED: (State.SENT, State.ENDED),
+    State.SENT: (State.RUNNING, State.ENDED, State.QUEUED, State.STOPPING, State.EXITING),
+    State.RUNNING: (State.ENDED, State.QUEUED, State.STOPPING, State.EXITING),
+    State.STOPPING: (State.ENDED, State.EXITING),
+    State.EXITING: (State.ENDED,),
+    State.ENDED: (),
+}
+
+
+class Attempt:
+    __slots__ = ("state", "number", "assignment", "key", "received", "started", "progress", "stop_reason", "kill_at",
+                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused", "deferred")
+
+    def __init__(self, assignment: dict[str, Any], now: float) -> None:
+        self.state = State.QUEUED  # Only advance() changes it.
+        self.number = 0  # Child.send() sets it.
+        self.assignment = assignment
+        self.key = key_of(assignment["attempt"])
+        self.received = now
+        self.started = 0.0  # It stays 0 until the handler starts.
+        self.progress: tuple[int, str] | None = None
+        self.stop_reason = ""
+        self.kill_at = math.inf
+        self.log = b""  # The end of the handler's log, which has log_bytes in total.
+        self.log_bytes = 0
+        self.waits = 0  # The handler is waiting for this many jobs.
+        self.waiting_since = 0.0
+        self.failure: Ending | None = None  # The attempt's ending, once its on_failure functions have started.
+        self.is_final = False  # It is true if the attempt must not be retried after a timeout.
+        self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
+        self.excused: Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
+        self.deferred: tuple[str, Ending] | None = None  # The body of the message "exiting".
+
+    @property
+    def is_success_call(self) -> bool:
+        """True if this runs the on_success functions of a completed job instead of a handler."""
+        return "result" in self.assignment
+
+    def advance(self, state: State) -> None:
+        assert state in _NEXT_STATES[self.state], f"job {self.key[0]} went from {self.state.name} to {state.name}"
+        self.state = state
+
+    def start(self, now: float) -> None:
+        """Starts the time limit. The attempt may already have been asked to stop."""
+        self.started = now
+        if self.state is State.SENT:
+            self.advance(State.RUNNING)
+
+    def requeue(self) -> None:
+        """Records that a process has not started the attempt, and never will."""
+        self.advance(State.QUEUED)
+        self.started, self.kill_at = 0.0, math.inf
+
+    def add_log(self, data: bytes) -> None:
+        self.log = (self.log + data)[-OUTPUT_BYTES:]
+        self.log_bytes += len(data)
+
+
+def key_of(ref: dict[str, Any]) -> tuple[str, int]:
+    return ref["job_id"], ref["fencing_token"]

@@ -1,0 +1,277 @@
+"""The Python worker of test_python_plain.py. Its handlers append their events to the file `ledger`.
+
+EDITION selects the edition, LOOP=uvloop the event loop, and SYSTEM imitates a system without /proc.
+"""
+import asyncio
+import concurrent.futures.process
+import concurrent.futures.thread
+import contextlib
+import contextvars
+import io
+import logging
+import multiprocessing.process  # noqa: F401
+import os
+import pathlib
+import signal
+import subprocess
+import sys
+import threading
+import time
+
+FOREVER_S = 3600
+
+
+def standard_functions():
+    """Returns the functions and methods of the imported modules of the standard library, by name."""
+    found = {}
+    for name, module in list(sys.modules.items()):
+        if name.partition(".")[0] in sys.stdlib_module_names:
+            for key, value in list(vars(module).items()):
+                members = vars(value).items() if isinstance(value, type) else ()
+                found.update({f"{name}.{key}": value, **{f"{name}.{key}.{part}": item for part, item in members}})
+    return {name: value for name, value in found.items() if callable(value) and "._" not in name.replace(".__", "")}
+
+
+def hide_proc(event, arguments):
+    if event in ("open", "os.listdir", "os.scandir") and str(arguments[0]).startswith("/proc"):
+        raise FileNotFoundError(arguments[0])
+
+
+ORIGINALS = standard_functions()
+if "SYSTEM" in os.environ:
+    sys.platform = os.environ["SYSTEM"]
+    sys.addaudithook(hide_proc)
+if os.environ.get("LOOP") == "uvloop":
+    import uvloop
+    asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
+
+from chronos_tasks import App, Snooze, Stopped, context  # noqa: E402
+
+app = App(name="plain", edition=int(os.environ.get("EDITION", "2")), namespaced=False)
+held: list[object] = []
+cache = {}
+tenant = contextvars.ContextVar("tenant", default="none")
+
+
+def note(word, detail):
+    with open("ledger", "a", encoding="ascii") as ledger:
+        ledger.write(f"{word} {detail}\n")
+
+
+def is_running(pid):
+    """Returns False also for a process that has received SIGKILL, because it runs no more code."""
+    with contextlib.suppress(OSError):
+        status = dict(line.split(":\t", 1) for line in pathlib.Path(f"/proc/{pid}/status").read_text().splitlines())
+        return status["State"][0] not in "ZX" and not int(status["ShdPnd"], 16) >> (signal.SIGKILL - 1) & 1
+    return False
+
+
+@app.on_process_start
+def count_processes():
+    if "SYSTEM" not in os.environ:
+        parent = os.getppid()
+        note("processes", len(pathlib.Path(f"/proc/{parent}/task/{parent}/children").read_text().split()))
+
+
+@app.on_process_start
+async def open_pool():
+    cache["pool"] = asyncio.create_task(asyncio.Event().wait())
+    note("pool", os.getpid())
+
+
+@app.on_process_exit
+def flush():
+    while os.path.exists("slow-exit"):
+        time.sleep(0.02)
+    note("exit", os.getpid())
+
+
+async def until(name):
+    while not os.path.exists(name):
+        await asyncio.sleep(0.02)
+
+
+@app.task
+async def hold(gate="gate"):
+    note("waiting", context().job_id)
+    await until(gate)
+    return os.getpid()
+
+
+@app.task
+async def process_async():
+    return [os.getpid(), id(asyncio.get_running_loop()), cache["pool"].done()]
+
+
+@app.task
+def process():
+    return os.getpid()
+
+
+async def fail_soon(error):
+    await asyncio.sleep(0.01)
+    raise error
+
+
+async def note_later(job_id):
+    await until("gate")
+    note("sibling", job_id)
+
+
+@app.task
+async def fail(way):
+    if way == "group":
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail_soon(ConnectionError("the quota is exhausted")))
+            group.create_task(asyncio.sleep(FOREVER_S))
+    error = {"gather": ConnectionError("status 503"), "exit": SystemExit(3), "memory": MemoryError()}[way]
+    await asyncio.gather(fail_soon(error), note_later(context().job_id))
+
+
+@app.task
+async def await_common(is_shielded):
+    common = cache.setdefault(is_shielded, asyncio.ensure_future(until("gate")))
+    note("waiting", context().job_id)
+    await (asyncio.shield(common) if is_shielded else common)
+
+
+@app.task
+async def ignore_stop():
+    note("waiting", context().job_id)
+    while True:
+        with contextlib.suppress(asyncio.CancelledError):
+            await asyncio.sleep(FOREVER_S)
+
+
+@app.task
+async def block_loop():
+    tenant.set("blocker")
+    note("waiting", context().job_id)
+    while not os.path.exists("gate"):
+        time.sleep(0.02)
+
+
+@app.task
+async def read_tenant():
+    return tenant.get()
+
+
+@app.task
+async def crash():
+    await until("crash")
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def start_leftovers():
+    """Starts a thread and programs. In a retry, it returns the processes of the first attempt that still run."""
+    path = pathlib.Path(f"{context().job_id}.pids")
+    if context().attempt > 1:
+        return [pid for pid in path.read_text().split() if is_running(pid)]
+    threading.Thread(target=time.sleep, args=(FOREVER_S,)).start()
+    programs = [subprocess.Popen(["sleep", str(FOREVER_S)], start_new_session=detached) for detached in (False, True)]
+    held.extend(programs)
+    orphan = subprocess.check_output(f"setsid sleep {FOREVER_S} >/dev/null 2>&1 & echo $!", shell=True, text=True)
+    path.write_text(f"{os.getpid()} {programs[0].pid} {programs[1].pid} {orphan}")
+    note("waiting", context().job_id)
+    return None
+
+
+def end(ending):
+    if ending == "crash":
+        os.kill(os.getpid(), signal.SIGKILL)
+    if ending in ("raise", "snooze"):
+        raise Snooze(0) if ending == "snooze" else ConnectionError
+    while ending == "ignore":
+        with contextlib.suppress(Stopped):
+            time.sleep(FOREVER_S)
+
+
+@app.task
+def leave(ending):
+    if (survivors := start_leftovers()) is None:
+        end(ending)
+        time.sleep(FOREVER_S if ending == "hang" else 0)
+    return survivors
+
+
+async def clean_up(job_id):
+    try:
+        await asyncio.sleep(FOREVER_S)
+    finally:
+        await asyncio.sleep(0.01)
+        note("cleaned", job_id)
+
+
+@app.task(isolate=True)
+async def leave_async(ending):
+    if (survivors := start_leftovers()) is None:
+        held.append(asyncio.create_task(clean_up(context().job_id)))
+        await asyncio.sleep(0)
+        end(ending)
+        await asyncio.sleep(FOREVER_S if ending == "hang" else 0)
+    return survivors
+
+
+@app.task
+def grow():
+    held.append(b"x" * (100 << 20))
+    return os.getpid()
+
+
+def changes(*objects):
+    """Returns the replaced functions, and the modules of edition 1 that this process has loaded."""
+    replaced = [name for name, value in standard_functions().items() if ORIGINALS.get(name, value) is not value]
+    replaced += [f"{type(item).__name__}.{name}" for item in (*objects, *logging.root.handlers)
+                 for name in getattr(item, "__dict__", ()) if callable(getattr(type(item), name, None))]
+    return [sorted(replaced), sorted(name for name in sys.modules if "_edition1" in name)]
+
+
+@app.task
+def inspect_runtime():
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        pool.submit(subprocess.run, "true").result()
+    return changes()
+
+
+@app.task
+async def inspect_runtime_async():
+    await (await asyncio.create_subprocess_exec("true")).wait()
+    replaced, modules = changes(loop := asyncio.get_running_loop())
+    return [replaced + ["task factory"] * bool(loop.get_task_factory()), modules]
+
+
+class Masking(logging.StreamHandler):
+    def emit(self, record):
+        record.msg = record.msg.replace("hunter2", "***")
+        super().emit(record)
+
+
+if "MASKING" in os.environ:
+    logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[Masking(io.StringIO())])
+
+
+@app.task
+def write_log():
+    logging.info("password hunter2")
+    logging.root.handlers[0].addFilter(lambda record: "card" not in record.msg)
+    logging.info("card 4111")
+    (thread := threading.Thread(target=logging.info, args=("from a thread",))).start()
+    thread.join()
+    print("printed")
+
+
+@app.task
+async def use_terminal():
+    return await (await asyncio.create_subprocess_exec("stty", "-echo")).wait()
+
+
+@app.task
+def debug_sync(number):
+    breakpoint()
+    return number
+
+
+@app.task
+async def debug_async(number):
+    breakpoint()
+    return number
