@@ -131,6 +131,7 @@ worker:
 # the port uses TLS with client certificates or tokens.
 security:
   insecure_bind: false
+  development: false             # for development in a container: tokens, but no TLS
   debug: false                   # if true, gdb and perf can attach to a server that holds TLS keys
   tokens: false                  # if true, a new cluster starts with authentication enabled
   session_lifetime: 8h           # a login to the dashboard expires after this long

@@ -16,6 +16,8 @@
 #include "platform/crypto/join_token.h"
 #include "platform/crypto/token.h"
 
+#include "chronos/v1/access_service.pb-c.h"
+
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -125,6 +127,9 @@ static void agree(struct server_token *t, const char *name, enum fsm_role role,
         rec.id = t->token.id;
         rec.name = (char *) (uintptr_t) name; /* packing does not modify it */
         rec.role = role;
+        /* A developer uses one token for the dashboard, the clients and the application workers. */
+        if (role == FSM_ROLE_ADMIN && t->server->config.security.development)
+            rec.rights = 1U << CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK;
         rec.secret = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
         body.access = access;
         body.token = &rec;

@@ -313,6 +313,7 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.per_address_max = (uint32_t) c->limits.connections_per_address;
     ao.tls = s->tls;
     ao.requires_tokens = config_relies_on_tokens(c);
+    ao.local_forwarder = c->security.development;
     ao.keep_longer_pauses = c->node.keep_longer_pauses;
     ao.trusted_proxies = c->security.trusted_proxies;
     ao.public_url = c->notify.public_url;

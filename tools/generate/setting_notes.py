@@ -77,6 +77,7 @@ NOTES = {
     "tls.hosts": "It lists up to 4 names.",
     "security.admin_token_file": "See [Providing the CA](../operations/tls.md#providing-the-ca).",
     "security.debug": "This includes `perf`. It matters only with TLS, because the keys are then in memory.",
+    "security.development": "See [A node for development](server.md#a-node-for-development).",
     "security.tokens": "See [Authentication](../operations/security.md#authentication).",
     "member": "The file has `cluster.members` instead, a list of `{id, address, client_address}`, which these flags "
               "replace. There may be up to 15 members, and the default is this node alone. `--bootstrap` forms the "

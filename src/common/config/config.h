@@ -162,7 +162,7 @@ struct config {
         bool own; /* the node has certificates of the cluster's making, or gets them */
     } tls;
     struct {
-        bool insecure_bind;
+        bool insecure_bind, development;
         bool debug;                  /* debuggers may look into a server that has keys */
         bool tokens;                 /* a cluster that is formed asks for them */
         const char *trusted_proxies; /* addresses and ranges; NULL or "" if none */
@@ -250,6 +250,6 @@ void config_print(const struct config *c, FILE *out);
 /* Why an even number of members is a poor choice, or "" for an odd one. @out: 512 bytes. */
 const char *config_even_size_warning(size_t members_count, char out[512]);
 
-/* Returns true if only tokens protect the client port of a node that uses tls.cert. Such a node
- * must reject clients while authentication is off. */
+/* Returns true if only tokens protect the client port of a node that uses tls.cert or
+ * security.development. Such a node must reject clients while authentication is off. */
 bool config_relies_on_tokens(const struct config *c);

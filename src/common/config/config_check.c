@@ -98,7 +98,8 @@ static int check_listen(const struct config *c, const char *setting, const char 
     if (address_is_loopback(address) || c->security.insecure_bind || c->tls.own)
         return 0;
     /* Clients are authenticated by certificates or by tokens. */
-    if ((c->tls.ca || (c->tls.cert && c->security.tokens)) && strcmp(setting, "node.listen") == 0)
+    if ((c->tls.ca || (c->tls.cert && c->security.tokens) || c->security.development) &&
+        strcmp(setting, "node.listen") == 0)
         return 0;
     if (c->tls.peers == CONFIG_TLS_PEERS_REQUIRED && strcmp(setting, "node.peer_listen") == 0)
         return 0;
@@ -156,6 +157,8 @@ static int check_browser_access(const struct config *c, struct errtext *reterr) 
 }
 
 bool config_relies_on_tokens(const struct config *c) {
+    if (c->security.development)
+        return true;
     if (c->tls.own || !c->tls.cert)
         return false;
     return c->tls.ca ? c->tls.public_cert != NULL
@@ -343,7 +346,7 @@ static int check_credentials(struct config *c, struct errtext *reterr) {
     if (c->security.worker_token_file && !c->security.admin_token_file)
         return refuse(c, "security.worker_token_file", reterr,
                       "requires security.admin_token_file");
-    c->security.tokens |= c->security.admin_token_file != NULL;
+    c->security.tokens |= c->security.admin_token_file != NULL || c->security.development;
     return 0;
 }
 
@@ -392,8 +395,9 @@ static int split_hosts(struct config *c, struct errtext *reterr) {
 static bool forms_for_others(const struct config *c) {
     if (c->tls.automatic)
         return c->bootstrap;
-    return c->bootstrap && !c->security.insecure_bind && c->cluster.members_count == 0 &&
-           is_text(c->node.listen) && !address_is_loopback(c->node.listen);
+    return c->bootstrap && !c->security.insecure_bind && !c->security.development &&
+           c->cluster.members_count == 0 && is_text(c->node.listen) &&
+           !address_is_loopback(c->node.listen);
 }
 
 /* Whoever brings a certificate or says that the network is closed has chosen. */

@@ -53,6 +53,7 @@ const char *config_newer_settings(struct config *c) {
         {"worker.cron_grace", 8},
         {"worker.complete_after_stop", 8},
         {"node.keep_longer_pauses", 8},
+        {"security.development", 8},
     };
     const uint64_t held = c->cluster.hold_level ? c->cluster.hold_level : FSM_FEATURE_LEVEL_MAX - 1;
     const char *list = "";

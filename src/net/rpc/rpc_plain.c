@@ -230,7 +230,7 @@ bool rpc_call_make_lifeline(struct rpc_call *c, unsigned client_port, const char
     const char *port = conn ? strrchr(h2_conn_peer(conn), ':') : NULL;
 
     if (!port || !conn->h1 || conn->is_proxy || conn->early.len > 0 || h1_conn_ends(conn) ||
-        strtoul(port + 1, NULL, 10) != client_port)
+        (client_port != 0 && strtoul(port + 1, NULL, 10) != client_port))
         return false;
     free(conn->lifeline);
     conn->lifeline = strdup(tag);

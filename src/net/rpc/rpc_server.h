@@ -117,7 +117,7 @@ void rpc_call_finish(struct rpc_call *c, enum rpc_code code, const char *message
 void rpc_call_cut(struct rpc_call *c);
 /* Makes the call's connection a lifeline, which has no idle timeout. If the client closes it
  * without a reset and without sending anything more, on_lifeline_end gets a copy of @tag. Returns
- * false unless this is a persistent HTTP/1.1 connection that comes directly from @client_port. */
+ * false unless this is a persistent HTTP/1.1 connection from @client_port (0 matches any). */
 bool rpc_call_make_lifeline(struct rpc_call *c, unsigned client_port, const char *tag);
 /* ---- plain requests, of HTTP/1.1 and 2: instead of reply, finish and write ---- */
 

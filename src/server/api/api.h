@@ -53,6 +53,7 @@ struct api_options {
     bool closing;                  /* see api_set_closing() */
     bool keep_longer_pauses;       /* the default of a request's if_longer is KEEP */
     bool requires_tokens;          /* reject calls while authentication is off */
+    bool local_forwarder;          /* clients connect through a port forwarder on their own host */
     const char *trusted_proxies;   /* borrowed; addresses and ranges; may be NULL */
     const char *public_url;        /* borrowed; the dashboard's URL; may be NULL */
     const char *notify_allow;      /* borrowed; notify.allow_addresses; NULL if a proxy decides */

@@ -5,11 +5,13 @@ Goal: it moves with the lease only if the worker's process is known to have exit
 and its result counts.
 Method: hand-written requests to three real nodes, with a short lease and a lost-worker timeout that outlasts the test.
 """
+import pathlib
 import socket
 import struct
 import time
 
 from tests.system.lib import checks, rpc
+from tests.system.lib.cluster import Cluster
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import TaskWorker, post
 
@@ -83,6 +85,27 @@ def test_no_evidence(c, w):
         c.equal("and its result counts", w.job(assignment)["state"], "JOB_STATE_COMPLETED")
 
 
+def test_development(c, _):
+    cluster = Cluster(1, workers=False, flags=(*FLAGS, "--security.development"), start=False)
+    node = cluster.node(1)
+    node.start()
+    address, token_file = node.address, pathlib.Path(node.data_dir, "admin-token")
+    checks.wait_for(token_file.exists, 30)
+    token = token_file.read_text(encoding="ascii").strip()
+    checks.wait_for(lambda: not post(address, "GetClusterStatus", {}, token)[1].get("feature_level_pending"), 30)
+    c.equal("security.development turns authentication on", post(address, "GetClusterStatus", {})[0], 401)
+    c.equal("and keeps it on", post(address, "cluster/open", {}, token)[1].get("code"), "FAILED_PRECONDITION")
+    worker = TaskWorker(address, ["forwarded"], token).__enter__()
+    c.equal("the same token can poll and submit",
+            post(address, "jobs", {"spec": {"task": {"name": "forwarded"}}}, token)[0], 200)
+    job = {"job_id": worker.take()["attempt"]["job_id"]}
+    connection, response = worker.open_lifeline(port=1, headers={"Authorization": f"Bearer {token}"})
+    c.equal("a lifeline is accepted from another port", response, {"accepted": True})
+    connection.close()
+    c.check("its end moves the task",
+            checks.poll_for(lambda: post(address, "GetJob", job, token)[1]["job"]["state"] == "JOB_STATE_PENDING", 30))
+
+
 def test_forged_cursor(c, w):
     with TaskWorker(w.node.address, ["idle"]) as worker:
         status, _ = post(w.node.address, "workers/lifeline", {"cursor": f"{worker.id}:1:1:1:1", "port": 1})
@@ -119,7 +142,8 @@ def test_failover(c, w):
 
 def main():
     w = World()
-    checks.run(*checks.bind(w, test_exit, test_no_evidence, test_forged_cursor, test_time_limit, test_failover),
+    checks.run(*checks.bind(w, test_exit, test_no_evidence, test_development, test_forged_cursor, test_time_limit,
+                            test_failover),
                on_failure=w.cluster.print_logs)
 
 

@@ -454,6 +454,12 @@ static void on_opened(struct api_call *call, const struct replica_proposed *res)
 void handle_open_cluster(struct api_call *call, _unused_ void *request) {
     Chronos__Internal__V1__SetAccess body = CHRONOS__INTERNAL__V1__SET_ACCESS__INIT;
 
+    if (call->api->o.local_forwarder) {
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "authentication cannot be disabled, because this node has "
+                 "security.development; give your programs a token in CHRONOS_TOKEN");
+        return;
+    }
     body.access = FSM_ACCESS_OPEN;
     propose(call, &body, on_opened);
 }

@@ -119,7 +119,9 @@ void handle_open_lifeline(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", why.s);
         return;
     }
-    response.accepted = rpc_call_make_lifeline(call->rpc, req->port, req->cursor);
+    /* A local forwarder changes the port, and closes its connection when the worker's ends. */
+    response.accepted = rpc_call_make_lifeline(
+        call->rpc, call->api->o.local_forwarder ? 0 : req->port, req->cursor);
     api_answer(call, &response.base);
 }
 

@@ -303,6 +303,28 @@ static void test_own_certificates(void **state) {
     config_done(&c);
 }
 
+/* Goal: with security.development, the client port may be public, with tokens and no CA. */
+static void test_development(void **state) {
+    struct errtext why = {""};
+    struct config c;
+
+    (void) state;
+    config_init(&c);
+    c.node.listen = "0.0.0.0:7400";
+    c.bootstrap = c.security.development = true;
+    assert_int_equal(config_finish(&c, &why), 0);
+    assert_false(c.tls.own);
+    assert_true(c.security.tokens);
+    assert_true(config_relies_on_tokens(&c));
+    config_done(&c);
+    config_init(&c);
+    c.node.peer_listen = "10.0.0.1:7402";
+    c.security.development = true;
+    assert_int_equal(config_finish(&c, &why), 1);
+    assert_non_null(strstr(why.s, "node.peer_listen"));
+    config_done(&c);
+}
+
 /* Goal: a node with its own certificate may listen on any address if it has tokens, and it then
  * relies on them. */
 static void test_certificate_with_tokens(void **state) {
@@ -598,6 +620,7 @@ int main(void) {
         cmocka_unit_test(test_refusals),
         cmocka_unit_test(test_own_certificates),
         cmocka_unit_test(test_insecure_bind),
+        cmocka_unit_test(test_development),
         cmocka_unit_test(test_flags),
         cmocka_unit_test(test_certificate_with_tokens),
         cmocka_unit_test(test_variables),
