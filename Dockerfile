@@ -25,7 +25,8 @@ RUN apt-get update -q && \
     install -d -o chronos -g root -m 775 /data /etc/chronos/credentials
 COPY --from=build /src/build/release/chronos /usr/local/bin/
 COPY packaging/container/entrypoint.sh /usr/local/bin/chronos-entrypoint
-COPY packaging/container/single-node.yaml /etc/chronos/
+COPY packaging/container/development.sh /usr/local/bin/chronos-development
+COPY packaging/container/single-node.yaml packaging/container/development.yaml /etc/chronos/
 COPY --from=build /notices /usr/share/licenses/chronos/
 
 LABEL org.opencontainers.image.title=Chronos \

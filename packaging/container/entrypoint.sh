@@ -1,10 +1,26 @@
 #!/bin/sh
 # The entry point of the image. If the first argument is a command, such as "server" or "worker", it runs that
 # command of chronos. Otherwise it starts a single-node cluster, and passes any options on to the server.
+# The option --dev selects the node for development.
 set -eu
+[ "${1:-}" != dev ] || echo "Note: \"dev\" listens only on the container's loopback address. To connect through a" \
+    "published port, start the image with --dev instead." >&2
 case ${1:--} in
 -h | --help | --version | [!-]*) exec chronos "$@" ;;
 esac
+
+data=${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}
+engine=docker
+[ "${container:-}" != podman ] || engine=podman
+name=$(uname -n)
+for option; do
+    [ "$option" != --dev ] || exec chronos-development "$data" "$engine exec $name" "$@"
+done
+if [ -e "$data/development" ]; then
+    echo "chronos: the volume contains a cluster for development; add --dev, or use another volume" >&2
+    exit 2
+fi
+
 # A member of a larger cluster must not get the addresses of the single node.
 [ -z "${CHRONOS_SERVER_MEMBER:-}${CHRONOS_SERVER_JOIN:-}" ] || exec chronos server "$@"
 
@@ -12,10 +28,7 @@ export CHRONOS_SERVER_BOOTSTRAP="${CHRONOS_SERVER_BOOTSTRAP:-true}"
 [ -z "${CHRONOS_SERVER_CONFIG:-}" ] || exec chronos server "$@"
 
 export CHRONOS_SERVER_CONFIG=/etc/chronos/single-node.yaml
-token=${CHRONOS_SERVER_SECURITY_ADMIN_TOKEN_FILE:-${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}/admin-token}
-engine=docker
-[ "${container:-}" != podman ] || engine=podman
-name=$(uname -n)
+token=${CHRONOS_SERVER_SECURITY_ADMIN_TOKEN_FILE:-$data/admin-token}
 cat <<TEXT
 Starting Chronos with one node and a worker. If you published port 7400:
 

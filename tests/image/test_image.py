@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
-"""The container image that `make image` has built.
+"""The container image that `make image` has built, or the one that CHRONOS_IMAGE names.
 
-Goal: the commands of docs/operations/containers.md work, for one container and for the Compose file.
+Goal: the commands of docs/operations/containers.md work, for one container, for development and for the Compose file.
 Method: Podman and docker-compose, as root, in a network namespace of this test, so that the published
 ports and the firewall rules do not affect the host. CONTAINERS_CONF selects Podman's options.
 """
@@ -12,7 +12,7 @@ import re
 import shutil
 import subprocess
 
-from tests.system.lib import checks
+from tests.system.lib import checks, node_sdk
 
 if os.geteuid() != 0:
     checks.skip_script("only root can run Podman in a private network namespace")
@@ -23,20 +23,15 @@ if "CHRONOS_TEST_IMAGE" not in os.environ:
                         "--channel", "conda-forge", "docker-compose"], check=True)
     os.environ["PATH"] = f"{compose}/bin:{os.environ['PATH']}"
     os.environ["CHRONOS_TEST_IMAGE"] = "yes"
+    node_sdk.build()  # It may need the network.
     checks.restart_in_namespaces("--net")
 
+from tests.image import development  # noqa: E402
+from tests.image.engine import IMAGE, NAME, inside, run  # noqa: E402
 from tests.system.lib import processes  # noqa: E402
 from tests.system.lib.cluster import ROOT, temporary_directory  # noqa: E402
 
-VERSION = re.search(r"project\(chronos VERSION (\S+)", (ROOT / "CMakeLists.txt").read_text(encoding="utf-8"))[1]
-IMAGE = f"chronos:{VERSION}"
-NAME = f"chronos-test-{os.getpid()}"
 WORK = temporary_directory()
-
-
-def run(*argv):
-    code, out, err = processes.run(list(argv), seconds=120)
-    return out.strip() if code == 0 else f"FAILED ({code}): {out}{err}"
 
 
 def get(port, path, ca, token=""):
@@ -51,10 +46,6 @@ def get(port, path, ca, token=""):
 
 def start_single(*options):
     return run("podman", "run", "-d", "--name", NAME, "-p", "7400:7400", "-v", f"{NAME}:/data", *options, IMAGE)
-
-
-def inside(*argv):
-    return run("podman", "exec", NAME, *argv)
 
 
 def test_single(c):
@@ -156,4 +147,4 @@ if __name__ == "__main__":
     # With Netavark 1.4, the bridge's MAC address changes when containers start or stop. Unless the change is
     # announced, the other containers send their DNS queries to the old address until their ARP entries expire.
     pathlib.Path("/proc/sys/net/ipv4/conf/all/arp_notify").write_text("1", encoding="utf-8")
-    checks.run(test_single, test_other_user, test_compose)
+    checks.run(test_single, test_other_user, *development.PARTS, test_compose)

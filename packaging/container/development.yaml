@@ -1,0 +1,26 @@
+# The settings of the image's option --dev. CHRONOS_SERVER_* variables and options override them.
+cluster:
+  name: dev
+node:
+  listen: 0.0.0.0:7400  # The engine forwards a published port to the container's own address.
+  advertise: 127.0.0.1:7400
+  peer_listen: 127.0.0.1:7402
+security:
+  development: true
+  session_lifetime: 30d
+worker:
+  # The job of a killed application worker returns after the lease. If the forwarder resets the worker's connections
+  # instead of closing them, the job returns after lost_after.
+  heartbeat_interval: 1s
+  lease: 5s
+  lost_after: 30s
+  # Docker and Podman kill a container 10 seconds after they ask it to stop.
+  drain_timeout: 2s
+  drain_grace: 4s
+  forward_output: "off"  # The output of jobs would push the instructions out of the terminal.
+  # The developer's computer has a private address, which depends on the engine.
+  http_allow: 127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+notify:
+  allow_addresses: 127.0.0.0/8,10.0.0.0/8,172.16.0.0/12,192.168.0.0/16
+log:
+  level: warn
