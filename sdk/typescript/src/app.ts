@@ -5,6 +5,7 @@ import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } fr
 import type { Context, Handler } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { tokenSource } from './credentials';
+import { type EditionOptions, resolveEdition } from './edition';
 import { Stopped } from './errors';
 import { defined, inherit } from './inheritance';
 import type { Job, WaitOptions } from './job';
@@ -49,11 +50,9 @@ interface InputOptions {
   inputDefaults?: InputDefaults | undefined;
 }
 
-export interface AppOptions extends ClientOptions {
+export interface AppOptions extends ClientOptions, EditionOptions {
   /** This name marks the app's workers and schedules. It must be unique in the cluster. */
   name?: string | undefined;
-  /** If true, the app's task names and keys start with "NAME:", its schedules with "NAME.", and its default queue is NAME. */
-  namespaced?: boolean | undefined;
   /** For the switch to `namespaced`: the app also runs its tasks without the prefix, and takes over their unowned schedules. */
   plainNames?: boolean | undefined;
   /** The options of all tasks. A task's own options override them, field by field. */
@@ -90,6 +89,17 @@ interface OwnOptions extends FailureOptions {
   timeZone?: string | undefined;
 }
 
+const APP_OPTIONS = [
+  'name',
+  'edition',
+  'namespaced',
+  'plainNames',
+  'trackLeftovers',
+  'abortOnFailure',
+  'defaults',
+  'onFailure',
+  'onSuccess',
+] as const;
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
 
 function checkName(name: string): void {
@@ -202,12 +212,16 @@ export class App {
   readonly #schedules = new Map<string, Declaration>();
 
   constructor(options: AppOptions = {}) {
-    checkOptions('a client', options, ['name', 'namespaced', 'plainNames', 'defaults', 'onFailure', 'onSuccess', ...CLIENT_OPTIONS]);
-    const { name = '', namespaced, plainNames, defaults = {}, onFailure: appHook, onSuccess: appSuccessHook, ...connection } = options;
+    checkOptions('a client', options, [...APP_OPTIONS, ...CLIENT_OPTIONS]);
+    const { name = '', plainNames, defaults = {}, onFailure: appHook, onSuccess: appSuccessHook } = options;
+    const rules = resolveEdition(options);
+    const { namespaced } = rules;
     if (!/^[\w.-]{0,63}$/.test(name)) {
       throw new TypeError(`invalid app name "${name}"; use at most 63 letters, digits and ._-`);
     }
-    if (namespaced && !name) throw new TypeError("a namespaced app needs a name; add the option name: 'NAME'");
+    if (namespaced && !name) {
+      throw new TypeError(`${options.namespaced ? 'a namespaced app' : 'an app of this edition'} needs a name; add the option name: 'NAME'`);
+    }
     // The schedules of "shop.eu" would be inside the namespace "shop".
     if (namespaced && name.includes('.')) throw new TypeError(`the name of the namespaced app ${name} cannot contain a dot; use - or _`);
     if (plainNames && !namespaced) throw new TypeError('plainNames needs an app with the option namespaced');
@@ -222,14 +236,14 @@ export class App {
     this.#inputDefaults = inputDefaults;
     this.#onFailure = appHook;
     this.#onSuccess = appSuccessHook;
-    this.client = new Client(connection);
+    this.client = new Client({ ...Object.fromEntries(CLIENT_OPTIONS.map((key) => [key, options[key]])), strict: rules.strict });
     if (namespaced) {
       this.client.schemas.prefix = `${name}:`;
       this.client.namespace = new Namespace(name, (task) => this.registry.tasks.has(`${name}:${task}`), plainNames);
     } else {
       this.client.namespace = new Namespace('', undefined, false, name);
     }
-    this.registry = new Registry(name, this.client.schemas, this.client);
+    this.registry = new Registry(name, rules, this.client.schemas, this.client);
   }
 
   /** Registers a task. Its input and its result travel as JSON. The options are the defaults of its jobs. */

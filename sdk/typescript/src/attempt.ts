@@ -1,11 +1,9 @@
 // One attempt in the process that runs its handler.
 import { format } from 'node:util';
-import { isInAbandonedHandler, markAbandoned } from './awaited';
 import type { Context, Outcome } from './context';
 import { current } from './current';
-import { type StopCause, Stopped } from './errors';
+import { abortError, type StopCause, Stopped } from './errors';
 import { camelCase, decode, toJSON } from './json';
-import { LACKS_CHANNELS, Leftovers, type Started } from './leftovers';
 import { encodeProgress } from './outcome';
 import type { Registry } from './registry';
 import type { Assignment, AttemptEvent } from './shared';
@@ -27,7 +25,7 @@ export interface Link {
 }
 
 /** Returns true if the cluster will not retry a failure. A `delayMs` other than 0 replaces that of the retry policy. */
-function isLast({ retry_delay_ms: retryMs = 0, ends_at_ms: endsAtMs = Infinity }: Assignment, delayMs = 0): boolean {
+export function isLast({ retry_delay_ms: retryMs = 0, ends_at_ms: endsAtMs = Infinity }: Assignment, delayMs = 0): boolean {
   return retryMs < 0 || Date.now() + (delayMs || retryMs) >= endsAtMs;
 }
 
@@ -129,19 +127,17 @@ class AttemptContext implements Context {
 
 export class Attempt {
   readonly context: Context;
-  readonly startedAt = performance.now();
   /** This is true once the attempt has an outcome. */
   ended = false;
   /** This is true from the call of the handler until it has returned or thrown. */
   isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
-  /** If it is defined, this function ends the subprocesses and threads that the abandoned handler starts. */
-  private endLate: (() => void) | undefined;
+  /** This is true if a request to stop or an uncaught error has interrupted the handler. */
+  wasInterrupted = false;
   /** It is fulfilled when an asynchronous handler has ended. */
-  private settled: Promise<void> | undefined;
+  protected settled: Promise<void> | undefined;
   private readonly graceMs: number;
-  private started: Leftovers | undefined;
   /** It is created on demand, because it costs more than the rest of a short attempt. */
   private controller: AbortController | undefined;
   /** Ends the wait for the handler. It is set only during that wait. */
@@ -153,7 +149,7 @@ export class Attempt {
   /** This is true if the total timeout caused the first request to stop. */
   private hasExpired: boolean | undefined;
   /** This is true once the failure hooks have started, which a request to stop does not interrupt. */
-  private isFailing = false;
+  protected isFailing = false;
 
   constructor(
     readonly serial: number,
@@ -168,31 +164,9 @@ export class Attempt {
     return (this.controller ??= new AbortController()).signal;
   }
 
-  /** The subprocesses and threads that the handler has started. After the attempt, only `onLateStart` keeps it defined. */
-  get leftovers(): Leftovers | undefined {
-    return this.ended && !this.onLateStart ? undefined : (this.started ??= new Leftovers());
-  }
-
-  /** This is true if the handler has started a subprocess or thread. */
-  get hasPrograms(): boolean {
-    return this.started !== undefined;
-  }
-
-  /** If the abandoned handler calls or awaits the calling code, this function ends the handler's programs. */
-  get onLateStart(): (() => void) | undefined {
-    return this.isRunning && this.endLate && isInAbandonedHandler() ? this.endLate : undefined;
-  }
-
-  /** This is true if the attempt was stopped, and its job can get another one even after a delayed report. */
-  get mayBeRepeatedLater(): boolean {
-    const reason: unknown = this.controller?.signal.reason;
-    if (!(reason instanceof Stopped) || this.isFailing || this.assignment.ends_at_ms !== undefined) return false;
-    return reason.cause === 'timeout' ? !isLast(this.assignment) : reason.cause !== 'cancelled';
-  }
-
-  /** This is true if the handler was interrupted, so that some of its work may still be in progress. */
-  get wasInterrupted(): boolean {
-    return this.controller?.signal.aborted ?? false;
+  /** Returns true if the attempt must learn of a pending request to stop before it accepts the end of its handler. */
+  protected checksStopsAtEnd(): boolean {
+    return true;
   }
 
   /** Runs the handler with its middleware, and calls `onEnd` once, possibly before it returns. */
@@ -205,9 +179,14 @@ export class Attempt {
     };
     const fail = (error: unknown): void => {
       const outcome = registry.outcomeOf(error, context.task, this.controller?.signal.reason instanceof Stopped);
+      const endFailed = (): void => {
+        // The middleware and the failure hooks have finished, so they could still use the signal.
+        if (registry.rules.abortOnFailure) this.abort(abortError(error));
+        end(outcome);
+      };
       const reported = this.reportFailure(registry, error, outcome);
-      if (reported) void reported.then(end.bind(undefined, outcome));
-      else end(outcome);
+      if (reported) void reported.then(endFailed);
+      else endFailed();
     };
     current.run({ context, attempt: this }, () => {
       // This case creates no promises of its own, because the asynchronous context makes each of them expensive.
@@ -260,26 +239,17 @@ export class Attempt {
     return current.run({ context, attempt: this }, () => registry.reportSuccess(result, context, link.log.bind(link)));
   }
 
-  /** Ends the subprocesses and threads that the handler has left running, like `Leftovers.end`. */
-  endLeftovers(keeps?: (started: Started) => boolean): boolean {
-    return this.started?.end(keeps, this.wasInterrupted) ?? false;
-  }
-
   /** Asks the handler to stop. */
   stop(cause: StopCause, hasExpired = isExpiry(cause, this.assignment)): void {
     if (this.isFailing) return;
     this.hasExpired ??= hasExpired;
+    this.wasInterrupted = true;
     this.abort(new Stopped(cause));
   }
 
-  /** Stops waiting for a handler that was asked to stop, and ends its programs. `endsLate` includes those that it starts later. */
-  abandon(cause: StopCause, endLeftovers: () => void, endsLate: boolean): void {
+  /** Stops waiting for a handler that was asked to stop. */
+  abandon(cause: StopCause): void {
     this.stop(cause);
-    if (endsLate) {
-      this.endLate = endLeftovers;
-      if (this.settled) markAbandoned(this.settled);
-    }
-    endLeftovers();
     this.reject?.(this.signal.reason);
   }
 
@@ -290,6 +260,7 @@ export class Attempt {
   fail(error: unknown): boolean {
     if (!this.reject) return false;
     this.graceTimer ??= setTimeout(this.reject, Math.min(this.graceMs, TIMER_MS_MAX), error);
+    this.wasInterrupted = true;
     this.abort(error);
     return true;
   }
@@ -323,6 +294,11 @@ export class Attempt {
     }
   }
 
+  /** Calls `conclude` after the handler has thrown. */
+  protected afterError(conclude: () => void): void {
+    conclude();
+  }
+
   private abort(reason: unknown): void {
     const controller = (this.controller ??= new AbortController());
     // An exception in one of the signal's listeners belongs to this attempt.
@@ -340,8 +316,8 @@ export class Attempt {
       callback(value);
     };
     const conclude = (callback: (value: unknown) => void, value: unknown): void => {
-      // A handler that has blocked the event loop beyond its time limit must lose its subprocesses too.
-      if (this.started) this.link.readStops();
+      // If the handler has blocked the event loop beyond its time limit, its remaining work must stop too.
+      if (this.checksStopsAtEnd()) this.link.readStops();
       // An interrupted handler cannot succeed, and an uncaught error takes precedence over its consequences.
       if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.signal.reason);
       else settle(callback, value);
@@ -354,9 +330,7 @@ export class Attempt {
     };
     const onError = (error: unknown): void => {
       this.isRunning = false;
-      // Without the channels, a thread that the handler has just started is reported in the next tick.
-      if (LACKS_CHANNELS) process.nextTick(conclude, reject, error);
-      else conclude(reject, error);
+      this.afterError(conclude.bind(undefined, reject, error));
     };
     this.reject = (error) => {
       settle(reject, error);

@@ -1,7 +1,7 @@
 // Tracks the attempts that a worker holds, enforces their time limits, and produces their reports. Thread: the poller.
 import type { Outcome } from './context';
 import { STOP_MESSAGES, type StopCause } from './errors';
-import { killGroup, killIsolated } from './leftovers';
+import { killGroup, killIsolated } from './kill';
 import { Log, outputFields } from './output';
 import { type Kill, refOf, refText } from './response';
 import type { Assignment, AttemptEvent, PollerOptions, Progress, Shared, StopRequest, ToMain } from './shared';
@@ -35,7 +35,7 @@ interface Held {
   waitingSince: number;
   /** If set, the handler was asked to stop, and this cause decides the outcome. */
   stop: StopCause | undefined;
-  /** The outcome, once the failure hooks have started. A later request to stop does not change it. */
+  /** The outcome, once the event "failed" has announced it. A later request to stop does not change it. */
   failure: Outcome<never> | undefined;
   /** It is set once the failure hooks have started after a timeout. */
   timedOut: { isFinal: boolean } | undefined;

@@ -58,9 +58,12 @@ export interface Context {
   readonly traceparent: string;
   /** The vendor data of the trace context, or "". */
   readonly tracestate: string;
-  /** This signal is aborted when the handler must stop. Its reason is `Stopped` or an uncaught error. */
+  /**
+   * This signal is aborted when the handler must stop, with `Stopped` or an uncaught error as the reason. In edition 2, it
+   * is also aborted with an AbortError after the handler has thrown.
+   */
   readonly signal: AbortSignal;
-  /** Throws `Stopped` if the handler must stop. Unlike `signal`, it also works in code that blocks the event loop. */
+  /** Throws the reason of `signal` if the handler must stop. Unlike `signal`, it also works in code that blocks the event loop. */
   throwIfStopped(): void;
   /** Reports the fraction of the work that is done, from 0 to 1. It is sent with the next heartbeat. */
   progress(fraction: number, text?: string): void;

@@ -33,8 +33,9 @@ function read(source: Source): string {
 /** Returns the token without surrounding white space. Throws if it is unreadable or cannot be sent in a header. */
 function readToken(source: Source): string {
   const token = read(source).trim();
-  if (/[^!-~]/.test(token)) throw new ChronosError('INVALID_ARGUMENT', 'the token contains invalid characters');
-  return token;
+  if (!/[^!-~]/.test(token)) return token;
+  const remedy = isFile(source) ? `; ${source.path} must contain only the token, in ASCII or UTF-8` : '';
+  throw new ChronosError('INVALID_ARGUMENT', `the token contains invalid characters${remedy}`);
 }
 
 /** Returns the source that the options select, or undefined if they have neither a token nor a file. */

@@ -2,19 +2,12 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Context } from './context';
 import { sharedByCopies } from './copies';
-import type { Leftovers } from './leftovers';
 
 /** @internal The members of `Attempt` that are available to the code that runs in its asynchronous context. */
 export interface CurrentAttempt {
-  readonly serial: number;
   readonly context: Context;
   readonly assignment: { readonly omitted_prefix?: string };
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
-  readonly startedAt: number;
-  readonly ended: boolean;
-  readonly isRunning: boolean;
-  readonly leftovers: Leftovers | undefined;
-  readonly onLateStart: (() => void) | undefined;
   fail(error: unknown): boolean;
   write(text: string): void;
   waitFor<T>(promise: Promise<T>): Promise<T>;
@@ -35,8 +28,8 @@ export function currentContext(): Context | undefined {
 }
 
 /**
- * Calls `start`, and declares that all jobs share the subprocesses and threads that it starts, also asynchronously. The
- * worker treats them like those of `onProcessStart`, so a stopped attempt does not end them. `start` has no current context.
+ * Calls `start` outside of any attempt, like a function of `onProcessStart`, so it has no current context. With
+ * `trackLeftovers`, a stopped attempt then does not end the subprocesses and threads that it starts, also asynchronously.
  */
 export function shared<Result>(start: () => Result): Result {
   return current.run(null, start);

@@ -107,13 +107,18 @@ export const STOP_MESSAGES: Record<StopCause, string> = {
   lost: 'the worker lost its lease on the attempt',
 };
 
-/** This is the reason of a handler's aborted signal. */
+/** This is the reason of the signal of a handler that the worker asks to stop. */
 export class Stopped extends Error {
   override name = 'Stopped';
 
   constructor(override readonly cause: StopCause) {
     super(STOP_MESSAGES[cause]);
   }
+}
+
+/** @internal Returns the reason of the signal of an attempt that has thrown `cause`. Libraries recognize it by its name. */
+export function abortError(cause: unknown): Error {
+  return Object.assign(new Error('the attempt has ended without a result', { cause }), { name: 'AbortError' });
 }
 
 matchAcrossCopies({

@@ -3,14 +3,22 @@
 // It does not use the IPC channel of Node.js, because both directions must work while a handler blocks the event loop.
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
+import type { MessagePort } from 'node:worker_threads';
 import type { Outcome } from './context';
 import type { StopCause } from './errors';
 import type { Assignment, AttemptEvent } from './shared';
 
-/** The worker sets this environment variable for a handler process, to "capture" or "no-capture". */
+/** The worker sets this environment variable for a handler process, to the result of `markOf`. */
 export const MARKER = 'CHRONOS_HANDLER_PROCESS';
 export const TO_WORKER_FD = 3;
 export const FROM_WORKER_FD = 4;
+
+export interface WatchdogOptions {
+  /** The watchdog passes each line from the worker to this port. */
+  port: MessagePort;
+  /** When the worker is gone, the watchdog also kills the programs that have these tags. */
+  tags: string[];
+}
 
 export type ToProcess =
   | { type: 'run'; serial: number; assignment: Assignment }
@@ -19,6 +27,16 @@ export type ToProcess =
   | { type: 'stop'; cause: StopCause }
   | { type: 'exit' };
 
+export interface Finished {
+  type: 'finished';
+  outcome: Outcome<string>;
+  /** This is true if the handler is still running. */
+  isRunning: boolean;
+  /** It is set with `trackLeftovers`. If `isClean` is false, work of the attempt may remain in the process. */
+  leftovers: { isClean: boolean; hasPrograms: boolean } | undefined;
+  rssBytes: number;
+}
+
 export type FromProcess =
   | AttemptEvent
   | { type: 'ready'; tasks: string[] }
@@ -26,8 +44,18 @@ export type FromProcess =
   | { type: 'started' }
   | { type: 'reported'; rssBytes: number }
   | { type: 'log'; message: string }
-  /** If `isClean` is false, work of the attempt may remain in the process. With `isRunning`, its handler does. */
-  | { type: 'finished'; outcome: Outcome<string>; isClean: boolean; isRunning: boolean; hasPrograms: boolean; rssBytes: number };
+  | Finished;
+
+/** Returns the words that pass the worker's options to a handler process. */
+export function markOf(capturesLogs: boolean, tracksLeftovers: boolean): string {
+  return `${capturesLogs ? 'capture' : 'no-capture'}${tracksLeftovers ? '' : ' no-tracking'}`;
+}
+
+/** Returns the arguments of `markOf`. */
+export function readMark(mark: string): { capturesLogs: boolean; tracksLeftovers: boolean } {
+  const words = mark.split(' ');
+  return { capturesLogs: words.includes('capture'), tracksLeftovers: !words.includes('no-tracking') };
+}
 
 /** Calls `receive` for each line, and `end` when the other process has closed the pipe or exited. */
 export function readLines(input: Readable, receive: (line: string) => void, end: () => void): void {

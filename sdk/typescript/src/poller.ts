@@ -7,12 +7,12 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { Attempts, outcomeFields, type Report, STOP_FRACTION } from './attempts';
 import { isFile } from './credentials';
 import { ChronosError, Final } from './errors';
-import { killDescendants } from './leftovers';
+import { killDescendants } from './kill';
 import { SUCCESS_HOOKS_MS } from './middleware';
 import { outcomeOfError } from './outcome';
 import { readResponse, refText, staleRefs } from './response';
 import { type AttemptRef, type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
-import { findBlockingJob, killProcess, warnDirectly } from './stuck';
+import { findBlockingJob, findPause, killProcess, warnDirectly } from './stuck';
 import { backoffMs, Transient, Transport } from './transport';
 import { Window } from './window';
 
@@ -30,6 +30,8 @@ const BLOCKED_MS = 500;
 const STARTING_MS = 3000;
 /** The process is stuck if its event loop stays blocked for this long after a handler's grace period. */
 const STUCK_MS = 3000;
+/** If a debugger can attach, a blocked event loop is checked this often for a pause. */
+const PAUSE_CHECK_MS = 500;
 /** If no handler is running, the process is stuck once a handler's callback has blocked it for this much longer. */
 const IDLE_BLOCKED_MS = 60_000;
 /** The cleanup after an abandoned handler excuses a blocked event loop for this long. It also calls application code. */
@@ -103,6 +105,8 @@ class Poller {
   private warnedOfBlock = false;
   /** The main thread was last asked at this time which job it runs. It is Infinity until the response. */
   private probedAt = 0;
+  /** The main thread was last checked for a pause at this time. It is Infinity until the response. */
+  private pauseCheckedAt = 0;
   private warnedOfDeadlock = false;
   private drainEnd: number | undefined;
   /** The worker last had a job, or no contact with the cluster, at this time. */
@@ -228,6 +232,7 @@ class Poller {
       this.pingedAt = now;
       this.post({ type: 'ping' });
     }
+    if (this.pingedAt && this.options.isInspectable) this.checkPause(now);
     if (this.pingedAt && !this.warnedOfBlock && now >= this.abandoningUntil) this.checkStuck(now, graceEnds);
     this.checkDeadlock(now);
     this.checkIdle(now);
@@ -235,6 +240,16 @@ class Poller {
     const isCutOff = this.failures > 3 || this.rejectedVersion !== undefined;
     if (now > drainEnd + EXIT_MS || (this.drainEnd !== undefined && isCutOff && this.isEmpty())) this.giveUp();
     this.step();
+  }
+
+  /** Restarts the wait for the main thread if a debugger has paused it, because it is then not stuck. */
+  private checkPause(now: number): void {
+    if (now - Math.max(this.pingedAt, this.pauseCheckedAt) < PAUSE_CHECK_MS) return;
+    this.pauseCheckedAt = Infinity;
+    findPause((isPaused) => {
+      this.pauseCheckedAt = performance.now();
+      if (isPaused) this.pingedAt &&= this.pauseCheckedAt;
+    });
   }
 
   /** Checks whether a handler blocks the event loop beyond its grace period. Within its limits, it may do so. */

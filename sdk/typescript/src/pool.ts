@@ -1,13 +1,19 @@
 // Runs each handler in a separate process, and replaces the processes that have exited or must not be used again.
+//
+// A process gets another attempt only if the last one has completed. Otherwise the process and its programs end before
+// the attempt is reported, so nothing overlaps a retry. A replacement starts after the exit, so there are never more
+// than `size` processes.
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { Attempt, isExpiry } from './attempt';
+import type { Outcome } from './context';
+import { isInspectable } from './debugging';
 import { type StopCause, Stopped } from './errors';
 import { reencode } from './json';
-import { attemptTag, kill, killGroup, killIsolated, newTag } from './leftovers';
+import { kill, killGroup, killIsolated, newTag } from './kill';
 import { EXIT_HOOKS_MS, settlesWithin, SUCCESS_HOOKS_MS } from './middleware';
 import { describe, outcomeOfError } from './outcome';
-import { FROM_WORKER_FD, type FromProcess, MARKER, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
+import { type Finished, FROM_WORKER_FD, type FromProcess, MARKER, markOf, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
 import { TAG } from './proc';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
@@ -31,15 +37,17 @@ interface Job {
   hasCalledHooks?: boolean;
 }
 
-interface Member {
+export interface Member {
   readonly child: ChildProcess;
-  /** The tags of its handlers' programs extend this one. */
+  /** The programs that the process starts inherit this tag. */
   readonly tag: string;
-  /** A process that is `reporting` runs success hooks. One that is `leaving` has a replacement already. */
+  /** A process that is `reporting` runs success hooks. One that is `leaving` has been asked to exit. */
   state: 'starting' | 'idle' | 'busy' | 'reporting' | 'leaving';
   job?: Job | undefined;
   /** The hooks for an abandoned job wait for the process's last message, which shows whether it has called them. */
   abandoned?: { job: Job; error: Stopped };
+  /** This attempt is reported when the process and its programs have ended. */
+  unreported?: { serial: number; outcome: Outcome<string> } | undefined;
   jobs: number;
   /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
   timer: NodeJS.Timeout;
@@ -61,16 +69,12 @@ function canStart({ state, child }: Member): boolean {
   return state === 'idle' && isAlive(child);
 }
 
-function killTree(child: ChildProcess): void {
+/** Kills a handler process with its group and its descendants. */
+export function killTree(child: ChildProcess): void {
   const { pid } = child;
   if (!pid) return;
   if (isAlive(child)) killGroup(pid);
   else kill(-pid);
-}
-
-/** Kills the programs of an attempt that was asked to stop, including those that have left its process group. */
-function killPrograms({ child, tag, job }: Member): void {
-  if (job?.hasExpired !== undefined && child.pid) killIsolated(child.pid, attemptTag(tag, job.serial));
 }
 
 export class Pool implements Runner {
@@ -87,7 +91,7 @@ export class Pool implements Runner {
 
   constructor(
     private readonly registry: Registry,
-    private readonly host: Host,
+    protected readonly host: Host,
     private readonly options: PoolOptions,
   ) {
     this.tasks = [...registry.tasks.keys()];
@@ -119,10 +123,12 @@ export class Pool implements Runner {
   }
 
   abandon(serial: number, cause: StopCause): void {
-    const member = this.find(({ job }) => job?.serial === serial);
-    if (!member?.job) return;
+    const member = this.find(({ job, unreported }) => (job ?? unreported)?.serial === serial);
+    if (!member) return;
     killTree(member.child);
-    killPrograms(member);
+    this.killPrograms(member);
+    this.reportDeferred(member);
+    if (!member.job) return;
     member.abandoned = { job: member.job, error: new Stopped(cause) };
     this.retire(member);
   }
@@ -168,16 +174,17 @@ export class Pool implements Runner {
     this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
   }
 
-  private add(): void {
+  protected add(): void {
     if (this.onEmpty) return;
     const flags = process.execArgv.filter(
       (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
     );
+    if (isInspectable()) flags.push('--inspect=127.0.0.1:0');
     const tag = newTag();
     let child: ChildProcess;
     try {
       child = spawn(process.execPath, [...flags, ...this.options.argv], {
-        env: { ...process.env, [TAG]: tag, [MARKER]: this.host.capturesLogs ? 'capture' : 'no-capture' },
+        env: { ...process.env, [TAG]: tag, [MARKER]: markOf(this.host.capturesLogs, this.registry.rules.trackLeftovers) },
         stdio: ['ignore', 'inherit', 'inherit', 'pipe', 'pipe'],
         // The process leads a group, so that its subprocesses can be killed after it has crashed.
         detached: true,
@@ -218,33 +225,52 @@ export class Pool implements Runner {
     const job = member.job ?? member.abandoned?.job;
     if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
     if (message.type === 'ready') this.ready(member, message.tasks);
-    else if (message.type === 'reported') this.reported(member, message.rssBytes);
+    else if (message.type === 'reported') this.reuse(member, message.rssBytes);
     else if (message.type === 'log') this.host.log(message.message);
     else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
     else if (message.type !== 'finished') this.host.post(message);
-    else if (member.job) {
-      const { serial } = member.job;
-      if (message.hasPrograms) this.host.post({ type: 'tagged', serial, tag: attemptTag(member.tag, serial) });
-      member.job = undefined;
-      member.state = 'idle';
-      // The handler has outlasted its grace period, and must not overlap with a retry.
-      if (message.isRunning) killTree(member.child);
-      if (!message.isClean || this.isExhausted(member, message.rssBytes)) this.retire(member);
-      else if (this.successCalls.length > 0) this.announce();
-      this.host.finish(serial, message.outcome, true);
+    else if (member.job) this.finished(member, member.job.serial, message);
+  }
+
+  /** Reports an attempt that has completed. Any other attempt is reported when its process has exited. */
+  protected finished(member: Member, serial: number, { outcome, isRunning, rssBytes }: Finished): void {
+    this.host.readStops();
+    const wasStopped = member.job?.hasExpired !== undefined;
+    if (outcome.outcome === 'completed' && !wasStopped) {
+      this.host.post({ type: 'kept', serial });
+      this.reuse(member, rssBytes);
+      this.host.finish(serial, outcome, true);
+      return;
     }
+    // The time limit can pass during the exit hooks, and must not replace the handler's own outcome.
+    if (outcome.outcome !== 'completed' && !wasStopped) this.host.post({ type: 'failed', serial, outcome });
+    this.host.post({ type: 'deferred', serial });
+    member.unreported = { serial, outcome };
+    // The handler has outlasted its grace period after an uncaught error.
+    if (isRunning) killTree(member.child);
+    this.retire(member);
   }
 
-  /** Counts a job or a call of success hooks. Returns true if the process has reached one of its limits. */
-  private isExhausted(member: Member, rssBytes: number): boolean {
-    return ++member.jobs >= this.options.maxJobs || rssBytes > this.options.maxBytes;
+  /** Kills all programs that the process has started, including those that have left its process group. */
+  protected killPrograms({ child, tag }: Member): void {
+    if (child.pid) killIsolated(child.pid, tag);
   }
 
-  private reported(member: Member, rssBytes: number): void {
+  /** Counts a job or a call of success hooks, and makes the process idle unless it has reached one of its limits. */
+  protected reuse(member: Member, rssBytes: number): void {
+    const wasReporting = member.state === 'reporting';
     clearTimeout(member.timer);
+    member.job = undefined;
     member.state = 'idle';
-    if (this.isExhausted(member, rssBytes)) this.retire(member);
-    else this.announce();
+    if (++member.jobs >= this.options.maxJobs || rssBytes > this.options.maxBytes) this.retire(member);
+    else if (wasReporting || this.successCalls.length > 0) this.announce();
+  }
+
+  /** Reports the attempt that has waited for the end of the process, if any. */
+  private reportDeferred(member: Member): void {
+    const { unreported } = member;
+    member.unreported = undefined;
+    if (unreported) this.host.finish(unreported.serial, unreported.outcome, true);
   }
 
   private ready(member: Member, tasks: string[]): void {
@@ -261,18 +287,24 @@ export class Pool implements Runner {
     this.announce();
   }
 
-  /** Asks a process to exit, and starts its replacement. */
-  private retire(member: Member): void {
+  /** Asks a process to run its exit hooks and to exit. */
+  protected retire(member: Member): void {
     member.state = 'leaving';
     member.job = undefined;
     member.timer = setTimeout(killTree, EXIT_HOOKS_MS + 1000, member.child);
     this.send(member, { type: 'exit' });
     this.announce();
+  }
+
+  /** Starts the replacement of a process that was asked to exit, and has done so. */
+  protected replaceRetired(): void {
     this.add();
   }
 
   private exited(member: Member, how: string): void {
     const { state, job, abandoned } = member;
+    this.killPrograms(member);
+    this.reportDeferred(member);
     if (abandoned) this.reportCrash(abandoned.job, abandoned.error);
     clearTimeout(member.timer);
     this.members.delete(member);
@@ -280,10 +312,11 @@ export class Pool implements Runner {
       if (this.members.size === 0) this.onEmpty();
     } else if (state === 'starting') {
       this.startFailed(member.problem ?? `it ${how}`);
-    } else if (state !== 'leaving') {
+    } else if (state === 'leaving') {
+      this.replaceRetired();
+    } else {
       const message = `the handler's process ${how}`;
       const activity = state === 'reporting' ? ` during onSuccess, which may take at most ${SUCCESS_HOOKS_MS} ms` : '';
-      killPrograms(member);
       this.announce();
       this.host.log(`${message}${job?.hasStarted ? ` during job ${job.assignment.attempt.job_id}` : activity}; replacing it`);
       if (job?.hasStarted) this.reportCrash(job, new Error(message));

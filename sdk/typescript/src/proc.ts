@@ -2,11 +2,8 @@
 //
 // These reads block the event loop, and the cluster retries a job whose report is 5 seconds late. Many attempts can be
 // stopped at once, so the functions avoid reading a file for each process of the host.
-import { existsSync, readdirSync, readFileSync, readlinkSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 
-/** The numbers of the system calls read, readv, recvfrom and recvmsg. */
-const READ_CALLS: Partial<Record<string, number[]>> = { x64: [0, 19, 45, 47], arm64: [63, 65, 207, 212] };
-const TCP_LISTEN = '0A';
 /** This limits the reads of a list of children that keeps changing. */
 const CHILDREN_READS_MAX = 5;
 
@@ -17,7 +14,7 @@ export const TAG = 'CHRONOS_OWNER_TAG';
 let untagged = new Set<string>();
 
 /** Returns the result of `read`, or `fallback` if the process has exited or belongs to another user. */
-function orElse<T>(fallback: T, read: () => T): T {
+export function orElse<T>(fallback: T, read: () => T): T {
   try {
     return process.platform === 'linux' ? read() : fallback;
   } catch {
@@ -25,9 +22,8 @@ function orElse<T>(fallback: T, read: () => T): T {
   }
 }
 
-const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
-const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
-const fileOf = (pid: number, fd: number): string => orElse('', () => readlinkSync(`/proc/${pid}/fd/${fd}`));
+export const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
+export const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
 const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
 
 /** Returns the ids of the process's parent and session. */
@@ -94,27 +90,4 @@ export function orphansOf(leader: number): number[] {
   const members = allProcesses().filter((pid) => pid !== leader && relativesOf(pid).session === leader);
   const family = familyOf(members.length > 0 ? [leader] : []);
   return members.filter((pid) => !family.has(pid));
-}
-
-/** Returns true if the process is blocked reading its standard input, or if it is a wrapper of such a process. */
-export function waitsForInput(root: number): boolean {
-  const input = fileOf(root, 0);
-  return [...familyOf([root])].every(([pid, children]) => {
-    const [call = NaN, fd = NaN] = text(`${pid}/syscall`).split(' ').map(Number);
-    return children.length > 0 || (input !== '' && fileOf(pid, fd) === input && READ_CALLS[process.arch]?.includes(call));
-  });
-}
-
-/** Returns true if this process has a TCP connection to a port on which `root` or one of its descendants listens. */
-export function isConnectedTo(root: number): boolean {
-  const sockets = `${text('net/tcp')}${text('net/tcp6')}`.split('\n').map((line) => {
-    const [, local = '', remote = '', state, , , , , , inode = ''] = line.trim().split(/\s+/);
-    return { port: local.slice(-4), peerPort: remote.slice(-4), state, file: `socket:[${inode}]` };
-  });
-  const socketsOf = (pids: number[]): typeof sockets => {
-    const files = new Set(pids.flatMap((pid) => names(`${pid}/fd`).map((fd) => fileOf(pid, Number(fd)))));
-    return sockets.filter(({ file }) => files.has(file));
-  };
-  const listeners = socketsOf([...familyOf([root]).keys()]).filter(({ state }) => state === TCP_LISTEN);
-  return socketsOf([process.pid]).some(({ peerPort }) => listeners.some(({ port }) => port === peerPort));
 }

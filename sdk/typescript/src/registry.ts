@@ -3,6 +3,7 @@ import { types } from 'node:util';
 import type { PolicyCheck } from './advice';
 import type { Context, Handler, Outcome } from './context';
 import { UnknownMember } from './conversion';
+import type { Rules } from './edition';
 import { ChronosError, Final, RetryAfter } from './errors';
 import { reencode } from './json';
 import { around, type Hook, type Middleware } from './middleware';
@@ -57,6 +58,7 @@ export class Registry {
 
   constructor(
     readonly appName: string,
+    readonly rules: Rules,
     readonly schemas: TaskSchemas,
     private readonly client: JobReader & { decode(text: string): unknown },
   ) {}

@@ -1,15 +1,18 @@
 // The main thread of a handler process. It runs one attempt at a time for the isolated worker that started it.
 import { writeSync } from 'node:fs';
+import { getHeapStatistics } from 'node:v8';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
 import { Attempt, type Link } from './attempt';
+import { captureStreams } from './capture';
 import { sharedByCopies } from './copies';
-import { intercept } from './intercept';
 import { decode } from './json';
-import { killDescendants } from './leftovers';
+import { killDescendants, ownTag } from './kill';
 import { runExitHooks } from './middleware';
-import { type FromProcess, MARKER, TO_WORKER_FD, type ToProcess } from './pipes';
+import { type FromProcess, MARKER, readMark, TO_WORKER_FD, type ToProcess, type WatchdogOptions } from './pipes';
 import type { Registry } from './registry';
 import { NO_SERIAL } from './shared';
+import { loadTracking } from './tracking';
+import { handleUncaughtErrors } from './uncaught';
 
 const mark = sharedByCopies('mark', () => {
   const value = process.env[MARKER] ?? '';
@@ -31,14 +34,29 @@ function log(message: string): void {
   send({ type: 'log', message });
 }
 
+/** Returns the resident memory of this process. On Linux without /proc, it returns the memory that V8 has allocated. */
+function residentBytes(): number {
+  try {
+    return process.memoryUsage.rss();
+  } catch {
+    const heap = getHeapStatistics();
+    return heap.total_physical_size + heap.external_memory;
+  }
+}
+
 /** @internal Runs attempts until the worker ends the process. The promise is rejected if a start hook fails. */
 export async function serve(registry: Registry): Promise<never> {
   // A supervisor may signal all processes of a service. The worker decides when this one stops.
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => undefined);
-  const capturesLogs = mark === 'capture';
-  intercept(capturesLogs);
+  const { capturesLogs, tracksLeftovers } = readMark(mark);
+  const tracking = tracksLeftovers ? loadTracking() : undefined;
+  const AttemptType = tracking?.TrackedAttempt ?? Attempt;
+  handleUncaughtErrors();
+  tracking?.intercept();
+  if (capturesLogs) captureStreams();
   const { port1: port, port2 } = new MessageChannel();
-  new Thread(WATCHDOG_SOURCE, { eval: true, workerData: port2, transferList: [port2], execArgv: [] }).unref();
+  const workerData: WatchdogOptions = { port: port2, tags: tracking || !ownTag() ? [] : [ownTag()] };
+  new Thread(WATCHDOG_SOURCE, { eval: true, workerData, transferList: [port2], execArgv: [] }).unref();
 
   let attempt: Attempt | undefined;
   const receive = (line: string): void => {
@@ -46,17 +64,16 @@ export async function serve(registry: Registry): Promise<never> {
     if (message.type === 'stop') {
       attempt?.stop(message.cause);
     } else if (message.type === 'run') {
-      const started = (attempt = new Attempt(message.serial, message.assignment, link));
+      const started = (attempt = new AttemptType(message.serial, message.assignment, link));
       send({ type: 'started' });
       started.run(registry, (outcome) => {
         attempt = undefined;
-        const isClean = !started.endLeftovers() && !started.wasInterrupted;
-        const { isRunning, hasPrograms } = started;
-        send({ type: 'finished', outcome, isClean, isRunning, hasPrograms, rssBytes: process.memoryUsage.rss() });
+        const leftovers = tracking?.endLeftovers(started);
+        send({ type: 'finished', outcome, isRunning: started.isRunning, leftovers, rssBytes: residentBytes() });
       });
     } else if (message.type === 'success') {
-      void new Attempt(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
-        send({ type: 'reported', rssBytes: process.memoryUsage.rss() });
+      void new AttemptType(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
+        send({ type: 'reported', rssBytes: residentBytes() });
       });
     } else {
       void runExitHooks([...registry.flushes, ...registry.exitHooks], log).then(() => {

@@ -7,6 +7,7 @@ import type { Client } from './client';
 import type { Outcome } from './context';
 import { tokenSource } from './credentials';
 import { current } from './current';
+import { isInspectable } from './debugging';
 import { ChronosError, Stopped } from './errors';
 import { Lifelines } from './lifeline';
 import { LocalRunner } from './local';
@@ -16,6 +17,7 @@ import { Pool } from './pool';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
 import { type Assignment, NO_SERIAL, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
+import { loadTracking } from './tracking';
 import { Transport } from './transport';
 import type { ResolvedOptions } from './worker-options';
 
@@ -60,7 +62,7 @@ export class Session {
   #notification: NodeJS.Immediate | undefined;
 
   constructor({ settings, decode }: Client, registry: Registry, options: ResolvedOptions, { hooks, onIdle, ...common }: Common) {
-    const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs, queues, labels, killLeftovers } = options;
+    const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs, queues, labels } = options;
     const names = [...registry.tasks.keys()];
     if (options.plainNames) for (const task of names) this.#aliases.set(task.slice(registry.schemas.prefix.length), task);
     for (const task of names) this.#aliases.delete(task);
@@ -84,6 +86,7 @@ export class Session {
       idleMs: options.exitWhenIdleMs ?? Infinity,
       ...common,
       isIsolated: pool !== undefined,
+      isInspectable: isInspectable(),
       memory: this.#shared.memory,
       stops: port2,
     };
@@ -97,7 +100,7 @@ export class Session {
       for (let next; (next = receiveMessageOnPort(stops)); ) stop(next.message as StopRequest);
     });
     this.#link = host;
-    this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, killLeftovers, hooks);
+    this.#runner = createRunner(registry, host, options, hooks);
 
     let onReady: (workerId: string | undefined) => void;
     this.registered = new Promise((resolve) => (onReady = resolve));
@@ -255,6 +258,12 @@ export class Session {
     this.#notification = undefined;
     this.#post({ type: 'results' });
   };
+}
+
+function createRunner(registry: Registry, host: Host, { pool, concurrency, killLeftovers }: ResolvedOptions, hooks: ProcessHooks): Runner {
+  if (!registry.rules.trackLeftovers) return pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, hooks);
+  const { TrackingPool, TrackingRunner } = loadTracking();
+  return pool ? new TrackingPool(registry, host, pool) : new TrackingRunner(registry, host, concurrency, hooks, killLeftovers);
 }
 
 /** If it is called from a promise callback, it waits until all such callbacks, including new ones, have run. */

@@ -78,6 +78,8 @@ export interface PollerOptions {
   isIsolated: boolean;
   /** If true, the handlers of the worker's other sessions run on the same event loop. */
   hasSiblings: boolean;
+  /** If true, a debugger can attach to the process. */
+  isInspectable: boolean;
   memory: SharedArrayBuffer;
   /** Carries `StopRequest`s. It is separate so that a blocking handler can read it without responding to pings. */
   stops: MessagePort;
@@ -114,7 +116,7 @@ export type ToMain =
 export type AttemptEvent =
   | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'output'; serial: number; text: string }
-  /** The job fails with this outcome, and its failure hooks start. */
+  /** This outcome stands, even if a request to stop follows. The failure hooks start, or the handler's process exits. */
   | { type: 'failed'; serial: number; outcome: Outcome<never> }
   /** The failure hooks start after a timeout. `isFinal` is true if the handler has thrown Final. */
   | { type: 'timedOut'; serial: number; isFinal: boolean }
@@ -124,7 +126,7 @@ export type AttemptEvent =
   | { type: 'tagged'; serial: number; tag: string }
   /** The handler has ended before any request to stop, so its programs continue. */
   | { type: 'kept'; serial: number }
-  /** The stopped handler has ended, and its outcome follows after a wait for programs that it may have started. */
+  /** The handler has ended, and its outcome follows after a wait for its process or for programs that it may have started. */
   | { type: 'deferred'; serial: number }
   /** The attempt's process ended before it called the handler. */
   | { type: 'unstarted'; serial: number }

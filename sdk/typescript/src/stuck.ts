@@ -1,7 +1,7 @@
 // Examines and ends a worker's process whose main thread is blocked. Thread: the poller.
 import { writeSync } from 'node:fs';
 import type * as inspector from 'node:inspector';
-import { kill, killDescendants } from './leftovers';
+import { kill, killDescendants } from './kill';
 
 /** Writes a warning to standard error. Unlike the console of a thread, it does not need the main thread. */
 export function warnDirectly(message: string): void {
@@ -37,10 +37,22 @@ export function findBlockingJob(found: (jobId: string) => void): void {
   }
 }
 
+/** Calls `found` with true if a debugger has paused the main thread. The call is delayed while that thread is in native code. */
+export function findPause(found: (isPaused: boolean) => void): void {
+  const session = inspectMainThread();
+  let isPaused = false;
+  // If the thread is paused already, this event precedes the response.
+  session.on('Debugger.paused', () => (isPaused = true));
+  session.post('Debugger.enable', () => {
+    setImmediate(session.disconnect.bind(session));
+    found(isPaused);
+  });
+}
+
 export function killProcess(): void {
   killDescendants([process.pid]);
   kill(process.pid);
   // The first process of a container ignores its own SIGKILL.
-  inspectMainThread().post('Runtime.evaluate', { expression: 'process.reallyExit(137)' });
+  inspectMainThread().post('Runtime.evaluate', { expression: "process.removeAllListeners('exit').exit(137)" });
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 }

@@ -5,8 +5,9 @@ import type { Context } from './context';
 import { current } from './current';
 import { divert, TEST_ID } from './diversion';
 import { EagerCluster } from './eager';
-import { ChronosError, JobFailed } from './errors';
+import { abortError, ChronosError, JobFailed } from './errors';
 import { addToJSON, camelCase, encode } from './json';
+import { runExitHooks } from './middleware';
 import { wireForm } from './options';
 import { encodeProgress } from './outcome';
 import { type JobRequest, replacedKey, retriesOf } from './request';
@@ -35,9 +36,22 @@ function memberOf(app: App, value: unknown, position: number, task = ''): Member
   return camelCase({ ...member, ...outcome }) as Member;
 }
 
+/** Returns the signal of an attempt, which follows the test's signal. With abortOnFailure, `abort` aborts it too. */
+function signalOf(app: App, given = new AbortController().signal): { signal: AbortSignal; abort?: (reason: unknown) => void } {
+  if (!app.registry.rules.abortOnFailure) return { signal: given };
+  const controller = new AbortController();
+  const follow = (): void => {
+    controller.abort(given.reason);
+  };
+  if (given.aborted) follow();
+  else given.addEventListener('abort', follow, { once: true });
+  return { signal: controller.signal, abort: controller.abort.bind(controller) };
+}
+
 /** Runs one attempt, and returns its result as the cluster would store it. */
 async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<unknown> {
-  const { onProgress, results, resultTasks, inputTasks = {}, signal = new AbortController().signal, ...fields } = options;
+  const { onProgress, results, resultTasks, inputTasks = {}, signal: given, ...fields } = options;
+  const { signal, abort } = signalOf(app, given);
   const taskAt = (position: number) => (typeof resultTasks === 'string' ? resultTasks : resultTasks?.[position]);
   const task = job.task?.name ?? '';
   const isItem = fields.item !== undefined;
@@ -81,7 +95,11 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   };
   addToJSON(context);
   if (members) localMembers.set(context, members);
-  return decode(await current.run({ context }, () => app.registry.execute(context, inputTasks, (handler) => handler())));
+  const result = current.run({ context }, () => app.registry.execute(context, inputTasks, (handler) => handler()));
+  return decode(await result.catch((error: unknown) => {
+    abort?.(abortError(error));
+    throw error;
+  }));
 }
 
 /**
@@ -90,6 +108,21 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
  */
 export async function run<Result>(app: App, job: JobRequest<Result>, options: RunOptions = {}): Promise<Result> {
   return (await app.client.schemas.readResult(job.task?.name ?? '', await attempt(app, job, options), 'the result')) as Result;
+}
+
+/**
+ * Calls the app's `onProcessStart` functions, then `body`, and then the `onProcessExit` functions, as a worker's process
+ * does. Returns the result of `body`. The failure of an exit function causes a warning.
+ */
+export async function lifespan<Result>(app: App, body: () => Result | PromiseLike<Result>): Promise<Result> {
+  for (const hook of app.registry.startHooks) await hook();
+  try {
+    return await body();
+  } finally {
+    await runExitHooks(app.registry.exitHooks, (message) => {
+      process.emitWarning(`chronos: ${message}`);
+    });
+  }
 }
 
 const uniqueKeyOf = (job: JobRequest): string => JSON.stringify([job.queue?.length ? job.queue : 'default', job.unique?.key]);

@@ -36,14 +36,15 @@ export interface WorkerOptions {
   /** Receives warnings, such as an unreachable node. By default they are written to standard error. */
   log?: ((message: string) => void) | undefined;
   /**
-   * If true, the text that a handler prints becomes its job's output. The default is true only with `isolate`, because
-   * text from the callback of a shared connection can otherwise reach another job's output. `Context.log` always works.
+   * If true, the worker wraps the method `write` of stdout and stderr, so that printed text becomes the job's output.
+   * Without `isolate`, text from the callback of a shared connection can reach another job's output. The default is false,
+   * except with `isolate` in edition 1. `Context.log` always works.
    */
   captureLogs?: boolean | undefined;
   /**
-   * Without `isolate`, the worker kills the subprocesses and threads of a handler that it stops, except those that it
-   * recognizes as shared helpers. If this is true, it makes no such exception, and also kills those of a handler that
-   * throws and those that an abandoned handler starts later. If it is false, it kills none.
+   * This option is for edition 1, in which a worker without `isolate` kills the subprocesses and threads of a handler that
+   * it stops, except those that it recognizes as shared helpers. If this is true, it makes no such exception, and also
+   * kills those of a handler that throws and those that an abandoned handler starts later. If it is false, it kills none.
    */
   killLeftovers?: boolean | undefined;
   /**
@@ -133,10 +134,11 @@ export function splitByQueue(options: WorkerOptions): SessionOptions[] {
 export type ResolvedOptions = ReturnType<typeof resolveWorkerOptions>;
 
 /** @internal Fills in the defaults of a session's options. Throws if an option is invalid. */
-export function resolveWorkerOptions(options: SessionOptions, { appName, schemas }: Registry, isEmbedded: boolean, addsDefault: boolean) {
+export function resolveWorkerOptions(options: SessionOptions, registry: Registry, isEmbedded: boolean, addsDefault: boolean) {
+  const { appName, schemas, rules } = registry;
   if (options.plainNames && !schemas.prefix) throw new TypeError('plainNames needs an app with the option namespaced');
   const hasRoom = Object.keys(options.labels ?? {}).length < LABELS_MAX;
-  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = Boolean(isolate) } = options;
+  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = Boolean(isolate) && rules.captureLogs } = options;
   // Node.js has availableParallelism since 18.14.
   const cpus = (): number => (os as Partial<typeof os>).availableParallelism?.() ?? Math.max(os.cpus().length, 1);
   const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
@@ -144,6 +146,12 @@ export function resolveWorkerOptions(options: SessionOptions, { appName, schemas
   if (!((options.exitWhenIdleMs ?? 1) > 0)) throw new RangeError('exitWhenIdleMs must be a positive number');
   if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
   if (isolate && options.killLeftovers === false) throw new TypeError('with isolate, killLeftovers cannot be false');
+  if (isolate && !rules.trackLeftovers && process.platform === 'win32') {
+    throw new TypeError('isolate needs process groups, which Windows lacks; run the worker in WSL or in a container');
+  }
+  if (options.killLeftovers && !rules.trackLeftovers) {
+    throw new TypeError('killLeftovers needs an app with the option trackLeftovers; remove it, and use isolate to end the programs of an attempt');
+  }
   const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
   const pool: PoolOptions | undefined = isolate
     ? { argv: argvOf(isolate, isEmbedded), size: concurrency, ...limits }

@@ -40,6 +40,8 @@ test('invalid options are rejected by name', () => {
   assert.throws(() => new Client({ address: 'ftp://127.0.0.1' }), /must start with http/);
   assert.throws(() => new Client({ address: 'http://127.0.0.1', tls: {} }), /is unencrypted/);
   assert.throws(() => new Client({ token: 'a\r\nb' }), /invalid characters/);
+  writeFileSync('utf16.token', '\ufeffchr_1', 'utf16le');
+  assert.throws(() => app.start({ tokenFile: 'utf16.token' }), /utf16.token must contain only the token, in ASCII or UTF-8/);
   assert.throws(() => new Snooze(NaN), RangeError);
   assert.throws(() => app.start({ queue: 'mail' }), /queue is not an option of a worker; .* queues/);
   assert.throws(() => app.start({ concurrency: '4' }), /but it is '4'/);

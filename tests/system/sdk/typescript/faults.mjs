@@ -1,4 +1,5 @@
-// Tests that a faulty handler harms only its own job. Each case runs faulty.mjs as a separate process.
+// Tests that a faulty handler harms only its own job. Each case runs faulty.mjs as a separate process, whose app
+// has the options in APP.
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { createServer, request as forward } from 'node:http';
@@ -8,6 +9,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isGone, listen, until, withApp } from './support.mjs';
 
 const ISOLATED = { isolate: true, concurrency: 1 };
+const TRACKS_LEFTOVERS = JSON.parse(process.env.APP ?? '{}').edition !== 2;
 const BRIEF = { runTimeoutMs: 100, killGraceMs: 100 };
 const pidAfter = async (word, program) => Number((await until(() => program.output.match(`${word} (\\d+)`)))[1]);
 
@@ -172,6 +174,7 @@ describe('faults', { concurrency: 4 }, () => {
     const worker = launch(['faulty.mjs'], { ...ISOLATED, maxMemoryMiB: 200 });
     const [small, large, next] = [await remote('hoard').call(1), await remote('hoard').call(200), await remote('pid').call()];
     assert.deepEqual([small === large, large === next, await pidAfter('exiting', worker)], [true, false, large]);
+    if (!TRACKS_LEFTOVERS) return;
     const daemon = await remote('daemon').call();
     await until(() => isGone(daemon) && isGone(next));
   });
@@ -185,6 +188,7 @@ describe('faults', { concurrency: 4 }, () => {
   });
 
   for (const [options, task] of [[{}, 'subprocess'], [{ ...ISOLATED, isolate: 'faulty.mjs' }, 'backtrack']]) {
+    if (!TRACKS_LEFTOVERS && !options.isolate) continue; // The subprocess belongs to the application.
     withApp(`a cut-off ${task} handler does not get its whole grace period`, async ({ remote, launch }) => {
       let isCut = false;
       const CHRONOS_ADDRESS = await proxy((body) => !isCut && body.replace(/(?<="lost_after_ms":)\d+/, '4000'));

@@ -1,11 +1,13 @@
-// A worker whose tasks misbehave, for faults.mjs. WORKER has its options. It prints events as "WORD PID" lines.
+// A worker whose tasks misbehave, for faults.mjs and edition.mjs. WORKER has its options, and APP those of its app. It
+// prints events as "WORD PID" lines.
+import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
-import { spawn } from 'node:child_process';
+import { execSync, spawn } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, isHandlerProcess } from 'chronos-tasks';
 
-const app = new App();
+const app = new App(JSON.parse(process.env.APP ?? '{}'));
 const say = (word, pid = process.pid) => console.log(`${word} ${pid}`);
 const hoard = [];
 
@@ -13,7 +15,10 @@ app.onProcessStart(() => {
   if (existsSync(process.env.BREAK_START ?? '')) throw new Error('the database is down');
   say('started');
 });
-app.onProcessExit(() => say('exiting'));
+app.onProcessExit(async () => {
+  say('exiting');
+  while (process.env.EXIT_GATE && !existsSync(process.env.EXIT_GATE)) await sleep(10);
+});
 app.onProcessCrash((error, { jobId }) => console.log(`crash of ${jobId}: ${error.message}`));
 
 app.task('pid', () => process.pid);
@@ -32,6 +37,17 @@ app.task('exhaust', () => {
   for (;;) hoard.push(Array(1 << 20).fill(0.5));
 });
 app.task('daemon', () => spawn('sleep', ['600'], { detached: true, stdio: 'ignore' }).pid);
+const inBackground = (prefix) => Number(execSync(`${prefix} sleep 600 >/dev/null 2>&1 & echo $!`));
+app.task('background', () => inBackground('setsid'));
+app.task('litter', () => {
+  throw new Error(`left ${spawn('sleep', ['600'], { detached: true, env: {} }).pid}, ${inBackground('setsid')} and ${inBackground('env -i')}`);
+});
+app.task('print', (_, { log }) => (console.log('printed'), log('logged')));
+app.task('microtask', () => (queueMicrotask(() => assert.fail(new Error('in a microtask'))), sleep(10, 'done')));
+app.task('breakpoint', () => {
+  debugger;
+  return 'continued';
+});
 app.task('subprocess', () => new Promise(() => say('spawned', spawn('sleep', ['600']).pid)));
 app.task('reject', () => void Promise.reject(new Error('forgotten')));
 app.task('throw', () => new Promise(() => setTimeout(() => JSON.parse('{'))));
@@ -76,7 +92,8 @@ if (process.env.LISTEN) process.on(process.env.LISTEN, (error) => console.log(`o
 // These errors belong to the application, and not to a handler.
 process.on('SIGUSR2', () => {
   if (process.env.OWN_ERROR === 'throw') throw new Error('own error');
-  void Promise.reject(new Error('own error'));
+  if (process.env.OWN_ERROR === 'microtask') queueMicrotask(() => assert.fail(new Error('own error')));
+  else void Promise.reject(new Error('own error'));
 });
 process.on('SIGHUP', () => {
   say('blocked');

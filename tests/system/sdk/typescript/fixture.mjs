@@ -23,7 +23,8 @@ function newApp(options) {
 }
 
 async function worker(config) {
-  const app = newApp();
+  // The suite uses plain names and values.
+  const app = newApp({ edition: Number(process.env.FIXTURE_EDITION ?? 1), namespaced: false, strict: false });
   const journal = (word, context) => appendFileSync(config.journal, `${word} ${context.jobId} ${context.attempt}\n`);
   const handlers = {
     add: ({ a, b }) => a + b,
@@ -102,7 +103,7 @@ async function worker(config) {
   const { queue, concurrency, drain_timeout_ms: drainTimeoutMs, exit_when_idle_ms: exitWhenIdleMs } = config;
   const isolate = Boolean(process.env.FIXTURE_ISOLATE);
   const maxJobs = (isolate && config.max_jobs) || undefined;
-  await app.run({ queues: [queue], concurrency, drainTimeoutMs, exitWhenIdleMs, isolate, maxJobs });
+  await app.run({ queues: [queue], concurrency, drainTimeoutMs, exitWhenIdleMs, isolate, maxJobs, ...(process.env.FIXTURE_EDITION && { captureLogs: isolate }) });
 }
 
 function request(job) {

@@ -15,10 +15,10 @@ const waitMs = () => 90_000 * Math.max(1, loadavg()[0] / cpus().length);
  * Defines a case. `task` registers a task in the case's queue, and `start` starts a worker for that queue. `launch`
  * starts Node.js with the arguments, and passes it the queue and the worker's options in WORKER.
  */
-export function withApp(name, body) {
+export function withApp(name, body, appOptions) {
   test(name, { timeout: 120_000 }, async () => {
     const queue = `case-${randomUUID()}`;
-    const app = new App({ name: queue });
+    const app = new App({ name: queue, ...appOptions });
     const [workers, programs, logs] = [[], [], []];
     const task = (taskName, handler, options) => app.task(taskName, { queue, ...options }, handler);
     const remote = (taskName, options) => app.remoteTask(taskName, { queue, ...options });

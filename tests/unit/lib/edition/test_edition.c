@@ -75,7 +75,8 @@ static size_t find_row(const char *heading, const char *line) {
     return edition_differences_count;
 }
 
-/* Goal: the tables of the manual with the column "Edition 1" have exactly the rows of the table. */
+/* Goal: the tables of the manual with the column "Edition 1" have exactly the rows of the table.
+ * Each SDK has a table and a test of its own. */
 static void test_manual(void **state) {
     FILE *f = fopen(CHRONOS_SOURCE_DIR "/" PAGE, "re");
     char line[2048], heading[sizeof(line)] = "";
@@ -88,6 +89,8 @@ static void test_manual(void **state) {
     while (fgets(line, sizeof(line), f)) {
         if (strncmp(line, "## ", 3) == 0)
             memcpy(heading, line, sizeof(heading));
+        if (strstr(heading, " SDK\n"))
+            continue;
         if (line[0] != '|' || strstr(line, "| Edition 1 |"))
             in_table = line[0] == '|';
         else if (in_table && line[1] != '-' && find_row(heading, line) < edition_differences_count)

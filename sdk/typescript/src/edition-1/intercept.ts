@@ -1,44 +1,15 @@
-// Observes the output, uncaught errors, subprocesses and threads in the asynchronous contexts of attempts. Other code
-// is not affected. The interceptors stay installed, since a handler can outlast its worker.
-//
-// A callback runs in the context of the attempt that created its timer or socket, which can be another job. Errors are
-// therefore attributed only in an isolated process, and so is output, unless the application asks for it.
+// Observes the subprocesses and threads that start in the asynchronous contexts of attempts, by replacing methods of
+// Node.js. Other code is not affected. The interceptors stay installed, since a handler can outlast its worker.
 import { ChildProcess } from 'node:child_process';
 import { channel } from 'node:diagnostics_channel';
 import { Worker as Thread } from 'node:worker_threads';
-import { sharedByCopies } from './copies';
-import { current } from './current';
+import { sharedByCopies } from '../copies';
+import { current } from '../current';
+import { newTag, ownTag } from '../kill';
+import { TAG } from '../proc';
 import { observe } from './helpers';
-import { LACKS_CHANNELS, type Leftovers, newTag, type Started, tagOf, unreferenced } from './leftovers';
-import { describe } from './outcome';
-import { TAG } from './proc';
+import { attemptTag, currentOwner, LACKS_CHANNELS, type Leftovers, type Started, tagOf, unreferenced } from './leftovers';
 import { recordOrigin } from './strays';
-
-function interceptWrites(stream: NodeJS.WriteStream): void {
-  const write = stream.write.bind(stream) as (...args: unknown[]) => boolean;
-  stream.write = (chunk: unknown, ...rest: unknown[]): boolean => {
-    const attempt = current.getStore()?.attempt;
-    if (attempt?.link.capturesLogs) {
-      if (typeof chunk === 'string') attempt.write(chunk);
-      else if (chunk instanceof Uint8Array) attempt.write(Buffer.from(chunk).toString());
-    }
-    return write(chunk, ...rest);
-  };
-}
-
-/**
- * Keeps the process alive after an uncaught error that comes from a handler. Node.js also emits this event for an
- * unhandled rejection, unless the application has a listener or an option for those.
- */
-function onUncaught(error: unknown): void {
-  const attempt = current.getStore()?.attempt;
-  if (!attempt || process.listenerCount('uncaughtException') > 0) return;
-  if (process.hasUncaughtExceptionCaptureCallback()) return;
-  // A permanent listener would keep the process alive after the application's own errors.
-  process.once('uncaughtException', () => undefined);
-  if (attempt.link.isIsolated && attempt.fail(error)) return;
-  attempt.link.log(`uncaught error in a handler's callback or promise; the worker continues: ${describe(error)}`);
-}
 
 /** Records the calls of `unref`, since Node.js has no public way to read that state. */
 function interceptUnref(prototype: { ref: () => void; unref: () => void }): void {
@@ -54,7 +25,7 @@ function interceptUnref(prototype: { ref: () => void; unref: () => void }): void
 }
 
 function adopt(started: Started): void {
-  const attempt = current.getStore()?.attempt;
+  const attempt = currentOwner();
   const leftovers = attempt?.leftovers;
   leftovers?.add(started);
   if (leftovers) observe(started);
@@ -74,9 +45,9 @@ interface Spawner<This> {
 
 /** Returns the options with a new tag, which it passes to `record`, if a handler is calling. */
 function tagged(options: SpawnOptions, record: (tag: string, leftovers: Leftovers) => void): SpawnOptions {
-  const attempt = current.getStore()?.attempt;
+  const attempt = currentOwner();
   if (!attempt?.leftovers || !options.envPairs) return options;
-  const tag = newTag(attempt.serial);
+  const tag = newTag(attemptTag(ownTag(), attempt.serial));
   record(tag, attempt.leftovers);
   return { ...options, envPairs: [...options.envPairs.filter((pair) => !pair.startsWith(`${TAG}=`)), `${TAG}=${tag}`] };
 }
@@ -132,10 +103,6 @@ function interceptStarts(): object {
 }
 
 /** Installs the interceptors, once in each process. */
-export function intercept(capturesLogs: boolean): void {
-  sharedByCopies('interceptors', () => {
-    process.on('uncaughtExceptionMonitor', onUncaught);
-    return interceptStarts();
-  });
-  if (capturesLogs) sharedByCopies('streams', () => [process.stdout, process.stderr].map(interceptWrites));
+export function intercept(): void {
+  sharedByCopies('interceptors', interceptStarts);
 }

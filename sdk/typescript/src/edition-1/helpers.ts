@@ -3,10 +3,10 @@
 // works only on request, so it does nothing for a handler that has ended. Thread: the main thread.
 import { ChildProcess } from 'node:child_process';
 import type { Socket } from 'node:net';
-import { sharedByCopies } from './copies';
-import { current, type CurrentAttempt } from './current';
+import { sharedByCopies } from '../copies';
+import { current, type CurrentAttempt } from '../current';
+import { isConnectedTo, waitsForInput } from './activity';
 import { Leftovers, type Started, unreferenced } from './leftovers';
-import { isConnectedTo, waitsForInput } from './proc';
 
 const PROGRAMS_MAX = 1000;
 

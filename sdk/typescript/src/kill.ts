@@ -1,0 +1,83 @@
+// Kills processes with the programs that they have started.
+//
+// A program whose parent has exited is no longer a descendant of the worker. A handler process therefore gets a tag in
+// its environment, which its programs inherit. A tag ends with a slash, and extends that of the process that assigns it.
+// Without /proc, the functions reach only the given processes and their process groups.
+import { randomUUID } from 'node:crypto';
+import { familyOf, orphansOf, TAG, taggedProcesses, tagOfProcess } from './proc';
+
+/** This limits the searches for programs that keep starting others. */
+const SEARCHES_MAX = 20;
+
+/** Returns the tag of this process, or "". */
+export function ownTag(): string {
+  return process.env[TAG] ?? '';
+}
+
+/** Returns a new tag that extends `parent`. */
+export function newTag(parent = ownTag()): string {
+  return `${parent}${randomUUID()}/`;
+}
+
+/** Sends a signal to a process, or to a process group if `pid` is negative. */
+export function kill(pid: number, signal: 'SIGKILL' | 'SIGSTOP' = 'SIGKILL'): void {
+  try {
+    process.kill(pid, signal);
+  } catch {
+    // It has exited, or it belongs to another user.
+  }
+}
+
+/** Suspends all the processes first. Otherwise a shell could run its next command when its child is killed. */
+export function killAll(pids: readonly number[]): void {
+  for (const pid of pids) kill(pid, 'SIGSTOP');
+  for (const pid of pids) kill(pid);
+}
+
+/** Kills all descendants of the processes. Only Linux lists them; on other systems, it does nothing. */
+export function killDescendants(pids: readonly number[]): void {
+  killAll([...familyOf(pids).keys()].filter((pid) => !pids.includes(pid)));
+}
+
+/** Kills a running process that leads a group, with its descendants and the group. */
+export function killGroup(pid: number): void {
+  // A process that suspended itself or its own group could not kill them afterwards.
+  if (pid === process.pid) killDescendants([pid]);
+  else killAll([...familyOf([pid]).keys(), -pid]);
+  kill(-pid);
+  if (pid === process.pid) kill(pid); // Windows has no process groups.
+}
+
+/** Returns true if the tag is one of `tags`, or extends one. */
+function extendsAny(tag: string, tags: ReadonlySet<string>): boolean {
+  for (let end = 0; (end = tag.indexOf('/', end) + 1); ) if (tags.has(tag.slice(0, end))) return true;
+  return false;
+}
+
+/** Kills the processes that `find` returns, with their descendants. Returns true if there were any. */
+function killFound(find: () => number[]): boolean {
+  const killed = new Set<number>();
+  for (let i = 0; i < SEARCHES_MAX; i++) {
+    const pids = find().filter((pid) => !killed.has(pid));
+    if (pids.length === 0) break;
+    const family = [...familyOf(pids).keys()];
+    for (const pid of family) killed.add(pid);
+    killAll(family);
+  }
+  return killed.size > 0;
+}
+
+/** Kills the other processes that have one of the tags or an extension of it. Returns true if there were any. */
+export function killTagged(tags: ReadonlySet<string>): boolean {
+  const matches = ([pid, tag]: [number, string]): boolean => pid !== process.pid && extendsAny(tag, tags);
+  return tags.size > 0 && killFound(() => [...taggedProcesses()].filter(matches).map(([pid]) => pid));
+}
+
+/**
+ * Kills the programs with this tag that a handler process has started. That process leads a session, and an orphan in
+ * the session that has cleared its environment may be one of the programs.
+ */
+export function killIsolated(leader: number, tag: string): void {
+  killTagged(new Set([tag]));
+  killFound(() => orphansOf(leader).filter((pid) => tagOfProcess(pid) === undefined));
+}
