@@ -21,8 +21,9 @@ import chronos_tasks as sdk
 CONFIG = json.loads(sys.argv[1])
 LEDGER = pathlib.Path("ledger")
 FOREVER_S = 3600
+CALLS = 20
 STOPS = (sdk.Stopped, asyncio.CancelledError)
-app = sdk.App()
+app = sdk.App("shop", edition=2) if CONFIG["edition"] == 2 else sdk.App()
 pools, shared_programs = {}, []
 cache: list[object] = []
 connections: list[contextvars.Context] = []  # A connection runs all callbacks in the context that has opened it.
@@ -56,6 +57,13 @@ def note_programs():
     """Records which programs of this job are alive, and which are gone."""
     for pid in re.findall(rf"^program {sdk.context().job_id} \d+ (\d+)", LEDGER.read_text(encoding="ascii"), re.M):
         note("alive" if is_alive(pid) else "gone", pid)
+
+
+def note_processes() -> None:
+    """Records the start of this process, and how many handler processes are alive now."""
+    write(f"process - 0 {os.getpid()} -")
+    pids = re.findall(r"^process - 0 (\d+)", LEDGER.read_text(encoding="ascii"), re.M)
+    write(f"processes - 0 {os.getpid()} {sum(map(is_alive, pids))}")
 
 
 async def sleep(seconds):
@@ -187,6 +195,25 @@ async def listen() -> None:
         asyncio.get_running_loop().call_soon(child.cancel, context=connections[-1] if connections else None)
 
 
+async def keep_calling(detail: str, attempt: sdk.Context) -> None:
+    """Makes calls for about a second. They are "bound" if the attempt's end must stop them, and otherwise "free"."""
+    for _ in range(CALLS):
+        await asyncio.sleep(0.05)
+        note("call", detail, attempt)
+
+
+def start_calls() -> None:
+    def call_in_thread() -> None:
+        for _ in range(CALLS):
+            time.sleep(0.05)
+            note("call", "free", attempt)
+
+    if (attempt := sdk.context()).is_async:
+        cache.append(asyncio.create_task(keep_calling("free", attempt)))
+    else:
+        threading.Thread(target=call_in_thread, daemon=True).start()
+
+
 async def perform(step):
     if step.startswith("nap"):
         await sleep(int(step[3:]) / 10)
@@ -204,6 +231,8 @@ async def perform(step):
         pathlib.Path("gate").touch()
     elif step == "task":
         start_task(step, asyncio.Event().wait())
+    elif step == "calls":
+        start_calls()
     elif step == "gate":
         while not os.path.exists("gate"):
             await sleep(0.05)
@@ -227,6 +256,25 @@ async def fail_during_flight():
     """
     has_policy = sdk.context().failures or not sdk.context().is_last_attempt
     await asyncio.gather(fail_soon(), lead_flight(FOREVER_S if has_policy else 0.6))
+
+
+async def fail_while_calling(ending: str) -> None:
+    """Fails in one of two concurrent calls. A task group cancels the other one, and gather() does not."""
+    if not sdk.context().is_async:
+        start_calls()
+        await fail_soon()
+    elif ending == "group":
+        async with asyncio.TaskGroup() as group:
+            group.create_task(fail_soon())
+            group.create_task(keep_calling("bound", sdk.context()))
+    else:
+        await asyncio.gather(quit_soon() if ending == "quit" else fail_soon(), keep_calling("free", sdk.context()))
+
+
+async def quit_soon() -> None:
+    await sleep(0.05)
+    note("raise", "other")
+    sys.exit(0)
 
 
 async def ignore_stops():
@@ -263,7 +311,12 @@ async def end(ending):
     if ending in errors:
         note("raise", errors[ending][0])
         raise errors[ending][1]
-    if ending == "gather":
+    if ending == "snooze" and f"snooze {sdk.context().job_id} " not in LEDGER.read_text(encoding="ascii"):
+        note("snooze")
+        raise sdk.Snooze(0.001)
+    if CONFIG["plain"] and ending in ("gather", "group", "quit"):
+        await fail_while_calling(ending)
+    elif ending == "gather":
         await (fail_during_flight() if sdk.context().is_async else fail_soon())
     elif ending == "exit":
         await asyncio.gather(exit_soon(), asyncio.sleep(FOREVER_S), return_exceptions=True)
@@ -275,7 +328,7 @@ async def end(ending):
     elif ending == "late":
         note("late")
         time.sleep(2 * CONFIG["timeout_ms"] / 1000)
-    elif ending != "return":
+    elif ending not in ("return", "snooze"):
         await wait_for_stop(ending)
     else:
         note_programs()
@@ -327,11 +380,15 @@ POLICIES = {"any": {}, "listed": {"retry_on": Unreachable}}
 if not CONFIG["released"]:
     POLICIES["filtered"] = {"retry_on": Unreachable, "filter_timeouts": True}
     app.on_success(succeeded)
+if CONFIG["edition"] == 1 and not CONFIG["released"]:
     from chronos_tasks._edition1 import pools as tracking
     tracking.THROTTLE_TIMEOUT = 2
 for policy, options in POLICIES.items():
+    options |= {"isolate": True} if CONFIG["kind"] == "isolate" else {}
     app.task(policy, **options)(play_blocking if CONFIG["kind"] == "processes" else play)
 app.on_failure(lambda _, attempt: note("on_failure", attempt=attempt))
+if CONFIG["plain"]:
+    app.on_process_start(note_processes)
 app.on_process_exit(lambda: write(f"exit - 0 {os.getpid()} -"))
 if CONFIG["kind"] == "uvloop":
     import uvloop

@@ -2,20 +2,24 @@
 """The workers of both SDKs follow the retry policy, call their hooks once, and end what a stopped attempt started.
 
 Each sequence runs on a new Python worker and on a new TypeScript worker, with a queue of its own on one real node. The
-handlers write a ledger, which workers_oracle.py judges. A slow machine can break only two rules: on_success has 10
-seconds, and a process above max_memory has EXIT_WAIT_S to exit. The operations are:
+handlers write a ledger. workers_oracle.py judges it for edition 1, and plain_workers_oracle.py for edition 2. A slow
+machine can break only two rules: on_success has 10 seconds, and a process above max_memory has EXIT_WAIT_S to exit.
+The operations are:
 
     worker KIND [memory] [jobs]     KIND is "processes", "loop" or "uvloop"; the words set max_memory and max_jobs
+    worker KIND plain               selects edition 2, in which KIND can also be "isolate", for isolated async handlers
     worker KIND kills               sets killLeftovers in TypeScript
     job RETRIES POLICY STEP,... ENDING [recovers] [once]    submits a job that overlaps others; "once" is max_attempts=1
     pause                           waits until the last job has finished, or the worker takes no more jobs
     settle                          ends the step "gate" unless a job has the step "open", and waits for all jobs
 
-SDKS=python or SDKS=typescript selects one SDK. RELEASE names the built checkout of a release, whose SDKs are then
-tested without the features that 0.6.0 lacks.
+The seed chooses the edition, unless EDITION sets it. With WORKER_EDITION=1, the sequences and the rules of edition 2
+apply to workers of edition 1, which break them. SDKS=python or SDKS=typescript selects one SDK. RELEASE names the built
+checkout of a release, whose SDKs are then tested in edition 1 and without the features that 0.6.0 lacks.
 """
 import collections
 import compileall
+import contextlib
 import itertools
 import json
 import os
@@ -23,19 +27,22 @@ import pathlib
 import random
 import shutil
 import signal
-import sys
 
-from tests.system.lib import generated, node_sdk, processes, rpc
+from tests.system.lib import checks, generated, node_sdk, processes, rpc
 from tests.system.lib.checks import poll_for
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.sdk import fork_server
+from tests.system.sdk import plain_workers_oracle as plain_oracle
 from tests.system.sdk import workers_oracle as oracle
 
 HERE = pathlib.Path(__file__).resolve().parent
 RELEASE = os.environ.get("RELEASE")
+EDITION = "1" if RELEASE else os.environ.get("EDITION")
+WORKER_EDITION = int(os.environ.get("WORKER_EDITION", 2))
 SDK_ROOT = pathlib.Path(RELEASE or ROOT) / "sdk"
 SDKS = os.environ.get("SDKS", "python,typescript").split(",")
-COMMANDS = {"python": [sys.executable, HERE / "scripted_tasks.py"],
-            "typescript": ["node", HERE / "typescript/scripted.mjs"]}
+# Each Python worker is a fork of an interpreter that has imported these modules.
+PRELOADED = ("chronos_tasks._worker", "concurrent.futures.process", "concurrent.futures.thread", "pkgutil", "uvloop")
 MEMORY_MIB = {"python": 48, "typescript": 96}  # Each is above the size of an idle handler process.
 TIMEOUT_MS = 400
 LONG_MS = 3_600_000
@@ -45,6 +52,11 @@ WAYS = ("direct", "loop", "shell", "background", "session", "daemon", "helper", 
 ENDINGS = {"return": 7, "raise": 3, "gather": 3, "other": 1, "final": 1, "starve": 0.5, "crash": 0.4, "exit": 0.3,
            "cancel": 1, "hang": 4, "hang-final": 1.5, "hang-raise": 1, "hang-return": 1, "deaf": 1, "late": 0.7,
            "raise-timed": 2}
+PLAIN_ENDINGS = {"return": 8, "raise": 2, "gather": 4, "group": 2, "other": 1, "final": 1, "snooze": 1, "starve": 0.5,
+                 "crash": 0.5, "quit": 0.5, "cancel": 1, "hang": 3, "hang-final": 1, "hang-raise": 0.5,
+                 "hang-return": 0.5, "deaf": 0.7, "late": 0.5}
+# The jobs of a sequence share one of these, or nothing. "queue" is a p-queue whose functions run programs.
+PLAIN_SHARED = ("pool", "pool", "sharedpool", "lookup", "group", "queue", "queue", "shared", "nap0")
 # In half of the sequences, most jobs start with the steps of one theme, so that they interfere with each other.
 THEMES = (("pool",), ("pool", "lookup"), ("lookup", "group", "directgroup"), ("strictpool",), ("flight",), ("task",),
           ("background", "daemon"))
@@ -73,7 +85,12 @@ FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; j
          "worker loop; job 0 any lookup hang; job 0 any nap1,group return; job 1 any direct,nap1 raise recovers; "
          "settle; job 1 any nap0 gather recovers; job 0 any nap1,flight return",
          "worker uvloop; job 0 any directgroup hang; job 0 any nap1,directgroup return; "
-         "settle; job 0 any nap0 gather; job 0 any nap1,flight return")
+         "settle; job 0 any nap0 gather; job 0 any nap1,flight return",
+         "worker loop memory; " + "job 0 any gate return; job 0 any grow return; pause; " * 4 + "job 0 any open return")
+PLAIN_FIXED = ("worker uvloop plain; job 1 any pool,queue gather recovers; job 0 any pool,queue,nap3 return; "
+               "job 0 any queue hang; job 1 any group group",
+               "worker isolate plain; job 1 any daemon,calls gather recovers; job 1 any session,calls crash recovers; "
+               "job 1 any shell,calls hang; job 0 any background,calls snooze")
 numbers = itertools.count(1)
 
 
@@ -93,7 +110,29 @@ def generate_callbacks(rng: random.Random) -> list[str]:
     return ["settle", f"job 0 any {opener}", *(f"job 1 any {user} recovers" for user in chosen)]
 
 
+def generate_plain(rng: random.Random) -> list[str]:
+    """Returns a sequence for edition 2."""
+    limits = [word for word, chance in (("memory", 0.15), ("jobs", 0.15)) if rng.random() < chance]
+    kind = rng.choices(("processes", "isolate", "loop", "uvloop"), (2, 2, 3, 3))[0]
+    sequence, common = [" ".join(["worker", kind, "plain", *limits])], rng.choice(PLAIN_SHARED)
+    for _ in range(rng.randint(2, 6)):
+        steps = [rng.choice(choices) for choices, chance in (
+            ((common,), 0.7), (WAYS, 0.4), (("calls",), 0.3), (("grow",), 0.4 * ("memory" in limits)),
+            (("nap1", "nap3", "nap8"), 0.6)) if rng.random() < chance]
+        ending = rng.choices(list(PLAIN_ENDINGS), list(PLAIN_ENDINGS.values()))[0]
+        policy = "any" if ending in ("group", "quit") else rng.choices(("any", "listed", "filtered"), (4, 1, 1))[0]
+        # On a slow machine, a job with a short time limit would not recover.
+        recovers = ending not in oracle.TIMED and rng.random() < 0.5
+        sequence.append(f"job {rng.choice((0, 0, 1, 1, 2))} {policy} {','.join(steps) or 'nap0'} {ending}"
+                        + " recovers" * recovers + " once" * (rng.random() < 0.2))
+        if rng.random() < 0.12:
+            sequence.append("settle")
+    return sequence
+
+
 def generate(rng):
+    if (EDITION or rng.choice("12")) == "2":
+        return generate_plain(rng)
     if rng.random() < 0.04:
         return generate_waves(rng)
     limits = [word for word, chance in (("memory", 0.35), ("jobs", 0.15)) if rng.random() < chance]
@@ -124,18 +163,23 @@ class Run:
         self.directory = base / str(number)
         self.directory.mkdir()
         (self.directory / "ledger").touch()
-        self.has_processes = sdk == "python" or kind == "processes"  # Otherwise handlers run in the worker itself.
+        self.is_plain = "plain" in limits
+        self.is_isolated = kind in ("processes", "isolate")
+        self.has_processes = sdk == "python" or self.is_isolated  # Otherwise handlers run in the worker itself.
         self.has_asyncio = sdk == "python" and kind != "processes"
         self.is_typescript = sdk == "typescript"
         self.config = {"kind": kind, "queue": f"q{number}", "timeout_ms": TIMEOUT_MS, "released": bool(RELEASE),
                        "memory": MEMORY_MIB[sdk] * ("memory" in limits and self.has_processes),
                        "jobs": 2 * ("jobs" in limits and self.has_processes), "kills": "kills" in limits,
-                       "sleep": f"3600.{os.getpid()}0{number}", "module": str(SDK_ROOT / "typescript/dist/index.mjs")}
+                       "sleep": f"3600.{os.getpid()}0{number}", "module": str(SDK_ROOT / "typescript/dist/index.mjs"),
+                       "plain": self.is_plain, "edition": WORKER_EDITION if self.is_plain else 1}
         self.jobs, self.cancelled = [], set()
-        env = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": cluster.addresses, "PYTHONPATH": str(base)}
-        with open(self.directory / "log", "wb") as log:
-            self.worker = processes.start([*COMMANDS[sdk], json.dumps(self.config)], env=env, cwd=self.directory,
-                                          stdout=log, stderr=log)
+        if sdk == "python":
+            self.worker = forks.start([str(HERE / "scripted_tasks.py"), json.dumps(self.config)], self.directory)
+        else:
+            with open(self.directory / "log", "wb") as log:
+                self.worker = processes.start(["node", HERE / "typescript/scripted.mjs", json.dumps(self.config)],
+                                              env=environment, cwd=self.directory, stdout=log, stderr=log)
 
     def ledger(self):
         return oracle.parse((self.directory / "ledger").read_text(encoding="ascii"))
@@ -149,6 +193,8 @@ class Run:
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
         omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool", "listen"] * (not self.has_asyncio)
         omitted += ["connect"] * (not self.has_asyncio and not self.is_typescript)
+        omitted += ["queue"] * (not self.is_typescript)
+        ending = "raise" if ending == "quit" and not self.has_asyncio else ending
         exits = ending == "exit" and self.has_asyncio  # sys.exit() in an asyncio task is another way to crash.
         ending = "crash" if ending == "exit" else ending
         job = oracle.Job(int(retries), "listed" if RELEASE and policy == "filtered" else policy,
@@ -158,7 +204,8 @@ class Run:
         plan = json.dumps({"steps": job.steps, "ending": "exit" if exits else job.ending, "recovers": job.recovers,
                            "is_timed": ending in oracle.TIMED})
         spec = rpc.job_pb.JobSpec(
-            task=rpc.job_pb.Task(name=job.policy, input=plan), queue=self.config["queue"],
+            task=rpc.job_pb.Task(name="shop:" * (self.config["edition"] == 2) + job.policy, input=plan),
+            queue=self.config["queue"],
             retry=rpc.job_pb.Retry(times=job.retries, delay_ms=1) if job.retries else None,
             max_attempts=1 if job.is_once else None,
             run_timeout_ms=TIMEOUT_MS if ending in oracle.TIMED else LONG_MS,
@@ -205,6 +252,10 @@ class Run:
         self.worker.terminate()
         if not poll_for(lambda: self.worker.poll() is not None, WAIT_S, 0.1) or self.jobs and self.worker.returncode:
             return [generated.Violation("the worker did not exit normally", str(self.worker.returncode))]
+        if self.is_plain:
+            return plain_oracle.judge(plain_oracle.History(
+                self.jobs, self.ledger(), self.is_isolated, not self.is_typescript, self.config["jobs"],
+                self.config["memory"], tuple(oversized)))
         return oracle.judge(oracle.History(self.jobs, self.ledger(), self.log(), self.config["kind"] != "processes",
                                            self.config["jobs"], not RELEASE, oversized, self.has_asyncio,
                                            self.config["kills"]))
@@ -230,7 +281,8 @@ def execute(sequence):
         finally:
             run.close()
         words = collections.Counter(entry.word for entry in run.ledger())
-        result.counts.update({f"on {sdk}": 1, "jobs": len(run.jobs), "runs": words["start"],
+        result.counts.update({f"on {sdk} in edition {run.config['edition']}": 1, "jobs": len(run.jobs),
+                              "runs": words["start"], "calls": words["call"],
                               "stops": words["stopped"] + words["deaf"], "programs": words["program"],
                               "hooks": words["on_failure"] + words["on_success"], "large processes": words["large"],
                               "cancelled tasks": words["severed"], "disconnected runs": words["disconnected"],
@@ -243,10 +295,18 @@ def execute(sequence):
 if __name__ == "__main__":
     if "typescript" in SDKS and not RELEASE:
         node_sdk.build()
+        try:
+            node_sdk.add_libraries(node_sdk.PROGRAMS)
+        except checks.Skip as reason:
+            checks.skip_script(reason)
     base = pathlib.Path(temporary_directory())
-    # A compiled copy halves the CPU time of a Python worker, and leaves no bytecode in the checkout.
+    # A compiled copy saves CPU time in each Python worker, and leaves no bytecode in the checkout.
     compileall.compile_dir(shutil.copytree(SDK_ROOT / "python/chronos_tasks", base / "chronos_tasks"), quiet=1)
     # With this lease, a busy machine loses no worker.
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     api = cluster.nodes[0].client
-    generated.main(generate, execute, [*range(1, 21), 31], FIXED, parallel=4)
+    environment = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": cluster.addresses, "PYTHONPATH": str(base)}
+    preloaded = PRELOADED * ("python" in SDKS)
+    with contextlib.closing(fork_server.ForkServer(processes.start, preloaded, environment)) as forks:
+        generated.main(generate, execute, range(1, 21), FIXED * (EDITION != "2") + PLAIN_FIXED * (EDITION != "1"),
+                       parallel=4)

@@ -1,4 +1,4 @@
-"""The rules by which test_workers_generated.py judges a worker. It reads only the ledger, the log and the jobs' states.
+"""The rules by which test_workers_generated.py judges a worker of edition 1, from the ledger, the log and the states.
 
 Counted    A job runs as often as its policy allows, whatever its neighbours do. Final and retry_on end it at once.
 Final      on_failure runs once for a failed job, and on_success once after a job has completed. Neither runs otherwise.
@@ -8,7 +8,8 @@ Spared     A stop ends neither the programs of other jobs nor anything that the 
 Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory. At most OVERSIZED_MAX
            replaced processes that lack memory run jobs at a time, and one more for each pause with a warning.
 
-Each exception names the section of docs/reference/python-sdk.md or typescript-sdk.md that gives its reason.
+Each exception names the section of python-sdk.md or typescript-sdk.md, in docs/edition-1 or docs/reference, that gives
+its reason.
 """
 import collections
 import dataclasses

@@ -4,12 +4,17 @@ import { AsyncResource } from 'node:async_hooks';
 import { exec, execFile, execSync, spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
 
-const config = JSON.parse(process.argv[2]);
+// The handler processes of an embedded worker get no arguments.
+const config = JSON.parse((process.env.CONFIG ??= process.argv[2]));
 const sdk = await import(config.module);
 const SIGKILL_BIT = 0x100n;
-const app = new sdk.App();
+const CALLS = 20;
+const NO_JOB = { jobId: '-', attempt: 0 };
+const app = new sdk.App(config.edition === 2 ? { name: 'shop', edition: 2 } : {});
 const cache = [];
 const pools = {};
 const callbacks = [];
@@ -17,7 +22,7 @@ const retries = new EventEmitter();
 /** Like a connection, this timer calls the callbacks of all jobs in the context that has created it. */
 const connect = () => setInterval(() => callbacks.splice(0).forEach((callback) => callback()), 20);
 const outsideJobs = new AsyncResource('application');
-let sharedProgram, connection;
+let sharedProgram, connection, queue;
 
 /** The only error that the tasks with retryOn retry. */
 class Unreachable extends Error {}
@@ -41,6 +46,29 @@ function notePrograms({ jobId }) {
   for (const [, pid] of readFileSync('ledger', 'ascii').matchAll(new RegExp(`^program ${jobId} \\d+ (\\d+)`, 'gm'))) {
     note(isAlive(pid) ? 'alive' : 'gone', pid);
   }
+}
+
+/** Records the start of this process, and how many handler processes are alive now. */
+function noteProcesses() {
+  note('process', '-', NO_JOB);
+  const started = [...readFileSync('ledger', 'ascii').matchAll(/^process - 0 (\d+)/gm)];
+  note('processes', started.filter(([, pid]) => isAlive(pid)).length, NO_JOB);
+}
+
+/** Makes calls for about a second. They are "bound" if they receive the attempt's signal, and otherwise "free". */
+async function keepCalling(context, signal) {
+  for (let call = 0; call < CALLS; call++) {
+    await sleep(50, undefined, { signal });
+    note('call', signal ? 'bound' : 'free', context);
+  }
+}
+
+/** Runs a program through a queue that all jobs share. p-queue calls the function in the context of the previous one. */
+async function runInQueue({ signal }) {
+  const path = createRequire(new URL('libraries/', import.meta.url)).resolve('p-queue');
+  const { default: PQueue } = await import(path);
+  queue ??= new PQueue({ concurrency: 1 });
+  await queue.add(() => promisify(execFile)('sleep', ['0.3'], { signal }), { signal });
 }
 
 function startProgram(way, { jobId, attempt }) {
@@ -101,6 +129,8 @@ async function perform(step, context) {
   else if (step === 'callback' || step === 'brief') await startInCallback(step, context);
   else if (step === 'overrun') await overrun(context);
   else if (step === 'drain') await drain();
+  else if (step === 'calls') void keepCalling(context);
+  else if (step === 'queue') await runInQueue(context);
   else if (step === 'open') appendFileSync('gate', '');
   else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
@@ -129,7 +159,13 @@ function end(ending, context) {
     other: () => raise('other', new TypeError()),
     starve: () => raise('other', new RangeError('Array buffer allocation failed')),
     final: () => raise('final', new sdk.Final('no such user')),
-    gather: () => Promise.all([sleep(20).then(endings.raise), never]),
+    gather: () => Promise.all([sleep(20).then(endings.raise), config.plain ? keepCalling(context, context.signal) : never]),
+    group: () => endings.gather(),
+    snooze() {
+      if (readFileSync('ledger', 'ascii').includes(`snooze ${context.jobId} `)) return endings.return();
+      note('snooze');
+      throw new sdk.Snooze(1);
+    },
     crash: () => (note('crash'), process.kill(process.pid, 'SIGKILL')),
     deaf: () => (note('deaf'), never),
     late() {
@@ -160,15 +196,18 @@ if (!config.released) {
   };
 }
 for (const [name, options] of Object.entries(policies)) app.task(name, { ...options, ...hooks }, play);
-app.onProcessExit(() => note('exit', '-', { jobId: '-', attempt: 0 }));
+if (config.plain) app.onProcessStart(noteProcesses);
+app.onProcessExit(() => note('exit', '-', NO_JOB));
 const limits = { maxJobs: config.jobs || undefined, maxMemoryMiB: config.memory || undefined };
 const options = { queues: [config.queue], drainTimeoutMs: 3_600_000, killLeftovers: config.kills || undefined };
-if (config.kind === 'uvloop') {
-  // Node.js has one kind of event loop, so these sequences test an embedded worker instead.
-  const worker = app.start(options);
-  await once(process, 'SIGTERM');
+const isolated = { ...options, ...limits, concurrency: 2 };
+if (['uvloop', 'isolate'].includes(config.kind) && !sdk.isHandlerProcess) {
+  // Node.js has one kind of event loop and one kind of handler, so these sequences test an embedded worker instead.
+  const terminated = once(process, 'SIGTERM');
+  const worker = app.start(config.kind === 'isolate' ? { ...isolated, isolate: import.meta.url } : options);
+  await terminated;
   await worker.stop();
 } else {
-  await app.run(config.kind === 'processes' ? { ...options, ...limits, isolate: true, concurrency: 2 } : options);
+  await app.run(config.kind === 'processes' ? { ...isolated, isolate: true } : options);
 }
 process.exit(0);
