@@ -49,8 +49,8 @@ add_executable(print_tables lint/print_tables.c)
 target_link_libraries(print_tables PRIVATE chronos_warnings chronos_server)
 
 # These tests make allocations fail (unit/base/nth_memory.h), or count them.
-foreach(name api_oom api_reflection api_submit fsm_memory fsm_oom fsm_reads_oom kv_mem raft_oom raft_parts_oom
-    sched_oom snapshot_format storage_oom wal_faults)
+foreach(name api_oom api_reflection api_submit fsm_checkpoints fsm_memory fsm_oom fsm_reads_oom kv_mem raft_oom
+    raft_parts_oom sched_oom snapshot_format storage_oom wal_faults)
   target_link_options(test_${name} PRIVATE -Wl,--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=strdup)
 endforeach()
 target_link_options(test_fsm_memory PRIVATE -Wl,--wrap=free)

@@ -6,4 +6,5 @@ FEATURES: dict[str, tuple[int, tuple[str, ...]]] = {
     "a rate for each key": (6, ("queue", "set", "features", "--rate-per-key", "5/1s")),
     "the pause of a task": (7, ("queue", "pause", "features", "--task", "other")),
     "keeping a longer pause": (8, ("queue", "pause", "features", "--until", "1h", "--keep-longer")),
+    "a retry from the start": (8, ("job", "retry", "--failed", "--queue", "features", "--from-start")),
 }

@@ -21,6 +21,7 @@ RECORDS = {
     INTERNAL + "BufferedTick": "record_buffered",
     INTERNAL + "CalendarRecord": "record_calendar",
     INTERNAL + "Caller": "item_caller",
+    INTERNAL + "CheckpointRecord": "record_checkpoint",
     INTERNAL + "CircuitRecord": "record_circuit",
     INTERNAL + "DecidedTick": "item_tick",
     INTERNAL + "HeldAttempt": "item_held",
@@ -67,7 +68,8 @@ ITEM_NAMES = {
 }
 UNION_NAMES = {"item_register": "reg", "record_retention": "set_retention"}
 # Members that are not stored.
-EXTRA_MEMBERS = {"record_job": "size_t plain_bytes; /* this prefix of `spec` has no option; see record.h */"}
+EXTRA_MEMBERS = {"record_job": ["size_t plain_bytes; /* this prefix of `spec` has no option; see record.h */",
+                                "uint64_t resumes; /* a new job inherits the checkpoint of this job, or 0 */"]}
 # Repeated numbers that may arrive packed or one by one. The caller reads them.
 UNDECODED = {("RunSchedule", "tick_s")}
 
@@ -111,7 +113,7 @@ def shape_name(struct: str) -> str:
 def struct_text(name: str, message: Message) -> str:
     members = [f"{C_TYPES[kind]} {field.name};" for field in message.fields
                if (kind := kind_of(message, field)) in C_TYPES and kind]
-    members += [EXTRA_MEMBERS[name]] if name in EXTRA_MEMBERS else []
+    members += EXTRA_MEMBERS.get(name, [])
     body = "".join(f"    {member}\n" for member in members or ["uint8_t unused;"])
     return f"/* {message.name} */\nstruct {name} {{\n{body}}};\nextern const struct record_shape {shape_name(name)};\n"
 

@@ -15,7 +15,7 @@ PARTS = (
     "outages", "queues", "following", "health", "divergence", "workload", "reopen", "resets", "access", "stalls",
     "isolation", "tasks", "cron", "secrets", "circuits", "workflows", "founding", "whole_runs", "sustained", "hosts",
     "batches", "revisions", "calendars", "notifications",
-    "python_sdk", "typescript_sdk", "verdict", "host_permit", "prune", "pauses",
+    "python_sdk", "typescript_sdk", "verdict", "host_permit", "prune", "pauses", "checkpoints",
 )
 
 ANY_RULE: set[str] = importlib.import_module("mutants.any_rule").ANY_RULE

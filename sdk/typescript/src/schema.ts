@@ -316,6 +316,22 @@ export interface BatchProgress {
   cancelledDependents: string[];
 }
 
+/** Stage is a named part of a handler that has finished, and that later attempts skip. */
+export interface Stage {
+  /** This name identifies the stage within its job. Limits: at most 128 bytes; no control characters. */
+  name?: string;
+  /** This is the JSON value that the stage returned. */
+  result?: unknown;
+}
+
+/** Checkpoint is the state that a task has saved, from which its later attempts resume. The value and the names and results of the stages may total 64 KiB. */
+export interface Checkpoint {
+  /** This is the JSON value that the handler has saved. */
+  value?: unknown;
+  /** These stages of the handler have finished, in this order. Limits: at most 1,000 elements. */
+  stages?: Stage[];
+}
+
 /** Job is a submitted job with its current state. */
 export interface Job {
   /** The id is unique in the cluster. Ids sort as strings in the order of creation. */
@@ -428,6 +444,8 @@ export interface Job {
   extraRetries: number;
   /** The last attempt did not receive the results of this many upstream jobs, because its inputs would have exceeded 1 MiB. The number counts only jobs that are still kept, and is not set in lists. */
   omittedInputs: number;
+  /** This field is set if the job is a task that has saved a checkpoint, or has inherited one from the job that it repeats. The checkpoint is deleted when the job completes, and is not set in lists. */
+  checkpoint?: Checkpoint;
   /** This is outputTail as text, if there is output. */
   outputText?: string;
 }
@@ -1137,7 +1155,7 @@ export interface CancelJobListResponse {
 }
 
 /** @internal The keys within these fields are the user's data. */
-export const OPAQUE_FIELDS = new Set(["env", "headers", "input", "item", "labels", "params", "result", "secret_files", "secret_headers", "secrets"]);
+export const OPAQUE_FIELDS = new Set(["env", "headers", "input", "item", "labels", "params", "result", "secret_files", "secret_headers", "secrets", "value"]);
 
 type EnumPrefix = 'CONSISTENCY' | 'DAY_MATCH' | 'DEPENDENCY_RULE' | 'DST_POLICY' | 'IMAGE_PULL' | 'JOB_STATE' | 'MISSED_POLICY' | 'OVERLAP_POLICY' | 'PARAM_TYPE' | 'RUN_ON' | 'SKIPPED_DAY_POLICY' | 'UNIQUE_CONFLICT' | 'WAIT_REASON';
 

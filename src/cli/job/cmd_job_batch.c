@@ -215,10 +215,16 @@ const struct arg_command cmd_job_members = {
 
 /* ---- reopen ---------------------------------------------------------------------------------- */
 
+struct reopen_values {
+    struct cli_common common;
+    bool from_start;
+};
+
 static int run_reopen(void *values, char **rest, _unused_ size_t rest_count) {
+    const struct reopen_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
-    int r = cli_connect(values, &c);
+    int r = cli_connect(&v->common, &c);
 
     if (r == 0)
         r = cli_job_fetch(c, rest[0], &reply);
@@ -226,7 +232,7 @@ static int run_reopen(void *values, char **rest, _unused_ size_t rest_count) {
         return r;
     if (!reply->job->batch)
         return cli_error("%s: the job is not a batch; use \"chronos job retry\"", reply->job->id);
-    r = cli_job_retry(c, values, reply->job);
+    r = cli_job_retry(c, &v->common, reply->job, v->from_start);
     if (r == 0 && reply->job->batch->n_cancelled_dependents == 0)
         fprintf(stderr,
                 "No callback is retried: the batch cancelled none that your token can see. If one "
@@ -234,6 +240,12 @@ static int run_reopen(void *values, char **rest, _unused_ size_t rest_count) {
                 "one, submit it with --after.\n");
     return r;
 }
+
+static const struct arg_option reopen_options[] = {
+    FLAG_OPTION("from-start", 0, offsetof(struct reopen_values, from_start),
+                "do not resume tasks from their checkpoints"),
+    CLI_COMMON_OPTIONS,
+};
 
 const struct arg_command cmd_job_reopen = {
     .name = "reopen",
@@ -244,6 +256,6 @@ const struct arg_command cmd_job_reopen = {
         "the jobs that were cancelled because the batch did not complete, and they wait for the\n"
         "new batch. If the old batch was never closed, you must close the new one.",
     .examples = "  chronos job reopen j21a",
-    CLI_ONLY_COMMON_OPTIONS,
+    ARG_OPTIONS(reopen_options, struct reopen_values),
     .run = run_reopen,
 };

@@ -1,12 +1,15 @@
 /* `chronos job retry`: retries failed or cancelled jobs, selected by id or by filter. The cluster
  * retries each job at most once, so the command is safe to repeat. */
 #include "cli/call/field_options.h"
+#include "cli/call/job_level.h"
 #include "cli/call/schedule_calls.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
 #include "lib/job/job_id.h"
 #include "base/array.h"
+
+#include "chronos/generated/schema_limits.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -26,6 +29,7 @@ struct retry_values {
     bool dry_run;
     bool ignore_overlap;
     bool skip_dependents;
+    bool from_start;
 };
 
 struct known_batch {
@@ -263,6 +267,7 @@ static int retry_some(struct client *c, const struct retry_values *v, char **ids
     req.n_job_ids = MIN(count, (size_t) CALL_IDS_MAX);
     req.ignore_overlap = v->ignore_overlap;
     req.skip_dependents = v->skip_dependents;
+    req.from_start = v->from_start;
     if (cli_try(c, &req.base, &res, &e) != 0)
         return cli_fail("retry", &e);
     if (res->n_results != req.n_job_ids) {
@@ -295,8 +300,13 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     struct outcome o = {.json = v->filter.common.output == CLI_JSON};
     _cleanup_(freep) char **todo = must_have(calloc(count + 1, sizeof(*todo)));
     size_t done = 0, some = 0;
-    int r = 0;
+    int r = v->from_start
+                ? job_level_require(c, "retry", SCHEMA_RETRY_JOBS_REQUEST_FROM_START_LEVEL,
+                                    "--from-start")
+                : 0;
 
+    if (r != 0)
+        return r;
     for (size_t i = 0; i < count; i++)
         todo[i] = ids[i];
     /* A node orders the jobs within one call. If several calls are needed, sort the ids here so
@@ -320,11 +330,13 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
 }
 
-int cli_job_retry(struct client *c, const struct cli_common *common, const Chronos__V1__Job *j) {
+int cli_job_retry(struct client *c, const struct cli_common *common, const Chronos__V1__Job *j,
+                  bool from_start) {
+    const struct retry_values v = {.filter.common = *common, .from_start = from_start};
     _cleanup_(ids_done) struct ids ids = {0};
 
     ids_add_job(&ids, j);
-    return retry_all(c, &(struct retry_values){.filter.common = *common}, ids.items, ids.count);
+    return retry_all(c, &v, ids.items, ids.count);
 }
 
 /* Reports the batches among @ids that were reopened without their cancelled dependents. */
@@ -390,6 +402,7 @@ static const struct arg_group *const groups[] = {&job_filter_options, NULL};
 static const struct arg_option options[] = {
     FLAG_OPTION("failed", 'f', AT(failed), "retry all open failures that match the filters"),
     FLAG_OPTION("dry-run", 0, AT(dry_run), "list the matching jobs without retrying them"),
+    FLAG_OPTION("from-start", 0, AT(from_start), "do not resume tasks from their checkpoints"),
     FLAG_OPTION("ignore-overlap", 0, AT(ignore_overlap),
                 "do not wait for unfinished runs of the job's schedule"),
     FLAG_OPTION("skip-dependents", 0, AT(skip_dependents),
@@ -405,7 +418,7 @@ const struct arg_command cmd_job_retry = {
         "Each job is retried at most once, so the command is safe to repeat. The new job\n"
         "obeys the same rules as a submitted one: unique key, dependencies and queue limits.\n"
         "If a job cannot be retried, the others still are, and the exit code is 1. --dry-run\n"
-        "does not check these rules.\n\n"
+        "does not check these rules. A task resumes from its checkpoint, if it has saved one.\n\n"
         "If the job was a run of a schedule, its retry waits for the schedule's unfinished runs.\n"
         "When the retry completes, dependent schedules that were skipped because of the failure\n"
         "run too. For a step of a workflow, use \"chronos workflow rerun\" instead, and for a\n"

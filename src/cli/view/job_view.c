@@ -237,6 +237,18 @@ static void print_tail(const Chronos__V1__Job *j) {
     text_print_block(slice_of(j->output_tail.data, j->output_tail.len), stdout);
 }
 
+static void print_checkpoint(const Chronos__V1__Checkpoint *c) {
+    char result[80];
+
+    if (!c)
+        return;
+    text_field_short("Saved value", c->value);
+    for (size_t i = 0; i < c->n_stages; i++)
+        text_fieldf(i == 0 ? "Stages done" : "", "%s%s%s", c->stages[i]->name,
+                    c->stages[i]->result[0] ? ": " : "",
+                    text_shorten(c->stages[i]->result, result, sizeof(result)));
+}
+
 static void print_run(const Chronos__V1__Job *j) {
     char text[512], when[32];
 
@@ -255,6 +267,7 @@ static void print_run(const Chronos__V1__Job *j) {
         text_field("Took", text_elapsed(cli_job_duration_ms(j), when));
     text_field("Last error", job_state_is_terminal(j->state) ? "" : j->last_error);
     text_field("Progress", progress_text(j, text));
+    print_checkpoint(j->checkpoint);
     if (j->batch && j->batch->close_by_ms > 0)
         text_field("Close by", text_time(j->batch->close_by_ms, when));
     if (j->batch)

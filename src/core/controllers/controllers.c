@@ -14,6 +14,7 @@ const struct controller *const controllers_all[] = {
     &sessions_controller,
     &polls_controller,
     &progress_controller,
+    &live_output_controller,
     &logs_controller,
     &backups_controller,
     &indexing_controller,

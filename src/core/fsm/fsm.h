@@ -127,6 +127,10 @@ int fsm_read_job(struct fsm *f, uint64_t seq, struct arena *arena,
 struct record_job;
 int fsm_read_job_flat(struct fsm *f, uint64_t seq, struct arena *arena,
                       struct record_job *ret) _must_check_;
+/* Copies the encoded chronos.v1.Checkpoint of the job @seq, whose record is @rec, to @arena. It is
+ * empty if the job has none. Returns 0 or a negative error. */
+int fsm_read_checkpoint(struct fsm *f, uint64_t seq, const struct record_job *rec,
+                        struct arena *arena, struct slice *ret) _must_check_;
 int fsm_read_queue(struct fsm *f, const char *name, struct arena *arena,
                    Chronos__Internal__V1__QueueRecord **ret) _must_check_;
 int fsm_read_worker(struct fsm *f, const char *id, struct arena *arena,

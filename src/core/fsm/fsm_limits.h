@@ -40,6 +40,7 @@
 #define FSM_BROKER_LEVEL 7      /* the features that Celery's workers need (ADR-0106) */
 #define FSM_KEEP_PAUSE_LEVEL 8  /* a timed pause can leave a longer pause in force */
 #define FSM_LOST_BOOT_LEVEL 8   /* the @reboot entries of a lost host are cancelled, not failed */
+#define FSM_CHECKPOINT_LEVEL 8  /* tasks can save checkpoints */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 
@@ -47,7 +48,9 @@
 #define FSM_ITEMS_MAX 1000 /* items in one command */
 #define FSM_OUTPUT_TAIL_BYTES_MAX (64 * 1024)
 #define FSM_RESULT_BYTES_MAX (64 * 1024)
-#define FSM_PARAMS_BYTES_MAX (32UL * 1024) /* the encoded parameters of a run */
+#define FSM_CHECKPOINT_BYTES_MAX (64UL * 1024)   /* its value, and its stages' names and results */
+#define FSM_CHECKPOINT_ENCODED_MAX (80UL * 1024) /* with the framing of 1,000 stages */
+#define FSM_PARAMS_BYTES_MAX (32UL * 1024)       /* the encoded parameters of a run */
 #define FSM_RETRY_AFTER_MS_MAX (365LL * 24 * 3600 * 1000)
 #define FSM_TASK_MARGIN_MS 5000LL /* time for the report of a task that has reached its limit */
 #define FSM_IDEMPOTENCY_KEEP_MS (24LL * 3600 * 1000)

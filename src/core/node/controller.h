@@ -92,6 +92,8 @@ struct mono replica_iteration_at(const struct replica *r);
 void replica_wake(struct replica *r);
 /* Requests another event-loop iteration, because work remains. */
 void replica_want_iteration(struct replica *r);
+/* Calls the listeners at the end of this event-loop iteration, even if it adds no event. */
+void replica_notify_listeners(struct replica *r);
 /* Stops the replica permanently. The code that runs the replica sees the failure after the current
  * event-loop iteration. Only the first reason is kept. */
 void replica_fail(struct replica *r, int err, const char *fmt, ...) _printf_(3, 4);

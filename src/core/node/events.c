@@ -148,6 +148,11 @@ void replica_unlisten(struct replica *r, struct replica_listener *l) {
     l->prev = l->next = NULL;
 }
 
+void replica_notify_listeners(struct replica *r) {
+    r->events.added = true;
+    replica_want_iteration(r);
+}
+
 void events_notify(struct replica *r) {
     struct replica_listener *l = r->events.listeners;
 

@@ -318,7 +318,7 @@ int replica_events_read(const struct replica *r, uint64_t after_index,
 uint64_t replica_events_oldest(const struct replica *r);
 
 struct replica_listener {
-    void (*on_events)(void *arg); /* at the end of a turn in which events were added */
+    void (*on_events)(void *arg); /* after an iteration that added events or live output */
     void *arg;
     struct replica_listener *prev, *next; /* private */
 };

@@ -532,6 +532,8 @@ static void compare_job(struct world *w, struct sim_node *n, uint64_t seq) {
         differs = checker_replace_difference(w->checker.model->jobs, j, rec);
     if (j && !differs)
         differs = checker_batch_difference(n, j, rec);
+    if (j && !differs && !checker_same_checkpoint(n, j, rec))
+        differs = "the checkpoint";
     if (differs)
         sim_fail(w,
                  "node %u at %llu: %s of job %llu: state %d attempt %u token %llu worker %s, must "

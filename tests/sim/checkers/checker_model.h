@@ -154,6 +154,9 @@ void checker_inputs_received(struct world *w, uint64_t seq, const struct checker
 
 /* Checks an attempt that has received no kill, after a response at @index. */
 void checker_task_not_killed(struct world *w, uint64_t seq, uint64_t token, uint64_t index);
+/* Returns true if @n has the checkpoint that the model has for @j, whose record there is @r. */
+bool checker_same_checkpoint(struct sim_node *n, const struct jm_job *j,
+                             const Chronos__Internal__V1__JobRecord *r);
 /* Checks that no other handler of the job @seq is running in a polling worker. */
 void checker_task_alone(struct world *w, const char *worker, uint64_t seq, uint64_t token);
 void checker_task_started(struct world *w, const char *worker, uint64_t seq,

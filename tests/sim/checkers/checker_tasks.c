@@ -1,8 +1,11 @@
 /* Checks the responses to polls against the job model: each attempt is delivered exactly once, to
  * the worker that it was assigned to. Every cancellation is delivered, and no kill is sent without
  * cause. Handlers of one job do not overlap, and may outlast the same outages as commands.
- * Single-threaded. */
+ * Each attempt resumes from the newest checkpoint. Single-threaded. */
 #include "sim/checkers/checker_model.h"
+
+#include "core/fsm/record.h"
+#include "lib/codec/pack.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -53,6 +56,29 @@ void checker_task_alone(struct world *w, const char *worker, uint64_t seq, uint6
                          worker, seq, t->attempt, p->id);
 }
 
+bool checker_same_checkpoint(struct sim_node *n, const struct jm_job *j,
+                             const Chronos__Internal__V1__JobRecord *r) {
+    const struct record_job flat = {.checkpoint_bytes = r->checkpoint_bytes};
+    struct slice saved;
+    int rc = fsm_read_checkpoint(replica_fsm(n->replica), j->seq, &flat, &n->world->arena, &saved);
+
+    return rc < 0 ? atlas_answers_loss(n, rc)
+                  : jm_checkpoint_hash(saved.data, saved.len) == j->checkpoint;
+}
+
+/* J99: the assignment @a has the checkpoint of its job's version @v. */
+static void check_resume(struct world *w, const struct jm_version *v, uint64_t seq,
+                         const Chronos__V1__TaskAssignment *a) {
+    const struct slice got =
+        a->checkpoint ? pack_slice(&a->checkpoint->base, &w->arena) : slice_of(NULL, 0);
+
+    if (a->checkpoint)
+        sim_count(w, SIM_STAT_ATTEMPTS_RESUMED);
+    if (jm_checkpoint_hash(got.data, got.len) != v->checkpoint)
+        sim_fail(w, "attempt %u of task %" PRIu64 " does not receive the newest checkpoint",
+                 a->attempt->attempt, seq);
+}
+
 void checker_task_started(struct world *w, const char *worker, uint64_t seq,
                           const Chronos__V1__TaskAssignment *a) {
     uint64_t token = a->attempt->fencing_token;
@@ -71,8 +97,10 @@ void checker_task_started(struct world *w, const char *worker, uint64_t seq,
                  "worker %s receives task %s of job %" PRIu64 ", which entry %" PRIu64
                  " does not assign to it",
                  worker, a->task, seq, token);
-    else if (m)
-        check_deadline(w, m, seq, a);
+    if (!m || w->failed)
+        return;
+    check_deadline(w, m, seq, a);
+    check_resume(w, v, seq, a);
 }
 
 void checker_task_killed(struct world *w, uint64_t seq, uint64_t token, bool cancelled,

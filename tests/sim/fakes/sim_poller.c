@@ -33,11 +33,13 @@ static void restart(struct sim_poller *p) {
         poll_cancel(p->reporting);
     bytes_unref(p->response);
     bytes_unref(p->results);
+    bytes_unref(p->saved);
     *p = (struct sim_poller){.world = p->world,
                              .slot = p->slot,
                              .starts = p->starts + 1,
                              .slots = 2 + p->slot,
-                             .old_request = p->old_request};
+                             .old_request = p->old_request,
+                             .old_saves = p->old_saves};
     wake_in(p, rng_range(&p->world->rng, NS_PER_MS, 200 * NS_PER_MS));
 }
 
@@ -141,6 +143,20 @@ static void take_results(struct sim_poller *p, const Chronos__V1__PollTasksRespo
     }
 }
 
+/* A stale save stops its handler. */
+static void take_saves(struct sim_poller *p, const Chronos__V1__PollTasksResponse *m) {
+    for (size_t i = 0; i < m->n_results; i++) {
+        struct sim_task *t = find(p, m->results[i]->attempt);
+
+        if (!t)
+            continue;
+        checker_model_reported(p->world, p->id, t->seq, t->token, OUTCOME(SAVED),
+                               m->results[i]->stale);
+        if (m->results[i]->stale && t->obeys_stop && t->outcome == 0)
+            forget(p, t);
+    }
+}
+
 static void take_kill(struct sim_poller *p, const Chronos__V1__NodeKill *k, uint64_t index) {
     struct sim_task *t = find(p, k->attempt);
 
@@ -235,6 +251,16 @@ static void reported(void *arg, enum replica_status status, const char *why,
     deliver(p, m, &p->results);
 }
 
+static void saved(void *arg, enum replica_status status, const char *why,
+                  const Chronos__V1__PollTasksResponse *m) {
+    struct sim_poller *p = arg;
+
+    (void) status;
+    (void) why;
+    p->saved = bytes_unref(p->saved);
+    p->saved = m ? pack(&m->base) : NULL;
+}
+
 static void ignored(void *arg, enum replica_status status, const char *why,
                     const Chronos__V1__PollTasksResponse *m) {
     (void) arg;
@@ -302,6 +328,9 @@ static Chronos__V1__PollTasksRequest *request_of(struct sim_poller *p) {
 
         a->attempt = ref_of(w, t);
         a->progress = sim_new(w, &chronos__v1__progress__descriptor);
+        a->output =
+            (ProtobufCBinaryData){.data = (uint8_t *) sim_text("output\n"), .len = t->seq % 8};
+        a->output_offset = t->saves;
         if (t->outcome != 0)
             m->reports[m->n_reports++] = report_of(w, t);
         else
@@ -383,6 +412,63 @@ static void record_starts(struct sim_poller *p) {
     sim_node_turn(n);
 }
 
+/* Returns the next save of @t. A few are invalid, or clear the checkpoint. */
+static Chronos__V1__AttemptReport *save_of(struct sim_poller *p, struct sim_task *t) {
+    struct world *w = p->world;
+    Chronos__V1__AttemptReport *r = sim_new(w, &chronos__v1__attempt_report__descriptor);
+    Chronos__V1__Checkpoint *c = r->checkpoint = sim_new(w, &chronos__v1__checkpoint__descriptor);
+
+    r->attempt = ref_of(w, t);
+    r->outcome = OUTCOME(SAVED);
+    r->save_number = ++t->saves;
+    if (rng_chance(&w->rng, 50))
+        return r;
+    c->value = sim_format(w, "[%" PRIu64 ",%" PRIu64 "%s", t->token, t->saves,
+                          rng_chance(&w->rng, 50) ? "" : "]");
+    c->stages = sim_alloc(w, sizeof(void *));
+    c->stages[0] = sim_new(w, &chronos__v1__stage__descriptor);
+    c->stages[0]->name = sim_text("load");
+    c->stages[0]->result = sim_format(w, "%" PRIu64, t->seq);
+    c->n_stages = t->saves % 2;
+    return r;
+}
+
+/* Sends two saves, in either order, for some running attempts, or repeats an earlier request. */
+static void save_checkpoints(struct sim_poller *p) {
+    struct world *w = p->world;
+    const struct poll_options o = {
+        .scope = "", .reports_only = true, .deadline = MONO_NEVER, .done = saved, .arg = p};
+    Chronos__V1__PollTasksRequest *m = sim_new(w, &chronos__v1__poll_tasks_request__descriptor);
+    struct errtext why = {0};
+    struct poll *unused;
+    struct sim_node *n;
+
+    m->cursor = p->cursor;
+    m->reports = sim_alloc(w, 2 * p->tasks_count * sizeof(void *));
+    for (struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++) {
+        bool swapped;
+
+        if (t->outcome != 0 || t->seq % 4 == 0 || !has_fault(p, t->saves == 0 ? 800 : 100))
+            continue;
+        swapped = rng_chance(&w->rng, 300);
+        m->reports[m->n_reports + swapped] = save_of(p, t);
+        m->reports[m->n_reports + !swapped] = save_of(p, t);
+        m->n_reports += 2;
+    }
+    if (m->n_reports > 0 && rng_chance(&w->rng, 300)) {
+        bytes_unref(p->old_saves);
+        p->old_saves = pack(&m->base);
+    } else if (m->n_reports == 0 && p->old_saves && has_fault(p, 100)) {
+        m = chronos__v1__poll_tasks_request__unpack(arena_pb(&w->arena), p->old_saves->len,
+                                                    p->old_saves->data);
+    }
+    if (m->n_reports == 0 || !(n = draw_node(w)) || sim_level(n) < FSM_CHECKPOINT_LEVEL)
+        return;
+    if (poll_start(n->replica, m, &o, &unused, &why) != 0)
+        sim_fail(w, "node %u rejects a save of worker %s: %s", n->slot + 1, p->id, why.s);
+    sim_node_turn(n);
+}
+
 /* ---- the process ----------------------------------------------------------------------------- */
 
 static void finish_handlers(struct sim_poller *p) {
@@ -436,12 +522,14 @@ void sim_poller_wake(struct sim_poller *p) {
     arena_clear(&w->arena);
     release_stopped(p);
     if (w->now_ns >= p->cut_off_until) {
+        receive(p, &p->saved, take_saves);
         receive(p, &p->results, take_results);
         receive(p, &p->response, take_response);
     }
     if (w->now_ns >= p->cut_off_until && !draw_faults(p)) {
         finish_handlers(p);
         record_starts(p);
+        save_checkpoints(p);
         if (p->poll && w->now_ns > p->polled_at + 2 * w->beat_ns) { /* its node is frozen */
             poll_cancel(p->poll);
             p->poll = NULL;
@@ -467,6 +555,8 @@ void sim_pollers_free(struct world *w) {
             polls_stop(w->nodes[i].replica);
     for (unsigned i = 0; i < SIM_POLLERS; i++) {
         bytes_unref(w->pollers[i].old_request);
+        bytes_unref(w->pollers[i].old_saves);
+        bytes_unref(w->pollers[i].saved);
         bytes_unref(w->pollers[i].response);
         bytes_unref(w->pollers[i].results);
     }

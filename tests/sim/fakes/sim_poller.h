@@ -2,7 +2,8 @@
  *
  * It follows docs/reference/worker-protocol.md, and polls a random node each time. Its responses
  * get lost, its old requests arrive again, some of its handlers ignore every request to stop, and
- * its process is cut off, crashes, leaves, and changes its tasks and slots. Single-threaded. */
+ * its process is cut off, crashes, leaves, and changes its tasks and slots. Its handlers send
+ * output, and save checkpoints that arrive late, twice and out of order. Single-threaded. */
 #pragma once
 
 #include "core/controllers/workers/polls.h"
@@ -20,8 +21,9 @@ struct sim_task {
     uint64_t limit_at;     /* when its time limit and grace period are over, or UINT64_MAX */
     int64_t lost_after_ms; /* from the assignment */
     bool obeys_stop, told_to_stop;
-    bool delayed; /* the response was in transit for longer than the cluster allows for */
-    int outcome;  /* AttemptOutcome; 0 while the handler runs */
+    bool delayed;   /* the response was in transit for longer than the cluster allows for */
+    uint64_t saves; /* the number of its newest save */
+    int outcome;    /* AttemptOutcome; 0 while the handler runs */
 };
 
 /* The end of a lifeline, as one node has seen it. */
@@ -47,6 +49,8 @@ struct sim_poller {
     uint64_t renewed_at;       /* when the last successful poll was sent */
     uint64_t wake_at;          /* of the pending wakeup */
     struct bytes *old_request; /* owned; an earlier request, which may arrive again */
+    struct bytes *old_saves;   /* owned; likewise, for a request with saves */
+    struct bytes *saved;       /* owned; the response to saves, until the process reads it */
 };
 
 /* Returns true if the handler of @t obeys requests to stop, and is running now. */

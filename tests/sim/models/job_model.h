@@ -35,6 +35,7 @@
 #define JM_BROKER_LEVEL 7     /* recorded starts, and jobs that cannot be retried */
 #define JM_STOPS_LEVEL 7      /* the rules for the stops of crontab entries */
 #define JM_KEEP_PAUSE_LEVEL 8 /* a timed pause can keep a longer one */
+#define JM_CHECKPOINT_LEVEL 8 /* tasks can save checkpoints */
 #define JM_LOST_BOOT_LEVEL 8  /* a lost host's @reboot entries are cancelled */
 #define JM_CALLBACK_LEVEL 7   /* a batch is kept as long as its automatic key */
 #define JM_APPS_LEVEL 5       /* shared losses of tasks are excused, and steps use all slots */
@@ -97,6 +98,7 @@ struct jm_version {
     bool cancel;
     const struct jm_worker *worker; /* of the newest attempt; NULL: none yet */
     uint64_t incarnation;           /* of the worker then */
+    uint64_t checkpoint;            /* as in struct jm_job */
 };
 
 /* What a specification says of its place among others. */
@@ -109,6 +111,7 @@ struct jm_place {
 struct jm_spec {
     uint64_t hash;       /* of the encoded specification */
     uint64_t name_hash;  /* 0 if it has no name */
+    uint64_t task_hash;  /* of the name and the input of its task; 0 if it is none */
     bool ignores_inputs; /* it is an HTTP job without send_inputs */
     bool is_entry;       /* it has the label crontab.entry */
     struct jm_limits limits;
@@ -133,6 +136,7 @@ struct jm_step {
     bool if_cancelled;
     char for_each[8];  /* the name of the step that returns its items, or "" */
     uint64_t previous; /* the job whose completed items it reuses */
+    uint64_t resumes;  /* the job whose checkpoint it may inherit, or 0 */
     struct jm_spec spec;
     uint32_t max_attempts;
     uint64_t queue_hash;
@@ -358,6 +362,9 @@ struct jm_job {
     bool by_host;            /* it is running, and its host has started the attempt */
     uint32_t host_attempt;   /* the attempt that its host has started, or 0 */
     int64_t host_run;        /* CronRun.id of that attempt */
+    uint64_t checkpoint;     /* a hash of the encoded checkpoint; 0 if it has none */
+    uint32_t saved_attempt;  /* the last attempt that has saved */
+    uint64_t save_number;    /* the greatest number that this attempt has saved */
     uint64_t retry_of, retried_as;
     uint64_t replaces, replaced_by;
     bool awaits_key; /* it waits for the older holders of its unique key */
@@ -968,3 +975,17 @@ void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleN
 uint64_t jm_alarm_key(const char *name, const char *subject);
 int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem *x);
 void jm_free_notifiers(struct job_model *m);
+
+/* ---- job_model_checkpoints.c ---- */
+
+/* Returns the value of jm_job.checkpoint for an encoded checkpoint. */
+uint64_t jm_checkpoint_hash(const void *encoded, size_t len);
+/* Applies the save @x of the running attempt of @j. */
+void jm_save(struct job_model *m, struct jm_job *j,
+             const Chronos__Internal__V1__UpdateJobStatus *x);
+/* Returns the checkpoint with which a manual retry of @old starts. */
+uint64_t jm_retry_checkpoint(struct job_model *m, const struct jm_job *old, bool from_start);
+/* Returns the checkpoint with which a step or item with @spec starts if a rerun repeats @old, which
+ * may be NULL, only because it did not complete. */
+uint64_t jm_rerun_checkpoint(struct job_model *m, const struct jm_job *old,
+                             const struct jm_spec *spec);

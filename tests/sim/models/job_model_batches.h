@@ -23,6 +23,7 @@ struct jm_batch {
     uint64_t source;   /* of a step: the job that returns the items */
     uint64_t previous; /* the batch that it repeats */
     bool closed, expired, cancelling, kill;
+    bool from_start; /* the members that it retries inherit no checkpoint */
     int64_t close_by_ms;
     int64_t due_ms;       /* when DueJobs advances it, or 0 */
     size_t filled, known; /* the slots from `filled` up to `known` are still to be filled */

@@ -57,6 +57,7 @@ static void note_version(struct job_model *m, struct jm_job *j) {
                             .attempt = j->attempt,
                             .token = j->token,
                             .cancel = j->cancel,
+                            .checkpoint = j->checkpoint,
                             .worker = j->worker,
                             .incarnation = j->worker ? j->worker->incarnation : 0};
 }
@@ -177,6 +178,7 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
 
 void jm_gone(struct job_model *m, struct jm_job *j) {
     j->removed = true;
+    m->stats[SIM_STAT_CHECKPOINTS_REMOVED] += j->checkpoint != 0;
     m->ended_bytes -= j->bytes;
     note_version(m, j);
 }
@@ -399,6 +401,7 @@ static struct jm_result note_report(struct job_model *m,
     unsigned had = job_model_report(m, x->job_seq, x->fencing_token, (int) x->outcome);
     unsigned bits = had | (code == FSM_OK ? JM_REPORT_TAKEN : JM_REPORT_STALE);
 
+    m->stats[SIM_STAT_SAVES_STALE] += x->outcome == OUTCOME(SAVED) && code != FSM_OK;
     if (u64map_put(&m->reports, report_key(x->job_seq, x->fencing_token, (int) x->outcome),
                    (void *) (uintptr_t) bits) < 0)
         m->no_memory = true;
@@ -551,6 +554,10 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
         j->start_recorded = true;
         return note_report(m, x, FSM_OK);
     }
+    if (x->outcome == OUTCOME(SAVED) && m->level >= JM_CHECKPOINT_LEVEL) { /* likewise */
+        jm_save(m, j, x);
+        return note_report(m, x, FSM_OK);
+    }
     if (is_interruption(m, x) && !x->host_continues && jm_is_boot_run(m, j)) {
         m->stats[SIM_STAT_BOOT_RUNS_SHUT_DOWN]++;
         stopped = as_stopped(*x);
@@ -587,6 +594,7 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
     } else {
         j->result_hash = to == JM_STATE(COMPLETED) && x->result[0] ? jm_text_hash(x->result) : 0;
         (void) snprintf(j->result, sizeof(j->result), "%s", j->result_hash ? x->result : "");
+        j->checkpoint = to == JM_STATE(COMPLETED) ? 0 : j->checkpoint;
         j->bad_response = x->result_error[0] != '\0';
         j->command_skipped = is_skip(m, j, x);
         j->unrepeatable = x->unrepeatable && m->level >= JM_BROKER_LEVEL;

@@ -98,6 +98,8 @@ struct jm_spec jm_spec_read(ProtobufCBinaryData encoded) {
     Chronos__V1__JobSpec *s = chronos__v1__job_spec__unpack(NULL, encoded.len, encoded.data);
     struct jm_spec spec = read_spec(s ? s : &empty);
 
+    if (s && s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
+        spec.task_hash = 3 * jm_text_hash(s->task->name) + jm_text_hash(s->task->input);
     chronos__v1__job_spec__free_unpacked(s, NULL);
     spec.hash = job_model_hash(encoded.data, encoded.len);
     return spec;

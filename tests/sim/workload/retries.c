@@ -66,6 +66,7 @@ void sim_jobs_retry(struct sim_node *n) {
     struct wanted all[ITEMS_MAX];
     size_t chosen = choose(w, all);
     bool ignore_overlap = rng_chance(&w->rng, 200), skip_dependents = rng_chance(&w->rng, 250);
+    const bool from_start = sim_level(n) >= FSM_CHECKPOINT_LEVEL && rng_chance(&w->rng, 300);
 
     for (size_t i = 0; i < chosen; i++)
         if (look_up(n, &all[i]))
@@ -78,6 +79,7 @@ void sim_jobs_retry(struct sim_node *n) {
         items[i]->retry_of = all[i].seq;
         items[i]->ignore_overlap = ignore_overlap;
         items[i]->skip_dependents = skip_dependents;
+        items[i]->from_start = from_start;
     }
     body.items = items;
     command.body_case = SIM_BODY(SUBMIT_JOB);

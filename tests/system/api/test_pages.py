@@ -79,6 +79,10 @@ def test_pauses(c: checks.Checks) -> None:
     run_script(c, "test_pauses.js", flags=("--edition", "2"))
 
 
+def test_checkpoints(c: checks.Checks) -> None:
+    run_script(c, "test_checkpoints.js")
+
+
 def test_firefox(c):
     if not any(map(shutil.which, ("firefox-esr", "firefox"))):
         raise checks.Skip("Firefox is not installed")
@@ -93,7 +97,7 @@ def main():
         checks.skip_script("Chromium is not installed")
     checks.run(test_pages, test_workflows, test_batches, test_revisions, test_params,
                test_diagnosis, test_queues, test_failures, test_on_call, test_incident, test_edits, test_buttons,
-               test_pauses, test_firefox)
+               test_pauses, test_checkpoints, test_firefox)
 
 
 if __name__ == "__main__":

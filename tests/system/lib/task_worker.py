@@ -3,6 +3,7 @@ import http.client
 import json
 import urllib.error
 import urllib.request
+from typing import Any
 
 from tests.system.lib import checks
 
@@ -49,6 +50,17 @@ class TaskWorker:
         self.request["cursor"] = response["cursor"]
         self.id = response["worker_id"]
         self.received += response["assignments"]
+
+    def send(self, **body: Any) -> list[dict[str, Any]]:
+        """Calls ReportTasks, repeats the call after a temporary error, and returns its results."""
+        def once() -> Any:
+            answer = post(self.address, "workers/report", {"cursor": self.request["cursor"], **body}, self.token)
+            return answer[0] < 500 and answer
+
+        status, response = checks.wait_for(once, 60)
+        if status != 200:
+            raise checks.Abort(f"report: {response}")
+        return list(response["results"])
 
     def open_lifeline(self, port=0, headers=None):
         """Returns the connection and the response. `port` replaces the connection's own port in the request."""

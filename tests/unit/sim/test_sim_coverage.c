@@ -51,6 +51,7 @@ static const struct {
     {"RunSchedule.params", &chronos__internal__v1__run_params__descriptor},
     {"PutSchedule.params", &chronos__internal__v1__run_params__descriptor},
     {"RerunWorkflow.params", &chronos__internal__v1__run_params__descriptor},
+    {"UpdateJobStatus.checkpoint", &chronos__v1__checkpoint__descriptor},
     {"SetQueue.notify", &chronos__v1__notify_rule__descriptor},
     {"SetNotifier.rule", &chronos__v1__notify_rule__descriptor},
 };

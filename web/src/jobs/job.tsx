@@ -38,6 +38,7 @@ import { mayCancel, mayCopy, mayEdit, mayRetry, mayTrigger, useSchedule } from '
 import { Message } from '../ui/message';
 
 const REFRESH_MS = 2000;
+const STAGE_CHARACTERS = 300; // of a stage's result
 
 export const titleOf = (job: Job): string =>
   (job.step ? `${job.schedule} / ${job.step}${job.member_of ? ` [${String(job.position)}]` : ''}` : job.schedule) ||
@@ -212,6 +213,45 @@ function Value({ title, text }: { title: string; text: string }) {
   );
 }
 
+/* Shows the finished stages of a task, and the value that its handler has saved. */
+function Checkpoint({ job: { checkpoint } }: { job: Job }) {
+  if (!checkpoint) return null;
+  return (
+    <>
+      {checkpoint.stages.length > 0 && (
+        <section>
+          <table class="list cards stages">
+            <caption>
+              <h2>Finished stages</h2>
+            </caption>
+            <thead>
+              <tr>
+                <th scope="col">Stage</th>
+                <th scope="col">Result</th>
+              </tr>
+            </thead>
+            <tbody>
+              {checkpoint.stages.map(({ name, result }, i) => (
+                <tr key={i}>
+                  <th scope="row">{plain(name)}</th>
+                  <td>{jsonText(result) && <code>{plain(shortened(jsonText(result)))}</code>}</td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        </section>
+      )}
+      <Value title="Saved value" text={jsonText(checkpoint.value, 2)} />
+    </>
+  );
+}
+
+const shortened = (text: string): string => (text.length > STAGE_CHARACTERS ? `${text.slice(0, STAGE_CHARACTERS)}...` : text);
+
+/* Returns true if the nodes may have output of a task that its record lacks, because its worker has not reported it. */
+const mayHaveLiveOutput = (job: Job): boolean =>
+  job.state === 'JOB_STATE_RUNNING' || /REASON_(WORKER_LOST|TIMEOUT)$/.test(job.failure_reason);
+
 /* Shows the result and input of a job, and the output of one attempt. For a batch, it shows the members instead. */
 export function JobOutput({
   job,
@@ -232,7 +272,8 @@ export function JobOutput({
       <Value title="Result" text={jsonText(job.result, 2)} />
       <Value title="No usable result" text={job.result_error} />
       <Value title="Input" text={jsonText(input, 2)} />
-      {job.spec.task && !job.output_tail && job.earlier_attempts.length === 0 ? null : attempt > 0 ? (
+      <Checkpoint job={job} />
+      {job.spec.task && !job.output_tail && job.earlier_attempts.length === 0 && !mayHaveLiveOutput(job) ? null : attempt > 0 ? (
         <Output
           attempts={attemptsOf(job).map((x) => x.attempt)}
           choose={choose}
@@ -345,10 +386,18 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
       {job.batch && mayRetry(job) && <Act label="Reopen batch" kind="main" act={() => reopenBatch(job.id)} />}
       {mayRunAgain && (
         <Act
-          label="Run again"
+          label={job.checkpoint ? 'Resume' : 'Run again'}
           kind="main"
           act={async () => {
             show(await runAgain(job));
+          }}
+        />
+      )}
+      {mayRunAgain && job.checkpoint && (
+        <Act
+          label="Start over"
+          act={async () => {
+            show(await runAgain(job, true));
           }}
         />
       )}

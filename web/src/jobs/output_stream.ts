@@ -3,6 +3,7 @@ import type { RefObject } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { ansiDecoder, type Run } from '../ui/ansi';
 import { followLogs } from '../api/api';
+import { countText } from '../ui/words';
 
 /* The page shows only the end of longer output. The download has all of it. */
 const SHOWN_BYTES = 1024 * 1024;
@@ -40,6 +41,7 @@ export function useOutput(box: RefObject<HTMLPreElement | null>, { jobId, attemp
     let frame = 0;
     let isCut = start > 0;
     let total = start;
+    let position = start;
     box.current?.replaceChildren();
     setSeen({ bytes: 0, isCut, isTail: false, hasEnded: false });
     return followLogs(
@@ -58,7 +60,10 @@ export function useOutput(box: RefObject<HTMLPreElement | null>, { jobId, attemp
             if (isAtEnd) pre.scrollTop = pre.scrollHeight;
           });
         }
-        for (const run of decode(utf8.decode(data, { stream: !part.end }), part.end)) {
+        const missing = part.tail_only ? 0 : part.offset - position;
+        const gap = missing > 0 ? `${characters > 0 ? '\n' : ''}[${countText(missing, 'byte')} not available]\n` : '';
+        position = part.offset + data.length;
+        for (const run of decode(gap + utf8.decode(data, { stream: !part.end }), part.end)) {
           pre.append(nodeOf(run));
           characters += run.text.length;
           lines += countLines(run.text);

@@ -201,8 +201,9 @@ export async function submit(spec: JobSpec): Promise<string> {
   return created(job_id);
 }
 
-/* Retries a failed or cancelled job, or starts a completed one again. Returns the page of the new job or run, or ''. */
-export async function runAgain(job: Job): Promise<string> {
+/* Retries a failed or cancelled job, or starts a completed one again. A task resumes from its checkpoint, unless @fromStart.
+ * Returns the page of the new job or run, or ''. */
+export async function runAgain(job: Job, fromStart = false): Promise<string> {
   if (isSettled(job)) throw new Error('Only a failed job of Celery can run again. Send the task again from its application.');
   const isNewRun = job.state === 'JOB_STATE_COMPLETED';
   const title = `Run ${job.schedule || job.id} again?`;
@@ -211,9 +212,10 @@ export async function runAgain(job: Job): Promise<string> {
     const { schedule } = await call('GetSchedule', { name: job.schedule });
     return trigger(title, schedule.spec, job.params);
   }
-  if (!(await askToRun(title, job.spec))) return '';
+  const effect = fromStart ? 'It starts without its checkpoint, and repeats all its work.' : 'It resumes from its checkpoint.';
+  if (!(await askToRun(title, job.spec, job.checkpoint ? effect : ''))) return '';
   if (isNewRun) return submit(job.spec);
-  const { results } = await call('RetryJobs', { job_ids: [job.id] });
+  const { results } = await call('RetryJobs', { job_ids: [job.id], ...(fromStart && { from_start: true }) });
   const result = results[0];
   if (result?.code !== 0) throw new Error(result?.message ?? 'The node returned no result for this job.');
   return created(result.job_id);

@@ -2,6 +2,7 @@
  * loop. */
 #include "core/controllers/workers/poll_internal.h"
 
+#include "core/controllers/workers/live_output.h"
 #include "core/controllers/workers/progress.h"
 #include "core/controllers/workers/reports.h"
 #include "core/fsm/access/hosts.h"
@@ -104,10 +105,15 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
         const Chronos__V1__AttemptReport *r = m->reports[i];
         const char *problem = report_problem(r);
 
-        if (!problem && r->outcome > OUTCOME(STARTED))
+        if (!problem && r->outcome > OUTCOME(SAVED))
             problem = "outcome: is unknown";
+        if (!problem && r->checkpoint && r->outcome != OUTCOME(SAVED))
+            problem = "checkpoint: requires the outcome ATTEMPT_OUTCOME_SAVED";
+        /* This node may only lag, so the caller must catch up and try again. */
         if (level < FSM_BROKER_LEVEL && (r->outcome == OUTCOME(STARTED) || r->unrepeatable))
-            return ERR_VERSION; /* this node may only lag, so the worker must try again */
+            return errtext_fail(reterr, ERR_VERSION, "this request");
+        if (level < FSM_CHECKPOINT_LEVEL && r->outcome == OUTCOME(SAVED))
+            return errtext_fail(reterr, ERR_VERSION, "reports[%zu]: a checkpoint", i);
         if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
             r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";
@@ -128,17 +134,19 @@ int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char
         poll_cursor_new(p->replica, m->name[0] != '\0' ? m->name : "app", &p->cursor);
     else
         r = poll_cursor_read(p->replica, m->cursor, &p->cursor, reterr);
-    if (r != 0 || p->o.reports_only)
-        return r;
-    p->draining = m->draining;
-    p->leaving = m->leaving;
-    p->o.scope = arena_strdup(&p->arena, scope);
-    r = p->o.scope ? describe(p, m, scope, reterr) : -ENOMEM;
+    if (r == 0 && !p->o.reports_only) {
+        p->draining = m->draining;
+        p->leaving = m->leaving;
+        p->o.scope = arena_strdup(&p->arena, scope);
+        r = p->o.scope ? describe(p, m, scope, reterr) : -ENOMEM;
+    }
     if (r == 0)
         r = copy_running(p, m, reterr);
-    if (r == 0)
-        progress_report(p->replica, p->cursor.worker_id, m->running, m->n_running);
-    return r;
+    if (r != 0)
+        return r;
+    progress_report(p->replica, p->cursor.worker_id, m->running, m->n_running);
+    live_output_report(p->replica, p->cursor.incarnation, m);
+    return 0;
 }
 
 /* ---- proposals ------------------------------------------------------------------------------- */
@@ -173,7 +181,8 @@ static void reported(void *arg, const struct replica_proposed *res) {
 
     for (size_t i = 0; res->status == REPLICA_OK && i < res->output->results_count; i++) {
         b->results[i]->stale = res->output->results[i].code != FSM_OK;
-        if (b->results[i]->stale) /* the worker learns of it without delay */
+        /* The worker learns of a rejection without delay. */
+        if (b->results[i]->stale || b->results[i]->error[0] != '\0')
             b->poll->wait_until = b->poll->started;
     }
     poll_proposal_done(b->poll, res->status);
@@ -206,9 +215,12 @@ static int propose_batch(struct poll *p, const Chronos__V1__PollTasksRequest *m)
             return -ENOMEM;
         chronos__v1__report_result__init(&x->result);
         x->result.attempt = &x->ref;
+        if (r->outcome == OUTCOME(SAVED) &&
+            report_add_checkpoint(r, &p->arena, &x->item, &x->result.error) < 0)
+            return -ENOMEM;
         out->results[out->n_results++] = &x->result;
         items[count++] = &x->item;
-        bytes += report_bytes(r);
+        bytes += report_bytes(r) + x->item.checkpoint.len;
     }
     rc = reports_encode(items, count, &command);
     return propose(p, rc, command, reported, b);

@@ -89,6 +89,20 @@ static int decode_labels(struct slice spec, struct arena *arena, Chronos__V1__Ta
     return 0;
 }
 
+/* Decodes the checkpoint of the job @seq into @a, and adds its size to *@bytes. Returns 0 or a
+ * negative error. */
+static int decode_checkpoint(struct poll *p, uint64_t seq, const struct record_job *rec,
+                             Chronos__V1__TaskAssignment *a, size_t *bytes) {
+    struct slice saved;
+    int r = fsm_read_checkpoint(replica_fsm(p->replica), seq, rec, &p->arena, &saved);
+
+    if (r < 0 || saved.len == 0)
+        return r;
+    *bytes += saved.len;
+    a->checkpoint = chronos__v1__checkpoint__unpack(arena_pb(&p->arena), saved.len, saved.data);
+    return a->checkpoint ? 0 : -ENOMEM;
+}
+
 /* Sets the fields from which a worker knows whether a failure of the attempt is final. */
 static void set_retry(const struct fsm *f, struct wall now, uint64_t seq,
                       const struct record_job *rec, Chronos__V1__TaskAssignment *a) {
@@ -164,6 +178,8 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
         decode_labels(rec.spec, arena, a, bytes) < 0)
         return -ENOMEM;
     r = param_types_add(replica_fsm(p->replica), &rec, arena, a);
+    if (r == 0 && rec.checkpoint_bytes > 0)
+        r = decode_checkpoint(p, j->seq, &rec, a, bytes);
     if (r < 0)
         return r;
     a->run_id = run.run_id;

@@ -25,15 +25,16 @@ typedef void poll_done_fn(void *arg, enum replica_status status, const char *why
 struct poll_options {
     const char *scope;    /* the queues of the worker's token, or "" for all */
     const char *host;     /* the worker id in the caller's certificate, or NULL */
-    bool reports_only;    /* ReportTasks: only the cursor and the reports are read */
+    bool reports_only;    /* ReportTasks: reads only the cursor, reports and running */
     struct mono deadline; /* may be MONO_NEVER */
     poll_done_fn *done;
     void *arg;
 };
 
 /* Starts a poll. @request must satisfy the schema's limits, and is not used after the call. Returns
- * 0, -ENOMEM, ERR_VERSION, or WORKER_WORK_INVALID or WORKER_WORK_DENIED with a message. *ret is
- * valid until `done` is called or the poll is cancelled. */
+ * 0, -ENOMEM, WORKER_WORK_INVALID or WORKER_WORK_DENIED with a message, or ERR_VERSION with the
+ * name of the part that is too new. *ret is valid until `done` is called or the poll is
+ * cancelled. */
 int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
                const struct poll_options *o, struct poll **ret,
                struct errtext *reterr) _must_check_;

@@ -5,7 +5,9 @@
 #include "core/fsm/command.h"
 #include "core/fsm/fsm.h"
 #include "lib/codec/json_valid.h"
+#include "lib/codec/pack.h"
 #include "lib/job/job_id.h"
+#include "lib/schema/field_rules.h"
 
 #include <errno.h>
 #include <string.h>
@@ -102,6 +104,44 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
             arena, "%.*s", (int) utf8_cut(slice_of_text(r->result_error), FSM_MESSAGE_BYTES_MAX),
             r->result_error);
     return ret->message && ret->result && ret->result_error && ret->output_tail.data ? 0 : -ENOMEM;
+}
+
+/* Returns 0 if the save @r can be stored, or FIELD_RULES_BAD with a message. */
+static int check_save(const Chronos__V1__AttemptReport *r, struct errtext *reterr) {
+    Chronos__V1__Checkpoint *c = r->checkpoint;
+    size_t bytes;
+
+    if (r->save_number == 0)
+        return errtext_fail(reterr, FIELD_RULES_BAD,
+                            "save_number: is required, and starts at 1 in each attempt");
+    if (!c)
+        return errtext_fail(reterr, FIELD_RULES_BAD,
+                            "checkpoint: is required; to clear it, save an empty one");
+    if (field_rules_check(&rules_checkpoint, &c->base, "checkpoint.", reterr) != 0)
+        return FIELD_RULES_BAD;
+    bytes = strlen(c->value);
+    for (size_t i = 0; i < c->n_stages; i++)
+        bytes += strlen(c->stages[i]->name) + strlen(c->stages[i]->result);
+    if (bytes > FSM_CHECKPOINT_BYTES_MAX)
+        return errtext_fail(reterr, FIELD_RULES_BAD,
+                            "checkpoint: has %zu bytes, but the limit is %lu; store large data "
+                            "elsewhere and save a reference to it",
+                            bytes, FSM_CHECKPOINT_BYTES_MAX);
+    return 0;
+}
+
+int report_add_checkpoint(const Chronos__V1__AttemptReport *r, struct arena *arena,
+                          Chronos__Internal__V1__UpdateJobStatus *u, char **ret_error) {
+    struct errtext why;
+
+    if (check_save(r, &why) != 0) {
+        *ret_error = arena_strdup(arena, why.s);
+        return *ret_error ? 0 : -ENOMEM;
+    }
+    u->save_number = r->save_number;
+    u->checkpoint = pack_binary(pack_slice(&r->checkpoint->base, arena));
+    ASSERT(u->checkpoint.len <= FSM_CHECKPOINT_ENCODED_MAX);
+    return u->checkpoint.data ? 0 : -ENOMEM;
 }
 
 int reports_encode(Chronos__Internal__V1__UpdateJobStatus **items, size_t count,

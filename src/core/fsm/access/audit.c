@@ -58,6 +58,8 @@ static struct slice on_off(bool on) {
 static void of_submit(const union record_item *i, struct object *ret) {
     if (i->submit.retry_of > 0)
         set_job(ret, i->submit.retry_of);
+    if (i->submit.from_start)
+        ret->detail = slice_of_text("from the start");
 }
 
 static void of_cancel(const union record_item *i, struct object *ret) {

@@ -114,6 +114,7 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
         rec->released_attempts++;
         return JOB_EVENT_RELEASE;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED:
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SAVED:
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
     case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
         break;
@@ -152,6 +153,7 @@ static bool ended_like(const struct fsm *f, const struct record_job *rec,
         /* The worker missed the first response. No other worker runs the job, so this one may. */
         return rec->start_recorded && rec->retried_as == 0 &&
                rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SAVED:
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
     case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
         break;
@@ -277,6 +279,10 @@ static int keep(struct fsm *f, const struct apply *a, const struct item_update *
     }
     if (event == JOB_EVENT_LOSE_FINAL)
         r = keep_once(f, s, rec);
+    if (event == JOB_EVENT_COMPLETE && rec->checkpoint_bytes > 0) {
+        rec->checkpoint_bytes = 0;
+        r = checkpoint_drop(f, s->job_seq);
+    }
     if (rec->host_attempt == rec->attempt && s->finished_at_ms > 0)
         rec->finished_at_ms = MIN(MAX(s->finished_at_ms, rec->started_at_ms), a->now_ms);
     keep_result(f, s, event, rec);
@@ -331,6 +337,9 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
         res->code = FSM_OK;
         return store_put_flat(f, e, &record_shape_job, &rec);
     }
+    if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SAVED &&
+        f->feature_level >= FSM_CHECKPOINT_LEVEL && j->worker->poll_hash != 0)
+        return checkpoint_save(f, s, &rec, e, res);
     /* A worker does not recognize the run if release 0.6.0 or a user has started it. */
     if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED &&
         is_interruption(f, s) && !s->host_continues && jobs_is_boot_run(f, &rec)) {

@@ -177,18 +177,20 @@ static int retry_member(struct fsm *f, struct apply *a, const struct record_job 
     return r < 0 ? r : batch_save(f, a, &b);
 }
 
-int batch_admit_retry(struct fsm *f, struct apply *a, const struct record_job *old,
+int batch_admit_retry(struct fsm *f, struct apply *a, const struct record_job *old, bool from_start,
                       struct admission *x, struct fsm_result *res) {
     const struct record_batch was = fsm_batch_of(old);
 
     if (old->member_of > 0)
         return retry_member(f, a, old, x, res);
+    from_start = from_start && f->feature_level >= FSM_CHECKPOINT_LEVEL;
     return create_batch(f, a, x,
                         (struct record_batch){.total = was.total,
                                               .closed = was.closed,
                                               .previous = x->job.retry_of,
                                               .fill_end = was.total,
                                               .queues = was.queues,
-                                              .rights = was.rights},
+                                              .rights = was.rights,
+                                              .from_start = from_start},
                         res);
 }

@@ -105,6 +105,21 @@ int batch_start_step(struct fsm *f, struct apply *a, struct batch *b) {
     return r < 0 ? r : schedules_run_began(f, a, &b->rec, b->job->seq);
 }
 
+/* Lets the new job @rec resume from the checkpoint of the job @seq, whose record is @old. */
+static int resume_item(struct fsm *f, uint64_t seq, const struct record_job *old,
+                       struct record_job *rec) {
+    struct slice spec = old->spec;
+    int r = 0;
+
+    if (old->checkpoint_bytes == 0)
+        return 0;
+    if (old->input_bytes > 0)
+        r = large_input_read(f, seq, &f->arena, &spec);
+    if (r == 0 && checkpoint_applies(spec, rec->spec))
+        rec->resumes = seq;
+    return r;
+}
+
 /* Creates the job for the item @position of the step @b, whose whole spec is @spec. @slot has the
  * job of the previous run, if any, and receives the new one. An item that is an unusable response
  * gets no job, and counts as failed. */
@@ -132,7 +147,9 @@ static int create_item(struct fsm *f, struct apply *a, const struct batch *b, st
         return r;
     if (slot->seq > 0)
         x.job.retry_origin = r == 0 ? record_job_origin(slot->seq, &rec) : slot->seq;
-    r = 0;
+    r = slot->seq > 0 && r == 0 ? resume_item(f, slot->seq, &rec, &x.job) : 0;
+    if (r < 0)
+        return r;
     if (items->source.batch == 0)
         x.job.item = items->values[position];
     else if ((r = fsm_batch_slot(f, &items->source, position, &source)) == 0)
@@ -166,8 +183,9 @@ int batch_fill(struct fsm *f, struct apply *a, struct batch *b) {
             break;
         s->reused += slot.state == (int32_t) S_COMPLETED;
         if (slot.state != (int32_t) S_COMPLETED && !s->cancelling)
-            r = s->for_each > 0 ? create_item(f, a, b, spec, &items, position, &slot)
-                                : jobs_retry_member(f, a, b->job->seq, position, &slot);
+            r = s->for_each > 0
+                    ? create_item(f, a, b, spec, &items, position, &slot)
+                    : jobs_retry_member(f, a, b->job->seq, position, s->from_start, &slot);
         if (r == 0)
             r = batch_put_slot(f, b, position, slot);
     }

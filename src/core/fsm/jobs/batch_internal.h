@@ -56,7 +56,7 @@ size_t batch_check(struct fsm *f, uint64_t seq);
 int batch_admit(struct fsm *f, struct apply *a, struct admission *x,
                 struct fsm_result *res) _must_check_;
 /* Like admission_create(), for the retry of @old, which is a batch or a member. */
-int batch_admit_retry(struct fsm *f, struct apply *a, const struct record_job *old,
+int batch_admit_retry(struct fsm *f, struct apply *a, const struct record_job *old, bool from_start,
                       struct admission *x, struct fsm_result *res) _must_check_;
 
 /* ---- batch_dependents.c -------------------- */
@@ -88,4 +88,4 @@ static inline bool batch_has_budget(const struct fsm *f, const struct apply *a) 
 
 /* Retries the finished job in @slot as the member @position of @batch, and updates @slot. */
 int jobs_retry_member(struct fsm *f, struct apply *a, uint64_t batch, uint32_t position,
-                      struct fsm_slot *slot) _must_check_;
+                      bool from_start, struct fsm_slot *slot) _must_check_;

@@ -422,7 +422,9 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
     rec->submitted_by = a->maker;
     *ret_seq = seq;
     rec->created_steps_ms = f->clock_steps_ms;
-    r = large_input_store(f, seq, rec);
+    r = rec->resumes > 0 ? checkpoint_inherit(f, a, seq, rec) : 0;
+    if (r == 0)
+        r = large_input_store(f, seq, rec);
     rec->plain_bytes = wire_bytes_below(rec->spec, RECORD_OPTIONS_FIELD);
     if (r == 0)
         r = jobs_read_spec(f, j, rec);

@@ -237,3 +237,19 @@ int large_input_store(struct fsm *f, uint64_t seq, struct record_job *rec) _must
 int large_input_read(struct fsm *f, uint64_t seq, struct arena *arena,
                      struct slice *ret_spec) _must_check_;
 int large_input_drop(struct fsm *f, uint64_t seq) _must_check_;
+
+/* ---- checkpoint.c -------------------- */
+
+#define CHECKPOINT_KEY 'B'
+
+/* Applies the save @s of the running attempt of @rec, whose entry is @e. */
+int checkpoint_save(struct fsm *f, const struct item_update *s, struct record_job *rec,
+                    struct overlay_entry *e, struct fsm_result *res) _must_check_;
+/* Copies the checkpoint of the job rec->resumes to the new job @seq. */
+int checkpoint_inherit(struct fsm *f, struct apply *a, uint64_t seq,
+                       struct record_job *rec) _must_check_;
+/* Deletes the checkpoint of a job whose record has `checkpoint_bytes`. */
+int checkpoint_drop(struct fsm *f, uint64_t seq) _must_check_;
+/* Returns true if a job with @spec may resume from a checkpoint of a job with @old_spec. Both must
+ * include their inputs. */
+bool checkpoint_applies(struct slice old_spec, struct slice spec);

@@ -77,7 +77,8 @@ void retention_note_run(const struct fsm *f, struct record_schedule *s, struct r
 static uint64_t weight_of(const struct record_job *rec) {
     return FSM_RETENTION_JOB_BYTES + rec->spec.len + rec->input_bytes + rec->output_tail.len +
            rec->failure_message.len + rec->earlier.len + rec->result.len + rec->result_error.len +
-           rec->params.len + rec->run_steps.len + rec->item.len + rec->member_error.len;
+           rec->params.len + rec->run_steps.len + rec->item.len + rec->member_error.len +
+           rec->checkpoint_bytes;
 }
 
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,

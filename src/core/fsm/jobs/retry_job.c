@@ -4,7 +4,7 @@
  * therefore finds the job that the first request created. Both records are kept at least as long as
  * an idempotency key would be.
  *
- * The job specification is copied from the old record instead of being sent through the log again.
+ * The job specification and any checkpoint are copied instead of being sent through the log again.
  * One command copies a bounded number of bytes; its remaining items get the result FSM_PARTIAL and
  * can be requested again.
  *
@@ -83,6 +83,7 @@ static struct record_job retry_of(const struct fsm *f, const struct apply *a,
         .tick_reason = old->tick_reason,
         .traceparent = old->traceparent,
         .tracestate = old->tracestate,
+        .resumes = old->checkpoint_bytes > 0 && !s->from_start ? s->retry_of : 0,
     };
 
     retention_note_key(f, a, &rec);
@@ -109,7 +110,7 @@ static int admit(struct fsm *f, struct apply *a, const struct item_submit *s,
     if (f->feature_level < FSM_ADMISSION_LEVEL)
         return admission_create(f, a, &x, res);
     if (old->batch.len > 0 || old->member_of > 0)
-        return batch_admit_retry(f, a, old, &x, res);
+        return batch_admit_retry(f, a, old, s->from_start, &x, res);
     if (schedule)
         return schedules_admit_retry(f, a, schedule, &x, s->ignore_overlap, res);
     r = after_retry(f, a, old, &after, res);
@@ -158,9 +159,9 @@ static int read_old(struct fsm *f, struct apply *a, uint64_t seq, struct record_
     } else if (ret->retried_as > 0) {
         res->code = FSM_EXISTING;
         res->job_seq = ret->retried_as;
-    } else if (a->created_bytes > 0 &&
-               a->created_bytes + ret->spec.len + ret->params.len + ret->input_bytes >
-                   FSM_CREATED_BYTES_MAX) {
+    } else if (a->created_bytes > 0 && a->created_bytes + ret->spec.len + ret->params.len +
+                                               ret->input_bytes + ret->checkpoint_bytes >
+                                           FSM_CREATED_BYTES_MAX) {
         res->code = FSM_PARTIAL;
         /* Exhaust the command's budget, so that no later item is retried before this one. */
         if (f->feature_level >= FSM_ADMISSION_LEVEL)
@@ -191,8 +192,8 @@ int jobs_retry(struct fsm *f, struct apply *a, const struct item_submit *s,
 }
 
 int jobs_retry_member(struct fsm *f, struct apply *a, uint64_t batch, uint32_t position,
-                      struct fsm_slot *slot) {
-    const struct item_submit s = {.retry_of = slot->seq};
+                      bool from_start, struct fsm_slot *slot) {
+    const struct item_submit s = {.retry_of = slot->seq, .from_start = from_start};
     struct record_job old, rec;
     int r = jobs_read_ended(f, a, s.retry_of, &old);
 

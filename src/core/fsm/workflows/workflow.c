@@ -193,6 +193,7 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     x->job.step = w->graph.names[w->order[n]];
     x->job.spec = step->job;
     x->job.retry_origin = f->feature_level >= FSM_BATCH_LEVEL ? step->origin : 0;
+    x->job.resumes = step->resumes;
     x->job.queue = record_spec_queue(step->job);
     x->job.max_attempts = spec.max_attempts;
     x->job.run_if_cancelled = runs_if_cancelled(f, step);

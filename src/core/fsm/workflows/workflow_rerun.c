@@ -5,7 +5,8 @@
  * refers to its job. Every other step gets a new job. That includes a step that was not needed, but
  * such a step does not make its downstream steps stale. A step with for_each that is stale only
  * because it did not complete reuses its completed items. The new job of any such step has the
- * origin of the old one, from which a task can derive idempotency keys.
+ * origin of the old one, from which a task can derive idempotency keys. It also inherits the
+ * checkpoint, unless its task or input has changed.
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
@@ -51,6 +52,7 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
                                .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
     old->seqs[i] = step.job_seq;
     w->steps[i].origin = record_job_origin(step.job_seq, &rec);
+    w->steps[i].resumes = rec.checkpoint_bytes > 0 ? step.job_seq : 0;
     batch = fsm_batch_of(&rec);
     w->steps[i].previous = batch.closed ? step.job_seq : batch.previous;
     for (size_t k = 0; k < i; k++)
@@ -121,6 +123,10 @@ static bool choose_steps(const struct old_run *old, struct workflow *w, bool *st
             stale[i] = stale[i] || (w->graph.after[i][k] && stale[k]);
         w->steps[i].previous = stale[i] ? 0 : old->workflow.steps[was].previous;
         w->steps[i].origin = stale[i] ? 0 : old->workflow.steps[was].origin;
+        w->steps[i].resumes =
+            !stale[i] && checkpoint_applies(old->workflow.steps[was].job, w->steps[i].job)
+                ? old->workflow.steps[was].resumes
+                : 0;
         stale[i] = stale[i] || old->failed[was];
         w->steps[i].reused = stale[i] ? 0 : old->workflow.steps[was].reused;
         any = any || stale[i];

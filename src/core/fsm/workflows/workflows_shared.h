@@ -14,6 +14,7 @@ struct workflow_step {
     uint8_t for_each;  /* 1 + the position of the step that returns its items, or 0 */
     uint64_t previous; /* with for_each: as in BatchRecord */
     uint64_t origin;   /* JobRecord.retry_origin of the new job */
+    uint64_t resumes;  /* the job whose checkpoint the new job inherits, or 0 */
 };
 
 /* The steps of a run that is about to be created. All slices are borrowed. */

@@ -35,7 +35,7 @@ struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq) {
 struct flat_job {
     struct record_job rec;
     struct slice id, retry_of, retried_as, progress, run_id, member_of, batch, skip_reason;
-    struct slice last_error, blocked_by;
+    struct slice last_error, blocked_by, checkpoint;
     bool skipped;
     int32_t wait_reason;
     uint32_t omitted_inputs;
@@ -132,6 +132,7 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
                        JOB_ID_BYTES_MAX + 3);
     uint8_t *begin, *p;
 
+    room += job->checkpoint.len + 5;
 #pragma GCC unroll 256
     for (size_t i = 1; i < ARRAY_LEN(job_fields); i++)
         room += job_fields[i].kind != WIRE_KIND_NONE ? wire_field_bytes_max(job_fields[i], job) : 0;
@@ -151,6 +152,8 @@ static int job_encode(const struct flat_job *job, struct arena *arena, struct sl
         return ERR_CORRUPT;
     p = put_id(p, FIELD_JOB_REPLACED_BY, job->rec.replaced_by);
     p = put_id(p, FIELD_JOB_REPLACES, job->rec.replaces);
+    if (job->checkpoint.len > 0)
+        p = wire_put_bytes(p, FIELD_JOB_CHECKPOINT, job->checkpoint);
     ASSERT((size_t) (p - begin) <= room);
     *ret = slice_of(begin, (size_t) (p - begin));
     return 0;
@@ -238,6 +241,7 @@ int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts
                            .run_id = id_of(record_job_run(rec), run_id),
                            .member_of = id_of(rec->member_of, member_of),
                            .blocked_by = id_of(rec->awaits_key ? facts.blocked_by : 0, blocked_by),
+                           .checkpoint = facts.checkpoint,
                            .skipped = rec->skipped != 0,
                            .wait_reason = fsm_wait_reason(rec),
                            .omitted_inputs = facts.omitted_inputs,
@@ -291,6 +295,9 @@ void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t i
     int r = inputs_find_omitted(replica_fsm(a->replica), rec, &omitted);
 
     facts.omitted_inputs = omitted.count;
+    if (r == 0)
+        r = fsm_read_checkpoint(replica_fsm(a->replica), call->seq, rec, &a->scratch,
+                                &facts.checkpoint);
     if (r == 0)
         r = redact_job(call, rec, &a->scratch);
     if (r == 0)

@@ -25,6 +25,7 @@ struct convert_facts {
     const struct job_progress *progress;  /* NULL if there is none */
     uint64_t blocked_by; /* the job that it waits for because of its unique key, or 0 */
     uint32_t omitted_inputs;
+    struct slice checkpoint; /* encoded; empty if there is none, or if it is omitted */
 };
 struct convert_facts convert_facts_of(const struct replica *r, uint64_t seq);
 

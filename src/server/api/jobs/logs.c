@@ -4,7 +4,8 @@
  * the worker's stream ends, pass the chunks on. A pending job with follow waits for its start. When
  * the worker's copy is out of reach, or its disk did not take it, the tail in the result stands in,
  * marked tail_only. The end is told when the state knows it, so that whoever asks then is told so.
- * An application worker keeps no output, so that of a task comes only from the job's record.
+ * An application worker keeps no output. That of a task comes from this node's live output and,
+ * once the attempt has ended, from the job's record. Both use the same offsets.
  * Backpressure: the fetch cannot be paused, so chunks that arrive while the client's queue is full
  * are dropped and fetched again from where the client stands once it has room. One queue of memory
  * per stream, however slow its client.
@@ -14,6 +15,7 @@
 #include "lib/codec/pack.h"
 #include "server/api/jobs/convert.h"
 #include "base/chain.h"
+#include "core/controllers/workers/live_output.h"
 #include "core/controllers/workers/logs.h"
 #include "lib/job/job_id.h"
 
@@ -30,7 +32,8 @@
  *                          |               |       the state knows the end |  |
  *                          |               +--end, error, stop--> ENDED <--+  |
  *                          +-------the next attempt is wanted-----------------+
- * ENDED --on_gone--> freed. The next attempt may also be wanted from FETCHING, and have begun. */
+ * ENDED --on_gone--> freed. The next attempt may also be wanted from FETCHING, and have begun.
+ * A running task waits in SETTLING, and passes through FETCHING whenever it may have new output. */
 enum logs_state {
     LOGS_BARRIER,
     LOGS_PENDING,
@@ -180,32 +183,52 @@ static const Chronos__V1__EarlierAttempt *find_earlier(const Chronos__Internal__
     return NULL;
 }
 
-/* Sends the output of a task's finished attempt, and ends the call. If the record does not
- * have the output of an earlier attempt, its error message stands in for it. Returns false,
- * and does nothing, if there is no output. */
+/* Returns the bytes of @part that the client lacks, and skips any gap before them. */
+static struct slice unsent_of(struct api_logs *l, struct output_part part) {
+    uint64_t skip;
+
+    l->offset = MAX(l->offset, part.offset);
+    skip = MIN(l->offset - part.offset, (uint64_t) part.data.len);
+    return skip > 0 ? slice_of(part.data.data + skip, part.data.len - skip) : part.data;
+}
+
+/* Sends the live output that the client lacks, up to the offset @end. Returns like
+ * send_message(). */
+static int send_live(struct api_logs *l, uint64_t end) {
+    struct output_part live = live_output_find(l->api->replica, l->seq, l->fencing_token);
+
+    live.data.len = MIN((uint64_t) live.data.len, end - MIN(end, live.offset));
+    if (live.data.len == 0 || live.offset + live.data.len <= l->offset)
+        return 0;
+    return send_message(l, unsent_of(l, live), /* end= */ false, /* tail_only= */ false);
+}
+
+/* Sends the rest of the output of a task's finished attempt, and ends the call. If there is no
+ * output of an earlier attempt, its error message stands in for it. Returns false, and does
+ * nothing, if there is nothing to send. */
 static bool send_task_output(struct api_logs *l, const Chronos__Internal__V1__JobRecord *rec) {
     const Chronos__V1__EarlierAttempt *earlier = find_earlier(rec, l->attempt);
-    char line[512] = "";
-    struct slice text;
-    uint64_t begin = 0, skip;
+    const bool has_live = live_output_find(l->api->replica, l->seq, l->fencing_token).data.len > 0;
+    struct output_part stored = {0};
+    char line[512];
 
-    if (earlier && earlier->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED &&
-        earlier->message[0])
-        (void) snprintf(line, sizeof(line), "%s\n", earlier->message);
-    text = slice_of_text(line);
-    if (earlier && earlier->output_tail.len > 0) {
-        text = slice_of(earlier->output_tail.data, earlier->output_tail.len);
-        begin = earlier->output_bytes - MIN(earlier->output_bytes, (uint64_t) text.len);
-    } else if (!earlier && is_result_of(l, rec)) {
-        text = slice_of(rec->output_tail.data, rec->output_tail.len);
-        begin = tail_begin(rec);
+    if (earlier) {
+        stored.data = slice_of(earlier->output_tail.data, earlier->output_tail.len);
+        stored.offset = earlier->output_bytes - MIN(earlier->output_bytes, stored.data.len);
+    } else if (is_result_of(l, rec)) {
+        stored.data = slice_of(rec->output_tail.data, rec->output_tail.len);
+        stored.offset = tail_begin(rec);
     }
-    if (text.len == 0)
-        return false;
-    l->offset = MAX(l->offset, begin);
-    skip = MIN(l->offset - begin, (uint64_t) text.len);
-    if (send_message(l, slice_of(text.data + skip, text.len - skip), /* end= */ true,
-                     /* tail_only= */ false) >= 0)
+    if (stored.data.len == 0 && !has_live &&
+        (l->offset == 0 || !earlier || earlier->output_bytes == 0)) {
+        if (!earlier || earlier->end != CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED ||
+            !earlier->message[0])
+            return false;
+        (void) snprintf(line, sizeof(line), "%s\n", earlier->message);
+        stored = (struct output_part){.data = slice_of_text(line)};
+    }
+    if (send_live(l, stored.data.len > 0 ? stored.offset : UINT64_MAX) >= 0 &&
+        send_message(l, unsent_of(l, stored), /* end= */ true, /* tail_only= */ false) >= 0)
         finish(l);
     return true;
 }
@@ -334,6 +357,16 @@ static void on_chunk(void *arg, const struct logs_chunk *chunk) {
     worker_is_done(l);
 }
 
+/* Sends the live output of a running task. After its end, conclude() sends the rest. */
+static void fetch_live(struct api_logs *l) {
+    const int r = l->over || (l->follow && has_ended(l)) ? 0 : send_live(l, UINT64_MAX);
+
+    if (r > 0 && l->follow)
+        logs_set_state(l, LOGS_BLOCKED);
+    else if (r >= 0)
+        worker_is_done(l);
+}
+
 /* Open the fetch at the client's offset; FETCHING. */
 static void fetch(struct api_logs *l) {
     struct logs_stream *opened = NULL;
@@ -341,7 +374,11 @@ static void fetch(struct api_logs *l) {
 
     ASSERT(!l->fetch);
     logs_set_state(l, LOGS_FETCHING);
-    if (l->is_task || l->offset >= l->tail_from) {
+    if (l->is_task) {
+        fetch_live(l);
+        return;
+    }
+    if (l->offset >= l->tail_from) {
         worker_is_done(l);
         return;
     }
@@ -471,6 +508,8 @@ void logs_on_events(struct api *a) {
 
         if (l->state == LOGS_SETTLING && has_ended(l))
             conclude(l);
+        else if (l->state == LOGS_SETTLING && l->is_task)
+            fetch(l);
         if (l->state != LOGS_PENDING)
             continue;
         job = fsm_job_find(replica_fsm(a->replica), l->seq);

@@ -210,6 +210,7 @@ static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *
         item->retry_of = x->items[i].seq;
         item->ignore_overlap = req->ignore_overlap;
         item->skip_dependents = req->skip_dependents;
+        item->from_start = req->from_start;
         body.items[body.n_items++] = item++;
     }
     if (body.n_items > 0)

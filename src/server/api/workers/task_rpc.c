@@ -5,6 +5,7 @@
 #include "core/controllers/workers/polls.h"
 #include "server/api/access/access.h"
 #include "server/api/http/web.h"
+#include "server/api/validate/validate_job.h"
 
 /* Fails the call and returns false if it cannot get its response. */
 static bool may_respond(struct api_call *call, enum replica_status status, const char *why) {
@@ -20,12 +21,12 @@ static bool may_respond(struct api_call *call, enum replica_status status, const
     return status == REPLICA_OK;
 }
 
-/* Returns the number of results to send. A minimal response has none unless a report was stale. */
+/* Returns the number of results to send. A minimal response has none unless one is a rejection. */
 static size_t results_for(const struct api_call *call, const Chronos__V1__PollTasksResponse *m) {
     bool wanted = !call->web || !web_prefers_minimal(call->web);
 
     for (size_t i = 0; !wanted && i < m->n_results; i++)
-        wanted = m->results[i]->stale;
+        wanted = m->results[i]->stale || m->results[i]->error[0] != '\0';
     return wanted ? m->n_results : 0;
 }
 
@@ -85,7 +86,10 @@ static void start(struct api_call *call, const Chronos__V1__PollTasksRequest *re
         return;
     }
     r = poll_start(call->api->replica, request, &o, &p, &why);
-    if (r < 0) {
+    if (r == ERR_VERSION) {
+        if (!api_await_level(call))
+            api_fail(call, RPC_FAILED_PRECONDITION, "%s is " VALIDATE_TOO_NEW, why.s);
+    } else if (r < 0) {
         api_fail_error(call, r);
     } else if (r > 0) {
         api_fail(call, r == WORKER_WORK_DENIED ? RPC_PERMISSION_DENIED : RPC_INVALID_ARGUMENT, "%s",
@@ -104,7 +108,13 @@ void handle_report_tasks(struct api_call *call, void *request) {
     Chronos__V1__PollTasksRequest poll = CHRONOS__V1__POLL_TASKS_REQUEST__INIT;
     const Chronos__V1__ReportTasksRequest *req = request;
 
+    if (req->n_reports + req->n_running == 0) {
+        api_fail(call, RPC_INVALID_ARGUMENT, "reports: is required, unless running is set");
+        return;
+    }
     poll.cursor = req->cursor;
+    poll.running = req->running;
+    poll.n_running = req->n_running;
     poll.reports = req->reports;
     poll.n_reports = req->n_reports;
     start(call, &poll, reported);

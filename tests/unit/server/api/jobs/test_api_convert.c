@@ -118,6 +118,7 @@ static void test_record_to_job(void **state) {
                                         .clock_steps_ms = 1000,
                                         .progress = &progress,
                                         .omitted_inputs = 2,
+                                        .checkpoint = slice_of_text("\n\00212"),
                                         .blocked_by = 9};
     Chronos__V1__GetJobResponse *resp;
     struct bytes *b;
@@ -132,7 +133,8 @@ static void test_record_to_job(void **state) {
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
-    assert_int_equal(j->base.descriptor->n_fields, 55); /* a new one needs its row */
+    assert_int_equal(j->base.descriptor->n_fields, 56); /* a new one needs its row */
+    assert_string_equal(j->checkpoint->value, "12");
     assert_string_equal(j->blocked_by, "j19");
     assert_int_equal(j->omitted_inputs, 2);
     assert_int_equal(j->extra_retries, 1);

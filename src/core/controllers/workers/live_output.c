@@ -1,0 +1,188 @@
+/* The recent output of tasks. See live_output.h. Thread: the loop. */
+#include "core/controllers/workers/live_output.h"
+
+#include "base/list.h"
+#include "base/map.h"
+#include "core/controllers/controllers.h"
+#include "lib/job/job_id.h"
+
+#include "chronos/generated/schema_limits.h"
+
+#include <stdlib.h>
+
+#define ENTRY_BYTES 256 /* the memory of an attempt without its output, including the map */
+
+struct attempt_output {
+    struct list link; /* in live_output.by_age */
+    uint64_t key[2];  /* the job's number and the fencing token */
+    uint64_t offset;  /* of the first byte of `data` */
+    struct buf data;
+};
+
+struct live_output {
+    struct bytesmap by_key; /* -> struct attempt_output, owned */
+    struct list by_age;     /* by their last output, oldest first */
+    size_t bytes;
+    struct mono second_ends; /* sent_bytes counts until then */
+    size_t sent_bytes;
+};
+
+static struct live_output *state_of(const struct replica *r) {
+    return controller_state(r, &live_output_controller);
+}
+
+static struct attempt_output *find(const struct replica *r, uint64_t seq, uint64_t fencing_token) {
+    const uint64_t key[] = {seq, fencing_token};
+
+    return bytesmap_get(&state_of(r)->by_key, slice_of(key, sizeof(key)));
+}
+
+struct output_part live_output_find(const struct replica *r, uint64_t seq, uint64_t fencing_token) {
+    const struct attempt_output *x = find(r, seq, fencing_token);
+
+    return x ? (struct output_part){x->offset, slice_of(x->data.data, x->data.len)}
+             : (struct output_part){0};
+}
+
+static struct attempt_output *create(struct live_output *all, uint64_t seq, uint64_t token) {
+    struct attempt_output *x = malloc(sizeof(*x));
+
+    if (!x)
+        return NULL;
+    *x = (struct attempt_output){.key = {seq, token}, .data.max = LIVE_OUTPUT_ATTEMPT_BYTES_MAX};
+    list_init(&x->link);
+    if (bytesmap_put(&all->by_key, slice_of(x->key, sizeof(x->key)), x) < 0) {
+        free(x);
+        return NULL;
+    }
+    all->bytes += ENTRY_BYTES;
+    return x;
+}
+
+static void drop(struct live_output *all, struct attempt_output *x) {
+    (void) bytesmap_del(&all->by_key, slice_of(x->key, sizeof(x->key)));
+    list_remove(&x->link);
+    all->bytes -= ENTRY_BYTES + x->data.cap;
+    buf_done(&x->data);
+    free(x);
+}
+
+static void drop_oldest(struct live_output *all) {
+    drop(all, CONTAINER_OF(list_first(&all->by_age), struct attempt_output, link));
+}
+
+/* Appends the bytes of @m that @x lacks. After a gap, the earlier bytes are dropped. Returns 0 or
+ * -ENOMEM. */
+static int append(struct attempt_output *x, const Chronos__Internal__V1__LiveOutput *m) {
+    size_t known, excess;
+
+    if (m->offset > x->offset + x->data.len) {
+        x->offset = m->offset;
+        buf_clear(&x->data);
+    }
+    known = MIN(x->offset + x->data.len - m->offset, m->data.len);
+    excess = MAX(x->data.len + m->data.len - known, x->data.max) - x->data.max;
+    if (excess > 0)
+        buf_consume(&x->data, excess);
+    x->offset += excess;
+    return buf_append(&x->data, m->data.data + known, m->data.len - known);
+}
+
+static void store(struct replica *r, const Chronos__Internal__V1__LiveOutput *m) {
+    struct live_output *all = state_of(r);
+    struct attempt_output *x = find(r, m->job_seq, m->fencing_token);
+    int rc;
+
+    if (m->data.len == 0 || m->data.len > SCHEMA_RUNNING_ATTEMPT_OUTPUT_BYTES_MAX ||
+        m->offset > SCHEMA_RUNNING_ATTEMPT_OUTPUT_OFFSET_MAX ||
+        (!x && !(x = create(all, m->job_seq, m->fencing_token))))
+        return;
+    all->bytes -= x->data.cap;
+    rc = append(x, m);
+    all->bytes += x->data.cap;
+    list_remove(&x->link);
+    list_append(&all->by_age, &x->link);
+    if (rc < 0)
+        drop(all, x);
+    while (all->bytes > LIVE_OUTPUT_BYTES_MAX)
+        drop_oldest(all);
+    replica_notify_listeners(r);
+}
+
+static void tell_peers(struct replica *r, const Chronos__Internal__V1__LiveOutput *m) {
+    const struct raft_config *config = raft_config_latest(replica_raft(r));
+    struct live_output *all = state_of(r);
+
+    if (mono_reached(replica_iteration_at(r), all->second_ends)) {
+        all->second_ends = mono_add_ms(replica_iteration_at(r), 1000);
+        all->sent_bytes = 0;
+    }
+    if (all->sent_bytes + m->data.len > LIVE_OUTPUT_RATE_BYTES_MAX)
+        return;
+    all->sent_bytes += m->data.len;
+    for (size_t i = 0; i < config->count; i++)
+        if (config->members[i].id != replica_settings(r)->id)
+            replica_tell_peer(r, config->members[i].id, FIELD_PEER_MESSAGE_LIVE_OUTPUT, &m->base);
+}
+
+/* Records @data if the attempt @ref is running in the worker process @incarnation. The output of
+ * a report (@is_end) only completes earlier output. */
+static void take(struct replica *r, uint64_t incarnation, const Chronos__V1__AttemptRef *ref,
+                 uint64_t offset, ProtobufCBinaryData data, bool is_end) {
+    Chronos__Internal__V1__LiveOutput m = CHRONOS__INTERNAL__V1__LIVE_OUTPUT__INIT;
+    const struct fsm_job *j;
+
+    if (job_id_parse(ref->job_id, &m.job_seq) != 0 ||
+        (is_end && !find(r, m.job_seq, ref->fencing_token)))
+        return;
+    j = fsm_job_find(replica_fsm(r), m.job_seq);
+    if (!j || !j->worker || j->fencing_token != ref->fencing_token ||
+        j->worker->incarnation != incarnation)
+        return;
+    m.fencing_token = ref->fencing_token;
+    m.offset = offset;
+    m.data = data;
+    store(r, &m);
+    tell_peers(r, &m);
+}
+
+void live_output_report(struct replica *r, uint64_t incarnation,
+                        const Chronos__V1__PollTasksRequest *m) {
+    for (size_t i = 0; i < m->n_running; i++) {
+        const Chronos__V1__RunningAttempt *a = m->running[i];
+
+        if (a->output.len > 0)
+            take(r, incarnation, a->attempt, a->output_offset, a->output, /* is_end= */ false);
+    }
+    for (size_t i = 0; i < m->n_reports; i++) {
+        const Chronos__V1__AttemptReport *x = m->reports[i];
+
+        if (x->output_tail.len > 0)
+            take(r, incarnation, x->attempt,
+                 x->output_bytes - MIN(x->output_bytes, (uint64_t) x->output_tail.len),
+                 x->output_tail, /* is_end= */ true);
+    }
+}
+
+static void on_message(struct replica *r, _unused_ uint64_t from,
+                       const Chronos__Internal__V1__PeerMessage *m) {
+    for (size_t i = 0; i < m->n_live_output; i++)
+        store(r, m->live_output[i]);
+}
+
+static int init(struct replica *r) {
+    list_init(&state_of(r)->by_age);
+    return 0;
+}
+
+static void free_all(struct replica *r) {
+    while (state_of(r)->by_key.count > 0)
+        drop_oldest(state_of(r));
+    bytesmap_done(&state_of(r)->by_key);
+}
+
+const struct controller live_output_controller = {.state_bytes = sizeof(struct live_output),
+                                                  .kept_bytes = sizeof(struct live_output),
+                                                  .init = init,
+                                                  .free = free_all,
+                                                  .message = on_message};
