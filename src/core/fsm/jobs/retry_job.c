@@ -51,9 +51,9 @@ int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
 /* Copies the parts of @old that the retry needs into the arena, because the next read of the store
  * overwrites them. Returns 0 or -ENOMEM. */
 static int detach(struct fsm *f, struct record_job *old) {
-    struct slice *parts[] = {&old->spec,  &old->queue,         &old->schedule,
-                             &old->after, &old->traceparent,   &old->tracestate,
-                             &old->batch, &old->after_batches, &old->params};
+    struct slice *parts[] = {
+        &old->spec,       &old->queue, &old->schedule,      &old->after,  &old->traceparent,
+        &old->tracestate, &old->batch, &old->after_batches, &old->params, &old->schedule_rule};
 
     for (size_t i = 0; i < ARRAY_LEN(parts); i++) {
         if (parts[i]->len == 0)

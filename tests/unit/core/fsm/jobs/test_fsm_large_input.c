@@ -4,6 +4,7 @@
  * its job. Method: a state machine in memory, whose invariants include the input records. */
 #include "unit/core/fsm/fsm_fixture.h"
 
+#include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/retention.h"
 #include "core/fsm/record.h"
 
@@ -95,6 +96,26 @@ static void test_retry(void **state) {
     fixture_done(&x);
 }
 
+/* The input is read from the store after the job's record, into the same buffer. */
+static void test_retry_keeps_rule_of_deleted_schedule(void **state) {
+    const struct slice rule = slice_of_text("\x0a\x03ops");
+    ProtobufCBinaryData inherited;
+    struct overlay_entry *e;
+    struct record_job rec;
+    struct fixture x;
+
+    (void) state;
+    begin_with_task(&x, 5);
+    assert_int_equal(jobs_open_ended(x.f, &(struct apply){0}, 1, &rec, &e), 0);
+    rec.schedule_rule = rule;
+    assert_int_equal(jobs_put_ended(x.f, &rec, e), 0);
+    fixture_restart(&x);
+    assert_int_equal(fixture_do(&x, cmd_retry(1, x.now_ms)), FSM_OK);
+    inherited = fixture_read_job(&x, 2)->schedule_rule;
+    assert_true(slice_equal(slice_of(inherited.data, inherited.len), rule));
+    fixture_end(&x);
+}
+
 static void test_removal(void **state) {
     const Chronos__Internal__V1__SetRetention rules = {.ended_ms = 1000, .failed_ms = 1000};
     struct fixture x;
@@ -111,6 +132,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_stored_apart_from_level_5),
         cmocka_unit_test(test_retry),
+        cmocka_unit_test(test_retry_keeps_rule_of_deleted_schedule),
         cmocka_unit_test(test_removal),
     };
 
