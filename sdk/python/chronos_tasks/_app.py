@@ -252,7 +252,10 @@ class App:
 
     With `track_leftovers`, the default of edition 1, a worker tries to find the attempt that owns each thread, asyncio
     task and program. With `max_memory_grace`, a process of such a worker that has reached its memory limit waits this
-    many seconds for its background work, instead of 5. The other arguments are those of Client.
+    many seconds for its background work, instead of 5.
+
+    With `debugger`, a worker's handlers can read the terminal, as breakpoint() does. Each kind of handler then runs one
+    job at a time, without time limits, and logs are not captured. The other arguments are those of Client.
     """
 
     _time_zone = "UTC"  # This is the default of the declared schedules.
@@ -266,7 +269,8 @@ class App:
                  convert: bool = False, strict: bool | None = None, namespaced: bool | None = None,
                  plain_names: bool = False, defaults: TaskOptions | None = None,
                  on_failure: FailureHook | None = None, on_success: SuccessHook | None = None,
-                 track_leftovers: bool | None = None, max_memory_grace: float | None = None) -> None:
+                 track_leftovers: bool | None = None, max_memory_grace: float | None = None,
+                 debugger: bool = False) -> None:
         preset = defaults_of(edition)
         name, address = _name_and_address(preset.first_argument, first_argument, name, address)
         namespaced = preset.namespaced if namespaced is None else namespaced
@@ -281,6 +285,8 @@ class App:
         if plain_names and not namespaced:
             raise ValueError("plain_names needs an app with namespaced=True")
         self._set_max_memory_grace(max_memory_grace)
+        self._allows_debugger = debugger
+        self._isolates_all = False  # The option --isolate sets it.
         self._prefix = f"{name}:" if namespaced else ""
         caller = getattr(inspect.currentframe(), "f_back", None)
         self._program = _program_name(caller.f_globals if caller else {})
@@ -537,22 +543,19 @@ class App:
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
             kill_leftovers: bool | None = None, complete_after_stop: bool = False, plain_names: bool = False,
-            reload: bool = False, exit_when_idle: float | None = None, isolate: bool = False,
-            debug: bool = False) -> None:
+            reload: bool = False, exit_when_idle: float | None = None) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
         Synchronous handlers run in `processes` processes, by default one for each CPU, and isolated async handlers in
-        as many more. With `isolate`, all async handlers are isolated. The others share one process, which runs
-        `async_concurrency` of them at a time. While synchronous handlers are short, the worker accepts up to
-        `prefetch` jobs for each process. At shutdown, handlers have `drain_timeout` seconds to finish.
+        as many more. The other async handlers share one process, which runs `async_concurrency` of them at a time.
+        While synchronous handlers are short, the worker accepts up to `prefetch` jobs for each process. At shutdown,
+        handlers have `drain_timeout` seconds to finish.
         If `queues` maps a queue to a number, that queue has its own processes, and the number replaces `processes`
         and `async_concurrency`. With `plain_names`, a namespaced app also serves its tasks without their prefix.
         The worker polls with `token` or `token_file` if one is given, while the app's clients keep the app's token.
         A process is replaced after `max_jobs` jobs, or after a job that leaves it with `max_memory` MiB.
         The programs, threads and tasks that an isolated handler leaves running are ended unless its job completes. If
         `kill_leftovers` is true, they are always ended, and if it is false, only after a stop.
-        With `debug`, handlers can read the terminal, as breakpoint() does. Each kind of handler then runs one job at a
-        time, without time limits, and logs are not captured.
         With `complete_after_stop`, a handler that returns after a stop completes its job, unless it timed out.
         With `reload`, the whole program is started again whenever its source files change.
         With `exit_when_idle`, the call returns after that many seconds without a job.
@@ -578,12 +581,12 @@ class App:
         if threading.current_thread() is not threading.main_thread():
             raise ValueError("a worker forks and handles signals, so it needs the main thread; run it as a separate "
                              "program, as in `chronos-tasks tasks:app`")
-        if debug:  # Concurrent debuggers would compete for the terminal, and their sessions would become job output.
+        if self._allows_debugger:  # Concurrent prompts would compete for the terminal, and would become job output.
             processes, async_concurrency, prefetch, capture_logs, limits = 1, 1, 1, False, dict.fromkeys(limits)
         plain_names = plain_names or self._namespace.plain_names
         program = Program(self._served_tasks(plain_names), self._hooks, max_jobs or math.inf, max_memory or math.inf,
                           capture_logs, kill_leftovers, complete_after_stop, self._max_memory_grace,
-                          self._track_leftovers, isolate, debug)
+                          self._track_leftovers, self._isolates_all, self._allows_debugger)
         _worker.check_options(program)
         if reload and not _reload.is_supervised():
             _reload.supervise()

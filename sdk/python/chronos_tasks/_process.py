@@ -45,7 +45,7 @@ class Program:
     max_memory_grace: float | None  # In seconds.
     track_leftovers: bool
     isolate: bool  # It is true if all async handlers are isolated, whatever the options of their tasks.
-    debug: bool
+    debug: bool  # It is true if handlers may wait in a debugger, and read the terminal.
 
     def shares_process(self, task: Executable) -> bool:
         """Returns True if the task's attempts run concurrently with others in one process."""

@@ -12,7 +12,7 @@ __all__ = ["add_worker_arguments", "execute"]
 
 _RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
                 "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "complete_after_stop", "plain_names",
-                "reload", "exit_when_idle", "isolate", "debug")
+                "reload", "exit_when_idle")
 
 
 def _label(text: str) -> str:
@@ -60,7 +60,7 @@ def add_worker_arguments(parser: argparse.ArgumentParser, *, async_concurrency: 
     add("--plain-names", action="store_true", default=None,
         help="in a namespaced app, also run the jobs that name a task without the app's prefix")
     add("--reload", action="store_true", default=None, help="restart when a source file changes, for development")
-    add("--debug", action="store_true", default=None,
+    add("--debugger", action="store_true", default=None,
         help="let breakpoint() and debuggers use the terminal: run one job at a time, without time limits")
     add("--sync-schedules", action="store_true", default=None,
         help="instead of running a worker, create, update and delete the app's schedules as it declares them")
@@ -81,8 +81,11 @@ def execute(app: App, options: Mapping[str, Any]) -> None:
         arguments = {name: options[name] for name in _RUN_OPTIONS if options.get(name) is not None}
         if isinstance(arguments.get("queues"), (list, tuple)) and any("=" in queue for queue in arguments["queues"]):
             arguments["queues"] = _concurrency(arguments["queues"])
-        if options.get("max_memory_grace") is not None:  # Subclasses override run(), so it gets no new argument.
+        # Subclasses override run(), so it gets no new argument.
+        if options.get("max_memory_grace") is not None:
             app._set_max_memory_grace(options["max_memory_grace"])
+        app._isolates_all = bool(options.get("isolate"))
+        app._allows_debugger = app._allows_debugger or bool(options.get("debugger"))
         labels = options.get("labels") or ()
         app.run(labels=labels if isinstance(labels, Mapping) else dict(label.split("=", 1) for label in labels),
                 **arguments)

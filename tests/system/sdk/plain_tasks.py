@@ -229,7 +229,7 @@ def changes(*objects):
 @app.task
 def inspect_runtime():
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        pool.submit(subprocess.run, "true").result()
+        pool.submit(os.system, "true").result()
     return changes()
 
 

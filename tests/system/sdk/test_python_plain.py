@@ -270,7 +270,7 @@ def test_terminal(c):
                 (worker.call("use_terminal").result, termios.tcgetattr(worker.terminal) == settings), (1, True))
         errors = [worker.call(task, {"number": 1}).error for task in ("debug_sync", "debug_async")]
         c.check(f"edition {edition}: breakpoint() fails the attempt, and names the option",
-                all("--debug" in error for error in errors), errors)
+                all("--debugger" in error for error in errors), errors)
         worker.touch("gate")
         c.equal(f"edition {edition}: the other job continues", outcomes(neighbour), [("completed", 1)])
         os.write(worker.keyboard, b"\x03")
@@ -284,7 +284,7 @@ def test_debug(c):
         return job
 
     for edition, arguments in (("1", ()), ("2", ("--reload",)), ("2", ())):
-        worker = Worker("--debug", *arguments, terminal=True, EDITION=edition)
+        worker = Worker("--debugger", *arguments, terminal=True, EDITION=edition)
         for factor, task in enumerate(("debug_sync", "debug_async"), 7):
             job = prompted(task, timeout=0.1, kill_grace=600)
             time.sleep(0.3)  # The time limit must pass.
@@ -295,7 +295,7 @@ def test_debug(c):
             c.equal(f"edition {edition} {' '.join(arguments)}: {task} continues after the debugger, beyond its limit",
                     (info.state, info.result, info.output), ("completed", 111, ""))
         worker.stop()
-    worker = Worker("--debug", terminal=True)
+    worker = Worker("--debugger", terminal=True)
     settings = termios.tcgetattr(worker.terminal)
     job = prompted("debug_async", timeout=0.1, kill_grace=0.1)
     wait_for(lambda: "continues for the debugger" in worker.log(), WAIT_S)
