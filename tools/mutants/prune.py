@@ -43,7 +43,7 @@ MUTANTS = [
      unit("test_owners")),
     ("rejected-plan-is-applied", "src/cli/apply/schedule_plan.c",
      "if (!o->dry_run && !p.is_rejected)", "if (!o->dry_run)",
-     "src/cli/apply/plan_execute.c", " && !p->is_rejected", "", edition2("test_cluster_pause", "succeeds after it")),
+     "src/cli/apply/plan_execute.c", " && !p->is_rejected", "", edition2("test_options", "the result")),
     ("take-over-does-not-name-the-rest", BY_SOURCE, "has_entry(s->previous, source) ||", "",
      generated("--edition 2 --seeds 3", "Reported")),
     ("new-source-does-not-name-old-files", BY_SOURCE, "(source[0] && s->starts_source) ||", "",

@@ -32,6 +32,7 @@ MUTANTS = [
     ("reconnect-backoff-stays-long", SESSION,
      "    s->backoff_ms = SESSION_BACKOFF_MS_MIN;\n    s->taken = 0;", "    s->taken = 0;", WORKER_TEST),
     ("reconnect-stream-stays-blocked", WORKER,
-     "    reports_rewind(&w->reports);\n    w->blocked = false;\n", "    reports_rewind(&w->reports);\n", WORKER_TEST),
+     "    reports_rewind(&w->reports);\n    w->blocked = false;\n", "    reports_rewind(&w->reports);\n",
+     WORKER_TEST | {"says": "test_full_stream_ends|never ended"}),  # The worker waits for ever.
     ("reconnect-log-requests-are-kept", WORKER, "    logread_clear(&w->logread);", "    (void) w;", WORKER_TEST),
 ]

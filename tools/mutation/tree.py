@@ -87,9 +87,15 @@ class ReleaseBuild:
                        if step["output"] in (program, f"tests/{program}") and step["command"])
         return shlex.split(command.split(" && ")[1])
 
-    def compile_command(self, program: str, source: str) -> list[str]:
-        """Returns the command that compiles a source for a program. Some sources also belong to other targets."""
+    def compile_command(self, program: str, source: str, files: dict[str, File]) -> list[str]:
+        """Returns the command that compiles a source for a program. Some sources also belong to other targets, and
+        a unit test can include a source instead of linking it."""
         inputs = self.link_command(program)
+        directive = f'#include "{source.removeprefix("src/")}"'.encode()
+        for step in self.steps:
+            own = files.get(os.path.relpath(step["file"], ROOT)) if step["output"] in inputs else None
+            if own and directive in own.content:
+                return shlex.split(step["command"])
         for step in self.steps:
             if step["file"] == str(ROOT / source) and step["output"].endswith(".o"):
                 folder, _, rest = step["output"].partition("CMakeFiles/")
@@ -188,10 +194,10 @@ class Tree:
         objects = {}
         with self.mutated(mutant):
             for number, source in enumerate(sources):
-                command = self._build.compile_command(program, source)
+                command = self._build.compile_command(program, source, self._files)
                 original = command[command.index("-o") + 1]
                 objects[original] = str(folder / f"{number}.o")
-                self._run([*command[:command.index("-MD")], "-w", "-g0", "-O1", "-c", str(ROOT / source)],
+                self._run([*command[:command.index("-MD")], "-w", "-g0", "-O1", "-c", command[-1]],
                           objects[original])
         return self._link(program, objects, folder / program)
 
