@@ -178,14 +178,16 @@ void host_entry_set_schedule(struct host_cron *h, struct host_entry *e, const ch
 }
 
 /* Notes the end of a pause or a drain. The cluster's time for it is used only if the host has been
- * away, and an older or a restored cluster may have none. */
+ * away or has expected the end, and an older or a restored cluster may have none. */
 static void watch_stops(const struct host_cron *h, struct host_entry *e, struct wall now) {
     const Chronos__V1__CronStart *start = e->line->start;
     const bool has_expired = start->paused_until_ms > 0 && start->paused_until_ms <= now.ms;
     const bool is_stopped = (start->paused_until_ms != 0 && !has_expired) || start->drained;
     const int64_t resumed_ms = host_permit_resumed_ms(start, now.ms);
 
-    if (e->was_stopped && !is_stopped)
+    if (e->stop_end_ms != 0 && !is_stopped && e->stop_end_ms <= now.ms)
+        e->resumed_ms = MAX(e->stop_end_ms, MIN(resumed_ms, now.ms));
+    else if (e->stop_end_ms != 0 && !is_stopped)
         e->resumed_ms = h->table_state != TABLE_USABLE && resumed_ms > e->cluster_resumed_ms
                             ? MIN(resumed_ms, now.ms)
                             : now.ms;
@@ -193,7 +195,10 @@ static void watch_stops(const struct host_cron *h, struct host_entry *e, struct 
     if (has_expired)
         e->resumed_ms = MAX(e->resumed_ms, start->paused_until_ms);
     e->was_paused = is_stopped || has_expired ? start->paused_until_ms != 0 : e->was_paused;
-    e->was_stopped = is_stopped;
+    if (start->drained || start->paused_until_ms < 0)
+        e->stop_end_ms = INT64_MAX;
+    else
+        e->stop_end_ms = is_stopped ? start->paused_until_ms : 0;
 }
 
 /* Returns 0 or -ENOMEM. An entry whose times cannot be computed here is left to the cluster. */

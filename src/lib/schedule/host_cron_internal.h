@@ -48,7 +48,7 @@ struct host_entry {
     int64_t decided_s;       /* the last tick that the host has decided */
     int64_t assigned_s;      /* the last tick that an assignment has started */
     int64_t handled_s;       /* the ticks up to this one may have run, so they are never missed */
-    bool was_stopped;        /* its last line had a pause or a drain */
+    int64_t stop_end_ms;     /* of the pause or drain in its last line: 0 if none, or INT64_MAX */
     bool was_paused;         /* the last such stop was a pause */
     int64_t cluster_resumed_ms; /* host_permit_resumed_ms() of its last line */
     int64_t resumed_ms;         /* as in struct host_facts */
