@@ -20,7 +20,8 @@
 #define CONFIG_FILE "/etc/chronos/chronos.yaml"
 #define TEXT_BYTES_MAX ((size_t) 1024 * 1024 * 1024)
 /* A replaced entry runs for the ticks until GRACE_MS after the edit, because its schedule may not
- * be updated yet. Such a run can wait for a slot, so the permission is kept for KEEP_MS. */
+ * be updated yet. Such a run can wait for a slot, so the permission is kept for KEEP_MS. It ends
+ * if the clock is set back to before the edit, because the cluster then repeats those ticks. */
 #define GRACE_MS 2000
 #define KEEP_MS 120000
 
@@ -234,7 +235,8 @@ int mirror_allow(struct mirror *x, bool at_once, bool *ret_changed, struct errte
         const char *label = strsep(&line, " ");
         const int64_t last_ms = line ? strtoll(line, NULL, 10) : cli_now_ms() + GRACE_MS;
 
-        if (!bytesmap_get(&current, slice_of_text(label)) && last_ms + KEEP_MS > cli_now_ms())
+        if (!bytesmap_get(&current, slice_of_text(label)) && last_ms + KEEP_MS > cli_now_ms() &&
+            last_ms <= cli_now_ms() + GRACE_MS)
             must_print(&text, "%s %" PRId64 "\n", label, last_ms);
     }
     must_do(buf_append(&text, "", 1));
