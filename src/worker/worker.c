@@ -389,7 +389,7 @@ void worker_drain(struct worker *w, bool on, int64_t timeout_ms) {
     log_info(w->log, on ? "drained by an operator" : "drain cancelled",
              "attempts=%zu timeout_ms=%lld", w->by_ref.count, (long long) timeout_ms);
     (void) uv_timer_stop(&w->phase_timer);
-    w->drained = false;
+    w->drained = on && timeout_ms <= 0; /* the next message can be an assignment */
     if (on)
         (void) uv_timer_start(&w->phase_timer, on_phase, timeout_ms > 0 ? (uint64_t) timeout_ms : 0,
                               0);
