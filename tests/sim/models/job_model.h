@@ -958,8 +958,9 @@ void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event
 uint64_t jm_rollup_hash(const struct job_model *m, ProtobufCBinaryData spec);
 void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
 void jm_notify_output(struct job_model *m, const struct jm_job *j);
-/* Returns true if the schedule @seq exists, and has @reboot. It is in schedule_model.c. */
-bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq);
+/* Returns true if the schedule @seq exists, and has @reboot or, by @had_boot, once had it. It is in
+ * schedule_model.c. */
+bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq, bool had_boot);
 /* Starts the deferred boots that no pause holds back any more. It is in schedule_model.c. */
 void schedule_model_start_boots(struct schedule_model *m);
 /* Returns the time at which that is first possible, or INT64_MAX. It is in schedule_model.c. */

@@ -523,7 +523,10 @@ static bool goes_on(const struct job_model *m, struct jm_job *j,
 
 bool jm_is_boot_run(struct job_model *m, const struct jm_job *j) {
     return m->level >= JM_STOPS_LEVEL && j->spec.is_entry && j->schedule_seq != 0 &&
-           schedule_model_is_at_boot(m->schedules, j->schedule_seq);
+           schedule_model_is_at_boot(m->schedules, j->schedule_seq,
+                                     m->level >= JM_LOST_BOOT_LEVEL &&
+                                         j->tick_reason ==
+                                             CHRONOS__V1__TICK_REASON__TICK_REASON_BOOT);
 }
 
 static Chronos__Internal__V1__UpdateJobStatus as_stopped(Chronos__Internal__V1__UpdateJobStatus x) {

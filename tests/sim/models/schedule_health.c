@@ -211,7 +211,7 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
         model_backstop_skip(m, s);
     else if (run.stopped)
         s->backstop.certain = s->backstop.possible = 0;
-    else
+    else if (!run.is_routine)
         model_backstop_run(m, s, run.state, run.ended_ms);
     expect_earlier_runs(m, s);
     if (run.state == S_FAILED)
@@ -223,6 +223,13 @@ static void add_run(struct schedule_model *m, struct model_schedule *s, struct m
     if (run.state == S_COMPLETED && s->failures == 0 && s->waits_count < 2 &&
         (!s->on_each || s->open_count == 1))
         model_stall_ended(m, s);
+}
+
+static bool is_routine_cancellation(struct schedule_model *m, uint64_t seq) {
+    const struct jm_job *j = job_model_find(m->job_model, seq);
+
+    return m->level >= JM_LOST_BOOT_LEVEL && j->state == S_CANCELLED &&
+           jm_is_boot_run(m->job_model, j) && !(j->cancel && j->attempt > 0);
 }
 
 void model_health_job(struct schedule_model *m, struct model_schedule *s, const struct model_job *j,
@@ -246,6 +253,7 @@ void model_health_job(struct schedule_model *m, struct model_schedule *s, const 
                                .tick_s = j->tick_s,
                                .own_values = job_model_find(m->job_model, j->seq)->own_values,
                                .stopped = job_model_find(m->job_model, j->seq)->host_stopped,
+                               .is_routine = is_routine_cancellation(m, j->seq),
                                .is_rerun = j->reason == TICK_REASON(RERUN),
                                .ended_ms = job_model_find(m->job_model, j->seq)->finished_ms,
                                .skipped = !first->many &&

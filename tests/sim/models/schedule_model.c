@@ -475,10 +475,10 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
         s->behind = rule_next(&s->rule, s->watermark_s, s->decided_at_ms / 1000 - 1) != RULE_NEVER;
 }
 
-bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq) {
+bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq, bool had_boot) {
     const struct model_schedule *s = schedule_model_find(m, seq);
 
-    return s && s->boot_worker != 0;
+    return s && (s->boot_worker != 0 || had_boot);
 }
 
 /* Returns the time from which no pause applies to @s, or INT64_MAX. */

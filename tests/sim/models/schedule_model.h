@@ -165,7 +165,8 @@ struct model_run {
     int64_t tick_s, ended_ms;
     int state;
     bool skipped, own_values, is_rerun;
-    bool stopped; /* it is a cancelled run of an @reboot entry that counts like a success */
+    bool stopped;    /* it is a cancelled run of an @reboot entry that counts like a success */
+    bool is_routine; /* it is a cancelled run of such an entry that raises no warning */
 };
 
 #define MODEL_STALL_LEVEL 4

@@ -163,6 +163,9 @@ void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
                 if (d->before_count == 1 && d->before[0] == s->seq)
                     model_stall_excuse(d);
         }
+        /* The stall of an @reboot entry can end while its run continues. */
+        if (m->level >= JM_LOST_BOOT_LEVEL && s->is_entry && s->boot_worker != 0)
+            model_stall_may_end(m, s);
         model_stall_permit(m, s);
         model_health_report(m, s);
     }

@@ -338,21 +338,45 @@ static bool take_state(struct conversion *c, const Chronos__V1__CronEntryState *
     return true;
 }
 
-/* Fails the running jobs that the host no longer knows. Returns false if there are too many. */
+/* Returns true if @j is a run of an @reboot entry that its host has started again since. @run is
+ * the host's id for @j. The later run can be part of the current report. */
+static bool is_restarted(const struct conversion *c, const struct fsm_job *j, int64_t run) {
+    const struct fsm_schedule *s = fsm_schedule_by_seq(c->from->fsm, j->schedule_seq);
+    bool found = false;
+
+    if (!s || s->boot_worker == 0)
+        return false;
+    for (const struct fsm_job *x = c->from->worker->first_job; x; x = x->worker_next)
+        found = found || (x->by_host && x->schedule_seq == s->seq && x->seq > j->seq);
+    for (size_t i = 0; i < c->out->body.n_items; i++)
+        found = found ||
+                (c->out->body.items[i]->schedule_seq == s->seq && c->out->body.items[i]->run > run);
+    return found;
+}
+
+/* Finishes the running jobs that the host no longer knows, as after a restore of the cluster. They
+ * fail, except for an @reboot run that a later one has replaced: a daemon never succeeds, so its
+ * schedule would keep failing while it runs. Returns false if there are too many. */
 static bool take_kept(struct conversion *c, const Chronos__V1__WorkerCronReport *report) {
-    Chronos__V1__AttemptReport lost = CHRONOS__V1__ATTEMPT_REPORT__INIT;
+    Chronos__V1__AttemptReport lost = CHRONOS__V1__ATTEMPT_REPORT__INIT, replaced;
     char message[] = "its host has no record of its result";
     const struct u64map_slot *slot;
 
     lost.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
     lost.message = message;
     lost.started = true;
+    replaced = lost;
+    host_boot_cancel(&replaced);
+    replaced.stopped = false; /* the later run may have failed */
     for (size_t i = 0; i < report->n_kept_ids; i++)
         (void) u64map_del(&c->open, (uint64_t) MAX(report->kept_ids[i], (int64_t) 1));
     for (size_t pos = 0; (slot = u64map_next(&c->open, &pos));) {
         if (c->out->body.n_items == FSM_ITEMS_MAX)
             return false;
-        add_result(c, NULL, slot->value, &(Chronos__V1__CronRun){.result = &lost});
+        add_result(
+            c, NULL, slot->value,
+            &(Chronos__V1__CronRun){
+                .result = is_restarted(c, slot->value, (int64_t) slot->key) ? &replaced : &lost});
     }
     return true;
 }

@@ -293,8 +293,12 @@ bool jobs_is_boot_run(const struct fsm *f, const struct record_job *rec) {
     const struct fsm_schedule *s =
         rec->schedule_seq ? fsm_schedule_by_seq(f, rec->schedule_seq) : NULL;
 
-    return f->feature_level >= FSM_STOPS_LEVEL && s && s->boot_worker != 0 &&
-           jobs_is_entry(rec->spec);
+    if (f->feature_level < FSM_STOPS_LEVEL || !s || !jobs_is_entry(rec->spec))
+        return false;
+    /* A schedule loses its boot_worker when its line is removed or given back to cron. */
+    return s->boot_worker != 0 ||
+           (f->feature_level >= FSM_LOST_BOOT_LEVEL &&
+            rec->tick_reason == (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_BOOT);
 }
 
 /* Returns @s in the form in which a worker reports that it has stopped an @reboot entry. */

@@ -40,11 +40,6 @@ void jobs_began_not(const struct fsm *f, struct record_job *rec);
 int jobs_put_ended(struct fsm *f, const struct record_job *rec,
                    struct overlay_entry *e) _must_check_;
 
-/* ---- apply_update_job_status.c -------------------- */
-
-/* Returns true if @rec is a run of a mirrored @reboot entry, to which the rules for stops apply. */
-bool jobs_is_boot_run(const struct fsm *f, const struct record_job *rec);
-
 /* ---- unique.c -------------------- */
 
 struct unique_key {

@@ -66,6 +66,8 @@ int jobs_start_by_host(struct fsm *f, struct apply *a, struct fsm_job *j, struct
 /* Applies @result to @j, whose attempt its host has started. */
 int jobs_finish_by_host(struct fsm *f, struct apply *a, const struct fsm_job *j,
                         struct item_update *result) _must_check_;
+/* Returns true if @rec is a run of a mirrored @reboot entry, to which the rules for stops apply. */
+bool jobs_is_boot_run(const struct fsm *f, const struct record_job *rec);
 /* Cancels the running job @j if the cluster has started it for an @reboot entry, because its worker
  * has lost track of all attempts. A daemon never succeeds, so a failure would be permanent. Returns
  * 1 if it has done so, 0 if not, or a negative error. */

@@ -385,6 +385,13 @@ static struct health_change change_by(const struct fsm *f, const struct fsm_run 
     return c;
 }
 
+/* Returns true if the cancelled job @rec belongs to an @reboot entry, unless a user has stopped it.
+ * All earlier runs of a daemon are cancelled too, and no success would ever end the warning. */
+static bool is_routine_cancellation(const struct fsm *f, const struct record_job *rec) {
+    return f->feature_level >= FSM_LOST_BOOT_LEVEL && jobs_is_boot_run(f, rec) &&
+           !(rec->cancel_requested && rec->attempt > 0);
+}
+
 int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) {
     struct fsm_run run = {
@@ -437,7 +444,9 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
         r = schedule_health_set(f, a, &c);
     if (r == 0 && run.skipped)
         return backstop_run_skipped(f, a, run.ended_ms);
-    return r == 0 && run.state == S_CANCELLED && !is_stopped ? backstop_run_cancelled(f, a) : r;
+    return r == 0 && run.state == S_CANCELLED && !is_stopped && !is_routine_cancellation(f, rec)
+               ? backstop_run_cancelled(f, a)
+               : r;
 }
 
 /* ---- manual retries -------------------------------------------------------------------------- */

@@ -2,7 +2,7 @@
  *
  * A due tick starts an expectation, and a completed or failed run ends it. While it lasts, it is
  * checked at every tick and by a timer. If a check finds that the run is overdue, the schedule is
- * stalled, which counts as failing until a run completes.
+ * stalled, which counts as failing until a run completes, or until an @reboot entry runs again.
  *
  * The state machine does not know the interval of a schedule. It waits GRACE_MS_MAX after the first
  * tick, and GRACE_MS_MIN once a second tick is due, so the grace period is one interval within
@@ -10,10 +10,12 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/batch_view.h"
+#include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/store.h"
 
 #define GRACE_MS_MIN (30LL * 1000) /* outlasts a failover or the restart of a worker */
 #define GRACE_MS_MAX (15LL * 60 * 1000)
+#define DAEMON_CHECK_MS (60LL * 1000)
 #define TICKS_WITHOUT_PROGRESS 4 /* the expected tick and three later ones */
 #define FAILED_ATTEMPTS 3
 #define UNSHARED_ROUNDS 3
@@ -446,7 +448,8 @@ static Chronos__V1__HealthReason check_upstream(struct fsm *f, const struct chec
                : HEALTH_REASON(NONE);
 }
 
-/* Sets the timer. A stalled schedule needs none, because only a finished run changes its state. */
+/* Sets the timer. A stalled schedule needs none, except in check_daemon(), because only a finished
+ * run changes its state. */
 static void arm(struct record_schedule *rec, const struct check *c) {
     int64_t first_ms = rec->expected_ms + c->grace_ms;
 
@@ -457,7 +460,7 @@ static void arm(struct record_schedule *rec, const struct check *c) {
         rec->check_ms = 0;
 }
 
-int stall_review(struct fsm *f, struct apply *a) {
+static int check_expectation(struct fsm *f, struct apply *a) {
     struct record_schedule *rec = &f->work->rec;
     Chronos__V1__HealthReason reason = HEALTH_REASON(NONE);
     struct check c = {.now_ms = steady_ms(f, a)};
@@ -480,4 +483,30 @@ int stall_review(struct fsm *f, struct apply *a) {
         r = set_stall(f, a, reason);
     arm(rec, &c);
     return r;
+}
+
+/* Ends the stall of a mirrored @reboot entry as soon as its newest job runs on a reachable worker.
+ * The entry may be a daemon, whose run never completes. */
+static int check_daemon(struct fsm *f, struct apply *a) {
+    struct schedule_work *w = f->work;
+    const struct fsm_job *j = seqmap_get(&f->jobs, w->open[w->open_count - 1]);
+    const struct check c = {.now_ms = steady_ms(f, a)};
+    Chronos__V1__HealthReason problem = HEALTH_REASON(WAITING);
+    int r = j && j->state == S_RUNNING && !j->worker->lost ? check_job(f, &c, j, &problem) : 0;
+
+    if (r == 0 && problem == HEALTH_REASON(NONE))
+        r = retract(f, a, (Chronos__V1__HealthReason) w->rec.stall);
+    if (w->rec.check_ms <= c.now_ms)
+        w->rec.check_ms = c.now_ms + DAEMON_CHECK_MS;
+    return r;
+}
+
+int stall_review(struct fsm *f, struct apply *a) {
+    const struct schedule_work *w = f->work;
+    const int r = check_expectation(f, a);
+
+    return r == 0 && f->feature_level >= FSM_LOST_BOOT_LEVEL && w->rec.stall != 0 &&
+                   w->open_count > 0 && w->rec.boot_worker.len > 0 && jobs_is_entry(w->rec.job)
+               ? check_daemon(f, a)
+               : r;
 }

@@ -1,7 +1,9 @@
 /* The @reboot entries of a host that is declared lost.
  *
  * Goal: from level 8 on, their runs are cancelled, so that their schedules do not keep failing on
- * the host's replacement. Method: one schedule has a run, and its worker is declared lost. */
+ * the host's replacement. Neither cancellations nor a stall leave a daemon unhealthy permanently.
+ * Method: one schedule has runs, and its worker is declared lost, cancels them or starts them late.
+ */
 #include "lib/schedule/cron_entry.h"
 #include "unit/core/fsm/schedule_fixture.h"
 
@@ -47,20 +49,27 @@ static void begin(uint32_t level, const char *label) {
     fixture_ok(&x, COMMAND(PUT_SCHEDULE, put, x.now_ms));
 }
 
+static void assign(uint64_t job, uint64_t incarnation) {
+    Chronos__Internal__V1__AssignJobItem item = CHRONOS__INTERNAL__V1__ASSIGN_JOB_ITEM__INIT;
+
+    item.job_seq = job;
+    item.worker_id = pb_text("w1");
+    item.worker_incarnation = incarnation;
+    item.lost_after_ms = item.lease_ms = 60000;
+    fixture_ok(&x, COMMAND_OF(ASSIGN_JOB, AssignJob, item, x.now_ms));
+}
+
 /* Creates a run, and returns its job. It runs in @incarnation, or stays pending if that is 0. */
 static uint64_t start_run(uint64_t incarnation) {
-    Chronos__Internal__V1__AssignJobItem item = CHRONOS__INTERNAL__V1__ASSIGN_JOB_ITEM__INIT;
+    uint64_t job;
 
     x.now_ms += 1000;
     fixture_ok(&x, cmd_run_schedule("daemon", R_(TRIGGER), NULL, 0, /* ignore_overlap= */ false,
                                     NULL, NULL, x.now_ms));
-    item.job_seq = fixture_newest_job(&x);
-    item.worker_id = pb_text("w1");
-    item.worker_incarnation = incarnation;
-    item.lost_after_ms = item.lease_ms = 60000;
+    job = fixture_newest_job(&x);
     if (incarnation != 0)
-        fixture_ok(&x, COMMAND_OF(ASSIGN_JOB, AssignJob, item, x.now_ms));
-    return item.job_seq;
+        assign(job, incarnation);
+    return job;
 }
 
 static void declare_lost(const char *worker) {
@@ -115,9 +124,91 @@ static void test_old_installation_ends_no_failure(_unused_ void **state) {
     fixture_end(&x);
 }
 
+/* Reports that the host has cancelled the running job @job, which it has @stopped or not started.
+ */
+static void cancel_by_host(uint64_t job, bool stopped) {
+    Chronos__Internal__V1__UpdateJobStatus item = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+
+    item.job_seq = job;
+    item.fencing_token = fixture_read_job(&x, job)->fencing_token;
+    item.outcome = O(CANCELLED);
+    item.reason = FAILURE_REASON(START);
+    item.stopped = stopped;
+    fixture_ok(&x, COMMAND(UPDATE_JOB_STATUS, item, x.now_ms));
+}
+
+/* Two shutdowns have stopped the daemon, and a third run is cancelled. */
+static void test_cancellations_raise_no_warning(_unused_ void **state) {
+    enum cause { WITHDRAWN, DECLARED_LOST, BY_USER };
+    static const struct {
+        uint32_t level;
+        enum cause cause;
+        bool warns;
+    } cases[] = {
+        {8, WITHDRAWN, false}, {7, WITHDRAWN, true}, {8, DECLARED_LOST, false}, {8, BY_USER, true}};
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        uint64_t job;
+
+        begin(cases[i].level, CRONTAB_ENTRY_LABEL);
+        cancel_by_host(start_run(1), /* stopped= */ true);
+        cancel_by_host(start_run(1), /* stopped= */ true);
+        job = start_run(cases[i].cause != DECLARED_LOST);
+        if (cases[i].cause == BY_USER)
+            fixture_ok(&x, cmd_cancel(job, x.now_ms));
+        if (cases[i].cause == DECLARED_LOST) {
+            fixture_ok(&x, cmd_lose("w1", 1, x.now_ms));
+            declare_lost("w1");
+        } else {
+            cancel_by_host(job, /* stopped= */ false);
+        }
+        assert_int_equal(fixture_read_job(&x, job)->state, S(CANCELLED));
+        assert_int_equal(fsm_schedule_first(x.f)->health != 0, cases[i].warns);
+        fixture_end(&x);
+    }
+}
+
+static void pass(int64_t seconds) {
+    const int64_t until_ms = x.now_ms + seconds * 1000;
+
+    fixture_restart(&x);
+    while (fsm_due_ms(x.f) <= until_ms) {
+        x.now_ms = MAX(x.now_ms, fsm_due_ms(x.f));
+        fixture_ok(&x, cmd_due(x.now_ms));
+    }
+    x.now_ms = until_ms;
+}
+
+/* The run waits for longer than the grace period, and then starts. */
+static void test_stall_ends_while_daemon_runs(_unused_ void **state) {
+    static const struct {
+        uint32_t level;
+        const char *label;
+        bool stays;
+    } cases[] = {
+        {8, CRONTAB_ENTRY_LABEL, false}, {7, CRONTAB_ENTRY_LABEL, true}, {8, "team", true}};
+
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        uint64_t job;
+
+        begin(cases[i].level, cases[i].label);
+        job = start_run(0);
+        pass(3600);
+        assert_true(fsm_schedule_first(x.f)->broken);
+        assign(job, 1);
+        pass(60);
+        assert_int_equal(fsm_schedule_first(x.f)->broken, cases[i].stays);
+        pass(3600);
+        assert_int_equal(fsm_schedule_first(x.f)->broken, cases[i].stays);
+        fixture_end(&x);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_run_is_cancelled),
-                                       cmocka_unit_test(test_old_installation_ends_no_failure)};
+                                       cmocka_unit_test(test_old_installation_ends_no_failure),
+                                       cmocka_unit_test(test_cancellations_raise_no_warning),
+                                       cmocka_unit_test(test_stall_ends_while_daemon_runs)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
