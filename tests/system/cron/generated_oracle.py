@@ -27,9 +27,10 @@ from tests.system.lib.generated import Violation
 
 EFFECT_S = 1  # An operation takes effect within this time.
 CONNECT_S = 20  # A worker that can reach the node has done so, and has exchanged all news, after this time.
-HEARTBEAT_S = 5
+HEARTBEAT_S, LEASE_S = 5, 15
 START_S = 20  # A due entry starts within this time.
 CATCH_UP_S = 10  # Like cron, the worker takes this long for each minute that it catches up.
+BOOT_ALARM_S = 200  # The host reports within this time that the cluster has not started an @reboot entry.
 OLD_GRACE_S = 2  # In edition 1, SIGKILL follows SIGTERM after this time.
 AMNESIA = "restored", "rolled back", "replaced"  # These events lose results.
 CONTACT = {"worker", "link", "node"}
@@ -48,11 +49,13 @@ def pause_end(edition: int, option: str, current: float, requested: float) -> fl
 def with_terms(m: Moment) -> Moment:
     """Adds a fact "until END PAUSE" for each pause. A host that misses a change keeps the end that it knows."""
     terms = {f"until {m.pause_ends.get(fact, math.inf)} {fact}" for fact in m.facts if "pause" in fact}
-    return dataclasses.replace(m, facts=m.facts | terms)
+    return dataclasses.replace(m, facts=m.facts | terms) if terms else m
 
 
 def unexpired(facts: frozenset[str], wall: float) -> frozenset[str]:
     """Removes the pauses for which these facts contain no end after this time."""
+    if "pause" not in " ".join(facts):
+        return facts
     terms = [fact.split(" ", 2) for fact in facts if fact.startswith("until ")]
     lasting = {pause for _, end, pause in terms if float(end) > wall}
     return frozenset(fact for fact in facts if "pause" not in fact or fact.startswith("until ") or fact in lasting)
@@ -80,7 +83,15 @@ class Timeline:
     def __init__(self, record):
         self.record, self.moments = record, [with_terms(m) for m in record.moments]
         self.times = [m.time for m in self.moments]
+        # A phase is a series of moments with the same facts.
+        groups = [(facts, len(list(group))) for facts, group in itertools.groupby(m.facts for m in self.moments)]
+        self.phases = [facts for facts, _ in groups]
+        self.phase_of = [number for number, (_, length) in enumerate(groups) for _ in range(length)]
+        self.connected = [CONTACT <= self.always(self.at(i, -CONNECT_S), i) for i in range(len(self.moments))]
         self.steps = [i for i, m in enumerate(self.moments) if m.event.startswith("step")]
+        copies = [(i, m) for i, m in enumerate(self.moments) if m.event in ("snapshot", "rolled back")]
+        self.rollbacks_across_boots = [i for (_, copy), (i, m) in zip(copies, copies[1:])
+                                       if m.event == "rolled back" and m.boot != copy.boot]
         self.due = collections.defaultdict(list)  # The moments at which the clock has reached each minute.
         for i in range(1, len(self.moments)):
             before, now = (int(m.wall) // 60 * 60 for m in self.moments[i - 1:i + 1])
@@ -94,10 +105,10 @@ class Timeline:
         return max(bisect.bisect_right(self.times, wanted) - 1, 0) if wanted <= self.times[-1] else None
 
     def always(self, first, last):
-        return frozenset.intersection(*(m.facts for m in self.moments[first:last + 1]))
+        return frozenset.intersection(*self.phases[self.phase_of[first]:self.phase_of[last] + 1])
 
     def ever(self, first, last):
-        return frozenset.union(*(m.facts for m in self.moments[first:last + 1]))
+        return frozenset.union(*self.phases[self.phase_of[first]:self.phase_of[last] + 1])
 
     def settled(self, i):
         """Returns the facts that have taken effect at moment i."""
@@ -106,13 +117,13 @@ class Timeline:
     def recent(self, i):
         return self.ever(self.at(i, -EFFECT_S), i)
 
-    def is_connected(self, i):
-        return CONTACT <= self.always(self.at(i, -CONNECT_S), i)
-
     def can_ask(self, i):
         """Returns true if the worker is connected, or has been able to reach the node ever since it started."""
         first = self.at(i, -CONNECT_S)
-        return self.is_connected(i) or ({"link", "node"} <= self.always(first, i) and any(
+        # On a copy of its data directory, a worker "takes over the id once the old one has missed its lease".
+        if any(first <= k <= i for k in self.rollbacks_across_boots):
+            return False
+        return self.connected[i] or ({"link", "node"} <= self.always(first, i) and any(
             self.moments[k].event == "start worker" and "worker" in self.always(k, i) for k in range(first, i + 1)))
 
     def _knowledge(self):
@@ -123,7 +134,7 @@ class Timeline:
         known, suspected, copy = [frozenset()], [frozenset()], None
         for i, m in enumerate(self.moments):
             known.append(self.settled(i) & (m.facts if self.can_ask(i) else known[-1] | {"hold"}))
-            suspected.append(self.recent(i) | (frozenset() if self.is_connected(i) else suspected[-1] - {"hold"}))
+            suspected.append(self.recent(i) | (frozenset() if self.connected[i] else suspected[-1] - {"hold"}))
             if m.event == "snapshot":
                 copy = known[-1] | {"hold"}, suspected[-1] - {"hold"}
             if m.event == "rolled back":
@@ -195,7 +206,9 @@ class Oracle(Timeline):
         if s.entry in AT_BOOT:
             return self.was_drained(earlier)
         # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."
-        return s.entry != "fixed" and any(earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
+        # "A cron daemon that starts after the step" runs all of them again.
+        return (s.entry != "fixed" or s.attempt == 0) and any(
+            earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
 
     def once(self):
         for starts in self.starts.values():
@@ -212,12 +225,24 @@ class Oracle(Timeline):
             return "cron ran"
         return f"a {kind_of(stops)} was in force" if (stops := stops_of(s.entry, stops)) else None
 
+    def owner_moment(self, s):
+        """Returns the moment whose crontab and handover apply to a start.
+
+        If the cluster starts an entry, "a tick that was due before an edit or before `cron disable` can still start".
+        """
+        due = max((i for i in self.due.get(s.tick, []) if i <= s.moment), default=None)
+        is_tick = due is not None and s.entry not in AT_BOOT and not self.is_retry(s)
+        has_rival = {"cron", "enabled"} <= self.settled(s.moment)
+        return due if is_tick and not has_rival and self.may_need_cluster(s.entry, due, due) and \
+            f"line {s.entry} {s.version}" in self.recent(due) else s.moment
+
     def allowed(self):
         for s in (s for s in self.record.starts if s.attempt > 0 and id(s) not in self.manual):
             what = "a retry" if self.is_retry(s) else "an @reboot entry" if s.entry in AT_BOOT else "a tick"
-            if reason := self.obstacle(s, s.moment, self.known[s.moment]):
+            moment = self.owner_moment(s)
+            if reason := self.obstacle(s, moment, self.known[s.moment]):
                 yield f"{what} started while {reason}", self.describe(s)
-            elif f"line {s.entry} {s.version}" not in self.recent(s.moment):
+            elif f"line {s.entry} {s.version}" not in self.recent(moment):
                 yield f"{what} ran an outdated command", self.describe(s)
             elif s.entry in AT_BOOT:
                 first, served, _ = self.boot(self.moments[s.moment].boot)
@@ -280,7 +305,7 @@ class Oracle(Timeline):
         if is_open or not contact or (last := self.at(contact, CONNECT_S + START_S)) is None:
             return False
         # "The cluster starts an entry only after its host has reported the line."
-        reported = next((i for i in range(due, 0, -1) if self.is_connected(i)), 0)
+        reported = next((i for i in range(due, 0, -1) if self.connected[i]), 0)
         if f"line {entry}" not in self.always(reported, due):
             return False
         # "A restored cluster starts no tick that was due before its leader was elected, until a worker has joined it".
@@ -299,11 +324,21 @@ class Oracle(Timeline):
                 return True
         return False
 
+    def may_lose_boot(self, entry: str, first: int, last: int) -> bool:
+        """Returns true if the job for the boot at moment `first` can be "lost in a restore of the cluster"."""
+        reported = next((i for i in range(first, 0, -1) if self.connected[i]), 0)
+        return self.may_need_cluster(entry, first, first) and self.happened("restored", reported, last)
+
     def must_retry(self, s):
         """Returns true if this run has failed under a retry policy, and its entry has stayed as it was."""
+        if s.exit_code != 1:
+            return False
         last = len(self.moments) - 1
-        reported = next((i for i in range(s.ended or last, last) if self.is_connected(i)), None)
-        return (s.exit_code == 1 and reported and any(seen.is_final for seen in self.record.inspections) and
+        reported = next((i for i in range(s.ended or last, last) if self.connected[i]), None)
+        # "A run is not retried if its failure is reported over a minute after the entry's next tick."
+        if reported and s.entry in TIMED and self.moments[reported].wall > self.moments[s.ended].wall // 60 * 60 + 120:
+            return False
+        return (reported and any(seen.is_final for seen in self.record.inspections) and
                 all(f"retry {s.entry}" in facts for facts in self.known[self.at(s.moment, -CONNECT_S):reported]) and
                 f"line {s.entry} {s.version}" in self.always(s.moment, last) and
                 "cron" not in self.ever(s.moment, last) and self.was_collected(s) and
@@ -320,7 +355,7 @@ class Oracle(Timeline):
                 yield "a retry never started", self.describe(s)
         for number, entry in itertools.product(self.boots, AT_BOOT):
             (first, served, last), starts = self.boot(number), self.starts.get((entry, number))
-            if not starts and self.could_boot(entry, first, last):
+            if not starts and self.could_boot(entry, first, last) and not self.may_lose_boot(entry, first, last):
                 stops, old = (stops_of(entry, f) for f in (self.moments[served].facts, self.suspected[served]))
                 when = f" in a {kind_of(stops)}" if stops else " after a stop" if old else ""
                 yield f"an @reboot entry never ran for a boot{when}", f"{entry}, {clock(self.moments[first].wall)}"
@@ -330,14 +365,27 @@ class Oracle(Timeline):
                 if "worker" in self.settled(s.ended) and "enabled" not in self.recent(s.ended):
                     yield "a drain stopped an @reboot entry that belongs to cron", self.describe(s)
 
+    def may_be_assigned(self, first: int, last: int) -> bool:
+        """Returns true if the cluster could assign a job to a worker that had stopped, between these moments.
+
+        When that worker restarts, "assigned jobs that had not started start now".
+        """
+        def has_lease(i: int) -> bool:  # "A new leader restarts these timers."
+            return "worker" in self.ever(self.at(i, -LEASE_S), i) or "node" not in self.always(self.at(i, -LEASE_S), i)
+
+        return any("worker" not in self.moments[i].facts and not JOB_STOPS & self.settled(i) and has_lease(i)
+                   for i in range(first, last))
+
     def triggered(self) -> Iterator[tuple[str, str]]:
         for t, starts in self.triggered_starts:
             for earlier, s in zip(starts, starts[1:]):
                 is_retry = self.is_retry(s) and earlier.exit_code != 0
-                if not is_retry and not self.happened("restored", earlier.moment, s.moment):
+                is_restart = t.entry in AT_BOOT and self.was_drained(earlier)  # It is "the entry's run for this boot".
+                if not is_retry and not is_restart and not self.happened("restored", earlier.moment, s.moment):
                     yield "a trigger ran twice", self.describe(s)
             for s in starts:
-                if stops := JOB_STOPS & self.known[s.moment]:
+                pauses = {"queue pause", "cluster pause"} if self.may_be_assigned(t.moment, s.moment) else set()
+                if stops := JOB_STOPS & self.known[s.moment] - pauses:
                     yield f"a trigger started while a {kind_of(stops)} was in force", self.describe(s)
             first, last = self.at(t.moment, -EFFECT_S), self.at(t.moment, CONNECT_S + EFFECT_S)
             if not starts and last and CONTACT | {"enabled"} <= self.always(first, last) and \
@@ -379,7 +427,12 @@ class Oracle(Timeline):
             yield "check does not return to OK", output.strip()
         # "An entry whose own schedule is paused raises no alarm".
         for entry in (e for e in AT_BOOT if f"schedule pause {e}" not in self.suspected[seen.moment]):
-            if code == 0 and f"line {entry}" in self.always(first, seen.moment) and \
+            # If the job is lost, the host raises the alarm "about 3 minutes after the last stop has ended".
+            since = max(self.at(seen.moment, -BOOT_ALARM_S), first)
+            may_be_silent = self.may_lose_boot(entry, first, seen.moment) and not (
+                since > first and self.is_unhindered(entry, since, seen.moment) and
+                "worker" in self.always(since, seen.moment))
+            if code == 0 and not may_be_silent and f"line {entry}" in self.always(first, seen.moment) and \
                     not any(s.moment <= seen.moment for s in self.starts.get((entry, number), [])):
                 yield "check is OK although an @reboot entry has not run", entry
             starts = [s for s in self.starts.get((entry, number), []) if s.moment <= seen.moment]

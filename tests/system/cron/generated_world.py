@@ -17,14 +17,16 @@ import sys
 import uuid
 
 from tests.system.cron import generated_oracle
-from tests.system.cron.generated_record import CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record, Start, Trigger
+from tests.system.cron.generated_record import (AT_BOOT, CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record, Start,
+                                                Trigger)
 from tests.system.lib import cron_host, processes, virtual_time
 from tests.system.lib.cluster import BIN, ROOT, temporary_directory
 from tests.system.lib.cron_host import OUT, write
 
 STATE = pathlib.Path("/var/lib/world")
 NODE_DIR, WORKER_DIR, BACKUP, SNAPSHOT = (STATE / name for name in ("node", "worker", "backup", "snapshot"))
-LEDGER = OUT / "ledger"
+LEDGER = pathlib.Path("/var/spool/ledger")
+CRON_PID = pathlib.Path("/run/crond.pid")
 BOOT_ID, INIT_STAT = pathlib.Path("/var/spool/boot_id"), pathlib.Path("/var/spool/init_stat")
 NODE, PEER, RELAY = "127.0.0.1:7400", "127.0.0.1:7402", "127.0.0.1:7500"  # The network namespace is private.
 ENVIRONMENT = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": str(STATE), "CHRONOS_ADDRESS": NODE}
@@ -123,6 +125,8 @@ class Machine:
             write(own, pathlib.Path(path).read_text())
             cron_host.mount("--bind", own, path)
         STATE.mkdir()
+        write(LEDGER, "", 0o666)
+        self.ledger = LEDGER.open("r+", encoding="utf-8")
         self.children = []
         self.relay = processes.start([sys.executable, ROOT / "tests/system/lib/relay.py", RELAY[-4:], NODE[-4:]],
                                      env=ENVIRONMENT)
@@ -154,7 +158,8 @@ class Machine:
         self.relay.send_signal(signal.SIGCONT)
         for directory in STATE, OUT, "/etc/cron.d", "/var/spool/mail":
             empty(directory)
-        write(LEDGER, "", 0o666)
+        self.ledger.truncate(0)
+        self.ledger.seek(0)
         write(OUT / "cleanup", "0\n")
         self.clock.reset(FIRST_WALL_MS)
 
@@ -172,7 +177,8 @@ class World:
         self.programs: dict = {"node": None, "worker": None}
         self.frozen = {}  # The stopped processes of "node" and "worker".
         self.versions = dict.fromkeys(ENTRIES, 1)
-        self.ledger_read, self.open_starts = 0, {}
+        self.open_starts = {}
+        self.leaving_cron = 0  # The process of the daemon that `cron enable` is about to stop.
         self.backed_up = None  # The settings and the ends of the pauses in the backup.
         self.pause_ends: dict[str, float] = {}  # The wall time at which each timed pause ends.
         self.last_pause_end = self.last_step = -math.inf  # The first is a wall time, and the second a monotonic one.
@@ -184,8 +190,7 @@ class World:
 
     def observe(self):
         """Records the present moment and the new lines of the ledger. All processes must sleep."""
-        for line in LEDGER.read_text()[self.ledger_read:].splitlines(keepends=True):
-            self.ledger_read += len(line)
+        for line in self.machine.ledger.readlines():
             what, pid, *rest = line.split()
             if what == "exit":
                 self.open_starts[pid].exit_code = int(rest[0])
@@ -201,8 +206,10 @@ class World:
                                           job_id=rest[4] if rest[4:] else "")
             self.record.starts.append(self.open_starts[pid])
             self.note(f"    {rest[0]} starts" + (f" for {rest[3]}, attempt {rest[2]}" if rest[3:] else " under cron"))
-        for pid in [pid for pid in self.open_starts if not processes.alive(pid)]:
+        for pid in [pid for pid in self.open_starts if not self.clock.is_alive(int(pid))]:
             self.open_starts.pop(pid).ended = len(self.record.moments)
+        if self.leaving_cron and not self.clock.is_alive(self.leaving_cron):
+            self.facts, self.leaving_cron = self.facts - {"cron"}, 0
         for fact in [fact for fact, end in self.pause_ends.items() if end <= self.clock.wall / 1000]:
             self.note(f"    the {fact} should end")
             self.facts.remove(fact)
@@ -257,6 +264,11 @@ class World:
 
     def cron(self, line):
         return self.command(f"cron {line} --data-dir {WORKER_DIR}")
+
+    def take_over(self) -> None:
+        self.leaving_cron = int(CRON_PID.read_text())
+        self.cron("enable --yes")
+        self.facts.add("enabled")
 
     def runs(self, name):
         return self.programs[name] is not None and self.programs[name].poll() is None
@@ -313,8 +325,7 @@ class World:
         self.perform("start node")
         self.perform("boot")
         self.pass_time(3000)
-        self.cron("enable --yes")
-        self.facts = self.facts - {"cron"} | {"enabled"}
+        self.take_over()
         self.settle()
         self.pass_time(20000)
 
@@ -329,17 +340,41 @@ class World:
             self.await_contact()
             self.perform(f"add {fact.split()[-1]}")
             self.perform(f"end {fact}")
-        for path in list(OUT.glob("broken-*")):  # A daemon's failure ends when a shutdown stops its next run.
+        for path in list(OUT.glob("broken-*")):
             path.unlink()
-            for text in ("shutdown", "boot", "wait 15") * 2:
-                self.perform(text)
+            self.end_boot_failures()
         self.perform("until 30")
         for _ in range(12):  # The alarm for a step of the clock lasts for 10 minutes.
             self.perform("until 30")
-            if self.try_command("check")[0] == 0:
+            code, output = self.try_command("check")
+            if code == 0:
                 break
+            self.follow_restore(output)
         self.perform("inspect")
         self.record.inspections[-1].is_final = True
+
+    def end_boot_failures(self) -> None:
+        """A daemon's failure ends when a shutdown stops its next run."""
+        for text in ("shutdown", "boot", "wait 15") * 2:
+            self.perform(text)
+
+    def follow_restore(self, problem: str) -> None:
+        """Does what a restore leaves to the administrator, if `check` reports it as this problem."""
+        events = [m.event for m in self.record.moments]
+        if "restored" not in events:
+            return
+        # The backup has jobs of the machine that was replaced. They "are then listed under the name ID~N".
+        if "replaced" in events and (advice := re.search(r'"chronos (worker declare-lost web1~\d+)"', problem)):
+            self.note(advice[1])
+            self.command(advice[1])
+        # If the job for this boot is lost, "`chronos check` then reports the entry until you trigger it".
+        if waiting := re.search(r"entry (\w+) waits to start, because the cluster has not started it", problem):
+            self.perform(f"trigger {waiting[1]}")
+        # If a job was running at the time of the backup, "the attempt is lost when the worker connects without it".
+        failing = re.search(rf"schedule ({'|'.join(AT_BOOT)}): .*: worker lost", problem)
+        restored = max(m.wall for m in self.record.moments if m.event == "restored")
+        if failing and next(outcome for tick, outcome in self.history(failing[1]) if tick <= restored) == "LOST":
+            self.end_boot_failures()
 
     @operation
     def edition(self, _: str) -> None:
@@ -503,7 +538,7 @@ class World:
             return False
         self.facts.remove(name)
         if name == "cron":
-            os.kill(int(pathlib.Path("/run/crond.pid").read_text()), number)
+            os.kill(int(CRON_PID.read_text()), number)
         else:
             self.programs[name].send_signal(number)
             self.await_exit(self.programs[name], f"the {name}")
@@ -637,8 +672,7 @@ class World:
         """The command refuses while no entry could run."""
         if "cron" not in self.facts or self.facts & CLUSTER_STOPS or not self.await_contact():
             return False
-        self.cron("enable --yes")
-        self.facts = self.facts - {"cron"} | {"enabled"}
+        self.take_over()
         shutil.rmtree(SNAPSHOT, ignore_errors=True)
         return True
 

@@ -38,6 +38,21 @@ FIXED = [
     "stop worker; remove app; until 70; add app; end node drain; start worker; wait 40; remove fixed; "
     "freeze node worker; begin retry slow; wait 6; shutdown; boot slow; wait 15; start worker; add fixed; wait 40; "
     "add setup; shutdown; boot slow; start cron; until -3; start worker; stop cron; wait 40",
+    # A timed pause ends while the worker is frozen.
+    "wait 15; begin_for 4 schedule pause plain; freeze worker; edit app; until 8; thaw worker; wait 40",
+    # The clock goes back to before the removal of a line.
+    "until 10; until 10; remove plain; step -150; wait 170",
+    # Three runs of a daemon are cancelled: by a shutdown, with their machine, and by its replacement.
+    "add daemon; crash; boot; wait 6; shutdown; boot; wait 6; replace",
+    # The host crashes while it runs a daemon that it has given back to cron.
+    "add daemon; wait 6; begin overlap daemon; wait 6; crash; boot; wait 6; disable; crash; boot; wait 6",
+    # The backup has a daemon of the previous boot.
+    "add daemon; crash; boot; wait 6; backup; shutdown; boot; wait 15; restore",
+    # The host of a daemon that the cluster has started is unreachable for longer than the grace period.
+    "add daemon; crash; boot; wait 6; begin queue limit; wait 6; crash; boot; wait 15; partition; wait 70; heal",
+    # A worker restarts in a drain whose timeout has expired, and has an assignment.
+    "crash; boot; wait 15; kill worker; trigger app; begin worker drain; wait 40; start worker; wait 6; start cron; "
+    "wait 25; end worker drain; wait 2; stop cron; wait 15",
 ]
 
 
