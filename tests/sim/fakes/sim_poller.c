@@ -453,6 +453,9 @@ static void save_checkpoints(struct sim_poller *p) {
         swapped = rng_chance(&w->rng, 300);
         m->reports[m->n_reports + swapped] = save_of(p, t);
         m->reports[m->n_reports + !swapped] = save_of(p, t);
+        /* A repeated request rarely meets a later attempt of its job at the same worker. */
+        if (t->attempt > 1 && rng_chance(&w->rng, 300))
+            m->reports[m->n_reports + 1]->attempt->fencing_token--;
         m->n_reports += 2;
     }
     if (m->n_reports > 0 && rng_chance(&w->rng, 300)) {
