@@ -8,6 +8,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 
 from tests.system.lib import checks, node_sdk, processes
@@ -101,8 +102,11 @@ def test_without_proc(c: checks.Checks, w: World) -> None:
             "sh", "-ec", 'mount -t tmpfs none /proc; exec "$@"', "sh")
     if (probe := w.run(*hide, "true"))[0] != 0:
         raise checks.Skip(f"a mount namespace cannot be created: {probe[1].strip()}")
+    # The dynamic loader needs /proc to find the libraries of a Node.js that is installed below its own prefix.
+    libraries = pathlib.Path(shutil.which("node") or "").resolve().parents[1] / "lib"
     for edition in "12":
-        w.check_cases(c, f"edition {edition} works without /proc", *hide, "node", "without_proc.mjs", edition)
+        w.check_cases(c, f"edition {edition} works without /proc", *hide, "node", "without_proc.mjs", edition,
+                      LD_LIBRARY_PATH=str(libraries))
 
 
 if __name__ == "__main__":

@@ -115,11 +115,15 @@ def generate_plain(rng: random.Random) -> list[str]:
     limits = [word for word, chance in (("memory", 0.15), ("jobs", 0.15)) if rng.random() < chance]
     kind = rng.choices(("processes", "isolate", "loop", "uvloop"), (2, 2, 3, 3))[0]
     sequence, common = [" ".join(["worker", kind, "plain", *limits])], rng.choice(PLAIN_SHARED)
-    for _ in range(rng.randint(2, 6)):
+    has_theme = rng.random() < 0.4
+    for number in range(rng.randint(2, 6)):
         steps = [rng.choice(choices) for choices, chance in (
             ((common,), 0.7), (WAYS, 0.4), (("calls",), 0.3), (("grow",), 0.4 * ("memory" in limits)),
             (("nap1", "nap3", "nap8"), 0.6)) if rng.random() < chance]
         ending = rng.choices(list(PLAIN_ENDINGS), list(PLAIN_ENDINGS.values()))[0]
+        if has_theme and number < 3:  # The first job opens what the jobs share, and fails while the next two use it.
+            ending = rng.choice(("return", "return", "hang") if number else ("raise", "gather", "group", "hang"))
+            steps = [common, "nap8"] if number else [common]
         policy = "any" if ending in ("group", "quit") else rng.choices(("any", "listed", "filtered"), (4, 1, 1))[0]
         # On a slow machine, a job with a short time limit would not recover.
         recovers = ending not in oracle.TIMED and rng.random() < 0.5
@@ -189,6 +193,8 @@ class Run:
 
     def op_job(self, retries, policy, steps, ending, *flags):
         if TYPESCRIPT_STEPS & set(steps.split(",")) and not self.is_typescript:
+            return
+        if ending not in (PLAIN_ENDINGS if self.is_plain else ENDINGS):  # Shrinking can remove the operation "worker".
             return
         omitted = ["grow"] * (not self.config["memory"]) + ["shared", "sharedpool"] * bool(RELEASE)
         omitted += ["task", "lookup", "group", "directgroup", "flight", "strictpool", "listen"] * (not self.has_asyncio)
