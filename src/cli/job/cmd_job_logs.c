@@ -57,7 +57,7 @@ static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsRespon
         (void) snprintf(why, sizeof(why),
                         ": the worker %s%s; only the tail that is stored with the result follows",
                         worker, m->worker_gone ? "" : " or could not write them");
-    if (m->offset > c->offset && (m->data.len > 0 || (m->end && !m->tail_only && c->offset > 0)))
+    if (m->offset > c->offset && (m->data.len > 0 || !m->tail_only))
         fprintf(stderr, "chronos: the %s %" PRIu64 " bytes are not available%s\n",
                 m->data.len > 0 ? "preceding" : "last", m->offset - c->offset, why);
     else if (m->tail_only && m->end && m->data.len == 0 && c->offset == 0)

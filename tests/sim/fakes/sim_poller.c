@@ -150,8 +150,10 @@ static void take_saves(struct sim_poller *p, const Chronos__V1__PollTasksRespons
 
         if (!t)
             continue;
-        checker_model_reported(p->world, p->id, t->seq, t->token, OUTCOME(SAVED),
-                               m->results[i]->stale);
+        checker_model_reported(
+            p->world, p->id, t->seq, t->token,
+            jm_save_outcome(m->results[i]->error[0] ? 0 : m->results[i]->attempt->attempt),
+            m->results[i]->stale);
         if (m->results[i]->stale && t->obeys_stop && t->outcome == 0)
             forget(p, t);
     }
@@ -421,6 +423,8 @@ static Chronos__V1__AttemptReport *save_of(struct sim_poller *p, struct sim_task
     r->attempt = ref_of(w, t);
     r->outcome = OUTCOME(SAVED);
     r->save_number = ++t->saves;
+    r->attempt->attempt =
+        (uint32_t) t->saves; /* the node only echoes it, so it identifies the save */
     if (rng_chance(&w->rng, 50))
         return r;
     c->value = sim_format(w, "[%" PRIu64 ",%" PRIu64 "%s", t->token, t->saves,

@@ -137,6 +137,7 @@ struct jm_step {
     char for_each[8];  /* the name of the step that returns its items, or "" */
     uint64_t previous; /* the job whose completed items it reuses */
     uint64_t resumes;  /* the job whose checkpoint it may inherit, or 0 */
+    bool from_start;   /* its upstream steps or parameters have changed, so it inherits none */
     struct jm_spec spec;
     uint32_t max_attempts;
     uint64_t queue_hash;
@@ -981,6 +982,10 @@ void jm_free_notifiers(struct job_model *m);
 
 /* Returns the value of jm_job.checkpoint for an encoded checkpoint. */
 uint64_t jm_checkpoint_hash(const void *encoded, size_t len);
+/* Returns the outcome under which job_model_report() knows the save with @number. */
+static inline int jm_save_outcome(uint64_t number) {
+    return (int) (number << 8) | CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SAVED;
+}
 /* Applies the save @x of the running attempt of @j. */
 void jm_save(struct job_model *m, struct jm_job *j,
              const Chronos__Internal__V1__UpdateJobStatus *x);

@@ -293,7 +293,7 @@ static uint64_t create_member(struct job_model *m, const struct jm_job *j, size_
         job.generation = j->generation;
         job.spec.wants.item = job.spec.wants.step;
         job.spec.wants.step = false;
-        job.checkpoint = jm_rerun_checkpoint(m, old, &job.spec);
+        job.checkpoint = jm_rerun_checkpoint(m, j->step->from_start ? NULL : old, &job.spec);
         m->stats[SIM_STAT_ITEMS_CREATED]++;
     } else {
         job.retry_of = old->seq;

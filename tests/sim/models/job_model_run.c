@@ -398,11 +398,13 @@ unsigned job_model_report(const struct job_model *m, uint64_t seq, uint64_t toke
 
 static struct jm_result note_report(struct job_model *m,
                                     const Chronos__Internal__V1__UpdateJobStatus *x, int code) {
-    unsigned had = job_model_report(m, x->job_seq, x->fencing_token, (int) x->outcome);
+    const int outcome =
+        x->outcome == OUTCOME(SAVED) ? jm_save_outcome(x->save_number) : (int) x->outcome;
+    unsigned had = job_model_report(m, x->job_seq, x->fencing_token, outcome);
     unsigned bits = had | (code == FSM_OK ? JM_REPORT_TAKEN : JM_REPORT_STALE);
 
     m->stats[SIM_STAT_SAVES_STALE] += x->outcome == OUTCOME(SAVED) && code != FSM_OK;
-    if (u64map_put(&m->reports, report_key(x->job_seq, x->fencing_token, (int) x->outcome),
+    if (u64map_put(&m->reports, report_key(x->job_seq, x->fencing_token, outcome),
                    (void *) (uintptr_t) bits) < 0)
         m->no_memory = true;
     return result(code, x->job_seq);

@@ -1,6 +1,6 @@
 /* Job model: the graphs of workflows, their runs, and the steps that a rerun repeats
  * (docs/guide/workflows.md). The rules of steps are in job_model_after.c. See job_model.h. */
-#include "sim/models/job_model.h"
+#include "sim/models/schedule_model.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -181,6 +181,27 @@ static const struct jm_job *job_of(const struct job_model *m, const struct jm_ru
     return NULL;
 }
 
+/* Returns true if the step @x of @g receives other results or parameters than it did in @old. */
+static bool has_other_inputs(const struct job_model *m, const struct jm_run *old,
+                             const struct jm_graph *g, const struct jm_step *x) {
+    const struct jm_step *was = old->steps;
+    const uint64_t params_hash = m->schedules->params_hash;
+    uint32_t after = 0;
+
+    while (strcmp(was->name, x->name) != 0)
+        was++;
+    for (size_t k = 0; k < old->count; k++) {
+        const size_t at = position_of(g, old->steps[k].name);
+
+        if (!(was->after & BIT(k)))
+            continue;
+        if (at == g->count)
+            return true;
+        after |= BIT(at);
+    }
+    return after != x->after || (params_hash != 0 && params_hash != old->params_hash);
+}
+
 bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const char *from,
                    struct jm_graph *g) {
     char name[sizeof(g->steps[0].name)];
@@ -200,7 +221,8 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
         g->steps[i].previous = !j || dirty & BIT(i) || !j->batch ? 0
                                : j->batch->closed                ? j->seq
                                                                  : j->batch->previous;
-        g->steps[i].resumes = j && !(dirty & BIT(i)) ? j->seq : 0;
+        g->steps[i].from_start = j && has_other_inputs(m, old, g, &g->steps[i]);
+        g->steps[i].resumes = j && !(dirty & BIT(i)) && !g->steps[i].from_start ? j->seq : 0;
         if (j && jm_step_is_bad(j))
             dirty |= BIT(i);
         g->steps[i].seq = j && !(dirty & BIT(i)) && j->state == JM_STATE(COMPLETED) ? j->seq : 0;

@@ -120,8 +120,8 @@ def test_drain(c: Checks, w: Cluster) -> None:
     for number in 1, 2, 3:
         with worker_of(w, "drain") as worker:
             a = worker.take()
-            c.equal(f"worker {number} resumes a job that may start once", (value_of(a), a["failures"]),
-                    (number - 1 or None, 0))
+            c.equal(f"worker {number} resumes a job that may start once",
+                    (value_of(a), a["failures"], a["at_most_once"]), (number - 1 or None, 0, True))
             worker.poll(draining=True, no_wait=True)
             worker.request["draining"] = True
             save(worker, a, 1, number)
@@ -168,9 +168,10 @@ def test_batch(c: Checks, w: Cluster) -> None:
 
 
 def test_workflow(c: Checks, w: Cluster) -> None:
-    def define(method: str, name: str, argument: int, for_each: str) -> None:
-        step = {"name": "load", "job": {"task": {"name": "step", "input": argument}}, "for_each": for_each}
-        plan = [{"name": "plan", "job": {"task": {"name": "step"}}}] if for_each else []
+    def define(method: str, name: str, argument: int, for_each: str, *after: str) -> None:
+        step = {"name": "load", "job": {"task": {"name": "step", "input": argument}}, "for_each": for_each,
+                "after": after}
+        plan = [{"name": n, "job": {"task": {"name": "step"}}} for n in ("plan", "other")]
         call(w, method, spec={"name": name, "cron": ["@manual"], "steps": [*plan, step]})
 
     def rerun(name: str, *flags: str) -> None:
@@ -178,9 +179,9 @@ def test_workflow(c: Checks, w: Cluster) -> None:
 
     with worker_of(w, "step") as worker:
         for name, for_each in ("step", ""), ("item", "plan"):
-            define("CreateSchedule", name, 1, for_each)
+            define("CreateSchedule", name, 1, for_each, "plan")
             w.must("schedule", "trigger", name)
-            if for_each:
+            for _ in "plan", "other":
                 worker.finish("COMPLETED", result=["a"])
             fail_after(worker, 1)
             rerun(name)
@@ -189,9 +190,12 @@ def test_workflow(c: Checks, w: Cluster) -> None:
             c.equal(f"so does --current, if the {name} is unchanged", fail_after(worker, 3), 2)
             rerun(name, "--from", "load")
             c.equal(f"--from starts the {name} over", fail_after(worker, 4), None)
-            define("UpdateSchedule", name, 2, for_each)
+            define("UpdateSchedule", name, 2, for_each, "plan")
             rerun(name, "--current")
             c.equal(f"so does another input of the {name}", fail_after(worker, 5), None)
+            define("UpdateSchedule", name, 2, for_each, "plan", "other")
+            rerun(name, "--current")
+            c.equal(f"and another upstream step of the {name}", fail_after(worker, 6), None)
 
 
 def test_faults(c: Checks, w: Cluster) -> None:

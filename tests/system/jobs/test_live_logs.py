@@ -170,9 +170,18 @@ def test_bounds(c: Checks) -> None:
             worker.poll(no_wait=True)
         c.equal("beyond its limit, it drops the attempt that has been quiet longest",
                 [len(logs(address, a.job_id)[0]) for a in (first, others[-1])], [0, ATTEMPT_BYTES])
+        c.equal("the reader learns of that", logs(address, first.job_id)[1],
+                f"chronos: the last {5 * PART_BYTES} bytes are not available\n")
         first.write("again\n")
         c.equal("that attempt can continue", logs(address, first.job_id),
                 ("again\n", f"chronos: the preceding {5 * PART_BYTES} bytes are not available\n"))
+        finished = others[-1]
+        finished.finish("SNOOZED", retry_after_ms=3600_000)
+        for letter in "abcd":
+            first.write(letter * PART_BYTES)
+            others[0].write(letter * PART_BYTES)
+        c.equal("a finished attempt is dropped before a running one, and reports its gap",
+                logs(address, finished.job_id), ("", f"chronos: the last {ATTEMPT_BYTES} bytes are not available\n"))
 
 
 def main() -> None:

@@ -249,8 +249,7 @@ function Checkpoint({ job: { checkpoint } }: { job: Job }) {
 const shortened = (text: string): string => (text.length > STAGE_CHARACTERS ? `${text.slice(0, STAGE_CHARACTERS)}...` : text);
 
 /* Returns true if the nodes may have output of a task that its record lacks, because its worker has not reported it. */
-const mayHaveLiveOutput = (job: Job): boolean =>
-  job.state === 'JOB_STATE_RUNNING' || /REASON_(WORKER_LOST|TIMEOUT)$/.test(job.failure_reason);
+const mayHaveLiveOutput = (job: Job): boolean => job.attempt > 0 && job.state !== 'JOB_STATE_COMPLETED';
 
 /* Shows the result and input of a job, and the output of one attempt. For a batch, it shows the members instead. */
 export function JobOutput({

@@ -60,7 +60,7 @@ export function Output(props: Props) {
       )}
       {/* A scrollable region must be reachable with the keyboard. */}
       <pre ref={box} class={isWrapped ? '' : 'unwrapped'} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
-      {seen.bytes === 0 && (
+      {seen.bytes === 0 && !seen.hasGap && (
         <p class="quiet nothing">{seen.hasEnded ? 'The job produced no output.' : isOpen ? 'No output yet.' : 'Loading...'}</p>
       )}
     </section>

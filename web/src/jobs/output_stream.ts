@@ -26,7 +26,7 @@ const countLines = (text: string): number => text.split('\n').length - 1;
 
 /* Fills @box with the output. Returns `seen`, which changes with each part that arrives, and the state of the connection. */
 export function useOutput(box: RefObject<HTMLPreElement | null>, { jobId, attempt, bytes, onEnd }: Source, isSearching: boolean) {
-  const [seen, setSeen] = useState({ bytes: 0, isCut: false, isTail: false, hasEnded: false });
+  const [seen, setSeen] = useState({ bytes: 0, isCut: false, isTail: false, hasGap: false, hasEnded: false });
   const [isBroken, setBroken] = useState(false);
   const latest = useRef({ onEnd, isSearching });
   latest.current = { onEnd, isSearching };
@@ -43,7 +43,7 @@ export function useOutput(box: RefObject<HTMLPreElement | null>, { jobId, attemp
     let total = start;
     let position = start;
     box.current?.replaceChildren();
-    setSeen({ bytes: 0, isCut, isTail: false, hasEnded: false });
+    setSeen({ bytes: 0, isCut, isTail: false, hasGap: false, hasEnded: false });
     return followLogs(
       jobId,
       attempt,
@@ -88,7 +88,7 @@ export function useOutput(box: RefObject<HTMLPreElement | null>, { jobId, attemp
             nodes--;
           }
         }
-        setSeen({ bytes: total, isCut, isTail: part.tail_only, hasEnded: part.end });
+        setSeen({ bytes: total, isCut, isTail: part.tail_only, hasGap: position > total, hasEnded: part.end });
         if (part.end) latest.current.onEnd();
       },
       setBroken,

@@ -13,7 +13,7 @@
 #define ENTRY_BYTES 256 /* the memory of an attempt without its output, including the map */
 
 struct attempt_output {
-    struct list link; /* in live_output.by_age */
+    struct list link; /* in one of the lists of struct live_output */
     uint64_t key[2];  /* the job's number and the fencing token */
     uint64_t offset;  /* of the first byte of `data` */
     struct buf data;
@@ -21,7 +21,8 @@ struct attempt_output {
 
 struct live_output {
     struct bytesmap by_key; /* -> struct attempt_output, owned */
-    struct list by_age;     /* by their last output, oldest first */
+    /* The attempts, oldest first. An emptied one is running, but its output was dropped. */
+    struct list finished, running, emptied;
     size_t bytes;
     struct mono second_ends; /* sent_bytes counts until then */
     size_t sent_bytes;
@@ -67,8 +68,36 @@ static void drop(struct live_output *all, struct attempt_output *x) {
     free(x);
 }
 
-static void drop_oldest(struct live_output *all) {
-    drop(all, CONTAINER_OF(list_first(&all->by_age), struct attempt_output, link));
+static void move(struct attempt_output *x, struct list *to) {
+    list_remove(&x->link);
+    list_append(to, &x->link);
+}
+
+static struct attempt_output *oldest(const struct list *l) {
+    return list_is_empty(l) ? NULL : CONTAINER_OF(list_first(l), struct attempt_output, link);
+}
+
+/* Frees the least valuable memory. A running attempt keeps its offset, so that readers learn of
+ * the gap. */
+static void evict(struct live_output *all) {
+    struct attempt_output *x = oldest(&all->finished);
+
+    if (x || list_is_empty(&all->running)) {
+        drop(all, x ? x : oldest(&all->emptied));
+        return;
+    }
+    x = oldest(&all->running);
+    all->bytes -= x->data.cap;
+    x->offset += x->data.len;
+    buf_done(&x->data);
+    move(x, &all->emptied);
+}
+
+/* Returns true if the attempt of @x has ended. Its output can overtake its assignment. */
+static bool has_ended(const struct replica *r, const struct attempt_output *x) {
+    const struct fsm_job *j = fsm_job_find(replica_fsm(r), x->key[0]);
+
+    return x->key[1] <= replica_applied(r) && (!j || !j->worker || j->fencing_token != x->key[1]);
 }
 
 /* Appends the bytes of @m that @x lacks. After a gap, the earlier bytes are dropped. Returns 0 or
@@ -100,12 +129,11 @@ static void store(struct replica *r, const Chronos__Internal__V1__LiveOutput *m)
     all->bytes -= x->data.cap;
     rc = append(x, m);
     all->bytes += x->data.cap;
-    list_remove(&x->link);
-    list_append(&all->by_age, &x->link);
+    move(x, has_ended(r, x) ? &all->finished : &all->running);
     if (rc < 0)
         drop(all, x);
     while (all->bytes > LIVE_OUTPUT_BYTES_MAX)
-        drop_oldest(all);
+        evict(all);
     replica_notify_listeners(r);
 }
 
@@ -130,7 +158,9 @@ static void tell_peers(struct replica *r, const Chronos__Internal__V1__LiveOutpu
 static void take(struct replica *r, uint64_t incarnation, const Chronos__V1__AttemptRef *ref,
                  uint64_t offset, ProtobufCBinaryData data, bool is_end) {
     Chronos__Internal__V1__LiveOutput m = CHRONOS__INTERNAL__V1__LIVE_OUTPUT__INIT;
+    struct output_part had;
     const struct fsm_job *j;
+    uint64_t known;
 
     if (job_id_parse(ref->job_id, &m.job_seq) != 0 ||
         (is_end && !find(r, m.job_seq, ref->fencing_token)))
@@ -140,8 +170,12 @@ static void take(struct replica *r, uint64_t incarnation, const Chronos__V1__Att
         j->worker->incarnation != incarnation)
         return;
     m.fencing_token = ref->fencing_token;
-    m.offset = offset;
-    m.data = data;
+    had = live_output_find(r, m.job_seq, m.fencing_token);
+    known = MAX(had.offset + had.data.len, offset) - offset;
+    if (known >= data.len)
+        return;
+    m.offset = offset + known;
+    m.data = (ProtobufCBinaryData){.data = data.data + known, .len = data.len - known};
     store(r, &m);
     tell_peers(r, &m);
 }
@@ -170,14 +204,35 @@ static void on_message(struct replica *r, _unused_ uint64_t from,
         store(r, m->live_output[i]);
 }
 
+static void on_applied(struct replica *r, const struct fsm_output *out) {
+    struct live_output *all = state_of(r);
+
+    for (size_t i = 0; all->by_key.count > 0 && i < out->events_count; i++) {
+        struct attempt_output *x = find(r, out->events[i].job_seq, out->events[i].fencing_token);
+
+        if (x && out->events[i].to != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
+            move(x, &all->finished);
+    }
+}
+
+static void on_jumped(struct replica *r) {
+    struct bytesmap_slot *slot;
+
+    for (size_t pos = 0; (slot = bytesmap_next(&state_of(r)->by_key, &pos));)
+        if (has_ended(r, slot->value))
+            move(slot->value, &state_of(r)->finished);
+}
+
 static int init(struct replica *r) {
-    list_init(&state_of(r)->by_age);
+    list_init(&state_of(r)->finished);
+    list_init(&state_of(r)->running);
+    list_init(&state_of(r)->emptied);
     return 0;
 }
 
 static void free_all(struct replica *r) {
     while (state_of(r)->by_key.count > 0)
-        drop_oldest(state_of(r));
+        evict(state_of(r));
     bytesmap_done(&state_of(r)->by_key);
 }
 
@@ -185,4 +240,6 @@ const struct controller live_output_controller = {.state_bytes = sizeof(struct l
                                                   .kept_bytes = sizeof(struct live_output),
                                                   .init = init,
                                                   .free = free_all,
+                                                  .applied = on_applied,
+                                                  .jumped = on_jumped,
                                                   .message = on_message};

@@ -12,9 +12,10 @@
 
 /* A node keeps this many of the last bytes of one attempt. */
 #define LIVE_OUTPUT_ATTEMPT_BYTES_MAX (256UL * 1024)
-/* Beyond this memory, the attempts that have been quiet for the longest time are dropped. */
+/* Beyond this memory, the output of finished attempts is dropped first, and then that of the
+ * running attempts that have been quiet for the longest time. */
 #define LIVE_OUTPUT_BYTES_MAX (32UL * 1024 * 1024)
-/* A node sends at most this much to each peer in a second, so that Raft is not delayed. */
+/* A node sends at most this much to each peer in a second, on the connection that Raft uses. */
 #define LIVE_OUTPUT_RATE_BYTES_MAX (4UL * 1024 * 1024)
 
 /* Consecutive bytes of an attempt's output. */
@@ -28,6 +29,7 @@ struct output_part {
  * replica. If memory is exhausted, output is dropped. */
 void live_output_report(struct replica *r, uint64_t incarnation,
                         const Chronos__V1__PollTasksRequest *m);
-/* Returns the output that this node has of an attempt, which may be empty. It is valid until the
- * next message from a worker or a peer. */
+/* Returns the output that this node has of an attempt, which may be empty. If it was dropped while
+ * the attempt ran, its offset is that of its end. It is valid until the next message from a worker
+ * or a peer. */
 struct output_part live_output_find(const struct replica *r, uint64_t seq, uint64_t fencing_token);

@@ -109,6 +109,7 @@ static void set_retry(const struct fsm *f, struct wall now, uint64_t seq,
     const int64_t now_ms = now.ms - fsm_clock_steps_ms(f);
 
     a->failures = rec->failures;
+    a->at_most_once = rec->max_attempts == 1;
     a->retry_delay_ms = fsm_retry_delay_ms(seq, rec);
     if (rec->end_by_ms != 0) /* it is negative if the timeout has expired */
         a->ends_in_ms = rec->end_by_ms > now_ms ? rec->end_by_ms - now_ms : 1;

@@ -106,7 +106,7 @@ int batch_start_step(struct fsm *f, struct apply *a, struct batch *b) {
 }
 
 /* Lets the new job @rec resume from the checkpoint of the job @seq, whose record is @old. */
-static int resume_item(struct fsm *f, uint64_t seq, const struct record_job *old,
+static int resume_item(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *old,
                        struct record_job *rec) {
     struct slice spec = old->spec;
     int r = 0;
@@ -115,6 +115,7 @@ static int resume_item(struct fsm *f, uint64_t seq, const struct record_job *old
         return 0;
     if (old->input_bytes > 0)
         r = large_input_read(f, seq, &f->arena, &spec);
+    a->created_bytes += old->input_bytes;
     if (r == 0 && checkpoint_applies(spec, rec->spec))
         rec->resumes = seq;
     return r;
@@ -147,7 +148,8 @@ static int create_item(struct fsm *f, struct apply *a, const struct batch *b, st
         return r;
     if (slot->seq > 0)
         x.job.retry_origin = r == 0 ? record_job_origin(slot->seq, &rec) : slot->seq;
-    r = slot->seq > 0 && r == 0 ? resume_item(f, slot->seq, &rec, &x.job) : 0;
+    r = slot->seq > 0 && r == 0 && !b->state.from_start ? resume_item(f, a, slot->seq, &rec, &x.job)
+                                                        : 0;
     if (r < 0)
         return r;
     if (items->source.batch == 0)

@@ -205,7 +205,7 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     a->created_bytes += STEP_BYTES + x->job.params.len;
     for (size_t i = 0; i < count; i++)
         if (w->order[after[i]] + 1 == step->for_each)
-            r = steps_for_each(f, &x->job, upstream[i], step->previous);
+            r = steps_for_each(f, &x->job, upstream[i], step->previous, step->from_start);
     if (r == 0)
         r = steps_admit(f, a, x, upstream, count, step->when, &res);
     x->job.after_indirect = x->job.batch = (struct slice){0};

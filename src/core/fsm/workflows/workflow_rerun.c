@@ -6,7 +6,7 @@
  * such a step does not make its downstream steps stale. A step with for_each that is stale only
  * because it did not complete reuses its completed items. The new job of any such step has the
  * origin of the old one, from which a task can derive idempotency keys. It also inherits the
- * checkpoint, unless its task or input has changed.
+ * checkpoint, unless its task, its input, its upstream steps or the parameters have changed.
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
@@ -23,6 +23,7 @@ struct old_run {
     struct slice params;
     int64_t tick_s;
     uint64_t trigger;
+    bool params_changed; /* the rerun has other parameters */
 };
 
 static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struct old_run *old) {
@@ -110,6 +111,23 @@ static struct slice source_of(const struct workflow *w, size_t i) {
     return w->steps[i].for_each > 0 ? w->graph.names[w->steps[i].for_each - 1] : slice_of_text("");
 }
 
+/* Returns true if step @i of @g and step @was of @old have upstream steps with the same names. */
+static bool same_upstream(const struct step_graph *g, size_t i, const struct step_graph *old,
+                          size_t was) {
+    size_t count = 0;
+
+    for (size_t k = 0; k < old->count; k++)
+        count += old->after[was][k];
+    for (size_t k = 0; k < g->count; k++) {
+        const size_t at = g->after[i][k] ? step_graph_find(old, g->names[k]) : 0;
+
+        if (g->after[i][k] && (at == old->count || !old->after[was][at]))
+            return false;
+        count -= g->after[i][k];
+    }
+    return count == 0;
+}
+
 /* Decides which steps of @w are reused. Returns true if any step is stale. */
 static bool choose_steps(const struct old_run *old, struct workflow *w, bool *stale) {
     bool any = false;
@@ -123,8 +141,12 @@ static bool choose_steps(const struct old_run *old, struct workflow *w, bool *st
             stale[i] = stale[i] || (w->graph.after[i][k] && stale[k]);
         w->steps[i].previous = stale[i] ? 0 : old->workflow.steps[was].previous;
         w->steps[i].origin = stale[i] ? 0 : old->workflow.steps[was].origin;
+        w->steps[i].from_start =
+            !stale[i] &&
+            (old->params_changed || !same_upstream(&w->graph, i, &old->workflow.graph, was));
         w->steps[i].resumes =
-            !stale[i] && checkpoint_applies(old->workflow.steps[was].job, w->steps[i].job)
+            !stale[i] && !w->steps[i].from_start &&
+                    checkpoint_applies(old->workflow.steps[was].job, w->steps[i].job)
                 ? old->workflow.steps[was].resumes
                 : 0;
         stale[i] = stale[i] || old->failed[was];
@@ -201,8 +223,10 @@ static int rerun(struct fsm *f, struct apply *a, const struct item_rerun_workflo
         r = schedule_load(f, a, view);
     if (r < 0)
         return r;
-    if (s->params.len > 0 && f->feature_level >= FSM_TEAMS_LEVEL)
+    if (s->params.len > 0 && f->feature_level >= FSM_TEAMS_LEVEL) {
+        old.params_changed = !slice_equal(old.params, s->params);
         old.params = s->params;
+    }
     res->version = rec->version;
     if (s->version != 0 && s->version != rec->version)
         res->code = FSM_VERSION_MISMATCH;

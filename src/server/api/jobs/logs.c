@@ -198,7 +198,8 @@ static int send_live(struct api_logs *l, uint64_t end) {
     struct output_part live = live_output_find(l->api->replica, l->seq, l->fencing_token);
 
     live.data.len = MIN((uint64_t) live.data.len, end - MIN(end, live.offset));
-    if (live.data.len == 0 || live.offset + live.data.len <= l->offset)
+    /* Without data, the message reports dropped output, unless stored output follows. */
+    if ((live.data.len == 0 && end != UINT64_MAX) || live.offset + live.data.len <= l->offset)
         return 0;
     return send_message(l, unsent_of(l, live), /* end= */ false, /* tail_only= */ false);
 }
@@ -221,11 +222,13 @@ static bool send_task_output(struct api_logs *l, const Chronos__Internal__V1__Jo
     }
     if (stored.data.len == 0 && !has_live &&
         (l->offset == 0 || !earlier || earlier->output_bytes == 0)) {
-        if (!earlier || earlier->end != CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED ||
-            !earlier->message[0])
-            return false;
-        (void) snprintf(line, sizeof(line), "%s\n", earlier->message);
-        stored = (struct output_part){.data = slice_of_text(line)};
+        if (earlier && earlier->end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED &&
+            earlier->message[0]) {
+            (void) snprintf(line, sizeof(line), "%s\n", earlier->message);
+            stored = (struct output_part){.data = slice_of_text(line)};
+        } else if (l->offset == 0 && (stored.offset == 0 || (l->latest && l->follow))) {
+            return false; /* a follower continues with the next attempt */
+        }
     }
     if (send_live(l, stored.data.len > 0 ? stored.offset : UINT64_MAX) >= 0 &&
         send_message(l, unsent_of(l, stored), /* end= */ true, /* tail_only= */ false) >= 0)
