@@ -198,7 +198,7 @@ class Oracle(Timeline):
         if self.is_retry(s):
             # After a restore of the cluster, "a retry of any entry" can run again.
             return (earlier.exit_code != 0 and earlier.attempt == 1) or (
-                earlier.attempt == s.attempt and self.happened("restored", earlier.moment, s.moment))
+                earlier.attempt > 1 and self.happened("restored", earlier.moment, s.moment))
         # An entry that the cluster starts "can run again after the cluster is restored from a backup".
         if self.happened("restored", earlier.moment, s.moment) and self.may_need_cluster(s.entry, s.moment, s.moment):
             return True

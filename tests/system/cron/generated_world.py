@@ -180,6 +180,9 @@ class World:
         self.open_starts = {}
         self.leaving_cron = 0  # The process of the daemon that `cron enable` is about to stop.
         self.backed_up = None  # The settings and the ends of the pauses in the backup.
+        # The versions of the lines if the backup has them all, and whether the host was replaced after it.
+        self.backed_up_versions, self.replaced_since_backup = None, False
+        self.may_edit = True
         self.pause_ends: dict[str, float] = {}  # The wall time at which each timed pause ends.
         self.last_pause_end = self.last_step = -math.inf  # The first is a wall time, and the second a monotonic one.
 
@@ -373,7 +376,8 @@ class World:
         # If a job was running at the time of the backup, "the attempt is lost when the worker connects without it".
         failing = re.search(rf"schedule ({'|'.join(AT_BOOT)}): .*: worker lost", problem)
         restored = max(m.wall for m in self.record.moments if m.event == "restored")
-        if failing and next(outcome for tick, outcome in self.history(failing[1]) if tick <= restored) == "LOST":
+        runs = [run for run in self.history(failing[1]) if run[0] <= restored] if failing else []
+        if runs and (runs[0][0], "LOST") in runs:  # No later boot has replaced the run.
             self.end_boot_failures()
 
     @operation
@@ -425,6 +429,16 @@ class World:
         self.event = event
         return code == 0 and not json.loads(output)["finished"]
 
+    def cluster_has_edits(self) -> bool:
+        """Returns true if each schedule has the current command of its line.
+
+        Otherwise, the entry would get a new schedule on a replacement host, and the oracle knows only one for each.
+        """
+        event, self.event = self.event, ""
+        results = {name: self.try_command(f"schedule get {name} -o json") for name, v in self.versions.items() if v > 1}
+        self.event = event
+        return all(code != 0 or f"/{name} {self.versions[name]}" in output for name, (code, output) in results.items())
+
     @operation
     def begin(self, *words):
         return self.change(words, True)
@@ -475,6 +489,8 @@ class World:
         self.command(f"backup create {BACKUP}")
         # A restored cluster does not have the old nodes.
         self.backed_up = self.settings() - {"node drain"}, dict(self.pause_ends)
+        self.backed_up_versions = dict(self.versions) if self.cluster_has_edits() else None
+        self.replaced_since_backup = False
         return True
 
     @operation
@@ -482,6 +498,10 @@ class World:
         """Follows the manual, which stops the worker too."""
         if self.backed_up is None or self.frozen:
             return False
+        if self.replaced_since_backup:  # See cluster_has_edits().
+            if self.backed_up_versions != self.versions:
+                return False
+            self.may_edit = False
         had_worker = self.stop("worker")
         self.kill("node")
         shutil.rmtree(NODE_DIR)
@@ -609,8 +629,10 @@ class World:
     @operation
     def replace(self) -> bool:
         """Follows "Replacing a failed node" for the host: a new machine has its name and its crontabs."""
-        if self.facts & CLUSTER_STOPS or not {"enabled", "link"} <= self.facts or not self.has_cluster():
+        if self.facts & CLUSTER_STOPS or not {"enabled", "link"} <= self.facts or not self.has_cluster() or \
+                not self.cluster_has_edits():
             return False
+        self.replaced_since_backup = True
         self.crash()
         self.settle()
         for _ in range(12):
@@ -686,7 +708,7 @@ class World:
 
     @operation
     def edit(self, name):
-        if not {"up", f"line {name}"} <= self.facts:
+        if not {"up", f"line {name}"} <= self.facts or not self.may_edit:
             return False
         self.versions[name] += 1
         return self.write_crontab(name, True)
