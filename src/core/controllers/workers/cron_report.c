@@ -371,12 +371,12 @@ static bool take_kept(struct conversion *c, const Chronos__V1__WorkerCronReport 
     for (size_t i = 0; i < report->n_kept_ids; i++)
         (void) u64map_del(&c->open, (uint64_t) MAX(report->kept_ids[i], (int64_t) 1));
     for (size_t pos = 0; (slot = u64map_next(&c->open, &pos));) {
+        const Chronos__V1__CronRun run = {
+            .result = is_restarted(c, slot->value, (int64_t) slot->key) ? &replaced : &lost};
+
         if (c->out->body.n_items == FSM_ITEMS_MAX)
             return false;
-        add_result(
-            c, NULL, slot->value,
-            &(Chronos__V1__CronRun){
-                .result = is_restarted(c, slot->value, (int64_t) slot->key) ? &replaced : &lost});
+        add_result(c, NULL, slot->value, &run);
     }
     return true;
 }
