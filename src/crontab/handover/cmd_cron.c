@@ -135,15 +135,16 @@ static int restore_lines(void) {
 
 /* Lets cron run the entries, and then sets the mode @after. Cron starts first, because the mirror
  * yields to it even if this process dies. The worker refuses the runs of the schedules from now on,
- * even if they cannot be ended yet. Returns 0 or 1. */
-static int hand_back(struct mirror *x, const char *dir, enum cron_mode after,
+ * even if they cannot be ended yet. It can still start a tick that was due earlier, unless it
+ * @was_away at that tick and has not checked that the line existed. Returns 0 or 1. */
+static int hand_back(struct mirror *x, const char *dir, enum cron_mode after, bool was_away,
                      struct errtext *reterr) {
     struct errtext why;
 
     if (host_rules_start_daemon(dir, reterr) ||
         cron_begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
         set_mode(x, CRON_MODE_RETIRE, reterr) ||
-        mirror_allow(x, /* at_once= */ false, NULL, reterr))
+        mirror_allow(x, /* at_once= */ was_away, NULL, reterr))
         return 1;
     (void) unlink(CRON_HELD_FILE); /* it must not affect a later handover */
     if (mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
@@ -394,7 +395,7 @@ static int enable(struct mirror *x, const struct cron_values *v) {
             (before == CRON_MODE_MIRROR && cron_daemon_pid() == 0))
             return cli_error("cron enable: %s; nothing was changed", why.s);
         return hand_back(x, v->data_dir, before == CRON_MODE_WATCH ? before : CRON_MODE_OFF,
-                         &second) == 0
+                         /* was_away= */ false, &second) == 0
                    ? cli_error("cron enable: %s; cron still runs the entries", why.s)
                    : cli_error("cron enable: %s, and %s", why.s, second.s);
     }
@@ -489,7 +490,8 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     progress = read_progress(v->data_dir);
     if (is_mirrored)
         describe_boots(x, &stops);
-    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &why)
+    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF,
+                                /* was_away= */ progress.minute_ms < minute_ms, &why)
                     : host_rules_start_daemon(v->data_dir, &why))
         return cli_error("cron disable: %s%s", why.s,
                          is_mirrored && cron_daemon_pid() == 0

@@ -53,6 +53,8 @@ FIXED = [
     # A worker restarts in a drain whose timeout has expired, and has an assignment.
     "crash; boot; wait 15; kill worker; trigger app; begin worker drain; wait 40; start worker; wait 6; start cron; "
     "wait 25; end worker drain; wait 2; stop cron; wait 15",
+    # The job of a removed line waits for a worker that is stopped during `cron disable`.
+    "begin queue limit; until -10; kill worker; remove fixed; disable; wait 6; start worker; wait 6",
 ]
 
 
