@@ -67,7 +67,11 @@ TEXT
 
 for option; do
     shift
-    [ "$option" = --dev ] || set -- "$@" "$option"
+    case $option in
+    --dev) ;;
+    --node.data_dir | --node.data_dir=*) fail "set CHRONOS_SERVER_NODE_DATA_DIR instead of --node.data_dir" ;;
+    *) set -- "$@" "$option" ;;
+    esac
 done
 [ -z "${CHRONOS_SERVER_CONFIG:-}${CHRONOS_SERVER_MEMBER:-}${CHRONOS_SERVER_JOIN:-}" ] ||
     fail "this is a single node with its own settings; unset CHRONOS_SERVER_CONFIG, _MEMBER and _JOIN"

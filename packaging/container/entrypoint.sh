@@ -5,21 +5,29 @@
 set -eu
 [ "${1:-}" != dev ] || echo "Note: \"dev\" listens only on the container's loopback address. To connect through a" \
     "published port, start the image with --dev instead." >&2
+data=${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}
+
+reject_development_volume() {
+    if [ -e "$data/development" ] && [ -e "$data/meta" ]; then
+        echo "chronos: the volume contains a cluster for development; add --dev, or use another volume" >&2
+        exit 2
+    fi
+}
+
+[ "${1:-}" != server ] || reject_development_volume
 case ${1:--} in
 -h | --help | --version | [!-]*) exec chronos "$@" ;;
 esac
 
-data=${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}
 engine=docker
 [ "${container:-}" != podman ] || engine=podman
 name=$(uname -n)
 for option; do
     [ "$option" != --dev ] || exec chronos-development "$data" "$engine exec $name" "$@"
 done
-if [ -e "$data/development" ]; then
-    echo "chronos: the volume contains a cluster for development; add --dev, or use another volume" >&2
-    exit 2
-fi
+reject_development_volume
+# A first start with --dev has failed before it created a cluster. Its token may be known, so it must not be used.
+[ ! -e "$data/development" ] || rm -f "$data/admin-token" "$data/worker-token" "$data/development"
 
 # A member of a larger cluster must not get the addresses of the single node.
 [ -z "${CHRONOS_SERVER_MEMBER:-}${CHRONOS_SERVER_JOIN:-}" ] || exec chronos server "$@"

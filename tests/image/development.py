@@ -241,6 +241,8 @@ def test_mistakes(c: checks.Checks) -> None:
         check_rejected("and another token than the volume's", with_options(plain, f"-e CHRONOS_TOKEN={other}"),
                        "has another token")
         check_rejected("and that volume without --dev", plain.replace(" --dev", ""), "add --dev")
+        check_rejected("also for the command server", plain.replace(" --dev", " server"), "add --dev")
+        check_rejected("and another data directory", f"{plain} --node.data_dir other", "instead of --node.data_dir")
     with cleanup():
         run(*shlex.split(with_options(plain.replace(" --dev", ""), "-d")))
         checks.wait_for(lambda: "FAILED" not in inside("chronos", "auth", "status"), 60, 0.5)

@@ -346,6 +346,9 @@ static int check_credentials(struct config *c, struct errtext *reterr) {
     if (c->security.worker_token_file && !c->security.admin_token_file)
         return refuse(c, "security.worker_token_file", reterr,
                       "requires security.admin_token_file");
+    if (c->security.development && (c->join || c->cluster.members_count > 1))
+        return refuse(c, "security.development", reterr,
+                      "is only for a cluster of one node; remove it from this node");
     c->security.tokens |= c->security.admin_token_file != NULL || c->security.development;
     return 0;
 }

@@ -323,6 +323,12 @@ static void test_development(void **state) {
     assert_int_equal(config_finish(&c, &why), 1);
     assert_non_null(strstr(why.s, "node.peer_listen"));
     config_done(&c);
+    config_init(&c);
+    c.join = "127.0.0.1:7400";
+    c.security.development = true;
+    assert_int_equal(config_finish(&c, &why), 1);
+    assert_non_null(strstr(why.s, "security.development"));
+    config_done(&c);
 }
 
 /* Goal: a node with its own certificate may listen on any address if it has tokens, and it then
