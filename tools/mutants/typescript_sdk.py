@@ -1,4 +1,4 @@
-"""Bugs of the TypeScript SDK in retries, final failures, results, reports and fencing."""
+"""Bugs of the TypeScript SDK in retries, final failures, results, reports, fencing and checkpoints."""
 from mutants import system_test
 
 OUTCOME = "sdk/typescript/src/outcome.ts"
@@ -6,6 +6,10 @@ OUTCOME = "sdk/typescript/src/outcome.ts"
 
 def conformance(scenario: str, says: str) -> dict[str, object]:
     return system_test("sdk/test_typescript_conformance.py", scenario, says=says)
+
+
+def checkpoints(says: str) -> dict[str, object]:
+    return system_test("sdk/test_typescript_checkpoints.py", "test_cases", says=says)
 
 
 MUTANTS = [
@@ -24,4 +28,11 @@ MUTANTS = [
     ("typescript-report-is-dropped-after-an-error", "sdk/typescript/src/poller.ts",
      "    this.attempts.reports = reports.concat(this.attempts.reports);\n", "",
      system_test("sdk/test_lost_reports.py", "test_typescript", says="the report is sent again")),
+    ("typescript-stage-loses-a-concurrent-save", "sdk/typescript/src/checkpoint.ts",
+     "withStage(this.latest, name, json)", "withStage(this.stored, name, json)",
+     checkpoints("concurrent stages and saves keep each other")),
+    ("typescript-drain-returns-a-job-that-runs-once", "sdk/typescript/src/attempt.ts",
+     "this.assignment.at_most_once || ", "", checkpoints("a drain keeps a job that must not start twice")),
+    ("typescript-last-report-overtakes-a-save", "sdk/typescript/src/attempts.ts",
+     "else if (this.saves.isPending(held.serial))", "else if (false)", checkpoints("the last report waits for saves")),
 ]

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual, types } from 'node:util';
 import { policyCheck, warnOfIdleRetryOn } from './advice';
 import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } from './client';
-import type { Context, Handler } from './context';
+import type { Context, TaskHandler } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { tokenSource } from './credentials';
 import { type EditionOptions, resolveEdition } from './edition';
@@ -247,13 +247,13 @@ export class App {
   }
 
   /** Registers a task. Its input and its result travel as JSON. The options are the defaults of its jobs. */
-  task<Input = void, Result = unknown>(name: string, handler: Handler<Input, Result>): Task<Input, Result>;
+  task<Input = void, Result = unknown>(name: string, handler: TaskHandler<Input, Result>): Task<Input, Result>;
   task<Input = void, Result = unknown, Given = Input>(
     name: string,
     options: TaskOptions<Input, Result, Given>,
-    handler: Handler<Input, Result>,
+    handler: TaskHandler<Input, Result>,
   ): Task<Given, Result>;
-  task(name: string, ...rest: [Handler<never, unknown>] | [TaskOptions, Handler<never, unknown>]): unknown {
+  task(name: string, ...rest: [TaskHandler<never, unknown>] | [TaskOptions, TaskHandler<never, unknown>]): unknown {
     const [given, handler] = rest.length === 1 ? [{} as TaskOptions, rest[0]] : rest;
     const { cron, timeZone, retryOn, filterTimeouts, onFailure, onSuccess, checkPolicy = true, ...options } = {
       ...this.#failureDefaults,

@@ -1,16 +1,18 @@
 // One attempt in the process that runs its handler.
 import { format } from 'node:util';
-import type { Context, Outcome } from './context';
+import { AttemptCheckpoint, type CheckpointOwner, type Codec } from './checkpoint';
+import type { Context, Outcome, TaskContext } from './context';
 import { current } from './current';
-import { abortError, type StopCause, Stopped } from './errors';
+import { abortError, CheckpointError, type StopCause, Stopped } from './errors';
 import { camelCase, decode, toJSON } from './json';
 import { encodeProgress } from './outcome';
 import type { Registry } from './registry';
-import type { Assignment, AttemptEvent } from './shared';
+import type { Assignment, AttemptEvent, SaveReply } from './shared';
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** An assignment can arrive this late, which delays the worker's estimate of its total timeout. */
 const EXPIRY_SLACK_MS = 250;
+const NO_CHECKPOINTS = 'checkpoints need feature level 8; finish the upgrade of all nodes, and remove the setting cluster.hold_level';
 
 /** The services that an attempt needs from its worker. */
 export interface Link {
@@ -21,7 +23,16 @@ export interface Link {
   post(event: AttemptEvent): void;
   /** Delivers the pending requests to stop, without waiting for the event loop. */
   readStops(): void;
+  /** Returns true if the worker is shutting down. */
+  isDraining(): boolean;
+  /** If this returns true when a stage has been saved and no other is running, the attempt returns its job. Tests use it. */
+  interruptsAfterStage?(): boolean;
   log(message: string): void;
+}
+
+/** Returns the error of a save after the end of its attempt. */
+export function endedError(): CheckpointError {
+  return new CheckpointError('the attempt has ended; await each save() and stage() in the handler', 'FAILED_PRECONDITION');
 }
 
 /** Returns true if the cluster will not retry a failure. A `delayMs` other than 0 replaces that of the retry policy. */
@@ -42,7 +53,7 @@ function typedParam(name: string, text: string, type: string | undefined): Conte
   return type === 'boolean' ? text === 'true' : text;
 }
 
-class AttemptContext implements Context {
+class AttemptContext implements TaskContext {
   readonly jobId: string;
   readonly originId: string;
   readonly attempt: number;
@@ -104,6 +115,14 @@ class AttemptContext implements Context {
     return Object.fromEntries(Object.entries(this.params).map(([name, text]) => [name, typedParam(name, text, types.get(name))]));
   }
 
+  get saved(): unknown {
+    return this.#owner.checkpoint.saved;
+  }
+
+  get draining(): boolean {
+    return this.#owner.link.isDraining();
+  }
+
   toJSON(): unknown {
     return toJSON.call(this);
   }
@@ -112,6 +131,11 @@ class AttemptContext implements Context {
   readonly throwIfStopped = (): void => {
     this.#owner.throwIfStopped();
   };
+
+  readonly save = (value: unknown): Promise<void> => this.#owner.checkpoint.save(value);
+
+  readonly stage = (name: string, second: unknown, third?: unknown): Promise<never> =>
+    this.#owner.checkpoint.stage(name, second, third) as Promise<never>;
 
   readonly progress = (fraction: number, text = ''): void => {
     this.#owner.progress(fraction, text);
@@ -125,8 +149,8 @@ class AttemptContext implements Context {
   };
 }
 
-export class Attempt {
-  readonly context: Context;
+export class Attempt implements CheckpointOwner {
+  readonly context: TaskContext;
   /** This is true once the attempt has an outcome. */
   ended = false;
   /** This is true from the call of the handler until it has returned or thrown. */
@@ -144,6 +168,10 @@ export class Attempt {
   private reject: ((error: unknown) => void) | undefined;
   /** After an uncaught error, this timer ends the wait for the handler. */
   private graceTimer: NodeJS.Timeout | undefined;
+  /** It is set only if this object runs the handler. Others exist only for hooks, and lack the attempt's saves. */
+  private codec: Codec | undefined;
+  /** It is created on demand, because most handlers have no checkpoint. */
+  private openedCheckpoint: AttemptCheckpoint | undefined;
   private lastProgress = '';
   private waits = 0;
   /** This is true if the total timeout caused the first request to stop. */
@@ -164,6 +192,17 @@ export class Attempt {
     return (this.controller ??= new AbortController()).signal;
   }
 
+  get checkpoint(): AttemptCheckpoint {
+    if (this.openedCheckpoint) return this.openedCheckpoint;
+    const { task, checkpoint, cannot_save: cannotSave } = this.assignment;
+    const opened = new AttemptCheckpoint(task, checkpoint, this.codec ?? { isStrict: false, decode }, this);
+    const reason: unknown = this.controller?.signal.reason;
+    if (cannotSave) opened.close(new CheckpointError(NO_CHECKPOINTS, 'FAILED_PRECONDITION'));
+    else if (this.ended || !this.codec) opened.close(endedError());
+    else if (reason instanceof Stopped && reason.cause === 'lost') opened.close(reason);
+    return (this.openedCheckpoint = opened);
+  }
+
   /** Returns true if the attempt must learn of a pending request to stop before it accepts the end of its handler. */
   protected checksStopsAtEnd(): boolean {
     return true;
@@ -173,8 +212,10 @@ export class Attempt {
   run(registry: Registry, onEnd: (outcome: Outcome<string>) => void): void {
     const { context } = this;
     const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
+    this.codec = registry.codec;
     const end = (outcome: Outcome<string>): void => {
       this.ended = true;
+      this.openedCheckpoint?.close(endedError());
       onEnd(outcome);
     };
     const fail = (error: unknown): void => {
@@ -241,6 +282,8 @@ export class Attempt {
 
   /** Asks the handler to stop. */
   stop(cause: StopCause, hasExpired = isExpiry(cause, this.assignment)): void {
+    // Without a lease, a save would wait for longer than the handler may run.
+    if (cause === 'lost') this.openedCheckpoint?.close(new Stopped(cause));
     if (this.isFailing) return;
     this.hasExpired ??= hasExpired;
     this.wasInterrupted = true;
@@ -277,6 +320,23 @@ export class Attempt {
     if (this.lastProgress !== previous) this.link.post({ type: 'progress', serial: this.serial, progress });
   }
 
+  sendSave(number: number, checkpoint: string): void {
+    this.link.post({ type: 'save', serial: this.serial, number, checkpoint });
+  }
+
+  receiveSaveReply({ number, isStale, problem }: SaveReply): void {
+    if (isStale) this.stop('lost');
+    else this.openedCheckpoint?.acknowledge(number, problem);
+  }
+
+  betweenStages(): void {
+    if (this.link.isDraining()) this.returnJob();
+  }
+
+  afterStage(_name: string, isLast: boolean): void {
+    if (isLast && this.link.interruptsAfterStage?.() && this.returnJob()) this.throwIfStopped();
+  }
+
   /** Adds text to the job's output. */
   write(text: string): void {
     if (this.ended) return;
@@ -297,6 +357,17 @@ export class Attempt {
   /** Calls `conclude` after the handler has thrown. */
   protected afterError(conclude: () => void): void {
     conclude();
+  }
+
+  /**
+   * Stops the handler so that its job runs again without using a retry, even if the handler catches the error. Returns false
+   * if the job must not start twice, or if something else already decides the outcome.
+   */
+  private returnJob(): boolean {
+    if (this.assignment.at_most_once || !this.isRunning || this.wasInterrupted) return false;
+    this.link.post({ type: 'returning', serial: this.serial });
+    this.stop('shutdown');
+    return true;
   }
 
   private abort(reason: unknown): void {

@@ -4,7 +4,8 @@ import { STOP_MESSAGES, type StopCause } from './errors';
 import { killGroup, killIsolated } from './kill';
 import { Log, outputFields } from './output';
 import { type Kill, refOf, refText } from './response';
-import type { Assignment, AttemptEvent, PollerOptions, Progress, Shared, StopRequest, ToMain } from './shared';
+import { Saves } from './saves';
+import type { Assignment, AttemptEvent, PollerOptions, Progress, SaveReply, Shared, StopRequest, ToMain } from './shared';
 
 export interface Report {
   /** The JSON text of the AttemptRef. */
@@ -35,6 +36,8 @@ interface Held {
   waitingSince: number;
   /** If set, the handler was asked to stop, and this cause decides the outcome. */
   stop: StopCause | undefined;
+  /** If true, the attempt has stopped its handler between two stages, and returns its job without using an attempt. */
+  isReturning: boolean;
   /** The outcome, once the event "failed" has announced it. A later request to stop does not change it. */
   failure: Outcome<never> | undefined;
   /** It is set once the failure hooks have started after a timeout. */
@@ -60,9 +63,10 @@ const STOP_FIELDS: Record<StopCause, string> = {
   shutdown: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
   lost: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
 };
+const RETURNED_FIELDS = '"outcome":"ATTEMPT_OUTCOME_SNOOZED","message":"its worker is shutting down"';
 
 function assignmentOf(held: Held): Assignment {
-  return (held.assignment ??= { ...(JSON.parse(held.text) as Assignment), input: null, inputs: null });
+  return (held.assignment ??= { ...(JSON.parse(held.text) as Assignment), input: null, inputs: null, checkpoint: null });
 }
 
 function stackOf(outcome: Outcome<string> | undefined): string {
@@ -91,6 +95,7 @@ export function outcomeFields(outcome: Outcome<string>): string {
 export class Attempts {
   /** The reports that are not in a request yet. */
   reports: Report[] = [];
+  readonly saves = new Saves();
   private readonly held = new Map<number, Held>();
   private nextSerial = 0;
   private staleCount = 0;
@@ -103,14 +108,14 @@ export class Attempts {
     private readonly options: Pick<PollerOptions, 'isIsolated' | 'hasSiblings' | 'finalTimeouts' | 'successTasks'>,
   ) {}
 
-  /** The number of attempts that have not finished. */
+  /** The number of attempts that have not finished, or whose reports wait for their saves. */
   get count(): number {
-    return this.held.size;
+    return this.held.size + this.saves.deferredCount;
   }
 
   /** The number of unfinished attempts that occupy a slot in the cluster. */
   get owned(): number {
-    return this.held.size - this.staleCount;
+    return this.count - this.staleCount;
   }
 
   /** The number of attempts whose handlers are running. */
@@ -119,8 +124,8 @@ export class Attempts {
   }
 
   /** Passes the assignments of a poll response to the main thread, which may start them for `validMs`. */
-  add(assignments: string[], response: string, now: number, validMs: number): void {
-    this.toMain({ type: 'assign', serial: this.nextSerial, response, expiresAtS: process.uptime() + validMs / 1000 });
+  add(assignments: string[], response: string, now: number, validMs: number, canSave: boolean): void {
+    this.toMain({ type: 'assign', serial: this.nextSerial, response, expiresAtS: process.uptime() + validMs / 1000, canSave });
     for (const assignment of assignments) {
       const serial = this.nextSerial++;
       this.held.set(serial, {
@@ -136,6 +141,7 @@ export class Attempts {
         log: undefined,
         waitingSince: Infinity,
         stop: undefined,
+        isReturning: false,
         failure: undefined,
         timedOut: undefined,
         abandonAt: Infinity,
@@ -193,8 +199,15 @@ export class Attempts {
 
   record(event: AttemptEvent, now: number): void {
     const held = this.held.get(event.serial);
+    if (event.type === 'save') {
+      const { serial, number, checkpoint } = event;
+      if (held && !held.stale) this.saves.add({ serial, ref: held.ref, number, checkpoint });
+      else this.toMain({ type: 'saved', replies: [{ serial, number, isStale: true }] });
+      return;
+    }
     if (!held) return;
     if (event.type === 'progress') held.progress = event.progress;
+    else if (event.type === 'returning') this.startReturn(held, now);
     else if (event.type === 'failed') held.failure = event.outcome;
     else if (event.type === 'timedOut') held.timedOut = event;
     else if (event.type === 'process') held.pid = event.pid;
@@ -204,6 +217,24 @@ export class Attempts {
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
     else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
     else this.release(held, "the handler's process ended before the job started");
+  }
+
+  /** Passes the responses to saves to their handlers, and stops the attempts that no longer belong to the worker. */
+  replyToSaves(replies: SaveReply[], now: number): void {
+    for (const { serial, isStale } of replies) {
+      const held = isStale && this.held.get(serial);
+      if (!held) continue;
+      this.markStale(held);
+      this.stop(held, 'lost', now + Math.min(assignmentOf(held).kill_grace_ms ?? 0, SHORT_GRACE_MS));
+    }
+    if (replies.length > 0) this.toMain({ type: 'saved', replies });
+  }
+
+  /** Yields the logs that have unsent output. Each is checked when it is reached, so the caller can wait in between. */
+  *unsentLogs(): Generator<{ ref: string; log: Log }> {
+    for (const { serial, ref, log } of [...this.held.values()]) {
+      if (log && log.sent < log.total && this.held.get(serial)?.stale === false) yield { ref, log };
+    }
   }
 
   /** Returns the names of the handlers that have been waiting for other jobs since `time` or earlier. */
@@ -249,10 +280,7 @@ export class Attempts {
     for (const held of this.held.values()) {
       const kill = byRef.get(refText(assignmentOf(held).attempt));
       if (!kill) continue;
-      if (!kill.cancelled && !held.stale) {
-        held.stale = true;
-        this.staleCount++;
-      }
+      if (!kill.cancelled) this.markStale(held);
       const graceMs = Math.min(assignmentOf(held).kill_grace_ms ?? 0, kill.now ? SHORT_GRACE_MS : Infinity);
       this.stop(held, kill.cancelled ? 'cancelled' : 'lost', now + graceMs);
       lastKilled = held.serial;
@@ -299,6 +327,18 @@ export class Attempts {
     this.requestStop({ serial: held.serial, cause });
   }
 
+  private markStale(held: Held): void {
+    if (!held.stale) this.staleCount++;
+    held.stale = true;
+  }
+
+  /** Records that an attempt returns its job. An earlier request to stop takes precedence. */
+  private startReturn(held: Held, now: number): void {
+    if (held.stop) return;
+    held.isReturning = true;
+    this.stop(held, 'shutdown', now + (assignmentOf(held).kill_grace_ms ?? 0));
+  }
+
   /** Lets the outcome of a handler stand whose programs continue. After a timeout, they would overlap the retry. */
   private exemptFromTimeout(held: Held): void {
     held.startedAt = Infinity;
@@ -331,6 +371,10 @@ export class Attempts {
       this.removeEnded(held, held.failure);
       return;
     }
+    if (held.isReturning && outcome) {
+      this.remove(held, `"started":true,${RETURNED_FIELDS}${outputFields(held.log, '')}`);
+      return;
+    }
     let fields = STOP_FIELDS[cause];
     let message = `${STOP_MESSAGES[cause]}${outcome ? '' : ', and the handler did not stop'}`;
     if (cause === 'timeout') {
@@ -347,8 +391,10 @@ export class Attempts {
   }
 
   private remove(held: Held, fields: string, stored?: ToMain): void {
+    const report = { ref: held.ref, fields, stored };
     this.held.delete(held.serial);
     if (held.stale) this.staleCount--;
-    else this.reports.push({ ref: held.ref, fields, stored });
+    else if (this.saves.isPending(held.serial)) this.saves.defer(held.serial, () => this.reports.push(report));
+    else this.reports.push(report);
   }
 }

@@ -9,14 +9,14 @@ import type { Context } from './context';
 import { sharedByCopies } from './copies';
 import { currentContext } from './current';
 import { ChronosError, Final, hasCode } from './errors';
-import type { Job, JobCalls, WaitOptions } from './job';
+import { type Job, type JobCalls, type ResumeOptions, retryRequest, type WaitOptions } from './job';
 import { addToJSON } from './json';
 import { wireForm } from './options';
 import { isBatchInput, type JobReader, MemberTasks } from './producers';
 import type { JobRequest } from './request';
 import type * as api from './schema';
 import { snapshot } from './snapshot';
-import { type Accepted, bulkKey, conflictingJob, isFull, type Submitted, submittedOf } from './submitter';
+import { accepted, type Accepted, bulkKey, conflictingJob, isFull, type Submitted, submittedOf } from './submitter';
 import { callKey, repeatable } from './switch';
 import type { TaskSchemas } from './task-schemas';
 import { backoffMs, sleep } from './transport';
@@ -169,9 +169,9 @@ export class Batch<Result = unknown> {
   }
 
   /** Returns a new batch that retries the members that did not complete, and then the cancelled callback. */
-  async reopen(): Promise<Batch<Result>> {
+  async reopen(options?: ResumeOptions): Promise<Batch<Result>> {
     const jobIds = [this.id, ...(await this.#batch()).cancelledDependents];
-    const response = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', { jobIds });
+    const response = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', retryRequest(jobIds, options));
     const results = response.results.map((result) => submittedOf({ ...result, job_id: result.jobId }));
     const { job_id: id, existing = false } = accepted(results.shift());
     const [callback] = results.map((result, i) => {
@@ -197,11 +197,6 @@ export class Batch<Result = unknown> {
 }
 
 /** Returns a job that was accepted, and throws the error of one that was not. */
-function accepted(result: Submitted = new ChronosError('UNKNOWN', 'no result')): Accepted {
-  if (result instanceof ChronosError) throw result;
-  return result;
-}
-
 function explained(error: ChronosError, problem: string): ChronosError {
   return new ChronosError(error.code, `${problem}: ${error.message}`, error.reason, error.status);
 }

@@ -4,7 +4,7 @@ import { Batch, type BatchOptions, BatchSubmit, readMembers, upstreamBatch, with
 import { Connection, type Interceptor, LAST_RESPONSE_MS } from './connection';
 import { Encoder } from './encoder';
 import { ChronosError, hasCode, WaitTimeout } from './errors';
-import { Job, type WaitOptions } from './job';
+import { Job, type ResumeOptions, retryRequest, type WaitOptions } from './job';
 import { camelCase, decode, query } from './json';
 import type { Middleware } from './middleware';
 import { Namespace, type Work } from './namespace';
@@ -17,7 +17,7 @@ import type { Job as JobInfo } from './schema';
 import { checkOptions, type ConnectionOptions } from './settings';
 import { snapshot } from './snapshot';
 import { BatchError, Submits } from './submits';
-import { bulkKey, type Submitted } from './submitter';
+import { accepted, bulkKey, type Submitted, submittedOf } from './submitter';
 import { callKey, repeatable } from './switch';
 import { TaskSchemas } from './task-schemas';
 import { resolveSettings, type Settings, Transient } from './transport';
@@ -229,6 +229,12 @@ export class Client {
   /** @internal */
   async runNow(id: string): Promise<void> {
     await this.json('POST', `${jobPath(id)}/run-now`, { idempotencyKey: this.#submits.newKey() });
+  }
+
+  /** @internal */
+  async retry<Result>(id: string, options?: ResumeOptions): Promise<Job<Result>> {
+    const { results } = await this.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', retryRequest([id], options));
+    return this.#submits.handle(accepted(results.map((result) => submittedOf({ ...result, job_id: result.jobId }))[0]));
   }
 
   /** Returns the number of running jobs in a queue, plus the ready ones that its limits would allow to start. */

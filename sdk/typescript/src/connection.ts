@@ -11,7 +11,7 @@ export interface Interceptor {
   track<T>(operation: () => Promise<T>): Promise<T>;
   submit(requests: readonly string[]): Promise<Submitted[]>;
   /** Returns the body of the response to any other request. */
-  respond(method: string, path: string, body: string): string;
+  respond(method: string, path: string, body: string): string | Promise<string>;
 }
 
 const REQUESTS_MAX = 64;

@@ -1,7 +1,8 @@
 // The types that a handler sees.
+import type { Schema } from './conversion';
 import type { UpstreamFailure } from './schema';
 
-/** Information about the running attempt. */
+/** Information about the running attempt. Programs build such objects in their tests, so new members belong in `TaskContext`. */
 export interface Context {
   /** The job's id, which is the same in each attempt. */
   readonly jobId: string;
@@ -71,7 +72,38 @@ export interface Context {
   log(...values: unknown[]): void;
 }
 
+export interface StageOptions<Given, Result = Given> {
+  /** This schema checks and converts the stage's result, like the option `result` of a task. */
+  result?: Schema<Given, Result> | undefined;
+}
+
+/** The context that a handler receives. With its additional members, a long task resumes where it stopped. */
+export interface TaskContext extends Context {
+  /** The value of the last acknowledged `save` in this or an earlier attempt, as plain JSON, or null. */
+  readonly saved: unknown;
+  /** This becomes true when the worker starts to shut down. The handler can then save, and return its job with `throw new Snooze(0)`. */
+  readonly draining: boolean;
+  /**
+   * Stores a JSON value for later attempts, and waits until it is on the disks of a majority of the nodes. The value and the
+   * stages may total 64 KiB. Throws CheckpointError, or Stopped if the attempt no longer belongs to the worker.
+   */
+  readonly save: (value: unknown) => Promise<void>;
+  /**
+   * Calls the function and saves its result, unless an earlier attempt has done so. In both cases, it returns the result
+   * after a conversion to JSON and back. Each stage of an attempt needs its own name. Throws like `save`. If the worker is
+   * draining, it can return the job to the cluster and throw Stopped instead of starting the stage.
+   */
+  readonly stage: {
+    <Result>(name: string, body: () => Result | PromiseLike<Result>): Promise<Result>;
+    <Given, Result = Given>(name: string, options: StageOptions<Given, Result>, body: () => Given | PromiseLike<Given>): Promise<Result>;
+  };
+}
+
+/** A handler that needs only the members of `Context`. */
 export type Handler<Input, Result> = (input: Input, context: Context) => Result | PromiseLike<Result>;
+
+/** The function of a task. Every `Handler` is one too. */
+export type TaskHandler<Input, Result> = (input: Input, context: TaskContext) => Result | PromiseLike<Result>;
 
 /** The end of an attempt, as its handler decided it. */
 export type Outcome<Result = unknown> =

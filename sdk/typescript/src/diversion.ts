@@ -17,7 +17,7 @@ export const TEST_ID = 'jtest';
 export interface Destination extends Pick<Interceptor, 'batches'> {
   submit(job: JobRequest, earlier: readonly Submitted[]): Submitted | Promise<Submitted>;
   /** Returns the response to another request, or undefined if it is not supported. */
-  respond?(method: string, path: string, body: string): string | undefined;
+  respond?(method: string, path: string, body: string): string | Promise<string> | undefined;
 }
 
 const state = sharedByCopies('diversions', () => ({
@@ -72,7 +72,7 @@ class Diversion implements Interceptor {
     return results;
   }
 
-  respond(method: string, path: string, body: string): string {
+  respond(method: string, path: string, body: string): string | Promise<string> {
     const response = this.destination.respond?.(method, path, body);
     if (response !== undefined) return response;
     throw new ChronosError('UNIMPLEMENTED', `${method} ${path} is not possible during ${this.helper}`);

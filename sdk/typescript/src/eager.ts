@@ -10,7 +10,7 @@ import { type Destination, TEST_ID } from './diversion';
 import { ChronosError } from './errors';
 import { reencode } from './json';
 import { awaitsKey, type JobRequest, orderedKey, replacedKey, retriesOf } from './request';
-import { DEFAULTS, type EarlierAttempt, type Job, type Member } from './schema';
+import { type Checkpoint, DEFAULTS, type EarlierAttempt, type Job, type Member } from './schema';
 import type { Assignment } from './shared';
 import type { Submitted } from './submitter';
 
@@ -18,6 +18,8 @@ import type { Submitted } from './submitter';
 const DEPTH_MAX = 100;
 const SNOOZES_MAX = 1000;
 const INPUTS_BYTES_MAX = 1 << 20;
+/** The outcome of an attempt that was interrupted after a stage. */
+const RETURNED = { outcome: 'snoozed', delayMs: 0 } as const;
 
 const isCompleted = (job: Job): boolean => job.state === 'JOB_STATE_COMPLETED';
 const isFinished = (job: Job): boolean => job.state !== 'JOB_STATE_PENDING' && job.state !== 'JOB_STATE_RUNNING';
@@ -25,7 +27,7 @@ const isUnsuccessful = (job: Job): boolean => isFinished(job) && !isCompleted(jo
 
 function newJob(id: string, spec: JobRequest): Job {
   const fields = { attempt: 0, failures: 0, failureReason: 'FAILURE_REASON_UNSPECIFIED', failureMessage: '', position: 0 };
-  const history = { createdAtMs: Date.now(), earlierAttempts: [], lastError: '', replacedBy: '' };
+  const history = { createdAtMs: Date.now(), earlierAttempts: [], lastError: '', replacedBy: '', retryOf: '', retriedAs: '' };
   const { queue = '', labels = {}, after = [], inBatch: memberOf = '', name = '' } = spec;
   const stored = { ...spec, queue: queue || DEFAULTS.JobSpec.queue, labels, name };
   return { id, spec: stored, state: 'JOB_STATE_PENDING', after, memberOf, ...fields, ...history } as unknown as Job;
@@ -70,7 +72,11 @@ export class EagerCluster implements Destination {
   private readonly sleepers: (() => void)[] = [];
   private readonly deferred: Promise<void>[] = [];
 
-  constructor(private readonly app: App) {}
+  /** If `interrupts` is true, each handler is interrupted after each stage, unless its job must not start twice. */
+  constructor(
+    private readonly app: App,
+    private readonly interrupts: boolean,
+  ) {}
 
   async submit(request: JobRequest, earlier: readonly Submitted[]): Promise<Submitted> {
     const { idempotencyKey, traceparent, tracestate, ...spec } = request;
@@ -89,16 +95,12 @@ export class EagerCluster implements Destination {
     const id = (existing ?? job)?.id ?? '';
     this.byIdempotencyKey.set(idempotencyKey, { id, spec });
     if (!job) return { job_id: id, existing: true };
-    // A handler must not wait for a job whose turn may come only after its own. The enclosing submit waits instead.
-    const defers = !this.isReady(job) && currentContext();
-    const end = this.run(job, { traceparent, tracestate });
-    if (defers) this.deferred.push(end);
-    else await end;
-    while (!currentContext() && this.deferred.length > 0) await this.deferred.shift();
+    await this.start(job, { traceparent, tracestate });
     return { job_id: id, existing: false };
   }
 
-  respond(method: string, path: string, body: string): string | undefined {
+  respond(method: string, path: string, body: string): string | Promise<string> | undefined {
+    if (path === '/v1/RetryJobs') return this.retry(JSON.parse(body) as { jobIds: string[]; fromStart?: boolean });
     if (path === '/v1/ListMembers') {
       const { jobId, states } = JSON.parse(body) as { jobId: string; states: string[] };
       const members = this.members.get(jobId)?.filter(({ state }) => states.length === 0 || states.includes(state)) ?? [];
@@ -111,6 +113,33 @@ export class EagerCluster implements Destination {
     if (currentContext()?.jobId !== job.id) this.early.delete(job); // It is not the job's own hook.
     // A wait reads replaced_by before it renames the fields. A cluster keeps no progress of a finished job.
     return reencode({ job: { ...job, replaced_by: job.replacedBy, progress: isFinished(job) ? undefined : job.progress } });
+  }
+
+  private async start(job: Job, fields: Partial<Assignment>): Promise<void> {
+    // A handler must not wait for a job whose turn may come only after its own. The enclosing submit waits instead.
+    const defers = !this.isReady(job) && currentContext();
+    const end = this.run(job, fields);
+    if (defers) this.deferred.push(end);
+    else await end;
+    while (!currentContext() && this.deferred.length > 0) await this.deferred.shift();
+  }
+
+  /** Retries one job, and returns the response. Returns undefined for a batch, a member, or a job with dependencies. */
+  private retry({ jobIds, fromStart }: { jobIds: string[]; fromStart?: boolean }): Promise<string> | undefined {
+    const old = jobIds.length === 1 ? this.jobs.get(jobIds[0] ?? '') : undefined;
+    if (!old || old.memberOf || old.after.length > 0) return undefined;
+    const respond = (id: string, existing: boolean): string => JSON.stringify({ results: [{ job_id: id, existing }] });
+    if (!isUnsuccessful(old)) throw new ChronosError('FAILED_PRECONDITION', `job ${old.id} has neither failed nor been cancelled`, '', 409);
+    this.notice(old.id);
+    const existingId = old.retriedAs || this.holdersOf(old.spec)[0]?.id;
+    if (existingId) return Promise.resolve(respond(existingId, true));
+    const job = this.create(old.spec, []);
+    if (job instanceof ChronosError) throw job;
+    [old.retriedAs, job.retryOf] = [job.id, old.id];
+    if (old.checkpoint && !fromStart) job.checkpoint = old.checkpoint;
+    let origin = old;
+    for (let earlier; (earlier = this.jobs.get(origin.retryOf)); ) origin = earlier;
+    return this.start(job, { origin_id: origin.id }).then(() => respond(job.id, false));
   }
 
   private differs(difference: string): void {
@@ -235,7 +264,7 @@ export class EagerCluster implements Destination {
     }
   }
 
-  private async run(job: Job, trace: Pick<Assignment, 'traceparent' | 'tracestate'>): Promise<void> {
+  private async run(job: Job, fields: Partial<Assignment>): Promise<void> {
     while (!isFinished(job) && !this.isReady(job)) await new Promise<void>((resolve) => this.sleepers.push(resolve));
     if (isFinished(job)) return;
     const dependencies = this.dependencies(job);
@@ -244,9 +273,9 @@ export class EagerCluster implements Destination {
       return;
     }
     job.state = 'JOB_STATE_RUNNING';
-    for (let leftMs = job.spec.totalTimeoutMs || Infinity; ; ) {
+    for (let leftMs = job.spec.totalTimeoutMs || Infinity, snoozes = 0; ; ) {
       const isLast = job.failures >= retriesOf(job.spec);
-      const outcome = await this.attempt(job, { ...dependencies, ...trace, retry_delay_ms: isLast ? -1 : 1 });
+      const outcome = await this.attempt(job, { ...dependencies, ...fields, retry_delay_ms: isLast ? -1 : 1 });
       if (outcome.outcome === 'completed') return;
       if (outcome.outcome === 'failed') {
         if (job.spec.retry) job.failures++;
@@ -254,7 +283,7 @@ export class EagerCluster implements Destination {
           this.finish(job, { ...failure('FAILURE_REASON_ERROR', outcome.message), outputText: `${job.outputText ?? ''}${outcome.stack}` });
           return;
         }
-      } else if (job.attempt - job.failures >= SNOOZES_MAX) {
+      } else if (outcome !== RETURNED && ++snoozes >= SNOOZES_MAX) {
         this.finish(job, failure('FAILURE_REASON_ERROR', `the task snoozed ${SNOOZES_MAX} times during eager()`));
         return;
       }
@@ -279,29 +308,40 @@ export class EagerCluster implements Destination {
       member_of: job.memberOf,
       failures,
       position,
+      checkpoint: job.checkpoint,
+      at_most_once: spec.maxAttempts === 1,
       ...fields,
     };
     delete job.outputText;
+    let returned: typeof RETURNED | undefined;
+    const { decode } = this.app.client;
     const link: Link = {
       isIsolated: false,
       capturesLogs: false,
       post(event) {
         if (event.type === 'output') job.outputText = (job.outputText ?? '') + event.text;
         if (event.type === 'progress') job.progress = { doneMilli: event.progress.done_milli, text: event.progress.text };
+        if (event.type === 'returning') returned = RETURNED;
+        if (event.type !== 'save') return;
+        job.checkpoint = decode(event.checkpoint) as Checkpoint;
+        queueMicrotask(attempt.receiveSaveReply.bind(attempt, event));
       },
       readStops: () => undefined,
+      isDraining: () => false,
+      interruptsAfterStage: () => this.interrupts,
       log: process.emitWarning.bind(process),
     };
     // Each attempt decodes its own copy, as on a worker.
-    const attempt = new Attempt(0, this.app.client.decode(reencode(assignment)) as Assignment, link);
+    const attempt = new Attempt(0, decode(reencode(assignment)) as Assignment, link);
     const [startedAt, limitMs] = [performance.now(), spec.runTimeoutMs || DEFAULTS.JobSpec.runTimeoutMs];
     this.nestedMs.set(id, 0);
     const outcome = await new Promise<Outcome<string>>(attempt.run.bind(attempt, this.app.registry));
     const [elapsedMs, caller] = [performance.now() - startedAt, currentContext()?.jobId];
     this.nestedMs.set(caller, (this.nestedMs.get(caller) ?? 0) + elapsedMs);
     if (limitMs > 0 && elapsedMs - (this.nestedMs.get(id) ?? 0) > limitMs) this.differs(`job ${id} was not stopped at its time limit`);
-    if (outcome.outcome !== 'completed') return outcome;
-    this.finish(job, { state: 'JOB_STATE_COMPLETED', result: this.app.client.decode(outcome.result) });
+    if (outcome.outcome !== 'completed') return returned ?? outcome;
+    delete job.checkpoint;
+    this.finish(job, { state: 'JOB_STATE_COMPLETED', result: decode(outcome.result) });
     await attempt.reportSuccess(this.app.registry, outcome.result);
     return outcome;
   }

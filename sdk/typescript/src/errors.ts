@@ -64,6 +64,15 @@ export class WaitTimeout extends ChronosError {
   }
 }
 
+/** A value or a stage of a handler could not be saved. The previous checkpoint stays. */
+export class CheckpointError extends ChronosError {
+  override name = 'CheckpointError';
+
+  constructor(message: string, code = 'INVALID_ARGUMENT') {
+    super(code, message);
+  }
+}
+
 /** A handler throws this error to fail its job without a retry. */
 export class Final extends Error {
   override name = 'Final';
@@ -122,6 +131,7 @@ export function abortError(cause: unknown): Error {
 }
 
 matchAcrossCopies({
+  CheckpointError,
   ChronosError,
   Final,
   JobCancelled,

@@ -2,9 +2,10 @@
 export { App, type AppOptions, type FailureOptions, type RemoteTaskOptions, type Task, type TaskOptions } from './app';
 export type { Batch, BatchOptions, BatchProgress } from './batch';
 export { Client, type ClientOptions, type JobFilter, type SubmitManyOptions } from './client';
-export type { Context, Handler } from './context';
+export type { Context, Handler, StageOptions, TaskContext, TaskHandler } from './context';
 export { currentContext, shared } from './current';
 export {
+  CheckpointError,
   ChronosError,
   Final,
   JobCancelled,
@@ -16,7 +17,7 @@ export {
   WaitTimeout,
 } from './errors';
 export type { StopCause } from './errors';
-export type { Job, WaitOptions } from './job';
+export type { Job, ResumeOptions, WaitOptions } from './job';
 export type { Hook, Middleware } from './middleware';
 export { useOpenTelemetry } from './opentelemetry';
 export type { FailureHook, SuccessHook } from './registry';
@@ -25,7 +26,7 @@ export type { RerunOptions, Run } from './run';
 export type { ScheduleOptions, TriggerOptions } from './schedule-calls';
 export type { ScheduleChanges } from './schedules';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';
-export type { Member, UpstreamFailure } from './schema';
+export type { Checkpoint, Member, UpstreamFailure } from './schema';
 export { useSentry } from './sentry';
 export { isHandlerProcess } from './serve';
 export type { ConnectionOptions, TlsOptions } from './settings';

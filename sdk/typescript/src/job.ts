@@ -1,5 +1,6 @@
 // The handle for one job.
 import type { Job as JobInfo } from './schema';
+import { checkOptions } from './settings';
 
 export interface WaitOptions {
   /**
@@ -11,6 +12,18 @@ export interface WaitOptions {
   signal?: AbortSignal | undefined;
 }
 
+/** The options of a manual retry. */
+export interface ResumeOptions {
+  /** If true, a task starts without its checkpoint. By default, it resumes from that. */
+  fromStart?: boolean | undefined;
+}
+
+/** @internal Returns the request that retries the jobs. It omits a field that is false, because older nodes reject it. */
+export function retryRequest(jobIds: string[], options: ResumeOptions = {}): object {
+  checkOptions('a retry', options, ['fromStart']);
+  return options.fromStart ? { jobIds, fromStart: options.fromStart } : { jobIds };
+}
+
 /** @internal The methods of the client that a job's handle calls. */
 export interface JobCalls {
   info(id: string): Promise<JobInfo>;
@@ -18,6 +31,7 @@ export interface JobCalls {
   result<Result>(id: string, options?: WaitOptions): Promise<Result>;
   cancel(id: string): Promise<JobInfo>;
   runNow(id: string): Promise<void>;
+  retry<Result>(id: string, options?: ResumeOptions): Promise<Job<Result>>;
 }
 
 /** A reference to a job in the cluster. */
@@ -56,6 +70,14 @@ export class Job<Result = unknown> {
   /** Requests cancellation. Throws FAILED_PRECONDITION if the job has already completed or failed. */
   cancel(): Promise<JobInfo> {
     return this.#client.cancel(this.id);
+  }
+
+  /**
+   * Runs a failed or cancelled job again, and returns the new job. If the job already has a retry, it returns that one.
+   * Throws FAILED_PRECONDITION if the job is unfinished or has completed.
+   */
+  retry(options?: ResumeOptions): Promise<Job<Result>> {
+    return this.#client.retry(this.id, options);
   }
 
   /** Queues a retrying or scheduled job without using a retry. Otherwise throws FAILED_PRECONDITION. */

@@ -8,7 +8,7 @@ import type { StopCause } from './errors';
 import { type ProcessHooks, settlesWithin, SUCCESS_HOOKS_MS } from './middleware';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import { type Assignment, NO_SERIAL } from './shared';
+import { type Assignment, NO_SERIAL, type SaveReply } from './shared';
 import { handleUncaughtErrors } from './uncaught';
 
 export class LocalRunner implements Runner {
@@ -45,6 +45,10 @@ export class LocalRunner implements Runner {
 
   stop(serial: number, cause: StopCause): void {
     this.running.get(serial)?.stop(cause);
+  }
+
+  receiveSaveReply(reply: SaveReply): void {
+    this.running.get(reply.serial)?.receiveSaveReply(reply);
   }
 
   abandon(serial: number, cause: StopCause): void {

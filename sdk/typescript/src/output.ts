@@ -1,4 +1,4 @@
-// Keeps the end of a handler's log, and formats the output of a report. Thread: the poller.
+// Keeps the end of a handler's log, and formats it as live output and as the output of a report. Thread: the poller.
 
 const LOG_BYTES_MAX = 32768;
 const OUTPUT_BYTES_MAX = 65536;
@@ -6,21 +6,29 @@ const OUTPUT_BYTES_MAX = 65536;
 export class Log {
   /** The number of bytes that the handler has logged. */
   total = 0;
+  /** The live output has been sent up to this offset. */
+  sent = 0;
   private text = '';
 
   add(text: string): void {
     this.total += Buffer.byteLength(text);
     this.text += text;
-    if (this.text.length > 2 * LOG_BYTES_MAX) this.text = this.text.slice(-LOG_BYTES_MAX - 1);
+    if (this.text.length > 2 * OUTPUT_BYTES_MAX) this.text = this.text.slice(-OUTPUT_BYTES_MAX - 1);
   }
 
   /** Returns the last bytes, starting with a whole character. */
-  tail(): Buffer {
-    const bytes = Buffer.from(this.text);
-    let start = Math.max(0, bytes.length - LOG_BYTES_MAX);
+  tail(maxBytes = LOG_BYTES_MAX): Buffer {
+    const bytes = Buffer.from(this.text.slice(-maxBytes - 1));
+    let start = Math.max(0, bytes.length - maxBytes);
     while (((bytes[start] ?? 0) & 0xc0) === 0x80) start++;
     return bytes.subarray(start);
   }
+}
+
+/** Returns the JSON text of an element of `running` with the unsent output. If there is too much, its start is omitted. */
+export function liveOutputText(ref: string, log: Log): string {
+  const output = log.tail(Math.min(log.total - log.sent, OUTPUT_BYTES_MAX));
+  return `{"attempt":${ref},"output":"${output.toString('base64')}","output_offset":${log.total - output.length}}`;
 }
 
 /** Returns the JSON text of a report's output fields, with a leading comma, or "" if there is no output. */

@@ -6,7 +6,7 @@ import type { Readable } from 'node:stream';
 import type { MessagePort } from 'node:worker_threads';
 import type { Outcome } from './context';
 import type { StopCause } from './errors';
-import type { Assignment, AttemptEvent } from './shared';
+import type { Assignment, AttemptEvent, SaveReply } from './shared';
 
 /** The worker sets this environment variable for a handler process, to the result of `markOf`. */
 export const MARKER = 'CHRONOS_HANDLER_PROCESS';
@@ -25,6 +25,9 @@ export type ToProcess =
   /** The process calls the success hooks with this JSON text, and then sends "reported". */
   | { type: 'success'; assignment: Assignment; result: string }
   | { type: 'stop'; cause: StopCause }
+  | { type: 'saved'; reply: SaveReply }
+  /** The worker is shutting down. */
+  | { type: 'drain' }
   | { type: 'exit' };
 
 export interface Finished {

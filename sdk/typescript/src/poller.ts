@@ -2,7 +2,8 @@
 // thread. Every event changes the state and then calls step(), which decides on the next request.
 //
 // At most one poll and one report request are in progress. Reports are sent with the next poll if possible, because its
-// response then brings the jobs for the freed slots.
+// response then brings the jobs for the freed slots. Saves and live output have requests of their own, so that neither
+// delays the other or a poll.
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { Attempts, outcomeFields, type Report, STOP_FRACTION } from './attempts';
 import { isFile } from './credentials';
@@ -10,7 +11,9 @@ import { ChronosError, Final } from './errors';
 import { killDescendants } from './kill';
 import { SUCCESS_HOOKS_MS } from './middleware';
 import { outcomeOfError } from './outcome';
+import { liveOutputText, type Log } from './output';
 import { readResponse, refText, staleRefs } from './response';
+import { type Save, saveText } from './saves';
 import { type AttemptRef, type PollerOptions, Shared, type ToMain, type ToPoller } from './shared';
 import { findBlockingJob, findPause, killProcess, warnDirectly } from './stuck';
 import { backoffMs, Transient, Transport } from './transport';
@@ -22,6 +25,13 @@ const LINGER_MS = 2;
 /** The last reports of a worker wait this long for the next job. Such a poll is brief enough never to be interrupted. */
 const REPORT_WAIT_MS = 20;
 const REPORT_WAIT_LEVEL = 6;
+/** From this feature level on, a cluster accepts saves and live output. */
+const CHECKPOINT_LEVEL = 8;
+/** With a second request, the handlers of one group of saves run while the cluster commits another. */
+const SAVE_REQUESTS_MAX = 2;
+/** New output of the running handlers is sent this often. */
+const OUTPUT_MS = 500;
+const OUTPUT_CHARACTERS_MAX = 1 << 19;
 /** A prefetched job is released if it waits this long for other handlers. */
 const BUSY_MS = 100;
 /** A job is released if it waits this long for the event loop. */
@@ -56,6 +66,11 @@ function reportsField(reports: Report[]): string {
   return `"reports":[${reports.map(({ ref, fields }) => `{"attempt":${ref},${fields}}`).join()}]`;
 }
 
+/** Returns true if a node or a proxy would reject the same request again because of its content. */
+function isContentRejected(error: unknown): error is ChronosError {
+  return error instanceof ChronosError && (error.status === 400 || error.status === 413);
+}
+
 class Poller {
   private readonly transport: Transport;
   private readonly attempts: Attempts;
@@ -68,6 +83,8 @@ class Poller {
   private leaseMs = 15_000;
   /** The feature level in the response to the last poll, or 0 if that poll has failed. */
   private level = 0;
+  /** This is true once a response has had CHECKPOINT_LEVEL. A lagging node can still report a lower level. */
+  private hasCheckpoints = false;
   /** The last successful poll was sent at this time. */
   private renewedAt = -Infinity;
   private listedRunningAt = 0;
@@ -76,6 +93,11 @@ class Poller {
   private polling = false;
   private reporting = false;
   private reportsInRequests = 0;
+  private saveRequests = 0;
+  /** It delays a step until the saves that have already arrived from the main thread are queued. */
+  private savesStep: NodeJS.Immediate | undefined;
+  /** Live output is sent next at this time. It is Infinity during its requests. */
+  private outputAt = 0;
   /** If the poll in progress may wait for jobs, this is the state that it describes. */
   private waitingState: string | undefined;
   private acknowledgedState = '';
@@ -160,8 +182,16 @@ class Poller {
       case 'output':
       case 'failed':
       case 'timedOut':
+      case 'returning':
       case 'waiting':
         this.attempts.record(message, performance.now());
+        return;
+      case 'save':
+        this.attempts.record(message, performance.now());
+        this.savesStep ??= setImmediate(() => {
+          this.savesStep = undefined;
+          this.step();
+        });
         return;
       case 'unstarted':
         this.attempts.record(message, performance.now());
@@ -237,6 +267,7 @@ class Poller {
     this.checkDeadlock(now);
     this.checkIdle(now);
     this.checkCredentials();
+    if (this.hasCheckpoints && now >= Math.max(this.outputAt, this.pausedUntil)) void this.sendOutput();
     const isCutOff = this.failures > 3 || this.rejectedVersion !== undefined;
     if (now > drainEnd + EXIT_MS || (this.drainEnd !== undefined && isCutOff && this.isEmpty())) this.giveUp();
     this.step();
@@ -331,6 +362,12 @@ class Poller {
     if (draining && !this.cursor) this.exit();
     if (this.mainResponded && attempts.running < this.capacity) this.stalled = false;
     if (performance.now() < Math.max(this.pausedUntil, draining ? 0 : this.awaitsLifelineUntil)) return;
+
+    while (attempts.saves.hasUnsent && this.saveRequests < SAVE_REQUESTS_MAX) {
+      const saves = attempts.saves.take();
+      if (saves.length === 0) break;
+      void this.sendSaves(saves);
+    }
 
     // A worker cannot have 0 slots, so a stalled worker without attempts leaves, and registers again later.
     if (this.stalled && !this.cursor) return;
@@ -432,6 +469,7 @@ class Poller {
     this.heartbeatMs = response.heartbeat_interval_ms ?? this.heartbeatMs;
     this.leaseMs = response.lease_ms ?? this.leaseMs;
     this.level = response.level ?? 0;
+    this.hasCheckpoints ||= this.level >= CHECKPOINT_LEVEL;
 
     if (assignments.length > 0) {
       this.activeAt = now;
@@ -444,7 +482,7 @@ class Poller {
         // The response was delayed or the process was suspended, and other workers may soon have these jobs.
         this.attempts.decline(assignments, 'the assignment arrived too late in the lease');
       } else {
-        this.attempts.add(assignments, text, now, validMs);
+        this.attempts.add(assignments, text, now, validMs, this.hasCheckpoints);
         this.window.wasFull ||= this.attempts.count + this.attempts.reports.length >= slots;
         this.linger = setTimeout(() => {
           this.linger = undefined;
@@ -468,8 +506,7 @@ class Poller {
     const reports = this.takeReports();
     this.reporting = true;
     try {
-      const body = `{"cursor":${JSON.stringify(this.cursor)},${reportsField(reports)}}`;
-      this.announceStored(reports, await this.transport.send('POST', '/v1/workers/report', body, this.requestMs()));
+      this.announceStored(reports, await this.sendReport(reportsField(reports)));
       this.succeeded();
     } catch (error) {
       this.failed(error, reports);
@@ -479,6 +516,57 @@ class Poller {
     this.reportsInRequests -= reports.length;
     this.reporting = false;
     this.step();
+  }
+
+  private sendReport(fields: string): Promise<string> {
+    return this.transport.send('POST', '/v1/workers/report', `{"cursor":${JSON.stringify(this.cursor)},${fields}}`, this.requestMs());
+  }
+
+  private async sendSaves(saves: Save[]): Promise<void> {
+    const { attempts } = this;
+    this.saveRequests++;
+    try {
+      const response = await this.sendReport(`"reports":[${saves.map(saveText).join()}]`);
+      attempts.replyToSaves(attempts.saves.acknowledged(saves, response), performance.now());
+      this.succeeded();
+    } catch (error) {
+      if (isContentRejected(error)) {
+        attempts.replyToSaves(attempts.saves.rejected(saves, error.message), performance.now());
+      } else {
+        attempts.saves.putBack(saves);
+        this.failed(error, []);
+        if (this.waitingState !== undefined) this.interrupt.abort();
+      }
+    }
+    this.saveRequests--;
+    this.step();
+  }
+
+  /** Sends the unsent output of each running attempt once. After an error, the next call sends it again. */
+  private async sendOutput(): Promise<void> {
+    const startedAt = performance.now();
+    const ends = new Map<Log, number>();
+    let running = '';
+    const flush = async (): Promise<void> => {
+      await this.sendReport(`"running":[${running.slice(1)}]`).catch((error: unknown) => {
+        if (!isContentRejected(error)) throw error; // Otherwise it would be rejected again, so readers get a gap.
+      });
+      for (const [log, end] of ends) log.sent = end;
+      ends.clear();
+      running = '';
+    };
+    this.outputAt = Infinity;
+    try {
+      for (const { ref, log } of this.attempts.unsentLogs()) {
+        running += `,${liveOutputText(ref, log)}`;
+        ends.set(log, log.total);
+        if (running.length >= OUTPUT_CHARACTERS_MAX) await flush();
+      }
+      if (running) await flush();
+    } catch {
+      // The polls detect and report an unreachable cluster or a rejected token.
+    }
+    this.outputAt = startedAt + OUTPUT_MS;
   }
 
   /** Starts the success hooks for the reports that a response has accepted. */
@@ -501,7 +589,7 @@ class Poller {
     const error = cause instanceof ChronosError ? cause : new ChronosError('UNKNOWN', String(cause));
     const [first] = reports;
     this.attempts.reports = reports.concat(this.attempts.reports);
-    if (first && !this.replaced.has(first) && (error.status === 400 || error.status === 413)) {
+    if (first && !this.replaced.has(first) && isContentRejected(cause)) {
       // One result that the node cannot parse must not block the others, or stop the worker.
       this.reportsMax = Math.ceil(reports.length / 2);
       if (reports.length > 1) return;

@@ -17,7 +17,7 @@ import { type Finished, FROM_WORKER_FD, type FromProcess, MARKER, markOf, readLi
 import { TAG } from './proc';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import type { Assignment } from './shared';
+import type { Assignment, SaveReply } from './shared';
 import { backoffMs } from './transport';
 
 export interface PoolOptions {
@@ -112,6 +112,7 @@ export class Pool implements Runner {
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
     this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0 });
+    if (this.host.isDraining()) this.send(member, { type: 'drain' });
     this.send(member, { type: 'run', serial, assignment });
   }
 
@@ -120,6 +121,17 @@ export class Pool implements Runner {
     if (!member?.job) return;
     member.job.hasExpired ??= isExpiry(cause, member.job.assignment);
     this.send(member, { type: 'stop', cause });
+  }
+
+  receiveSaveReply(reply: SaveReply): void {
+    const member = this.find(({ job }) => job?.serial === reply.serial);
+    if (!member?.job) return;
+    if (reply.isStale) member.job.hasExpired ??= false;
+    this.send(member, { type: 'saved', reply });
+  }
+
+  drain(): void {
+    for (const member of this.members) if (member.job) this.send(member, { type: 'drain' });
   }
 
   abandon(serial: number, cause: StopCause): void {
@@ -224,6 +236,8 @@ export class Pool implements Runner {
     }
     const job = member.job ?? member.abandoned?.job;
     if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
+    // The handler can end before the poller's own request to stop arrives.
+    if (message.type === 'returning' && job) job.hasExpired ??= false;
     if (message.type === 'ready') this.ready(member, message.tasks);
     else if (message.type === 'reported') this.reuse(member, message.rssBytes);
     else if (message.type === 'log') this.host.log(message.message);

@@ -1,7 +1,8 @@
 // The code that an app contributes to an attempt: handlers, schemas, middleware and hooks.
 import { types } from 'node:util';
 import type { PolicyCheck } from './advice';
-import type { Context, Handler, Outcome } from './context';
+import type { Codec } from './checkpoint';
+import type { Context, Outcome, TaskContext, TaskHandler } from './context';
 import { UnknownMember } from './conversion';
 import type { Rules } from './edition';
 import { ChronosError, Final, RetryAfter } from './errors';
@@ -28,7 +29,7 @@ type Invoke = (handler: () => unknown) => unknown;
 type InputTasks = Readonly<Record<string, string>> | 'unknown' | undefined;
 
 interface Definition {
-  handler: Handler<never, unknown>;
+  handler: TaskHandler<never, unknown>;
   /** The number of retries that the task declares. */
   retries: number;
   queue: string;
@@ -55,22 +56,25 @@ export class Registry {
   /** These functions send buffered telemetry. They run last, and also in the process of an isolated worker. */
   readonly flushes: Hook[] = [];
   readonly crashHooks: ((error: Error, context: Context) => unknown)[] = [];
+  readonly codec: Codec;
 
   constructor(
     readonly appName: string,
     readonly rules: Rules,
     readonly schemas: TaskSchemas,
     private readonly client: JobReader & { decode(text: string): unknown },
-  ) {}
+  ) {
+    this.codec = { isStrict: schemas.isStrict, decode: client.decode.bind(client) };
+  }
 
   /** Returns the task's handler if neither middleware nor schemas apply to it. */
-  plainHandler(task: string, inputTasks: InputTasks): Handler<never, unknown> | undefined {
+  plainHandler(task: string, inputTasks: InputTasks): TaskHandler<never, unknown> | undefined {
     const needsSchemas = this.schemas.has(task) || (inputTasks && this.schemas.convertsInputs);
     return this.middleware.length === 0 && !needsSchemas ? this.tasks.get(task)?.handler : undefined;
   }
 
   /** Runs the context's task inside the middleware, and returns the JSON text of its result. */
-  execute(context: Context, inputTasks: InputTasks, invoke: Invoke): Promise<string> {
+  execute(context: TaskContext, inputTasks: InputTasks, invoke: Invoke): Promise<string> {
     let json = '';
     return around(this.middleware, context, async () => {
       const result: unknown = await invoke(() => this.call(context, inputTasks));
@@ -134,7 +138,7 @@ export class Registry {
     }
   }
 
-  private call(context: Context, inputTasks: InputTasks): unknown {
+  private call(context: TaskContext, inputTasks: InputTasks): unknown {
     const { task, input } = context;
     const handler = this.tasks.get(task)?.handler;
     if (!handler) throw new Error(`the app has no handler for the task "${task}"`);

@@ -2,7 +2,7 @@
 import type { Link } from './attempt';
 import type { Outcome } from './context';
 import type { StopCause } from './errors';
-import type { Assignment } from './shared';
+import type { Assignment, SaveReply } from './shared';
 
 /** The services that a runner needs from its worker. */
 export interface Host extends Link {
@@ -23,6 +23,10 @@ export interface Runner {
   start(serial: number, assignment: Assignment): { readonly ended: boolean } | undefined;
   /** Asks a handler to stop. */
   stop(serial: number, cause: StopCause): void;
+  /** Passes the response to a save to its attempt, unless that has ended. */
+  receiveSaveReply(reply: SaveReply): void;
+  /** Informs the handlers in other processes that `Link.isDraining` has become true. */
+  drain?(): void;
   /** Ends the programs of a handler that did not stop within its grace period, and frees its slot. */
   abandon(serial: number, cause: StopCause): void;
   /** Calls the success hooks of a job whose result, a JSON text, the cluster has stored. */

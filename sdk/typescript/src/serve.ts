@@ -59,10 +59,15 @@ export async function serve(registry: Registry): Promise<never> {
   new Thread(WATCHDOG_SOURCE, { eval: true, workerData, transferList: [port2], execArgv: [] }).unref();
 
   let attempt: Attempt | undefined;
+  let isDraining = false;
   const receive = (line: string): void => {
     const message = decode(line) as ToProcess;
     if (message.type === 'stop') {
       attempt?.stop(message.cause);
+    } else if (message.type === 'saved') {
+      attempt?.receiveSaveReply(message.reply);
+    } else if (message.type === 'drain') {
+      isDraining = true;
     } else if (message.type === 'run') {
       const started = (attempt = new AttemptType(message.serial, message.assignment, link));
       send({ type: 'started' });
@@ -89,6 +94,10 @@ export async function serve(registry: Registry): Promise<never> {
     log,
     readStops() {
       for (let next; attempt && (next = receiveMessageOnPort(port)); ) receive(next.message as string);
+    },
+    isDraining() {
+      link.readStops();
+      return isDraining;
     },
   };
 

@@ -58,6 +58,7 @@ export class Session {
   readonly #deliveries: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   #lifelines: Lifelines | undefined;
   #failure: Error | undefined;
+  #isDraining = false;
   #starting = false;
   #notification: NodeJS.Immediate | undefined;
 
@@ -135,6 +136,8 @@ export class Session {
   /** Starts to stop the session, like `Worker.stop`. */
   drain(timeoutMs = this.#drainTimeoutMs): void {
     this.#post({ type: 'drain', timeoutMs });
+    this.#isDraining = true;
+    this.#runner.drain?.();
   }
 
   /** Stops the session without releasing any job. */
@@ -147,6 +150,7 @@ export class Session {
       isIsolated: false,
       capturesLogs,
       readStops,
+      isDraining: () => this.#isDraining,
       post: this.#post.bind(this),
       log: this.log.bind(this),
       finish: this.#finish.bind(this),
@@ -178,7 +182,10 @@ export class Session {
     if (message.type === 'assign') {
       const { assignments } = this.#decode(message.response) as { assignments: Assignment[] };
       for (const assignment of assignments) this.#complete(assignment);
+      if (!message.canSave) for (const assignment of assignments) assignment.cannot_save = true;
       this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
+    } else if (message.type === 'saved') {
+      for (const reply of message.replies) this.#runner.receiveSaveReply(reply);
     } else if (message.type === 'abandon') {
       this.#post({ type: 'abandoning' });
       this.#runner.abandon(message.serial, message.cause);

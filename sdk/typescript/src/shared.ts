@@ -6,6 +6,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { Outcome } from './context';
 import type { StopCause } from './errors';
+import type { Checkpoint } from './schema';
 import type { Settings } from './transport';
 
 /** The number of an attempt that the poller no longer holds. It ignores the events of such an attempt. */
@@ -51,6 +52,11 @@ export interface Assignment {
   member_of?: string;
   origin_id?: string;
   position?: number;
+  checkpoint?: Checkpoint | null;
+  /** If true, the job's `maxAttempts` is 1. */
+  at_most_once?: boolean;
+  /** The worker sets this if the cluster's feature level has no checkpoints. */
+  cannot_save?: boolean;
 }
 
 export interface Progress {
@@ -90,12 +96,23 @@ export interface StopRequest {
   cause: StopCause;
 }
 
+/** The cluster's response to the save with this number. Without the optional fields, the save is stored. */
+export interface SaveReply {
+  serial: number;
+  number: number;
+  /** If true, the attempt no longer belongs to the worker. */
+  isStale?: boolean;
+  /** The save was rejected for this reason. */
+  problem?: string;
+}
+
 export type ToMain =
   /**
    * `response` is the text of a poll response, whose first assignment has the number `serial`. No assignment may start
-   * after `expiresAtS`, which is a value of `process.uptime`.
+   * after `expiresAtS`, which is a value of `process.uptime`. `canSave` is true if the cluster has checkpoints.
    */
-  | { type: 'assign'; serial: number; response: string; expiresAtS: number }
+  | { type: 'assign'; serial: number; response: string; expiresAtS: number; canSave: boolean }
+  | { type: 'saved'; replies: SaveReply[] }
   /** The handler did not stop within its grace period, and its report waits for the message "abandoned". */
   | { type: 'abandon'; serial: number; cause: StopCause }
   /** The attempt has timed out, and has not called the failure hooks. `assignment` is JSON text. */
@@ -116,6 +133,10 @@ export type ToMain =
 export type AttemptEvent =
   | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'output'; serial: number; text: string }
+  /** `checkpoint` is the JSON text of the whole checkpoint. The numbers of an attempt's saves increase. */
+  | { type: 'save'; serial: number; number: number; checkpoint: string }
+  /** The attempt has asked its handler to stop between two stages, because the worker is draining. */
+  | { type: 'returning'; serial: number }
   /** This outcome stands, even if a request to stop follows. The failure hooks start, or the handler's process exits. */
   | { type: 'failed'; serial: number; outcome: Outcome<never> }
   /** The failure hooks start after a timeout. `isFinal` is true if the handler has thrown Final. */

@@ -52,6 +52,12 @@ const CODES = (
   'UNIMPLEMENTED:501 INTERNAL:500 UNAVAILABLE:503 DATA_LOSS:500 UNAUTHENTICATED:401'
 ).split(' ');
 
+/** Returns the job of a result, or throws its error. */
+export function accepted(result: Submitted = new ChronosError('UNKNOWN', 'no result')): Accepted {
+  if (result instanceof ChronosError) throw result;
+  return result;
+}
+
 /** Returns the job, or the error that a single submit would have thrown. */
 export function submittedOf(result: BulkResult): Submitted {
   if (!result.code) return result;

@@ -1,17 +1,20 @@
 // Helpers for the unit tests of applications. They need no cluster.
 import type { App } from './app';
+import { endedError } from './attempt';
 import { countsOf, LOCAL_ID, localMembers } from './batch';
-import type { Context } from './context';
+import { AttemptCheckpoint } from './checkpoint';
+import type { Context, TaskContext } from './context';
+import { matchAcrossCopies } from './copies';
 import { current } from './current';
 import { divert, TEST_ID } from './diversion';
 import { EagerCluster } from './eager';
-import { abortError, ChronosError, JobFailed } from './errors';
+import { abortError, ChronosError, JobFailed, Stopped } from './errors';
 import { addToJSON, camelCase, encode } from './json';
 import { runExitHooks } from './middleware';
 import { wireForm } from './options';
 import { encodeProgress } from './outcome';
 import { type JobRequest, replacedKey, retriesOf } from './request';
-import type { Job as JobInfo, Member } from './schema';
+import type { Checkpoint, Job as JobInfo, Member } from './schema';
 import { checkOptions } from './settings';
 import { inputOf } from './snapshot';
 
@@ -24,7 +27,36 @@ export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'pr
   resultTasks?: string | readonly string[];
   /** The same for each key of `inputs`, in a strict app. */
   inputTasks?: Readonly<Record<string, string>>;
+  /** The handler resumes from this checkpoint. */
+  checkpoint?: Checkpoint | undefined;
+  /** Receives the whole checkpoint after each save and each stage. */
+  onSave?: ((checkpoint: Checkpoint) => void) | undefined;
+  /** When the stage with this name has been saved, the handler is stopped, and `run` throws Interrupted. */
+  interruptAfter?: string | undefined;
+  /** The value of `context.draining`. If it is true, `run` throws Interrupted where a worker would return the job. */
+  draining?: boolean | undefined;
 }
+
+export interface EagerOptions {
+  /** If true, an outcome that would differ on a cluster is an error instead of a warning. */
+  exact?: boolean | undefined;
+  /**
+   * If true, each handler is stopped and resumed whenever a stage has been saved and no other is running, unless its job has
+   * `maxAttempts: 1`.
+   */
+  interrupt?: boolean | undefined;
+}
+
+/** `run` has stopped the handler between two stages. To resume it, pass `checkpoint` to another call. */
+export class Interrupted extends Error {
+  override name = 'Interrupted';
+
+  constructor(readonly checkpoint: Checkpoint) {
+    super('the handler was interrupted between two stages');
+  }
+}
+
+matchAcrossCopies({ Interrupted });
 
 function memberOf(app: App, value: unknown, position: number, task = ''): Member {
   const member = { position, task, jobId: 'jtest', reused: false, exitCode: 0, termSignal: 0 };
@@ -36,9 +68,9 @@ function memberOf(app: App, value: unknown, position: number, task = ''): Member
   return camelCase({ ...member, ...outcome }) as Member;
 }
 
-/** Returns the signal of an attempt, which follows the test's signal. With abortOnFailure, `abort` aborts it too. */
-function signalOf(app: App, given = new AbortController().signal): { signal: AbortSignal; abort?: (reason: unknown) => void } {
-  if (!app.registry.rules.abortOnFailure) return { signal: given };
+/** Returns the signal of an attempt, which follows the test's signal. If `canAbort` is true, `abort` aborts it too. */
+function signalOf(canAbort: boolean, given = new AbortController().signal): { signal: AbortSignal; abort?: (reason: unknown) => void } {
+  if (!canAbort) return { signal: given };
   const controller = new AbortController();
   const follow = (): void => {
     controller.abort(given.reason);
@@ -50,15 +82,37 @@ function signalOf(app: App, given = new AbortController().signal): { signal: Abo
 
 /** Runs one attempt, and returns its result as the cluster would store it. */
 async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<unknown> {
-  const { onProgress, results, resultTasks, inputTasks = {}, signal: given, ...fields } = options;
-  const { signal, abort } = signalOf(app, given);
+  const { onProgress, results, resultTasks, inputTasks = {}, signal: given, ...others } = options;
+  const { checkpoint = {}, onSave, interruptAfter, draining = false, ...fields } = others;
+  const { abortOnFailure } = app.registry.rules;
+  const { signal, abort } = signalOf(abortOnFailure || draining || interruptAfter !== undefined, given);
   const taskAt = (position: number) => (typeof resultTasks === 'string' ? resultTasks : resultTasks?.[position]);
   const task = job.task?.name ?? '';
   const isItem = fields.item !== undefined;
   const { decode } = app.client;
   const members = results?.map((value, position) => memberOf(app, value, position, taskAt(position)));
   const batch = members && { [LOCAL_ID]: { batch: LOCAL_ID, ...countsOf(members) } };
-  const context: Context = {
+  let stored = encode(checkpoint, 'the checkpoint');
+  let interruption: Stopped | undefined;
+  const interrupt = (): void => {
+    if (!signal.aborted) abort?.((interruption = new Stopped('shutdown')));
+    signal.throwIfAborted();
+  };
+  const state: AttemptCheckpoint = new AttemptCheckpoint(task, decode(stored) as Checkpoint, app.registry.codec, {
+    sendSave(number, text) {
+      stored = text;
+      queueMicrotask(state.acknowledge.bind(state, number));
+      onSave?.(decode(text) as Checkpoint);
+    },
+    throwIfStopped: signal.throwIfAborted.bind(signal),
+    betweenStages() {
+      if (draining && job.maxAttempts !== 1) interrupt();
+    },
+    afterStage(name) {
+      if (name === interruptAfter) interrupt();
+    },
+  });
+  const context: TaskContext = {
     jobId: 'jtest',
     originId: fields.jobId ?? 'jtest',
     attempt: 1,
@@ -87,6 +141,12 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     throwIfStopped() {
       signal.throwIfAborted();
     },
+    draining,
+    get saved() {
+      return state.saved;
+    },
+    save: state.save.bind(state),
+    stage: state.stage.bind(state),
     log: fields.log ?? console.log,
     progress(fraction, text = '') {
       const progress = encodeProgress(fraction, text);
@@ -96,10 +156,14 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   addToJSON(context);
   if (members) localMembers.set(context, members);
   const result = current.run({ context }, () => app.registry.execute(context, inputTasks, (handler) => handler()));
-  return decode(await result.catch((error: unknown) => {
-    abort?.(abortError(error));
+  const json = await result.catch((error: unknown) => {
+    if (interruption) return '';
+    if (abortOnFailure) abort?.(abortError(error));
     throw error;
-  }));
+  }).finally(state.close.bind(state, endedError()));
+  // As on a worker, a handler that catches its interruption cannot change the outcome.
+  if (interruption) throw new Interrupted(decode(stored) as Checkpoint);
+  return decode(json);
 }
 
 /**
@@ -149,9 +213,9 @@ export async function capture(app: App, body: () => unknown): Promise<JobRequest
  * outcome `body` has not read. If an outcome would differ on a cluster, as for a debounced job, it warns. With `exact`,
  * it also throws UNIMPLEMENTED.
  */
-export async function eager(app: App, body: () => unknown, options: { exact?: boolean | undefined } = {}): Promise<JobInfo[]> {
-  checkOptions('eager()', options, ['exact']);
-  const cluster = new EagerCluster(app);
+export async function eager(app: App, body: () => unknown, options: EagerOptions = {}): Promise<JobInfo[]> {
+  checkOptions('eager()', options, ['exact', 'interrupt']);
+  const cluster = new EagerCluster(app, options.interrupt === true);
   await divert(app.client, 'eager()', cluster, body);
   const [difference] = options.exact ? cluster.differences : [];
   if (difference) throw new ChronosError('UNIMPLEMENTED', `${difference}; test this case with a cluster, or omit the option exact`);

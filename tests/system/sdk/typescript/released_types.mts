@@ -1,5 +1,5 @@
 // Uses of the types that releases 0.6.0 and 0.7.0 allow. test_typescript_sdk.py compiles this file, and does not run it.
-import { App, type JobInfo, type Schedule, type SuccessHook, type TaskOptions } from 'chronos-tasks';
+import { App, type Context, currentContext, type Handler, type JobInfo, type Schedule, type SuccessHook, type TaskOptions } from 'chronos-tasks';
 
 const app = new App();
 const announce: SuccessHook = () => undefined;
@@ -34,3 +34,15 @@ export function read(policy: Policy, tick: Tick, start: CronStart): [number, { j
 }
 // No later property is required.
 export const policy: Policy = { times: 2, delayMs: 10, factorMilli: 2000, maxDelayMs: 100, jitterMilli: 0, finalExitCodes: [] };
+
+// The unit tests of a program build a context by hand, and call a handler with it.
+const context: Context = {
+  jobId: 'j1', originId: 'j1', attempt: 1, failures: 0, isLastAttempt: true, fencingToken: 1, task: 'double', queue: 'default', labels: {},
+  schedule: '', tickMs: 0, input: 1, inputs: {}, upstreamFailures: [], params: {}, typedParams: {}, step: '', runId: '', item: null,
+  memberOf: '', position: 0, traceparent: '', tracestate: '', signal: new AbortController().signal,
+  throwIfStopped() {}, progress() {}, log() {},
+};
+const double: Handler<number, number> = (n, { attempt }) => 2 * n * attempt;
+export const doubled: [number | PromiseLike<number>, Promise<number>] = [double(1, context), app.task('double', double).call(1)];
+export const mocked: ReturnType<typeof currentContext> = context;
+app.task('annotated', (n: number, own: Context) => double(n, own));

@@ -1,0 +1,260 @@
+// The checkpoint of one attempt, in the process that runs its handler. The worker and the test helpers share these rules.
+//
+// Each save contains the changes of all earlier ones, whether or not they have been acknowledged. Concurrent saves therefore
+// never lose each other, and the acknowledgement of a save also covers the earlier ones.
+import type { StageOptions } from './context';
+import { checkSchema, type Schema } from './conversion';
+import { CheckpointError, hasCode } from './errors';
+import { encode, lostCollection, reencode } from './json';
+import type { Checkpoint } from './schema';
+import { checkOptions } from './settings';
+import { checkExact, received, sendable } from './values';
+import { warnOnce } from './warnings';
+
+const BYTES_MAX = 65536;
+const STAGES_MAX = 1000;
+const NAME_BYTES_MAX = 128;
+const DEPTH_MAX = 128;
+const STRING_OR_BRACKET = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}]/g;
+
+/** The app's rules for JSON values. */
+export interface Codec {
+  readonly isStrict: boolean;
+  readonly decode: (text: string) => unknown;
+}
+
+/** The services that a checkpoint needs from its attempt. */
+export interface CheckpointOwner {
+  /** Sends the JSON text of a checkpoint. `acknowledge` must follow, for this save or a later one. */
+  sendSave(number: number, checkpoint: string): void;
+  throwIfStopped(): void;
+  /** This is called before a stage starts, unless another one is running. It can stop the attempt. */
+  betweenStages(): void;
+  /** This is called when a stage has been saved. `isLast` is true if no other stage is running. It throws to interrupt the handler. */
+  afterStage(name: string, isLast: boolean): void;
+}
+
+/** A checkpoint as JSON text. The sizes are those that count toward the limit. */
+interface State {
+  readonly value: string;
+  readonly valueBytes: number;
+  /** The elements of the list, without brackets. */
+  readonly stages: string;
+  readonly stageBytes: number;
+}
+
+interface Pending {
+  number: number;
+  state: State;
+  promise: Promise<void>;
+  resolve: () => void;
+  reject: (error: Error) => void;
+}
+
+const EMPTY: State = { value: 'null', valueBytes: 0, stages: '', stageBytes: 0 };
+
+function sizeOf(json: string): number {
+  return json === 'null' ? 0 : Buffer.byteLength(json);
+}
+
+function withValue({ stages, stageBytes }: State, json: string): State {
+  return { value: json, valueBytes: sizeOf(json), stages, stageBytes };
+}
+
+function withStage({ value, valueBytes, stages, stageBytes }: State, name: string, json: string): State {
+  const stage = `{"name":${JSON.stringify(name)}${json === 'null' ? '' : `,"result":${json}`}}`;
+  return { value, valueBytes, stages: stages ? `${stages},${stage}` : stage, stageBytes: stageBytes + Buffer.byteLength(name) + sizeOf(json) };
+}
+
+function textOf({ value, stages }: State): string {
+  return value === 'null' ? `{"stages":[${stages}]}` : `{"value":${value},"stages":[${stages}]}`;
+}
+
+function isTooDeep(json: string): boolean {
+  if (json.length <= 2 * DEPTH_MAX) return false;
+  let depth = 0;
+  for (const [token] of json.matchAll(STRING_OR_BRACKET)) {
+    if (token === ']' || token === '}') depth--;
+    else if (token.length === 1 && ++depth > DEPTH_MAX) return true;
+  }
+  return false;
+}
+
+/** Returns the error of an invalid value as a CheckpointError, and any other error as it is. */
+function asCheckpointError(error: unknown): unknown {
+  return hasCode(error, 'INVALID_ARGUMENT') ? new CheckpointError(error.message) : error;
+}
+
+export class AttemptCheckpoint {
+  /** The cluster has acknowledged this state. */
+  private stored: State;
+  /** This state includes the pending saves. */
+  private latest: State;
+  private lastNumber = 0;
+  private readonly pending: Pending[] = [];
+  /** The JSON results of the stages that earlier attempts have finished. */
+  private readonly inherited = new Map<string, string>();
+  /** The names of the stages that this attempt is running, has finished or has skipped. */
+  private readonly used = new Set<string>();
+  private runningStages = 0;
+  /** The number of stages that have finished or are running. */
+  private stageCount: number;
+  /** If it is set, every save fails with this error. */
+  private closedBy: Error | undefined;
+
+  constructor(
+    private readonly task: string,
+    checkpoint: Checkpoint | null | undefined,
+    private readonly codec: Codec,
+    private readonly owner: CheckpointOwner,
+  ) {
+    let state = withValue(EMPTY, reencode(checkpoint?.value ?? null));
+    for (const { name = '', result } of checkpoint?.stages ?? []) this.inherited.set(name, reencode(result ?? null));
+    for (const [name, json] of this.inherited) state = withStage(state, name, json);
+    this.stored = this.latest = state;
+    this.stageCount = this.inherited.size;
+  }
+
+  /** Returns a new copy of the last acknowledged value. */
+  get saved(): unknown {
+    return this.codec.decode(this.stored.value);
+  }
+
+  /** Implements `TaskContext.save`. It never throws, but rejects its promise. */
+  save(value: unknown): Promise<void> {
+    const what = 'the saved value';
+    try {
+      return this.commit(withValue(this.latest, this.encode(value, what, this.codec.isStrict)), what);
+    } catch (error) {
+      return Promise.reject(asCheckpointError(error) as Error);
+    }
+  }
+
+  /** Implements both forms of `TaskContext.stage`. */
+  async stage(name: string, second: unknown, third?: unknown): Promise<unknown> {
+    const [options, body] = (third === undefined ? [{}, second] : [second, third]) as [StageOptions<unknown>, unknown];
+    this.checkName(name);
+    if (typeof body !== 'function') throw new TypeError(`the last argument of the stage "${name}" must be a function, such as () => work()`);
+    checkOptions('a stage', options, ['result']);
+    checkSchema(options.result, `the option result of the stage "${name}"`);
+    const what = `the result of the stage "${name}"`;
+    const json = this.inherited.get(name);
+    if (json !== undefined) {
+      this.used.add(name);
+      return this.read(json, options.result, what);
+    }
+
+    this.owner.throwIfStopped();
+    if (this.closedBy) throw this.closedBy;
+    if (this.stageCount >= STAGES_MAX) {
+      throw new CheckpointError(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
+    }
+    if (this.runningStages === 0) {
+      this.owner.betweenStages();
+      this.owner.throwIfStopped();
+    }
+    this.used.add(name);
+    this.stageCount++;
+    this.runningStages++;
+    let result: unknown;
+    try {
+      result = await this.finishStage(name, await (body as () => unknown)(), options.result, what);
+    } catch (error) {
+      this.used.delete(name);
+      this.stageCount--;
+      throw error;
+    } finally {
+      this.runningStages--;
+    }
+    this.owner.afterStage(name, this.runningStages === 0);
+    return result;
+  }
+
+  /** Records the cluster's response to a save. If the cluster has rejected it, `problem` is the reason. */
+  acknowledge(number: number, problem?: string): void {
+    if (problem === undefined) {
+      const later = this.pending.findIndex((save) => save.number > number);
+      for (const { state, resolve } of this.pending.splice(0, later < 0 ? Infinity : later)) {
+        this.stored = state;
+        resolve();
+      }
+    } else if (number === this.lastNumber) {
+      // Otherwise a later save contains the same change, and its response decides.
+      this.latest = this.stored;
+      for (const { reject } of this.pending.splice(0)) reject(new CheckpointError(`the cluster rejected the save: ${problem}`));
+    }
+  }
+
+  /** Fails the pending saves and all later ones. The cluster may still store the pending ones. */
+  close(error: Error): void {
+    this.closedBy ??= error;
+    for (const { promise, reject } of this.pending.splice(0)) {
+      promise.catch(() => undefined); // A handler does not have to await its last save.
+      reject(error);
+    }
+  }
+
+  private checkName(name: unknown): void {
+    // The API cannot represent an unpaired surrogate.
+    if (typeof name !== 'string' || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX) {
+      const shown = typeof name === 'string' ? JSON.stringify(name.slice(0, NAME_BYTES_MAX)) : `of the type ${typeof name}`;
+      const rule = `use a string with 1 to ${NAME_BYTES_MAX} bytes of valid Unicode and no control characters`;
+      throw new CheckpointError(`the stage name ${shown} is invalid; ${rule}`);
+    }
+    if (this.used.has(name)) {
+      throw new CheckpointError(`the stage name "${name}" is used twice in one attempt; give each stage its own name, such as "${name} 2"`);
+    }
+  }
+
+  /** Saves the result of a stage's function, and returns it as a later attempt would receive it. */
+  private async finishStage(name: string, given: unknown, schema: Schema | undefined, what: string): Promise<unknown> {
+    // Like a handler, a function that was asked to stop may have returned a partial result.
+    this.owner.throwIfStopped();
+    const { isStrict } = this.codec;
+    let json: string;
+    try {
+      json = this.encode(schema ? await sendable(schema, given, { what, task: this.task, isStrict }) : given, what, isStrict && !schema);
+    } catch (error) {
+      throw asCheckpointError(error);
+    }
+    const result = schema ? await this.read(json, schema, what) : this.codec.decode(json);
+    await this.commit(withStage(this.latest, name, json), what);
+    return result;
+  }
+
+  private async read(json: string, schema: Schema | undefined, what: string): Promise<unknown> {
+    try {
+      return schema ? await received(schema, json, what, this.codec.isStrict) : this.codec.decode(json);
+    } catch (error) {
+      throw asCheckpointError(error);
+    }
+  }
+
+  private encode(value: unknown, what: string, isExact: boolean): string {
+    const json = encode(value, what);
+    if (isTooDeep(json)) throw new CheckpointError(`${what} is nested more than ${DEPTH_MAX} levels deep; save a flatter value`);
+    if (isExact) checkExact(value, what);
+    const lost = lostCollection(value, json);
+    if (lost) warnOnce(`in task ${this.task}, ${what} has a ${lost}, which becomes {}; use an array instead`, `${this.task} checkpoint`);
+    return json;
+  }
+
+  private commit(state: State, what: string): Promise<void> {
+    if (this.closedBy) throw this.closedBy;
+    const bytes = state.valueBytes + state.stageBytes;
+    if (bytes > BYTES_MAX) {
+      const problem = `with ${what}, the checkpoint would have ${bytes} bytes, but the limit is ${BYTES_MAX}`;
+      throw new CheckpointError(`${problem}; store large data elsewhere and save a reference to it`);
+    }
+    this.latest = state;
+    const number = ++this.lastNumber;
+    let resolve!: Pending['resolve'], reject!: Pending['reject'];
+    const promise = new Promise<void>((onSaved, onFailed) => {
+      resolve = onSaved;
+      reject = onFailed;
+    });
+    this.pending.push({ number, state, promise, resolve, reject });
+    this.owner.sendSave(number, textOf(state));
+    return promise;
+  }
+}

@@ -1,0 +1,26 @@
+#!/usr/bin/env tools/python
+"""TypeScript handlers save checkpoints, resume from them, return their jobs during a drain, and show live output.
+
+The test installs the package, and runs typescript/checkpoints.mjs against a real node, and against one that is held at
+the feature level before checkpoints.
+"""
+import os
+import re
+
+from tests.system.lib import checks, node_sdk, processes
+from tests.system.lib.cluster import BIN, Cluster
+
+
+def test_cases(c: checks.Checks) -> None:
+    project = node_sdk.install()
+    flags = ("--worker.heartbeat_interval", "250ms")
+    current, held = (Cluster(1, workers=False, flags=(*flags, *more)) for more in ((), ("--cluster.hold_level", "7")))
+    env = {"PATH": os.environ["PATH"], "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": current.addresses,
+           "OLD_ADDRESS": held.addresses}
+    code, output, errors = processes.run(["node", "--test-reporter=tap", "checkpoints.mjs"], seconds=600, env=env, cwd=project)
+    failed = "; ".join(re.findall(r"^ +not ok \d+ - (.*)", output, re.MULTILINE))
+    c.check("the cases of checkpoints pass", code == 0 and "pass" in output, f"{failed}\n{output}{errors}")
+
+
+if __name__ == "__main__":
+    checks.run(test_cases)

@@ -1,0 +1,332 @@
+// Tests checkpoints, drains and live output with each kind of worker, and with the test helpers. OLD_ADDRESS is a cluster
+// whose feature level has no checkpoints.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { text } from 'node:stream/consumers';
+import { describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { App, CheckpointError, Final, Snooze } from 'chronos-tasks';
+import { eager, Interrupted, run } from 'chronos-tasks/testing';
+import { listen, until, withApp } from './support.mjs';
+
+const ADDRESS = process.env.CHRONOS_ADDRESS;
+const eventsOf = ({ output }) => [...output.matchAll(/^event (.*)\n/gm)].map(([, event]) => event);
+const namesOf = ({ stages }) => stages.map(({ name }) => name);
+const post = (path, body, address = ADDRESS) => fetch(`http://${address}${path}`, {
+  method: 'POST', body, headers: { 'Content-Type': 'application/json', Prefer: 'return=minimal' } });
+
+/** Starts a proxy to a cluster, and returns its address. `inspect` can change or delay a request, or return a status for it. */
+async function proxy(inspect, address = ADDRESS) {
+  const server = createServer(async (request, response) => {
+    try {
+      const body = JSON.parse(await text(request));
+      const saves = body.reports?.filter(({ outcome }) => outcome === 'ATTEMPT_OUTCOME_SAVED') ?? [];
+      const status = await inspect(body, saves, request.url);
+      if (typeof status === 'number') return void response.writeHead(status).end();
+      const reply = await post(request.url, JSON.stringify(body), address);
+      response.writeHead(reply.status, { 'Content-Type': 'application/json' }).end(await reply.text());
+    } catch {
+      response.destroy();
+    }
+  });
+  await listen(server);
+  return `127.0.0.1:${server.address().port}`;
+}
+
+/** Starts `chronos job logs --follow`. */
+function follow(job) {
+  const child = spawn(process.env.CHRONOS_BIN, ['job', 'logs', '--follow', job.id]);
+  const reader = { output: '', errors: '', closed: once(child, 'close') };
+  child.stdout.setEncoding('utf8').on('data', (data) => (reader.output += data));
+  child.stderr.on('data', (data) => (reader.errors += data));
+  return reader;
+}
+
+for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]]) {
+  const withWorker = (name, body) => withApp(name, ({ launch, ...tools }) => body({
+    ...tools,
+    launch: (options, env) => launch(['staged.mjs'], { isolate, concurrency: 1, ...options },
+      { APP: JSON.stringify({ name: 'staged', edition, namespaced: false }), ...env }),
+  }));
+
+  describe(`edition ${edition}, ${isolate ? 'isolated' : 'shared'}`, { concurrency: 3 }, () => {
+    withWorker('stages run once, and every kind of retry resumes', async ({ remote, launch }) => {
+      const worker = launch();
+      const got = (saved) => `got [1,"12345678901234567891",1,null,${saved}]`;
+      const job = await remote('resume').submit(null, { retry: { times: 1, delayMs: 1 } });
+      const { failureMessage, checkpoint } = await job.wait();
+      const stages = [{ name: 'first', result: { attempt: 1, id: 12345678901234567891n } }, { name: 'date', result: new Date(1).toJSON() }];
+      assert.deepEqual([failureMessage, checkpoint.value, checkpoint.stages.slice(0, 2)], ['saved 3', 3, stages]);
+      const resumed = await job.retry();
+      await resumed.wait();
+      assert.deepEqual({ ...await job.retry() }, { ...resumed, existing: true });
+      await (await resumed.retry({ fromStart: true })).wait();
+      const whole = ['first', 'date', 'nothing', got(null), got(1), got(2)];
+      await until(() => eventsOf(worker).length >= 15);
+      assert.deepEqual(eventsOf(worker), [...whole, got(3), got(1), got(2), ...whole]);
+    });
+
+    withWorker('concurrent stages and saves keep each other, and an invalid one changes nothing', async ({ remote, launch }) => {
+      const worker = launch();
+      const { value, stages } = (await (await remote('concurrent').submit(200)).wait()).checkpoint;
+      assert.deepEqual([value, stages.sort((a, b) => a.result - b.result)],
+        ['last', Array.from({ length: 200 }, (_, i) => ({ name: `s${i}`, result: i }))]);
+
+      const { checkpoint, failureMessage } = await (await remote('invalid').submit()).wait();
+      assert.deepEqual([failureMessage, checkpoint],
+        ['done', { value: 'kept', stages: [{ name: 'é'.repeat(64), result: 1 }, { name: 'large', result: 'kept' }] }]);
+      const expected = [/with the saved value, the checkpoint would have 65667 bytes, but the limit is 65536; store large data/,
+        /nested more than 128 levels/, /cannot be converted to JSON/, /with the result of the stage "large", the checkpoint would have/,
+        /is used twice in one attempt/, ...Array(6).fill(/the stage name .* is invalid; use a string with 1 to 128 bytes/)];
+      await until(() => eventsOf(worker).length >= expected.length);
+      eventsOf(worker).forEach((event, i) => assert.match(event, new RegExp(`^CheckpointError .*${expected[i].source}`)));
+    });
+
+    withWorker('a draining worker returns each job between two stages, whatever its handler does then', async ({ remote, launch }) => {
+      const reactions = ['rethrow', 'final', 'return', 'continue'];
+      const first = launch({ concurrency: reactions.length });
+      const jobs = await remote('drained').submitMany(reactions);
+      await until(() => eventsOf(first).length === jobs.length);
+      first.child.kill('SIGTERM');
+      assert.equal(await first.exit, 0);
+      await until(() => eventsOf(first).length >= 2 * jobs.length);
+      assert.deepEqual(eventsOf(first).slice(jobs.length), jobs.map(() => 'caught Stopped shutdown true'));
+      for (const job of jobs) {
+        const { state, failures, checkpoint, earlierAttempts } = await job.info();
+        const { end, message } = earlierAttempts.at(-1);
+        assert.deepEqual([state, failures, namesOf(checkpoint), end, message],
+          ['JOB_STATE_PENDING', 0, ['a'], 'ATTEMPT_END_SNOOZED', 'its worker is shutting down']);
+      }
+      const second = launch();
+      for (const job of jobs) assert.equal((await job.wait()).state, 'JOB_STATE_COMPLETED');
+      await until(() => eventsOf(second).length >= 2 * jobs.length);
+      assert.deepEqual(eventsOf(second), jobs.flatMap(() => ['b', 'c']));
+    });
+
+    withWorker('a drain keeps a job that must not start twice, and waits for concurrent stages', async ({ remote, launch }) => {
+      const worker = launch({ concurrency: 3 });
+      const once = await remote('drained').submit('rethrow', { maxAttempts: 1 });
+      const overlap = await remote('overlap').submit();
+      const hanging = await remote('drained').submit('hang', { killGraceMs: 100 });
+      await until(() => eventsOf(worker).length === 3);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      assert.equal((await once.info()).state, 'JOB_STATE_COMPLETED');
+      for (const [job, names] of [[overlap, ['long', 'next', 'short']], [hanging, ['a']]]) {
+        const { state, failures, checkpoint } = await job.info();
+        assert.deepEqual([state, failures, namesOf(checkpoint).sort()], ['JOB_STATE_PENDING', 0, names]);
+      }
+    });
+
+    withWorker('a stage that was stopped runs again, and a stopped handler can save', async ({ remote, launch }) => {
+      launch();
+      const job = await remote('timeout').submit(null, { runTimeoutMs: 1000, retry: { times: 20, delayMs: 1 } });
+      const [attempt, saved] = await job.result();
+      assert.deepEqual([attempt > 1, saved], [true, 'after the stop']);
+    });
+
+    withWorker('a stale save stops the handler', async ({ queue, remote, launch }) => {
+      let cursor;
+      // Without the list of running attempts, only the save can reveal that the attempt has ended.
+      const CHRONOS_ADDRESS = await proxy((body) => void ((cursor = body.cursor), delete body.running));
+      const worker = launch({}, { CHRONOS_ADDRESS });
+      const job = await remote('stale').submit(queue);
+      const attempt = JSON.parse((await until(() => eventsOf(worker)[0])).replace('attempt ', ''));
+      assert.ok((await post('/v1/workers/report', JSON.stringify({ cursor, reports: [{ attempt, outcome: 'ATTEMPT_OUTCOME_FAILED' }] }))).ok);
+      writeFileSync(queue, '');
+      await until(() => eventsOf(worker).length === 3);
+      assert.deepEqual(eventsOf(worker).slice(1), Array(2).fill('caught Stopped lost true'));
+      assert.equal((await job.info()).checkpoint ?? null, null);
+    });
+
+    withWorker('the last report waits for saves that are delayed, repeated and not awaited', async ({ remote, launch }) => {
+      let failures = 0;
+      const CHRONOS_ADDRESS = await proxy((_, saves) => saves.length > 0 && sleep(100, ++failures <= 2 && 503));
+      const worker = launch({}, { CHRONOS_ADDRESS });
+      const { result, attempt, earlierAttempts } = await (await remote('unawaited').submit()).wait();
+      assert.deepEqual([result, earlierAttempts.filter(({ end }) => end === 'ATTEMPT_END_SNOOZED').length], [3, 1], `attempt ${attempt}`);
+      assert.doesNotMatch(worker.output, /uncaught/);
+    });
+
+    withWorker('the output of a running handler is visible, and the stored output continues it', async ({ queue, remote, launch }) => {
+      const captureLogs = edition === 1;
+      launch({ captureLogs });
+      const job = await remote('talk').submit(queue);
+      await until(async () => (await job.info()).state === 'JOB_STATE_RUNNING');
+      const reader = follow(job);
+      await until(() => reader.output.includes('logged'));
+      assert.equal(reader.output, `${captureLogs ? 'printed\n' : ''}logged é\n`);
+      writeFileSync(`${queue}.1`, '');
+      await until(() => reader.output.includes('\n2999 '));
+      writeFileSync(`${queue}.2`, '');
+      await reader.closed;
+      const { outputText, outputBytes } = await job.wait();
+      assert.ok(outputText.endsWith('last\n') && reader.output.endsWith(outputText), reader.output.slice(-300));
+      const missed = [...reader.errors.matchAll(/(\d+) bytes/g)].reduce((sum, [, bytes]) => sum + Number(bytes), 0);
+      assert.equal(Buffer.byteLength(reader.output) + missed, outputBytes, reader.errors);
+    });
+
+    if (!isolate) return;
+    withWorker('an isolated handler that blocks its event loop sees the drain', async ({ remote, launch }) => {
+      const worker = launch();
+      const job = await remote('blocking').submit();
+      await until(() => eventsOf(worker).length > 0);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      const { state, checkpoint } = await job.info();
+      assert.deepEqual([state, checkpoint.value], ['JOB_STATE_PENDING', 'cursor']);
+    });
+  });
+}
+
+describe('requests', { concurrency: 3 }, () => {
+  test('saves share requests, and one that is rejected affects no other', async () => {
+    const sizes = [];
+    const address = await proxy((_, saves) => {
+      if (saves.length > 0) sizes.push(saves.length);
+      return saves.some(({ checkpoint }) => checkpoint.value === 'rejected') && 413;
+    });
+    const app = new App({ name: 'sharing', edition: 2, address });
+    let [started, startAll] = [0];
+    const all = new Promise((resolve) => (startAll = resolve));
+    const task = app.task('save', async (i, context) => {
+      if (++started === 100) startAll();
+      await all;
+      await context.save(i);
+      const problem = await context.save(i === 50 ? 'rejected' : -i - 1).catch((error) => error.message);
+      await context.stage('after', () => 1);
+      return [context.saved, problem ?? null];
+    });
+    const worker = app.start({ concurrency: 100 });
+    try {
+      const { client } = new App();
+      const jobs = await client.submitMany(Array.from({ length: 100 }, (_, i) => ({ task: { name: task.name, input: i }, queue: 'sharing' })));
+      const results = await Promise.all(jobs.map((job) => job.result()));
+      assert.match(results[50].pop(), /^the cluster rejected the save: the request is too large/);
+      assert.deepEqual(results, jobs.map((_, i) => (i === 50 ? [50] : [-i - 1, null])));
+      assert.ok(Math.max(...sizes) >= 10, String(sizes));
+    } finally {
+      await worker.stop(0);
+    }
+  });
+
+  test('an older cluster receives no new field, and a stage fails before its work', async () => {
+    const requests = [];
+    const address = await proxy((body, saves, path) => void (saves.length > 0 || (path.endsWith('/report') && body.running) ? requests.push(body) : 0),
+      process.env.OLD_ADDRESS);
+    const app = new App({ name: 'old', edition: 2, address: process.env.OLD_ADDRESS });
+    const serving = new App({ name: 'old', edition: 2, address });
+    serving.task('save', async (_, { save, stage, saved, log }) => {
+      log('a line');
+      await sleep(1200); // Live output would be sent meanwhile.
+      const results = await Promise.allSettled([save(1), stage('a', () => requests.push('the stage has run'))]);
+      throw new Final([saved, ...results.map(({ reason }) => `${reason instanceof CheckpointError} ${reason.message}`)].join());
+    });
+    const worker = serving.start();
+    try {
+      const job = await app.client.submit({ task: { name: 'old:save' }, queue: 'old' });
+      assert.match((await job.wait()).failureMessage, /^(,true checkpoints need feature level 8; finish the upgrade of all nodes, [^,]*){2}$/);
+      await (await job.retry({ fromStart: false })).wait();
+      assert.deepEqual(requests, []);
+    } finally {
+      await worker.stop(0);
+    }
+  });
+
+  withApp('a failure hook can save, a success hook cannot, and a reopened batch resumes', async ({ app, task, start }) => {
+    const errors = [];
+    const onSuccess = (_, { save }) => save('late').catch((error) => errors.push(error.message));
+    const member = task('member', (_, { saved }) => saved ?? assert.fail('first'), { onFailure: (_, { save }) => save('hook'), onSuccess });
+    start();
+    const batch = await app.client.submitBatch([member.request()]);
+    await batch.wait();
+    const again = await batch.reopen({ fromStart: true });
+    assert.equal((await again.wait()).state, 'JOB_STATE_FAILED');
+    const resumed = await again.reopen();
+    assert.deepEqual((await resumed.results().next()).value, 'hook');
+    assert.match(await until(() => errors[0]), /the attempt has ended/);
+  });
+});
+
+describe('the test helpers', () => {
+  /** Returns an app whose task has three stages and catches every error. */
+  function pipeline(edition) {
+    const [app, calls] = [new App({ name: 'shop', edition }), []];
+    const task = app.task('pipeline', async (_, { stage }) => {
+      const results = [];
+      calls.push('start');
+      for (const name of 'abc') results.push(await stage(name, () => (calls.push(name), name.toUpperCase())).catch(() => 'partial'));
+      return results.join('');
+    });
+    return { app, task, calls };
+  }
+
+  for (const edition of [1, 2]) {
+    test(`in edition ${edition}, run() interrupts a handler after any stage, and resumes it`, async () => {
+      for (const [i, interruptAfter] of ['a', 'b', 'c'].entries()) {
+        const { app, task, calls } = pipeline(edition);
+        const error = await run(app, task.request(), { interruptAfter }).then(assert.fail, (thrown) => thrown);
+        assert.ok(error instanceof Interrupted);
+        assert.deepEqual(error.checkpoint.stages.at(-1), { name: interruptAfter, result: 'ABC'[i] });
+        assert.equal(await run(app, task.request(), { checkpoint: error.checkpoint }), 'ABC');
+        assert.equal(calls.join(''), `start${'abc'.slice(0, i + 1)}start${'abc'.slice(i + 1)}`);
+      }
+      const { app, task } = pipeline(edition);
+      await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
+      assert.equal(await run(app, task.request(undefined, { maxAttempts: 1 }), { draining: true }), 'ABC');
+    });
+
+    test(`in edition ${edition}, eager() interrupts a handler after each stage`, async () => {
+      const { app, task, calls } = pipeline(edition);
+      const [{ result, failures, checkpoint }] = await eager(app, () => task.submit(), { interrupt: true });
+      assert.deepEqual([result, failures, checkpoint, calls.splice(0).join('')], ['ABC', 0, undefined, 'startastartbstartcstart']);
+      await eager(app, () => task.submit(undefined, { maxAttempts: 1 }), { interrupt: true });
+      assert.equal(calls.join(''), 'startabc');
+    });
+
+    test(`in edition ${edition}, a stage converts its result like a task, in each attempt`, async () => {
+      const app = new App({ name: 'shop', edition });
+      const task = app.task('date', (_, { stage }) => stage('now', () => new Date(0)).then((date) => typeof date));
+      if (edition === 1) assert.equal(await run(app, task.request()), 'string');
+      else await assert.rejects(run(app, task.request()), /^CheckpointError: the result of the stage "now" has an instance of Date/);
+    });
+  }
+
+  test('run() passes a saved value in and out', async () => {
+    const [app, saves] = [new App({ name: 'shop', edition: 2 }), []];
+    const task = app.task('cursor', async (_, context) => {
+      context.saved.row = 'a change of the copy';
+      await context.save({ row: context.saved.row + 1 });
+      if (context.draining) throw new Snooze(0);
+    });
+    const options = { checkpoint: { value: { row: 4 } }, draining: true, onSave: ({ value }) => saves.push(value) };
+    await assert.rejects(run(app, task.request(), options), Snooze);
+    assert.deepEqual(saves, [{ row: 5 }]);
+  });
+
+  test('a name is free again after its stage has thrown, and the number of stages is limited', async () => {
+    const app = new App({ name: 'shop', edition: 2 });
+    let count = 0;
+    const task = app.task('many', async (_, { stage }) => {
+      await assert.rejects(stage('s0', Promise.resolve()), /must be a function/);
+      await stage('flaky', () => assert.fail('once')).catch(() => stage('flaky', () => count++));
+      await Promise.all(Array.from({ length: 999 }, (_, i) => stage(`s${i}`, () => count++)));
+      await stage('excess', () => count++);
+    });
+    await assert.rejects(run(app, task.request()), /the stage "excess" exceeds the limit of 1000 stages/);
+    assert.equal(count, 1000);
+  });
+
+  test('eager() keeps the checkpoint for automatic and manual retries', async () => {
+    const app = new App({ name: 'shop', edition: 2 });
+    const task = app.task('count', { retry: 1 }, async (_, { save, saved }) => (await save(saved + 1), assert.fail('always')));
+    const jobs = await eager(app, async () => {
+      const resumed = await (await task.submit()).retry();
+      await (await resumed.retry({ fromStart: true })).wait();
+    });
+    assert.deepEqual(jobs.map(({ checkpoint }) => checkpoint.value), [2, 4, 2]);
+  });
+});

@@ -1,0 +1,120 @@
+// A worker whose tasks save checkpoints, for checkpoints.mjs. WORKER has its options, and APP those of its app. It prints
+// events as lines that start with "event".
+import { existsSync } from 'node:fs';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { App, Final, Snooze } from 'chronos-tasks';
+
+const app = new App(JSON.parse(process.env.APP));
+const say = (...words) => console.log('event', ...words);
+const onFailure = (error) => say('onFailure', error.name);
+const DATE = { '~standard': { version: 1, validate: (value) => (value instanceof Date ? { value } : { issues: [{ message: 'no date' }] }) } };
+
+async function waitFor(condition) {
+  while (!condition()) await sleep(10);
+}
+
+app.task('resume', async (_, context) => {
+  const { stage, save, attempt, saved } = context;
+  const first = await stage('first', () => (say('first'), { attempt, id: 12345678901234567891n }));
+  const date = await stage('date', { result: DATE }, () => (say('date'), new Date(attempt)));
+  const nothing = await stage('nothing', () => void say('nothing'));
+  say('got', JSON.stringify([first.attempt++, String(first.id), date.getTime(), nothing, saved]));
+  await save(attempt);
+  if (attempt === 1) throw new Error('once');
+  if (attempt === 2) throw new Snooze(1);
+  throw new Final(`saved ${context.saved}`);
+});
+
+app.task('concurrent', async (count, { stage, save }) => {
+  await Promise.all(Array.from({ length: count }, (_, i) => stage(`s${i}`, () => sleep(i % 7, i)).then(() => save(i))));
+  await save('last');
+  throw new Final('done');
+});
+
+app.task('invalid', async (_, context) => {
+  const { stage, save } = context;
+  const nested = (depth) => JSON.parse('['.repeat(depth) + ']'.repeat(depth));
+  await save('x'.repeat(65534));
+  await save(nested(128));
+  await save('\ud800');
+  await stage('é'.repeat(64), () => 1);
+  await save('kept');
+  for (const call of [
+    () => save('x'.repeat(65536)),
+    () => save(nested(129)),
+    () => save(globalThis),
+    () => stage('large', () => 'x'.repeat(65536)),
+    () => stage('é'.repeat(64), () => say('ran twice')),
+    ...['', 'a\0b', 'a\nb', '\ud800', 'é'.repeat(65), 7].map((name) => () => stage(name, () => say('ran with a bad name'))),
+  ]) await call().then(() => say('accepted'), (error) => say(error.name, error.message));
+  await stage('large', () => context.saved);
+  throw new Final('done');
+});
+
+/** Runs three stages. The first one lasts until the worker drains. `then` selects the reaction to an error. */
+app.task('drained', { onFailure }, async (then, context) => {
+  const { stage, attempt } = context;
+  try {
+    await stage('a', async () => (say('a'), context.log('in a'), await waitFor(() => context.draining)));
+    await stage('b', () => say('b'));
+  } catch (error) {
+    say('caught', error.name, error.cause, context.signal.aborted);
+    if (then === 'rethrow') throw error;
+    if (then === 'final') throw new Final('no');
+    if (then === 'return') return 'partial';
+    if (then === 'hang') await new Promise(() => {});
+  }
+  await stage('c', () => say('c'));
+  return attempt;
+});
+
+/** The stage "short" is followed by another one while the stage "long" is running. */
+app.task('overlap', async (_, context) => {
+  const { stage } = context;
+  let isDone = false;
+  await Promise.all([
+    stage('long', () => waitFor(() => isDone)),
+    stage('short', () => (say('short'), waitFor(() => context.draining))).then(() => stage('next', () => (isDone = true))),
+  ]);
+  await stage('last', () => say('last'));
+});
+
+app.task('blocking', async (_, context) => {
+  if (context.saved) return context.saved;
+  say('blocking');
+  while (!context.draining);
+  await context.save('cursor');
+  throw new Snooze(0);
+});
+
+app.task('timeout', async (_, { stage, save, signal, attempt, saved }) => {
+  await stage('whole', () => attempt);
+  try {
+    return [await stage('partial', () => (saved ? attempt : waitFor(() => signal.aborted))), saved];
+  } finally {
+    await save('after the stop');
+  }
+});
+
+app.task('stale', async (gate, { save, signal, jobId, attempt, fencingToken }) => {
+  say('attempt', JSON.stringify({ job_id: jobId, attempt, fencing_token: fencingToken }));
+  await waitFor(() => existsSync(gate));
+  for (const value of [1, 2]) await save(value).catch((error) => say('caught', error.name, error.cause, signal.aborted));
+});
+
+app.task('unawaited', (_, { save, saved }) => {
+  if (saved) return saved;
+  for (const value of [1, 2, 3]) void save(value);
+  throw new Snooze(1);
+});
+
+app.task('talk', async (gate, { log }) => {
+  console.log('printed');
+  log('logged é');
+  await waitFor(() => existsSync(`${gate}.1`));
+  for (let i = 0; i < 3000; i++) log(`${i} ${'é'.repeat(50)}`);
+  await waitFor(() => existsSync(`${gate}.2`));
+  log('last');
+});
+
+await app.run(JSON.parse(process.env.WORKER));
