@@ -85,6 +85,7 @@ class AsyncProcess(HandlerProcess[C]):
             return
         if not data:
             self._loop.remove_reader(self._link.channel)
+            self._store.close()
             self._closed.set()
         self._buffer += data
         for message in unframe(self._buffer):
@@ -94,6 +95,8 @@ class AsyncProcess(HandlerProcess[C]):
         if kind == "run":
             for attempt in enumerate(body, number):
                 self._start(*attempt)
+        elif kind == "saved":
+            self._store.finish(body)
         elif kind != "stop":
             super()._handle(number, kind, body)
         elif number in self._running:

@@ -3,12 +3,16 @@ from __future__ import annotations
 
 import enum
 import math
-from typing import Any
+from collections import deque
+from collections.abc import Callable
+from typing import Any, NamedTuple
 
+from ._checkpoint import Draft
 from ._handler import OUTPUT_BYTES, Ending
 from ._process import Crash
 
 RELEASED = {"outcome": "ATTEMPT_OUTCOME_RELEASED"}
+Key = tuple[str, int]
 
 
 class State(enum.IntEnum):
@@ -31,9 +35,31 @@ _NEXT_STATES = {
 }
 
 
+class Change(NamedTuple):
+    """A handler's request to save the result of a stage, or its value if `stage` is empty."""
+
+    stage: str
+    data: bytes
+    done: Callable[[str], None]  # It passes the problem, or "", to the handler.
+
+
+class Saves:
+    """The checkpoint of an attempt, and the changes that are not committed yet."""
+
+    def __init__(self, stored: Draft) -> None:
+        self.stored = stored
+        self.waiting: deque[Change] = deque()
+        self.sent: list[Change] = []  # The current save contains these. It has the following three fields.
+        self.number = 0
+        self.draft = stored
+        self.report = b""
+        self.suspects = 0  # This many changes are sent singly, to find the one that the node rejected.
+
+
 class Attempt:
     __slots__ = ("state", "number", "assignment", "key", "received", "started", "progress", "stop_reason", "kill_at",
-                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused", "deferred")
+                 "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused", "deferred",
+                 "shown_bytes", "saves")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.state = State.QUEUED  # Only advance() changes it.
@@ -47,6 +73,8 @@ class Attempt:
         self.kill_at = math.inf
         self.log = b""  # The end of the handler's log, which has log_bytes in total.
         self.log_bytes = 0
+        self.shown_bytes = 0  # A node has received the log up to this position as live output.
+        self.saves: Saves | None = None
         self.waits = 0  # The handler is waiting for this many jobs.
         self.waiting_since = 0.0
         self.failure: Ending | None = None  # The attempt's ending, once its on_failure functions have started.
@@ -75,10 +103,15 @@ class Attempt:
         self.advance(State.QUEUED)
         self.started, self.kill_at = 0.0, math.inf
 
+    def status(self) -> dict[str, Any]:
+        """Returns the attempt as a member of a request's field `running`."""
+        return {"attempt": self.assignment["attempt"],
+                "progress": self.progress and {"done_milli": self.progress[0], "text": self.progress[1]}}
+
     def add_log(self, data: bytes) -> None:
         self.log = (self.log + data)[-OUTPUT_BYTES:]
         self.log_bytes += len(data)
 
 
-def key_of(ref: dict[str, Any]) -> tuple[str, int]:
+def key_of(ref: dict[str, Any]) -> Key:
     return ref["job_id"], ref["fencing_token"]

@@ -408,10 +408,10 @@ class Results:
         return self._decode(task, member.result)
 
 
-def reopen(calls: Calls, batch_id: str) -> Call[Submitted]:
+def reopen(calls: Calls, batch_id: str, from_start: bool) -> Call[Submitted]:
     """Retries the batch and the dependents that its failure cancelled. The first of those is the callback."""
     ids = [batch_id, *(yield from _batch_of(calls, batch_id))["cancelled_dependents"]]
-    new, *dependents = yield from calls.retry(ids)
+    new, *dependents = yield from calls.retry(ids, from_start)
     if isinstance(new, ApiError):
         raise new
     for i, result in enumerate(dependents):

@@ -436,9 +436,15 @@ class Calls:
             raise ApiError("UNIMPLEMENTED", "this node is too old to report the demand of a queue; upgrade it")
         return int(found["demand"])
 
-    def retry(self, job_ids: Sequence[str]) -> Call[list[dict[str, Any] | ApiError]]:
-        results = (yield from self._send("POST", "/v1/RetryJobs", to_json({"job_ids": job_ids})))["results"]
-        return list(map(_outcome, results))
+    def retry(self, job_ids: Sequence[str], from_start: bool) -> Call[list[dict[str, Any] | ApiError]]:
+        request = {"job_ids": job_ids, **({"from_start": True} if from_start else {})}  # Older nodes reject the field.
+        return list(map(_outcome, (yield from self._send("POST", "/v1/RetryJobs", to_json(request)))["results"]))
+
+    def retry_one(self, job_id: str, from_start: bool) -> Call[dict[str, Any]]:
+        result, = yield from self.retry([job_id], from_start)
+        if isinstance(result, ApiError):
+            raise result
+        return result
 
     def create_batch(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
         return self.submit(request)

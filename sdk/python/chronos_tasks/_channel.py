@@ -5,11 +5,13 @@ attempt, or 0 for a message about the process:
 
     parent to child    (number, "run", assignments)         attempts with consecutive numbers, which increase
                        (number, "stop", reason)             a request to stop an async handler
+                       (0, "saved", [(save, problem)])      the replies to saves; the problem is "" after a commit
     child to parent    (0, "ready", None)                   the start hooks have run
                        (0, "retire", cause)                 the child must be replaced
                        (number, "started", None)            the event loop has started a call of on_success
                        (number, "progress", (milli, text))
                        (number, "log", bytes)
+                       (number, "save", (save, stage, json))  a stage's result, or the value if the name is empty
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "failed", ending)           the job fails, and its on_failure functions start
                        (number, "timed out", ending)        the same after a time limit
@@ -30,6 +32,8 @@ second socket. The parent holds the reading end too, so it can take back the tic
 attempts without any help from a busy child. The kernel gives each ticket to exactly one of them.
 
 If the app has stop hooks, a thread of the child reads the number of each attempt to stop from a third socket.
+
+A synchronous child does not read the channel during an attempt, so it receives "saved" on a fourth socket.
 """
 from __future__ import annotations
 
@@ -47,6 +51,8 @@ TICKET = struct.Struct("=Q")
 # An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
 STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
+# A pool shares one byte for each of these flags with all its children. Only the parent sets them.
+DRAINING, CAN_SAVE = STATUS_FLAGS = range(2)
 
 # These are the causes of a replacement that the parent distinguishes.
 OVERSIZED = "reached max_memory"
@@ -61,7 +67,9 @@ class Link(NamedTuple):
     channel: socket.socket
     tickets: socket.socket
     alerts: socket.socket
+    replies: socket.socket
     stop: mmap.mmap
+    status: mmap.mmap
 
 
 def frame(number: int, kind: str, body: Any) -> bytes:

@@ -22,9 +22,10 @@ from collections.abc import Callable, Container
 from typing import Any, Protocol
 
 from . import _gevent
-from ._attempt import Attempt, State
+from ._attempt import Attempt, Change, State
 from ._calls import log
 from ._channel import ISOLATION, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, frame, unframe
+from ._checkpoint import ENDED
 from ._handler import Ending
 from ._process import Program
 from ._programs import TAG_VARIABLE, kill_descendants, kill_tagged, repeat_kill
@@ -67,6 +68,37 @@ class OwnDescriptors(selectors.DefaultSelector):
         os.close(null)
 
 
+class Outbox:
+    """The parent's end of a socket for messages. It buffers them while the socket is full."""
+
+    def __init__(self, end: socket.socket) -> None:
+        end.setblocking(False)
+        self._end = end
+        self._loop = asyncio.get_running_loop()
+        self._output = bytearray()
+
+    def post(self, number: int, kind: str, body: object) -> None:
+        if self._end.fileno() >= 0:
+            self._output += frame(number, kind, body)
+            self._write()
+
+    def _write(self) -> None:
+        try:
+            del self._output[:self._end.send(self._output)]
+        except BlockingIOError:
+            pass
+        except OSError:
+            self._output.clear()  # The process has exited, and reap() handles its attempts.
+        if self._output:
+            self._loop.add_writer(self._end, self._write)
+        else:
+            self._loop.remove_writer(self._end.fileno())
+
+    def close(self) -> None:
+        self._loop.remove_writer(self._end.fileno())
+        self._end.close()
+
+
 class Owner(Protocol):
     """The parts of a Pool that its children use."""
 
@@ -75,7 +107,9 @@ class Owner(Protocol):
     backlog: deque[Attempt]
     is_async: bool
     is_shared: bool
+    status: mmap.mmap
     changed: Callable[[], None]
+    save: Callable[[Attempt, Change], None]
 
     def next_numbers(self, count: int) -> range:
         ...
@@ -120,29 +154,32 @@ class Child:
         self._loop = asyncio.get_running_loop()
         self._next_read: asyncio.TimerHandle | None = None  # While it is set, the loop does not watch the channel.
         self._input = bytearray()
-        self._output = bytearray()
+        self._replies: list[tuple[int, str]] = []  # These are sent together at the end of the loop's iteration.
         self._channel, channel = socket.socketpair()
+        own_replies, replies = socket.socketpair()
+        self._outbox, self._reply_outbox = Outbox(self._channel), Outbox(own_replies)
         self._tickets_in, self._tickets_out = socket.socketpair()
         self._alerts, alerts = socket.socketpair()
         tie, self._tie = os.pipe()
         self._stop = mmap.mmap(-1, STOP.size)
         pool.descriptors.remember(
-            self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), self._tie)
+            self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), own_replies.fileno(), self._tie)
         sys.stdout.flush()
         parent = os.getpid()
         try:
             self.pid = os.fork()
             if self.pid == 0:
-                self._main(main, Link(channel, self._tickets_out, alerts, self._stop), parent, tie)
+                link = Link(channel, self._tickets_out, alerts, replies, self._stop, pool.status)
+                self._main(main, link, parent, tie)
         except OSError:
             os.close(self._tie)
             raise
         finally:
             os.close(tie)
             alerts.close()
+            replies.close()
             channel.close()
         pool.descriptors.remember(self._tickets_out.fileno())
-        self._channel.setblocking(False)
         self._loop.add_reader(self._channel, self._read)
 
     def _main(self, main: Callable[[Link], None], link: Link, parent: int, tie: int) -> None:
@@ -188,14 +225,18 @@ class Child:
                 attempt.start(now)
             attempt.number = number
             self.attempts[number] = attempt
-        self.post(numbers[0], "run", [attempt.assignment for attempt in attempts])
+        self._outbox.post(numbers[0], "run", [attempt.assignment for attempt in attempts])
         if not self.pool.is_async:
             self._tickets_in.sendall(b"".join(map(TICKET.pack, numbers)))
 
-    def post(self, number: int, kind: str, body: object) -> None:
-        """Sends a message to the process, or buffers it while the socket is full."""
-        self._output += frame(number, kind, body)
-        self._write()
+    def _reply(self, save: int, problem: str) -> None:
+        if not self._replies:
+            self._loop.call_soon(self._send_replies)
+        self._replies.append((save, problem))
+
+    def _send_replies(self) -> None:
+        replies, self._replies = self._replies, []
+        (self._outbox if self.pool.is_async else self._reply_outbox).post(0, "saved", replies)
 
     def take_back(self) -> None:
         """Moves the attempts that the process has not started to the front of the backlog."""
@@ -212,7 +253,7 @@ class Child:
         attempt.advance(State.STOPPING)
         attempt.stop_reason = reason
         if self.pool.is_async:
-            self.post(attempt.number, "stop", reason)
+            self._outbox.post(attempt.number, "stop", reason)
         else:
             STOP.pack_into(self._stop, 0, attempt.number, reason.encode())
         self.signal()
@@ -262,18 +303,6 @@ class Child:
         self.killed = True
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGKILL)
-
-    def _write(self) -> None:
-        try:
-            del self._output[:self._channel.send(self._output)]
-        except BlockingIOError:
-            pass
-        except OSError:
-            self._output.clear()  # The process has exited, and reap() handles its attempts.
-        if self._output:
-            self._loop.add_writer(self._channel, self._write)
-        else:
-            self._loop.remove_writer(self._channel.fileno())
 
     def _read(self) -> None:
         was_timed, self._next_read = self._next_read, None
@@ -327,6 +356,8 @@ class Child:
             self.pool.replace(self, body)
         elif subject := self.attempts.get(number):  # A thread or task can still log after the end of its attempt.
             self._update(subject, kind, body, now)
+        elif kind == "save":
+            self._reply(body[0], ENDED)
         return False
 
     def _update(self, attempt: Attempt, kind: str, body: Any, now: float) -> None:
@@ -335,6 +366,8 @@ class Child:
             attempt.add_log(body)
         elif kind == "progress":
             attempt.progress = body
+        elif kind == "save":
+            self.pool.save(attempt, Change(body[1], body[2], functools.partial(self._reply, body[0])))
         elif kind == "started":
             attempt.start(now)
         elif kind == "failed":
@@ -364,8 +397,7 @@ class Child:
         if self._next_read:
             self._next_read.cancel()
         self._loop.remove_reader(self._channel)
-        self._loop.remove_writer(self._channel)
-        for end in (self._channel, self._tickets_in, self._tickets_out, self._alerts):
+        for end in (self._outbox, self._reply_outbox, self._tickets_in, self._tickets_out, self._alerts):
             end.close()
         os.close(self._tie)
         return f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"

@@ -219,6 +219,14 @@ class Job(Generic[R]):
         """Queues a retrying or scheduled job without using a retry. Otherwise raises ApiError (FAILED_PRECONDITION)."""
         self._client._run(self._client._calls.run_now(self.id))
 
+    def retry(self, *, from_start: bool = False) -> Job[R]:
+        """Returns a new job that repeats this failed or cancelled one, or the job that already does so.
+
+        It resumes from the checkpoint, unless `from_start` is true.
+        """
+        new = self._client._run(self._client._calls.retry_one(self.id, from_start))
+        return Job(self._client, new["job_id"], new["existing"], self._decode)
+
 
 class Batch(Job[dict[str, Any]], Generic[R]):
     """A batch, which is a job whose result is its counts. R is the type of its callback's result."""
@@ -258,9 +266,12 @@ class Batch(Job[dict[str, Any]], Generic[R]):
             for member in self._client._run(results.next_page()):
                 yield results.of(member)
 
-    def reopen(self) -> Batch[R]:
-        """Returns a new batch that retries the members that did not complete, and then the cancelled callback."""
-        return Batch(self._client, self._client._run(_batches.reopen(self._client._calls, self.id)),
+    def reopen(self, *, from_start: bool = False) -> Batch[R]:
+        """Returns a new batch that retries the members that did not complete, and then the cancelled callback.
+
+        They resume from their checkpoints, unless `from_start` is true.
+        """
+        return Batch(self._client, self._client._run(_batches.reopen(self._client._calls, self.id, from_start)),
                      self._decode_callback)
 
 
@@ -476,6 +487,11 @@ class AsyncJob(Generic[R]):
         """See Job.run_now."""
         await self._client._run(self._client._calls.run_now(self.id))
 
+    async def retry(self, *, from_start: bool = False) -> AsyncJob[R]:
+        """See Job.retry."""
+        new = await self._client._run(self._client._calls.retry_one(self.id, from_start))
+        return AsyncJob(self._client, new["job_id"], new["existing"], self._decode)
+
 
 class AsyncBatch(AsyncJob[dict[str, Any]], Generic[R]):
     """A batch, with the methods of Batch as coroutines and asynchronous iterators."""
@@ -512,10 +528,10 @@ class AsyncBatch(AsyncJob[dict[str, Any]], Generic[R]):
             for member in await self._client._run(results.next_page()):
                 yield results.of(member)
 
-    async def reopen(self) -> AsyncBatch[R]:
+    async def reopen(self, *, from_start: bool = False) -> AsyncBatch[R]:
         """See Batch.reopen."""
-        return AsyncBatch(self._client, await self._client._run(_batches.reopen(self._client._calls, self.id)),
-                          self._decode_callback)
+        submitted = await self._client._run(_batches.reopen(self._client._calls, self.id, from_start))
+        return AsyncBatch(self._client, submitted, self._decode_callback)
 
 
 class AsyncRun:

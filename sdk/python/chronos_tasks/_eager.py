@@ -22,9 +22,10 @@ from ._calls import Call, LocalStep, log
 from ._capture import Job, Recorder, queue_of
 from ._errors import ApiError, WaitTimeout
 from ._execute import call_success_hooks, call_success_hooks_async, execute, execute_async
-from ._handler import Context, current, raised
+from ._handler import RETURNED, Context, Phase, current, raised
 from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, parse_job, replaced_key, task_name, to_json,
                     unique_key)
+from ._local_store import LocalStore
 
 SNOOZES_MAX = 100
 INPUTS_BYTES = 1 << 20
@@ -34,15 +35,18 @@ lacking_async_hooks: list[App] = []
 
 @contextlib.contextmanager
 def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, failures: int,
-               notify: Callable[[str, Any], None], **fields: Any) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
+               notify: Callable[[str, Any], None], store: LocalStore,
+               **fields: Any) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
     """Sets the context of an attempt, and yields the task and the context. `fields` complete the assignment."""
     spec = json.loads(to_json(request.spec))
     task = app.tasks[task_name(spec)]
     assignment = {"attempt": {"job_id": job_id, "attempt": number, "fencing_token": number}, "task": task.name,
                   "input": spec["task"].get("input"), "queue": queue_of(request), "failures": failures,
                   "labels": spec.get("labels"), "member_of": spec.get("in_batch", ""),
-                  "retry_delay_ms": declared_retry_delay(spec, failures), **request.fields, **fields}
+                  "retry_delay_ms": declared_retry_delay(spec, failures),
+                  "at_most_once": spec.get("max_attempts") == 1, **request.fields, **fields}
     context = Context(assignment, notify, inspect.iscoroutinefunction(task.function))
+    context._store = store
     if context.is_async and app in lacking_async_hooks:
         raise RuntimeError(f"task {task.name} needs the app's async on_process_start functions; use `async with "
                            "lifespan(app)`, and in it `await run_async()` or `await task.submit_async()`")
@@ -51,6 +55,12 @@ def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, fai
         yield task, context
     finally:
         current.reset(token)
+        end_attempt(context)
+
+
+def end_attempt(context: Context) -> None:
+    if context._phase is not Phase.FINISHED:
+        context._advance(Phase.FINISHED)
 
 
 def _state(job: Job) -> str:
@@ -96,9 +106,11 @@ def _policy_delay_ms(job: Job) -> float:
 class Runner(Recorder):
     """Runs the app's own tasks for one block of eager(). Other jobs stay pending."""
 
-    def __init__(self, outer: Recorder | None, app: App, propagate: bool, differences: list[str]) -> None:
+    def __init__(self, outer: Recorder | None, app: App, propagate: bool, interrupts: bool,
+                 differences: list[str]) -> None:
         super().__init__(outer)
         self._app, self._propagate, self._differences = app, propagate, differences
+        self._interrupts = interrupts
         self._jobs: dict[str, Job] = {}
         self._waiting: dict[str, Job] = {}  # These jobs start or finish when their dependencies or members have.
         self._members: dict[str, list[Job]] = {}
@@ -137,6 +149,10 @@ class Runner(Recorder):
                 self._request_cancel(self._job(job_id))
             yield from self._settle()
             return {"pending_job_ids": pending}
+        if path == "/v1/RetryJobs" and not any(self._job(job_id)["batch"] for job_id in request["job_ids"]):
+            results = [self._retry(self._job(job_id), request.get("from_start")) for job_id in request["job_ids"]]
+            yield from self._settle()
+            return {"results": results}
         if path == "/v1/CancelJob":
             self._request_cancel(self._job(request["job_id"]))
             yield from self._settle()
@@ -146,6 +162,21 @@ class Runner(Recorder):
         else:
             raise RuntimeError(f"the call {path.removeprefix('/v1/')} needs a cluster, so it fails inside eager()")
         return {"job": json.loads(to_json(self._job(request["job_id"])))}
+
+    def _retry(self, job: Job, from_start: bool) -> Job:
+        if job["retried_as"]:
+            return {"job_id": job["retried_as"], "existing": True}
+        if _state(job) not in ("failed", "cancelled"):
+            raise ApiError("FAILED_PRECONDITION", f"job {job['id']} is {_state(job)}, so it cannot be retried")
+        if job["spec"]["after"] or job["spec"].get("in_batch") or unique_key(_request_of(job)):
+            raise RuntimeError("the retry of a job with dependencies, a batch or a unique key needs a cluster, so it "
+                               "fails inside eager()")
+        spec = {name: value for name, value in job["spec"].items() if name not in ("delay_ms", "run_at_ms")}
+        with self._lock:
+            new = self._jobs[self._create(JobRequest(spec, job["fields"]), [])]
+            new.update(origin_id=job["origin_id"] or job["id"], checkpoint=None if from_start else job["checkpoint"])
+            job["retried_as"] = new["id"]
+        return {"job_id": new["id"], "existing": False}
 
     def _request_cancel(self, job: Job) -> None:
         if _state(job) == "pending":
@@ -162,7 +193,8 @@ class Runner(Recorder):
         yield 0.0
         if "waiting" in filters:
             raise RuntimeError("the filter `waiting` needs a cluster, so it fails inside eager()")
-        jobs = [parse_job(json.loads(to_json(job))) for job in reversed(list(self._jobs.values()))]
+        jobs = [parse_job(json.loads(to_json({**job, "checkpoint": None})))
+                for job in reversed(list(self._jobs.values()))]
         return [job for job in jobs if not filters.get("schedule")
                 and filters.get("task") in (None, "", job.task) and filters.get("queue") in (None, "", job.queue)
                 and job.raw["state"] in (filters.get("states") or [job.raw["state"]])
@@ -245,6 +277,7 @@ class Runner(Recorder):
             "attempt": 0, "failures": 0, "earlier_attempts": [], "worker_id": "", "position": 0, "result": None,
             "failure_reason": "FAILURE_REASON_ERROR", "failure_message": "", "cancel_requested": False,
             "retried_as": "", "replaced_by": "", "created_at_ms": _now_ms(), "started_at_ms": 0, "finished_at_ms": 0,
+            "origin_id": "", "checkpoint": None, "interruptions": 0,
             "batch": {"closed": False, "expired": False, "cancelled_dependents": []} if "batch" in spec else None}
         self._jobs[job["id"]] = job
         if job["batch"]:
@@ -319,17 +352,24 @@ class Runner(Recorder):
     def _attempt(self, job: Job) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
         """Starts the job's next attempt, and handles the exception of its handler as a worker and a node would."""
         job.update(state="JOB_STATE_RUNNING", attempt=job["attempt"] + 1, started_at_ms=_now_ms(), worker_id="test")
-        with attempt_of(self._app, _request_of(job), job["id"], job["attempt"], job["failures"],
-                        lambda *_: None, position=job["position"], worker_id="test", **self._upstream(job)) as call:
+        store = LocalStore(lambda stored: job.update(checkpoint=stored if any(
+            (stored["value"] is not None, stored["stages"])) else None), lambda _: self._interrupts)
+        with attempt_of(self._app, _request_of(job), job["id"], job["attempt"], job["failures"], lambda *_: None, store,
+                        position=job["position"], worker_id="test", origin_id=job["origin_id"],
+                        checkpoint=job["checkpoint"] and to_json(job["checkpoint"]), **self._upstream(job)) as call:
             try:
                 yield call
                 return
-            except (Exception, SystemExit, asyncio.CancelledError) as error:
+            except BaseException as error:
                 context = call[1]
+                if isinstance(error, KeyboardInterrupt) or not (
+                        context._is_returned or isinstance(error, (Exception, SystemExit, asyncio.CancelledError))):
+                    raise
                 if isinstance(error, asyncio.CancelledError) and context.is_async and _cancels(
                         asyncio.current_task()) != 0:
                     raise  # The submitting task may have been cancelled.
-                ending = raised(error, context._is_final)
+                ending: Job = RETURNED if context._is_returned else raised(error, context._is_final)
+                job["interruptions"] += context._is_returned
                 is_failure = ending["outcome"] == "ATTEMPT_OUTCOME_FAILED"
                 job["failures"] += is_failure and job["spec"].get("retry") is not None
                 if is_failure and (ending.get("final") or context.is_last_attempt):
@@ -349,7 +389,7 @@ class Runner(Recorder):
             "attempt": job["attempt"], "worker_id": "test", "started_at_ms": job["started_at_ms"],
             "finished_at_ms": _now_ms(), "message": ending.get("message", ""),
             "end": "ATTEMPT_END_FAILED" if is_failure else "ATTEMPT_END_SNOOZED"})
-        if job["attempt"] - job["failures"] > SNOOZES_MAX:
+        if job["attempt"] - job["failures"] - job["interruptions"] > SNOOZES_MAX:
             raise RuntimeError(f"task {context.task} has snoozed more than {SNOOZES_MAX} times inside eager(), which "
                                "does not wait; test it with chronos_tasks.testing.run")
 
@@ -378,7 +418,8 @@ class Runner(Recorder):
         with self._attempt(job) as (task, context):
             with self._timed(job, caller):
                 result = execute(task, context)
-            _finish(job, "completed", result=json.loads(result))
+            end_attempt(context)
+            _finish(job, "completed", result=json.loads(result), checkpoint=None)
             call_success_hooks(task, result, context)
 
     async def _run_in_loop(self, job: Job) -> None:
@@ -396,5 +437,6 @@ class Runner(Recorder):
         with self._attempt(job) as (task, context):
             with self._timed(job, caller):
                 result = await execute_async(task, context)
-            _finish(job, "completed", result=json.loads(result))
+            end_attempt(context)
+            _finish(job, "completed", result=json.loads(result), checkpoint=None)
             await call_success_hooks_async(task, result, context)

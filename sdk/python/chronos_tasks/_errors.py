@@ -58,6 +58,10 @@ class BatchValueError(BatchError, ValueError, RecursionError):
     """A request contains a value that JSON cannot represent, or is nested too deeply."""
 
 
+class CheckpointError(ChronosError):
+    """A handler cannot save a value or run a stage. The job's checkpoint stays as it was."""
+
+
 class JobFailed(ChronosError):
     """The awaited job failed. For a task, `job.output` contains the traceback."""
 

@@ -184,7 +184,7 @@ def _failing(task: Executable, context: Context, error: BaseException) -> Iterat
 
 
 def _bind(task: Executable, context: Context) -> None:
-    context._convert_inputs = task._convert_inputs
+    context._convert_inputs, context._types = task._convert_inputs, task._types
     context._omitted_prefix = task.name.removesuffix(context.task)
 
 

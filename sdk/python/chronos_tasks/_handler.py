@@ -1,19 +1,27 @@
 """The handler's view of an attempt, and the conversion of its outcome to a report."""
 from __future__ import annotations
 
+import asyncio
 import builtins
 import enum
 import errno
+import functools
+import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
-from typing import Any, Union
+from typing import TYPE_CHECKING, Any, TypeVar, Union, cast, overload
 
-from ._errors import ChronosError
+from ._checkpoint import ENDED
+from ._errors import CheckpointError, ChronosError
 from ._jobs import Duration, to_ms
+from ._stages import Conversion, Stages, Store
+
+if TYPE_CHECKING:
+    from ._types import TaskTypes
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
 MESSAGE_BYTES = 1024
@@ -23,6 +31,11 @@ _PARAM_TYPES: dict[str, Callable[[str], Any]] = {"integer": int, "boolean": "tru
 
 # The JSON result of a completed attempt, or else the fields of an AttemptReport, with "output" as text.
 Ending = Union[bytes, dict[str, Any]]
+# The ending of a handler that has returned its job between two stages.
+RETURNED = {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "message": "its worker is shutting down"}
+
+T = TypeVar("T")
+_creating_stages = threading.Lock()
 
 
 class Final(Exception):
@@ -55,7 +68,8 @@ class Snooze(Exception):
 class Stopped(BaseException):
     """Raised inside a synchronous handler that must stop. Context.stop_reason gives the cause.
 
-    Like KeyboardInterrupt, it is not caught by `except Exception`.
+    A stage also raises it, in any handler, to return the job during a drain. Like KeyboardInterrupt, it is not caught
+    by `except Exception`.
     """
 
 
@@ -101,7 +115,8 @@ class Context:
     """The attempt that the current handler runs."""
 
     __slots__ = ("_assignment", "_notify", "_progress", "_phase", "_batch_names", "_is_final", "_convert_inputs",
-                 "_completes_after_stop", "_has_expired", "_omitted_prefix", "is_async", "stop_reason", "__weakref__")
+                 "_completes_after_stop", "_has_expired", "_omitted_prefix", "_store", "_stages", "_types",
+                 "_is_returned", "is_async", "stop_reason", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -115,6 +130,10 @@ class Context:
         self._convert_inputs: Callable[[Context, dict[str, Any]], dict[str, Any]] | None = None
         self._batch_names: set[str] = set()
         self._completes_after_stop = completes_after_stop
+        self._store: Store | None = None  # It is None if the attempt has ended before this context was created.
+        self._stages: Stages | None = None
+        self._types: TaskTypes | None = None
+        self._is_returned = False  # It is true if a stage has stopped the handler to return its job.
         self.is_async = is_async  # It is true if the handler is an async function.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
         self.stop_reason: str | None = None
@@ -265,6 +284,78 @@ class Context:
             self._progress = progress
             self._notify("progress", progress)
 
+    @property
+    def draining(self) -> bool:
+        """True if the worker is shutting down. The handler can then save, and return its job with `raise Snooze(0)`."""
+        return bool(self._store and self._store.is_draining())
+
+    @property
+    def saved(self) -> Any:
+        """The last value that this or an earlier attempt has saved, as plain JSON, or None."""
+        return self._own_stages().saved()
+
+    def save(self, value: object) -> None:
+        """Stores a JSON value for the later attempts of the job, and returns when it is committed.
+
+        Raises CheckpointError if the value is too large or invalid. If the job no longer belongs to this attempt, the
+        handler is stopped.
+        """
+        self._own_stages().save(value)
+
+    async def save_async(self, value: object) -> None:
+        """Does the same as save() without blocking the event loop."""
+        await self._own_stages().save_async(value)
+
+    def stage(self, name: str, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+        """Calls the function and saves its result, unless an earlier attempt has done so. Returns the result.
+
+        The result is converted like that of a task, according to the function's annotation. If the worker is draining,
+        this method can raise Stopped instead of starting the stage, and another worker then resumes the job.
+        """
+        call = functools.partial(function, *args, **kwargs)
+        return cast(T, self._own_stages().run(name, call, self._conversion(name, function)))
+
+    @overload
+    async def stage_async(self, name: str, function: Callable[..., Awaitable[T]], /, *args: Any, **kwargs: Any) -> T:
+        ...
+
+    @overload
+    async def stage_async(self, name: str, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
+        ...
+
+    async def stage_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+        """Does the same as stage() without blocking the event loop. It awaits the function's result if it can."""
+        call = functools.partial(function, *args, **kwargs)
+        return await self._own_stages().run_async(name, call, self._conversion(name, function))
+
+    def _own_stages(self) -> Stages:
+        if self._stages is None:
+            with _creating_stages:
+                self._stages = self._stages or Stages(self)
+        return self._stages
+
+    def _conversion(self, stage: str, function: Callable[..., Any]) -> Conversion:
+        if self._types is None:  # The context belongs to a hook for a crash.
+            raise CheckpointError(ENDED)
+        return self._types.of_stage(stage, function)
+
+    def _may_return_job(self) -> bool:
+        return self._phase is Phase.HANDLING and not (self.stop_reason or self._assignment.get("at_most_once"))
+
+    def _return_job(self) -> Stopped:
+        """Records that the job must resume in another attempt, and returns the exception that stops the handler."""
+        self._is_returned, self.stop_reason = True, self.stop_reason or "shutdown"
+        return Stopped(self.stop_reason)
+
+    def _interruption(self, reason: str) -> BaseException:
+        """Returns the exception with which this kind of handler is stopped. An earlier reason takes precedence."""
+        self.stop_reason = self.stop_reason or reason
+        return asyncio.CancelledError() if self.is_async else Stopped(self.stop_reason)
+
+    @property
+    def _has_ended(self) -> bool:
+        return self._phase is Phase.FINISHED or "result" in self._assignment
+
     def _advance(self, phase: Phase) -> None:
         assert phase in _NEXT_PHASES[self._phase], f"job {self.job_id} went from {self._phase.name} to {phase.name}"
         self._phase = phase
@@ -280,7 +371,7 @@ class Context:
 
     def _reject_late_result(self) -> None:
         """Raises Stopped if the handler or middleware caught a request to stop, because the work may be incomplete."""
-        if self.stop_reason and not self._completes_after_stop:
+        if self.stop_reason and (self._is_returned or not self._completes_after_stop):
             raise Stopped(self.stop_reason)
 
     # A worker with track_leftovers overrides the following methods, because it lets other jobs affect an outcome.

@@ -395,6 +395,18 @@ class Progress:
 
 
 @dataclass(frozen=True)
+class Checkpoint:
+    """The value that a job has saved, and the result of each finished stage in order. All of them are plain JSON."""
+
+    value: Any = None
+    stages: dict[str, Any] = field(default_factory=dict)
+
+
+def parse_checkpoint(stored: Mapping[str, Any]) -> Checkpoint:
+    return Checkpoint(stored.get("value"), {stage["name"]: stage.get("result") for stage in stored.get("stages") or ()})
+
+
+@dataclass(frozen=True)
 class JobInfo:
     """The state of a job at one moment. `raw` is the complete Job of the HTTP API."""
 
@@ -437,6 +449,11 @@ class JobInfo:
     def last_error(self) -> str:
         """The error of the job, or of its latest failed attempt if it has not completed, in one line."""
         return str(self.raw.get("last_error", ""))
+
+    @property
+    def checkpoint(self) -> Checkpoint | None:
+        """The checkpoint from which the job resumes. A completed job has none, and neither has a job in a list."""
+        return parse_checkpoint(self.raw["checkpoint"]) if self.raw.get("checkpoint") else None
 
     @property
     def starts_at(self) -> datetime | None:

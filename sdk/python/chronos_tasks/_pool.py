@@ -10,15 +10,16 @@ import abc
 import asyncio
 import contextlib
 import math
+import mmap
 import os
 import signal
 import time
 from collections import deque
 from collections.abc import Callable
 
-from ._attempt import RELEASED, Attempt, State
+from ._attempt import RELEASED, Attempt, Change, State
 from ._calls import log
-from ._channel import Link
+from ._channel import STATUS_FLAGS, Link
 from ._child import Child, OwnDescriptors
 from ._errors import ChronosError
 from ._execute import failure_hooks
@@ -48,6 +49,8 @@ class Pool(abc.ABC):
         self.children: list[Child] = []
         self.backlog: deque[Attempt] = deque()
         self.ended: Callable[[Attempt, Ending], None]
+        self.save: Callable[[Attempt, Change], None]
+        self.status = mmap.mmap(-1, len(STATUS_FLAGS))
         self.changed: Callable[[], None]  # It is called if the pool needs maintain() soon.
         self.duration = 1.0  # A moving average of the handlers' durations, in seconds.
         self.last_end = 0.0

@@ -20,9 +20,10 @@ from . import _logs
 from ._channel import ISOLATION, MAX_JOBS, OVERSIZED, STARVED, TICKET, Link, frame
 from ._errors import ChronosError
 from ._execute import Executable, call_failure_hooks, timeout_error
-from ._handler import Context, Ending, current, is_out_of_memory, raised
+from ._handler import RETURNED, Context, Ending, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure, synchronous
 from ._programs import kill_descendants, own_children, repeat_kill
+from ._remote_store import RemoteStore
 from ._system import exit_process, own_memory
 
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
@@ -68,6 +69,7 @@ class HandlerProcess(Generic[C]):
             threading.Thread(target=self._call_stop_hooks, name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
         self._pid = os.getpid()
+        self._store = RemoteStore(link, program.hooks)
         self._jobs = 0
         if program.capture_logs:
             self._capture_class()
@@ -91,6 +93,7 @@ class HandlerProcess(Generic[C]):
         """Creates and returns the context of an attempt that starts now."""
         context = self._contexts[number] = cast(C, self._context_class(
             assignment, functools.partial(notify, number), is_async, self._program.complete_after_stop))
+        context._store = self._store
         if self._is_isolated:
             assert len(self._contexts) == 1 and not self._is_exiting, "an isolated process has another attempt"
             _logs.sole_attempt = context
@@ -104,6 +107,8 @@ class HandlerProcess(Generic[C]):
         """Returns the ending of a handler that raised an exception, and whether the process is out of memory."""
         if out_of_memory := is_out_of_memory(error):
             traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
+        if context._is_returned and context.stop_reason == "shutdown":
+            return dict(RETURNED), out_of_memory
         return raised(error, context._is_final), out_of_memory
 
     def _is_oversized(self) -> bool:

@@ -27,6 +27,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple, Union
 from uuid import UUID
 
+from ._errors import CheckpointError
 from ._handler import Final
 from ._jobs import JSON_SCALARS, JobInfo, snapshot, to_json
 from ._signatures import annotations_of, signature_of
@@ -424,6 +425,13 @@ def _encode_unchanged(hint: Any, value: Any, name: str, forms: list[_Form], stri
     return None, problem
 
 
+def _namespace_of(function: Callable[..., Any]) -> dict[str, Any]:
+    """Returns the global names in which the annotations of a function are evaluated."""
+    function = inspect.unwrap(function)
+    function = inspect.unwrap(function.func) if isinstance(function, functools.partial) else function
+    return getattr(function, "__globals__", None) or getattr(inspect.getmodule(function), "__dict__", {})
+
+
 class TaskTypes:
     """The conversions of one task. The decoding methods raise ValueError if a value does not fit its annotation."""
 
@@ -446,9 +454,7 @@ class TaskTypes:
         annotations = {"**" if p.kind == p.VAR_KEYWORD else p.name: p.annotation
                        for p in self._signature.parameters.values()}
         annotations["return"] = self._signature.return_annotation
-        function = inspect.unwrap(self._function)
-        function = inspect.unwrap(function.func) if isinstance(function, functools.partial) else function
-        namespace = getattr(function, "__globals__", None) or getattr(inspect.getmodule(function), "__dict__", {})
+        namespace = _namespace_of(self._function)
         hints = {name: _evaluate(annotation, namespace, f"{name} in task {self._name}")
                  for name, annotation in annotations.items()
                  if self._enabled and annotation is not inspect.Parameter.empty}
@@ -507,6 +513,40 @@ class TaskTypes:
         if "return" not in self._hints:
             return None
         return lambda value: self._decode("the result", self._hints["return"], value)
+
+    def of_stage(self, name: str, function: Callable[..., Any]) -> StageTypes:
+        """Returns the conversion for the result of one of the task's stages."""
+        return StageTypes(f"stage {name!r}", function, self._enabled, self.strict)
+
+
+class StageTypes(TaskTypes):
+    """The conversion of a stage's result. The arguments of its function never leave the process."""
+
+    @functools.cached_property
+    def _hints(self) -> dict[str, Any]:
+        try:
+            annotation = self._signature.return_annotation if self._enabled else inspect.Parameter.empty
+        except ValueError:  # The function is written in C.
+            return {}
+        if annotation is inspect.Parameter.empty:
+            return {}
+        hint = _evaluate(annotation, _namespace_of(self._function), f"the result of {self._name}")
+        return {"return": hint} if _needs_conversion(hint) else {}
+
+    def to_stored(self, result: Any) -> bytes:
+        try:
+            return to_json(self.encode_result(result))
+        except Final as error:
+            raise CheckpointError(str(error)) from None
+        except (TypeError, ValueError, RecursionError) as error:
+            raise CheckpointError(f"the result of {self._name} is not JSON: {error}") from None
+
+    def from_stored(self, value: Any) -> Any:
+        try:
+            return self._decode("the saved result", self._hints.get("return"), value)
+        except ValueError as error:
+            raise CheckpointError(f"the saved result of {self._name} does not fit its annotation: {error.__cause__}; "
+                                  "rename the stage so that it runs again, or retry the job from the start") from error
 
 
 class ResultTypes(dict[str, TaskTypes]):

@@ -10,6 +10,7 @@ import asyncio
 import base64
 import contextlib
 import dataclasses
+import functools
 import inspect
 import itertools
 import math
@@ -17,8 +18,10 @@ import signal
 import time
 from typing import Any
 
-from ._attempt import RELEASED, Attempt, State, key_of
+from ._attempt import RELEASED, Attempt, Key, State, key_of
 from ._calls import backoff, log
+from ._channel import CAN_SAVE, DRAINING
+from ._checkpoint import LEVEL
 from ._child import OwnDescriptors
 from ._errors import ApiError, ChronosError
 from ._execute import success_hooks
@@ -27,8 +30,10 @@ from ._http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_e
 from ._isolated_pools import IsolatedAsyncPool, SyncPool
 from ._jobs import declared_retry_delay, to_json
 from ._lifeline import Lifelines
+from ._live_output import LiveOutput
 from ._pool import Pool
 from ._process import Program
+from ._saver import Saver
 from ._shared_pool import SharedPool
 from ._system import lease_time, restoring_terminal
 from ._version import __version__
@@ -43,6 +48,7 @@ LOST_STOP = 0.9  # Without contact, a handler is asked to stop after this fracti
 LOST_KILL = 0.975  # It is killed after this fraction, which leaves time for the timer and for the exit.
 LIFELINE_WAIT = 1.0  # The first poll that can receive jobs waits this long for a lifeline.
 LEAVE_TIMEOUT = 10.0
+OUTPUT_TIMEOUT = 2.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 # The on_success functions of a job run like a second attempt, which the cluster does not know, with these limits.
 SUCCESS_LIMITS = {"run_timeout_ms": 10_000, "kill_grace_ms": 1000, "lost_after_ms": 0, "start_by": math.inf}
@@ -55,7 +61,6 @@ FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
 # Neither an assignment nor the response to a release shows whether max_attempts lets the job start again. A further
 # report about an attempt that has ended changes nothing, and is stale unless the job has ended as it describes.
 FINAL_RELEASE = {"outcome": "ATTEMPT_OUTCOME_FAILED", "reason": "FAILURE_REASON_WORKER_LOST"}
-Key = tuple[str, int]
 
 
 @dataclasses.dataclass
@@ -120,6 +125,9 @@ class Session:
         self.error: ChronosError | None = None
         self._endpoints = endpoints
         self._transport = AsyncTransport(endpoints)
+        self._saver = Saver(endpoints, self._post, self._save_was_stale, self._saves_settled)
+        pool.save = self._saver.add
+        self._live_output = LiveOutput(functools.partial(self._post, timeout=OUTPUT_TIMEOUT))
         self._settings = settings
         self._loop = asyncio.get_running_loop()
         self._capacity = settings.async_concurrency if pool.is_shared else settings.processes
@@ -167,6 +175,8 @@ class Session:
             if self._reporter:
                 self._reporter.cancel()
             await self.pool.close()
+            self._saver.close()
+            self._live_output.close()
             await self._close_lifelines()
             await self._transport.close()
 
@@ -198,6 +208,7 @@ class Session:
     def drain(self, timeout: float) -> None:
         """Stops taking jobs, and gives the running handlers `timeout` seconds."""
         self._drain_at = min(self._drain_at or math.inf, time.monotonic() + timeout)
+        self.pool.status[DRAINING] = True
         self._release(keep=0)
         self._poll_now()
         self._arm()
@@ -264,12 +275,14 @@ class Session:
         timer.cancel()
 
     def _next_reports(self) -> list[Key]:
-        if not (self._reporting or self._suspects) and fits_one_body([report for _, report in self._reports.values()]):
+        """Returns the reports for the next request. Each waits for its attempt's saves, which it would make stale."""
+        if not (self._reporting or self._suspects or self._saver.busy) and (
+                fits_one_body([report for _, report in self._reports.values()])):
             return list(self._reports)
         keys: list[Key] = []
         total = 0
         for key, (_, report) in self._reports.items():
-            if key in self._reporting:
+            if key in self._reporting or key in self._saver.busy:
                 continue
             total += weight(report)
             if keys and (total > BODY_WEIGHT or self._suspects):
@@ -290,9 +303,8 @@ class Session:
         # A waiting poll renews the lease only from its start, so two in a row can be too long for a short lease.
         is_urgent = bool(self._attempts) and lease_start + self._heartbeat - self._confirmed > 0.75 * self._lease
         registers = bool(self._cursor) and self._active_at == math.inf  # The response starts the idle time.
-        running = [{"attempt": a.assignment["attempt"],
-                    "progress": a.progress and {"done_milli": a.progress[0], "text": a.progress[1]}}
-                   for a in self.pool.running() if a.key not in self._stale and (a.progress or sent - a.started > TICK)]
+        running = [a.status() for a in self.pool.running()
+                   if a.key not in self._stale and (a.progress or sent - a.started > TICK)]
         request = {"tasks": list(self.pool.program.tasks), "queues": self._queues, "labels": settings.labels,
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
                    "draining": self._is_draining() or self._retiring, "leaving": leaving,
@@ -333,19 +345,29 @@ class Session:
             self._reporter = None
             self._reporting = set()
 
+    @property
+    def _timeout(self) -> float:
+        return self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
+
+    async def _send(self, request: Request) -> dict[str, Any]:
+        try:
+            return (await self._transport.send(request)).value(request.node)
+        except OSError as error:
+            raise connection_error(request.node, error) from None
+
+    async def _post(self, fields: bytes, timeout: float = 0) -> dict[str, Any]:
+        """Sends saves or live output, independently of the polls. Raises ApiError."""
+        body = b'{"cursor":%b,%b}' % (to_json(self._cursor), fields)
+        return await self._send(
+            Request(self._endpoints.current, "POST", "/v1/workers/report", body, timeout or self._timeout, True))
+
     async def _call(self, path: str, request: dict[str, Any], keys: list[Key]) -> dict[str, Any] | None:
         """Sends a request with reports. Returns None after a temporary error, and raises ApiError after others."""
         reports = b",".join([self._reports[key][1] for key in keys])
         body = b'%b,"reports":[%b]}' % (to_json({**request, "cursor": self._cursor})[:-1], reports)
         node, credentials = self._endpoints.current, self._endpoints.credentials()
-        timeout = self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
-        is_bulk = self._slots >= MINIMAL_SLOTS
         try:
-            try:
-                reply = await self._transport.send(Request(node, "POST", path, body, timeout, is_bulk))
-                response = reply.value(node)
-            except OSError as error:
-                raise connection_error(node, error) from None
+            response = await self._send(Request(node, "POST", path, body, self._timeout, self._slots >= MINIMAL_SLOTS))
         except ApiError as error:
             if "report_wait_ms" in request and error.code == "INVALID_ARGUMENT":
                 return None  # An older node may have taken over the address. The next poll omits the field.
@@ -433,6 +455,8 @@ class Session:
         # The first poll only returns a cursor. The second one registers the worker.
         self._active_at = min(self._active_at, now) if self._cursor else math.inf
         self._cursor, self._level = response["cursor"], response.get("level", 0)
+        if self._level >= LEVEL:  # The level never falls, but a node that lags behind can report an older one.
+            self.pool.status[CAN_SAVE] = True
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
         self._confirmed = sent
@@ -484,12 +508,21 @@ class Session:
             log.warning("the cluster has given up on this attempt of job %s; its handler continues for the debugger, "
                         "but its outcome will be discarded; to prevent that, pass timeout=None", attempt.key[0])
 
+    def _save_was_stale(self, attempt: Attempt) -> None:
+        if attempt.state is not State.ENDED:
+            self._abandon(attempt)
+
+    def _saves_settled(self, attempt: Attempt) -> None:
+        if attempt.key in self._reports:
+            self._send_reports()
+
     def _ended(self, attempt: Attempt, ending: Ending) -> None:
         attempt.advance(State.ENDED)
         del self._attempts[attempt.key]
         self._active_at = time.monotonic()
         if attempt.key in self._stale:
             self._stale.remove(attempt.key)
+            self._saver.discard(attempt)
             if attempt.is_success_call and not isinstance(ending, bytes):
                 cause = attempt.stop_reason or ending.get("message") or "no process was available"
                 log.warning("the on_success functions of job %s did not finish: %s", attempt.key[0], cause)
@@ -505,6 +538,9 @@ class Session:
             log.warning("job %s (%s) failed: %s", attempt.key[0], attempt.assignment["task"],
                         f"{ending['message']}\n{ending.get('output', '')}".rstrip())
         self._reports[attempt.key] = attempt, _encode_report(attempt, ending)
+        self._send_reports()
+
+    def _send_reports(self) -> None:
         if not self._waiting_poll:
             self._wake()
         elif not self._reporter:
@@ -551,6 +587,8 @@ class Session:
         running = self.pool.running()
         for attempt in running:
             self._check_limits(attempt, now)
+        if now >= self._live_output.due_at and self.pool.status[CAN_SAVE] and self.pool.program.capture_logs:
+            self._live_output.send([attempt for attempt in running if attempt.key not in self._stale], now)
         if len(running) >= self._capacity and all(a.waits and now - a.waiting_since > DEADLOCK_AFTER for a in running):
             self._warn_of_deadlock(running)
         self.maintain()

@@ -16,13 +16,22 @@ from ._eager import Runner, attempt_of, lacking_async_hooks
 from ._execute import execute, execute_async
 from ._handler import Context, UpstreamFailure
 from ._hooks import synchronous
-from ._jobs import JobRequest, Progress, task_name, to_json
+from ._jobs import Checkpoint, JobRequest, Progress, parse_checkpoint, task_name, to_json
+from ._local_store import LocalStore
 from ._types import encode
 
-__all__ = ["capture", "eager", "lifespan", "run", "run_async", "run_batch", "run_batch_async"]
+__all__ = ["Interrupted", "capture", "eager", "lifespan", "run", "run_async", "run_batch", "run_batch_async"]
 
 R = TypeVar("R")
 _NO_ITEM: Any = object()
+
+
+class Interrupted(Exception):
+    """The handler was stopped between two stages. To resume it, pass `checkpoint` to the next call of run()."""
+
+    def __init__(self, checkpoint: Checkpoint) -> None:
+        super().__init__(checkpoint)
+        self.checkpoint = checkpoint
 
 
 class _Result(NamedTuple):
@@ -58,7 +67,9 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
              progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
              params: Params | None = None, step: str = "", run_id: str = "",
              upstream_failures: Sequence[UpstreamFailure] = (), item: object = _NO_ITEM, position: int = 0,
-             results: Sequence[object] | None = None) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
+             results: Sequence[object] | None = None, checkpoint: Checkpoint | None = None,
+             saves: list[Checkpoint] | None = None, interrupt_after: str = "",
+             draining: bool = False) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
     """Sets the context of an attempt, and yields the task and the context."""
     params = dict(params or {})
     fields: dict[str, Any] = {
@@ -79,13 +90,29 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
         if kind == "progress" and progress is not None:
             progress.append(Progress(value[0] / 1000, value[1]))
 
+    latest = checkpoint or Checkpoint()
+    fields["checkpoint"] = to_json({
+        "value": latest.value, "stages": [{"name": name, "result": result} for name, result in latest.stages.items()]})
+
+    def store(stored: dict[str, Any]) -> None:
+        nonlocal latest
+        latest = parse_checkpoint(stored)
+        if saves is not None:
+            saves.append(latest)
+
     if task_name(request.spec) not in app.tasks:
         app._load_tasks()
     token = local_members.set(members)
     tasks_token = local_tasks.set([result.task if isinstance(result, _Result) else "" for result in results or ()])
     try:
-        with attempt_of(app, request, "test", attempt, failures, notify, **fields) as call:
-            yield call
+        with attempt_of(app, request, "test", attempt, failures, notify,
+                        LocalStore(store, lambda name: name == interrupt_after, draining), **fields) as call:
+            try:
+                yield call
+            except BaseException as error:
+                if call[1]._is_returned and not isinstance(error, KeyboardInterrupt):
+                    raise Interrupted(latest) from error
+                raise
     finally:
         local_members.reset(token)
         local_tasks.reset(tasks_token)
@@ -95,16 +122,20 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
         progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
         params: Params | None = None, step: str = "", run_id: str = "",
         upstream_failures: Sequence[UpstreamFailure] = (), item: object = _NO_ITEM, position: int = 0,
-        results: Sequence[object] | None = None) -> R:
+        results: Sequence[object] | None = None, checkpoint: Checkpoint | None = None,
+        saves: list[Checkpoint] | None = None, interrupt_after: str = "", draining: bool = False) -> R:
     """Runs one attempt of a task in this thread, and returns its result.
 
     As on a worker, the middleware runs, and the input and the result pass through JSON. The handler's exceptions
     propagate, and an invalid input or result raises Final. Progress reports are appended to `progress`. For a
     callback, `results` are those of its batch, where an exception stands for a failed member. The other arguments
     set the context.
+
+    The handler resumes from `checkpoint`, and each checkpoint that it saves is appended to `saves`. After the stage
+    `interrupt_after`, or with `draining` before the next stage, it is stopped, and this function raises Interrupted.
     """
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
-                  position, results) as call:
+                  position, results, checkpoint, saves, interrupt_after, draining) as call:
         task, context = call
         result = asyncio.run(execute_async(*call)) if context.is_async else execute(*call)
         return cast(R, task.parse_result(json.loads(result)))
@@ -114,10 +145,11 @@ async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failu
                     progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
                     params: Params | None = None, step: str = "", run_id: str = "",
                     upstream_failures: Sequence[UpstreamFailure] = (), item: object = _NO_ITEM, position: int = 0,
-                    results: Sequence[object] | None = None) -> R:
+                    results: Sequence[object] | None = None, checkpoint: Checkpoint | None = None,
+                    saves: list[Checkpoint] | None = None, interrupt_after: str = "", draining: bool = False) -> R:
     """Does the same as run() on the running event loop."""
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
-                  position, results) as call:
+                  position, results, checkpoint, saves, interrupt_after, draining) as call:
         return cast(R, call[0].parse_result(json.loads(await execute_async(*call))))
 
 
@@ -215,15 +247,17 @@ def capture(app: App) -> Iterator[list[JobRequest[Any]]]:
 
 
 @contextlib.contextmanager
-def eager(app: App, *, propagate: bool = False, exact: bool = False) -> Iterator[list[JobRequest[Any]]]:
+def eager(app: App, *, propagate: bool = False, exact: bool = False,
+          interrupt: bool = False) -> Iterator[list[JobRequest[Any]]]:
     """Runs each of the app's tasks during its submit, and yields the list of the submitted jobs.
 
     Retries, hooks, batches, `after` and the handles of jobs work as on a cluster, but nothing waits for a delay
     or has a time limit. With `propagate`, the submit raises the exception with which a job fails. If an outcome would
     differ on a cluster, as for a debounced job, a warning is logged. With `exact`, the block also raises RuntimeError.
+    With `interrupt`, each handler is stopped after every stage that it runs, and resumes in a new attempt.
     """
     differences: list[str] = []
-    with Blocks.of(app).opened(lambda outer: Runner(outer, app, propagate, differences)) as requests:
+    with Blocks.of(app).opened(lambda outer: Runner(outer, app, propagate, interrupt, differences)) as requests:
         yield requests
     if exact and differences:
         raise RuntimeError(f"{differences[0]}; test this case with a cluster, or omit exact=True")

@@ -17,7 +17,7 @@ from django.db import Error, connections, reset_queries
 from django.db.backends.signals import connection_created
 from django.utils import timezone, translation
 
-from .. import App, Context
+from .. import App, CheckpointError, Context
 from .._handler import is_out_of_memory
 from .._hooks import middleware
 from . import _statements
@@ -43,6 +43,15 @@ def install(app: App) -> None:
     app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
     app._hooks.around_task[:0] = app._hooks.around_outcome
     app._hooks.process_exit.insert(0, _close_all)
+    app._hooks.before_save.append(_reject_transaction)
+
+
+def _reject_transaction() -> None:
+    for connection in connections.all():
+        if connection.in_atomic_block:
+            raise CheckpointError(f"a transaction is open on the database {connection.alias}, and its rollback would "
+                                  "undo work that the checkpoint records as done; save after the atomic block, or move "
+                                  "that block into the stage")
 
 
 def _note_thread(**_: object) -> None:

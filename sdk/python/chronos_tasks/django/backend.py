@@ -138,7 +138,8 @@ def _handler(task: Task) -> Callable[..., Any]:
         except Snooze:
             raise
         except BaseException as error:
-            _finish(result, error=error)
+            if not context()._is_returned:
+                _finish(result, error=error)
             raise
         _finish(result, value)
         return value
@@ -150,7 +151,8 @@ def _handler(task: Task) -> Callable[..., Any]:
         except Snooze:
             raise
         except BaseException as error:
-            await sync_to_async(_finish)(result, error=error)
+            if not context()._is_returned:
+                await sync_to_async(_finish)(result, error=error)
             raise
         await sync_to_async(_finish)(result, value)
         return value

@@ -1,0 +1,45 @@
+"""The Store of the testing helpers, which keeps the checkpoint of one attempt in memory."""
+from __future__ import annotations
+
+import json
+import threading
+from collections.abc import Callable
+from typing import Any
+
+from ._checkpoint import ENDED, Draft
+from ._errors import CheckpointError
+from ._handler import Context
+from ._stages import Done
+
+
+class LocalStore:
+    """It passes each new version to `stored`, as a Checkpoint of the API."""
+
+    def __init__(self, stored: Callable[[dict[str, Any]], None], interrupts_after: Callable[[str], bool],
+                 is_draining: bool = False) -> None:
+        self._stored = stored
+        self._interrupts_after = interrupts_after
+        self._is_draining = is_draining
+        self._lock = threading.Lock()
+        self._draft: Draft | None = None
+
+    def is_draining(self) -> bool:
+        return self._is_draining
+
+    def interrupts_after(self, stage: str) -> bool:
+        return self._interrupts_after(stage)
+
+    def check(self, is_blocking: bool) -> None:
+        pass
+
+    def save(self, context: Context, stage: str, data: bytes, done: Done) -> None:
+        with self._lock:
+            try:
+                if context._has_ended:
+                    raise CheckpointError(ENDED)
+                self._draft = (self._draft or Draft.of(context._assignment)).changed(stage, data)
+            except CheckpointError as error:
+                done(str(error))
+            else:
+                self._stored(json.loads(self._draft.encode()))
+                done("")

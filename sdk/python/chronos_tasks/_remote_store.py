@@ -1,0 +1,71 @@
+"""The Store of a handler process, which passes each save to the worker's main process."""
+from __future__ import annotations
+
+import _thread
+import contextlib
+import itertools
+import os
+import threading
+
+from ._channel import CAN_SAVE, DRAINING, Link, unframe
+from ._checkpoint import ENDED, LEVEL
+from ._errors import CheckpointError
+from ._handler import Context
+from ._hooks import Hooks
+from ._stages import Done
+
+
+class RemoteStore:
+    """An async process passes the replies to finish(). In a synchronous one, a thread reads them."""
+
+    def __init__(self, link: Link, hooks: Hooks) -> None:
+        self._link = link
+        self._hooks = hooks
+        self._pid = os.getpid()
+        self._numbers = itertools.count(1)
+        self._waiting: dict[int, Done] = {}
+        self._reader = threading.Lock()  # The reading thread holds it.
+
+    def is_draining(self) -> bool:
+        return bool(self._link.status[DRAINING])
+
+    def interrupts_after(self, stage: str) -> bool:
+        return False
+
+    def check(self, is_blocking: bool) -> None:
+        if os.getpid() != self._pid:
+            raise CheckpointError("a forked process cannot save; pass its result to the handler, and save it there")
+        if not self._link.status[CAN_SAVE]:
+            raise CheckpointError(f"checkpoints need feature level {LEVEL}; finish the upgrade of all nodes, and "
+                                  "remove cluster.hold_level")
+        for hook in self._hooks.before_save if is_blocking else ():
+            hook()
+
+    def save(self, context: Context, stage: str, data: bytes, done: Done) -> None:
+        if context._has_ended:  # A stage has outlasted its handler.
+            done(ENDED)
+            return
+        if not (context.is_async or self._reader.locked()):
+            _thread.start_new_thread(self._read, ())  # The application cannot see or join such a thread.
+        number = next(self._numbers)
+        self._waiting[number] = done
+        context._notify("save", (number, stage, data))
+
+    def finish(self, replies: list[tuple[int, str]]) -> None:
+        for number, problem in replies:
+            if done := self._waiting.pop(number, None):
+                done(problem)
+
+    def close(self) -> None:
+        """Fails the remaining saves, because no further reply can arrive."""
+        self.finish([(number, ENDED) for number in list(self._waiting)])
+
+    def _read(self) -> None:
+        if self._reader.acquire(blocking=False):  # Concurrent saves may have started several threads.
+            buffer = bytearray()
+            with contextlib.suppress(OSError):
+                while data := self._link.replies.recv(1 << 16):
+                    buffer += data
+                    for _, _, replies in unframe(buffer):
+                        self.finish(replies)
+            self.close()

@@ -1,0 +1,213 @@
+"""The saves and stages of one attempt, as its handler sees them.
+
+The handler sends only its changes. The Store applies them to the whole checkpoint one after another, so concurrent
+changes cannot overwrite each other. Any thread may call the methods here.
+"""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import inspect
+import json
+import threading
+from collections.abc import Callable, Iterator
+from typing import TYPE_CHECKING, Any, Protocol
+
+from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, check_name, stored_in, subject_of
+from ._errors import CheckpointError
+from ._jobs import parse_checkpoint, snapshot, to_json
+
+if TYPE_CHECKING:
+    from ._handler import Context
+
+Done = Callable[[str], None]  # It receives the problem of a save, or "" once the save is committed.
+
+
+class Store(Protocol):
+    """The connection between the attempts of a process and their checkpoints."""
+
+    def is_draining(self) -> bool:
+        ...
+
+    def check(self, is_blocking: bool) -> None:
+        """Raises CheckpointError if the calling code cannot save."""
+
+    def save(self, context: Context, stage: str, data: bytes, done: Done) -> None:
+        """Starts to save the result of a stage, or the value if `stage` is empty. Any thread may call `done`."""
+
+    def interrupts_after(self, stage: str) -> bool:
+        """Returns True if a test interrupts the handler after this stage."""
+
+
+class Conversion(Protocol):
+    """The conversion of a stage's result. Both methods raise CheckpointError."""
+
+    def to_stored(self, result: Any) -> bytes:
+        ...
+
+    def from_stored(self, value: Any) -> Any:
+        ...
+
+
+def _running_loop() -> asyncio.AbstractEventLoop | None:
+    try:
+        return asyncio.get_running_loop()
+    except RuntimeError:
+        return None
+
+
+def _encode_value(value: object) -> bytes:
+    try:
+        return to_json(value, "save only plain JSON")
+    except (TypeError, ValueError, RecursionError) as error:
+        raise CheckpointError(f"cannot save the value: {error}") from None
+
+
+class Stages:
+    """Its context creates it at the first use, so that other handlers do not pay for it."""
+
+    def __init__(self, context: Context) -> None:
+        stored = parse_checkpoint(stored_in(context._assignment))
+        self._context = context
+        self._lock = threading.Lock()
+        self._value = stored.value  # The last value that is known to be committed.
+        self._earlier = stored.stages  # The results of the stages that earlier attempts have finished.
+        self._used: set[str] = set()  # The stages that are running, or that this attempt has saved or skipped.
+        self._running = 0
+        self._is_stale = False
+        self._is_interrupt_due = False
+
+    def saved(self) -> Any:
+        return snapshot(self._value)
+
+    def _store(self, blocking_call: str = "") -> Store:
+        """Returns the store, or raises an exception if the calling code cannot save."""
+        if blocking_call and self._context.is_async and _running_loop():
+            raise CheckpointError(f"{blocking_call}() would block the event loop; use `await {blocking_call}_async()`")
+        if self._is_stale:
+            raise self._context._interruption("lost")
+        if (store := self._context._store) is None or self._context._has_ended:
+            raise CheckpointError(ENDED)
+        store.check(bool(blocking_call))
+        return store
+
+    # Saves
+
+    def _send(self, store: Store, stage: str, data: bytes, wake: Done) -> None:
+        def done(problem: str) -> None:  # This runs even if the caller has stopped waiting.
+            if problem:
+                self._is_stale |= problem == STALE
+                self._used.discard(stage)
+            elif not stage:
+                self._value = None if data == NULL else json.loads(data)
+            wake(problem)
+
+        if len(data) > BYTES_MAX:
+            done(f"cannot save {subject_of(stage)}: it has {len(data)} bytes, and the limit is {BYTES_MAX}; store "
+                 "large data elsewhere and save a reference to it")
+        else:
+            store.save(self._context, stage, data, done)
+
+    def _raise_problem(self, problem: str) -> None:
+        if problem:
+            raise self._context._interruption("lost") if problem == STALE else CheckpointError(problem)
+
+    def _commit(self, store: Store, stage: str, data: bytes) -> None:
+        problems: list[str] = []
+        finished = threading.Lock()  # Unlike an Event, it has no state that Stopped could leave inconsistent.
+        finished.acquire()
+
+        def wake(problem: str) -> None:
+            problems.append(problem)
+            finished.release()
+
+        self._send(store, stage, data, wake)
+        finished.acquire()
+        self._raise_problem(problems[0])
+
+    async def _commit_async(self, store: Store, stage: str, data: bytes) -> None:
+        loop = asyncio.get_running_loop()
+        future: asyncio.Future[str] = loop.create_future()
+
+        def wake(problem: str) -> None:
+            if _running_loop() is not loop:
+                with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                    loop.call_soon_threadsafe(wake, problem)
+            elif not future.done():
+                future.set_result(problem)
+
+        self._send(store, stage, data, wake)
+        self._raise_problem(await future)
+
+    def save(self, value: object) -> None:
+        self._commit(self._store("save"), "", _encode_value(value))
+
+    async def save_async(self, value: object) -> None:
+        await self._commit_async(self._store(), "", _encode_value(value))
+
+    # Stages
+
+    def _claim(self, store: Store, name: str) -> bool:
+        """Returns True if the stage must run, and then counts it as running. During a drain, it may raise Stopped."""
+        check_name(name)
+        context = self._context
+        with self._lock:
+            if context._is_returned:
+                raise context._return_job()
+            if name in self._used:
+                raise CheckpointError(f"the stage name {name!r} is used twice in one attempt; give each stage its own "
+                                      "name, for example by adding the index of the loop")
+            if name not in self._earlier:
+                if store.is_draining() and not self._running and context._may_return_job():
+                    raise context._return_job()
+                self._running += 1
+            self._used.add(name)
+        return name not in self._earlier
+
+    @contextlib.contextmanager
+    def _running_stage(self, store: Store, name: str) -> Iterator[None]:
+        """Surrounds the call of a claimed stage and its save."""
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._running -= 1
+        with self._lock:
+            self._is_interrupt_due |= store.interrupts_after(name)
+            if self._is_interrupt_due and not self._running and self._context._may_return_job():
+                raise self._context._return_job()
+
+    @contextlib.contextmanager
+    def _calling(self, name: str) -> Iterator[None]:
+        """Surrounds the function of a stage. If it has caught a request to stop, its result may be incomplete."""
+        context = self._context
+        was_stopped = context.stop_reason
+        try:
+            yield
+            if context.stop_reason and not (was_stopped or context._completes_after_stop):
+                raise context._interruption(context.stop_reason)
+        except BaseException:
+            self._used.discard(name)  # The handler may repeat the stage.
+            raise
+
+    def run(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
+        if not self._claim(store := self._store("stage"), name):
+            return conversion.from_stored(self._earlier[name])
+        with self._running_stage(store, name):
+            with self._calling(name):
+                if inspect.iscoroutine(result := call()):
+                    result.close()
+                    raise CheckpointError(f"the function of stage {name!r} is async; use `await stage_async()`")
+                data = conversion.to_stored(result)
+            self._commit(store, name, data)
+        return conversion.from_stored(json.loads(data))
+
+    async def run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
+        if not self._claim(store := self._store(), name):
+            return conversion.from_stored(self._earlier[name])
+        with self._running_stage(store, name):
+            with self._calling(name):
+                result = call()
+                data = conversion.to_stored(await result if inspect.isawaitable(result) else result)
+            await self._commit_async(store, name, data)
+        return conversion.from_stored(json.loads(data))

@@ -1,0 +1,267 @@
+"""The Python worker of test_python_checkpoints.py. Its handlers append their events to the file `ledger`.
+
+EDITION selects the edition. Each handler is written once as a coroutine. With KIND=sync, a synchronous handler drives
+that coroutine, whose calls then block instead of suspending it.
+"""
+import asyncio
+import contextvars
+import dataclasses
+import inspect
+import json
+import os
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import date
+from decimal import Decimal
+
+from chronos_tasks import App, CheckpointError, Snooze, Stopped, context
+
+KIND = os.environ.get("KIND", "sync")
+IS_ASYNC = KIND != "sync"
+app = App(name="staged", edition=int(os.environ.get("EDITION", "2")), namespaced=False, strict=True,
+          defaults={"isolate": KIND == "isolated"})
+
+
+@dataclasses.dataclass
+class Invoice:
+    day: date
+    total: Decimal
+
+
+def note(word):
+    with open("ledger", "a", encoding="ascii") as ledger:
+        ledger.write(f"{context().job_id} {word}\n")
+
+
+@app.on_failure
+def failed(error, attempt):
+    note(f"on_failure:{attempt.saved}")
+
+
+@app.on_success
+def succeeded(result, attempt):
+    if attempt.task == "crash":
+        try:
+            attempt.save("late")
+        except CheckpointError:
+            note(f"on_success:{attempt.saved}")
+
+
+def drive(value):
+    if not inspect.iscoroutine(value):
+        return value
+    try:
+        value.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a synchronous handler has been suspended")
+
+
+def task(function):
+    def call(**arguments):
+        return drive(function(**arguments))
+
+    app.task(function.__name__)(function if IS_ASYNC else call)
+
+
+async def save(value):
+    await context().save_async(value) if IS_ASYNC else context().save(value)
+
+
+async def stage(name, function, *args):
+    if IS_ASYNC:
+        return await context().stage_async(name, function, *args)
+    if inspect.iscoroutinefunction(function):
+        return context().stage(name, lambda: drive(function(*args)))
+    return context().stage(name, function, *args)
+
+
+async def together(*calls):
+    if IS_ASYNC:
+        return await asyncio.gather(*(call() for call in calls))
+    with ThreadPoolExecutor(len(calls)) as pool:
+        futures = [pool.submit(contextvars.copy_context().run, drive, call()) for call in calls]
+        return [future.result() for future in futures]
+
+
+async def until(condition):
+    while not condition():
+        await asyncio.sleep(0.01) if IS_ASYNC else time.sleep(0.01)
+
+
+async def gate(name):
+    note(name)
+    await until(lambda: os.path.exists(name))
+
+
+async def error_of(call):
+    try:
+        await call
+    except CheckpointError as error:
+        return str(error)
+    return ""
+
+
+def make_invoice(total) -> Invoice:
+    note("invoice")
+    return Invoice(date(2027, 1, 2), Decimal(total))
+
+
+@task
+async def resume():
+    """It fails, snoozes and then completes."""
+    earlier = context().saved
+    invoice = await stage("invoice", make_invoice, "1.10")
+    assert invoice == Invoice(date(2027, 1, 2), Decimal("1.10")), invoice
+    assert await stage("nothing", note, "nothing") is None
+    await save([*(earlier or []), context().attempt])
+    if context().attempt < 3:
+        raise Snooze(0) if earlier else RuntimeError("boom")
+    return context().saved
+
+
+@task
+async def reject():
+    def fail():
+        raise ValueError
+
+    deep: list[object] = []
+    for _ in range(200):
+        deep = [deep]
+    await save("x" * 40_000)
+    await stage("first", int)
+    errors = {"large": await error_of(save("x" * 70_000)), "sum": await error_of(stage("sum", lambda: "x" * 40_000)),
+              "object": await error_of(save(object())), "result": await error_of(stage("result", object)),
+              "twice": await error_of(stage("first", note, "twice")), "deep": await error_of(save(deep)),
+              "names": [await error_of(stage(name, note, "named")) for name in ("", "a\0", "\udc80", "é" * 65, 7)]}
+    try:
+        await stage("again", fail)
+    except ValueError:
+        await stage("again", lambda: "\0é")
+    assert context().saved == "x" * 40_000
+    print(json.dumps(errors))
+    raise RuntimeError("boom")
+
+
+@task
+async def concurrent():
+    calls = [lambda i=i: stage(f"s{i}", int, i) for i in range(20)]
+    results = await together(*calls[:10], lambda: error_of(stage("large", lambda: "x" * 65_534)), lambda: save("value"),
+                             *calls[10:])
+    raise RuntimeError(results[10][:40])
+
+
+@task
+async def other_form():
+    """It saves from a thread of an async handler, or from an event loop of a synchronous one."""
+    if not IS_ASYNC:
+        asyncio.run(context().save_async("other"))
+        return context().saved
+    try:
+        context().save("blocking")
+    except CheckpointError as error:
+        assert "await save_async()" in str(error), error
+        await asyncio.to_thread(context().save, "other")
+    return context().saved
+
+
+@task
+async def crash(always=False):
+    await save(context().attempt)
+    if always:
+        os._exit(1)
+
+
+@task
+async def stale():
+    await gate("stale")
+    try:
+        await save("stale")
+    except (Stopped, asyncio.CancelledError):
+        note(f"stopped:{context().stop_reason}")
+        raise
+
+
+@task
+async def stopped(in_stage):
+    async def swallow():
+        try:
+            await gate("never")
+        except (Stopped, asyncio.CancelledError):
+            return "partial"
+
+    try:
+        await (stage("partial", swallow) if in_stage else gate("never"))
+    finally:
+        await save("cleanup")
+
+
+async def await_drain():
+    note("waiting")
+    await until(lambda: context().draining)
+
+
+@task
+async def drained(catch=False):
+    await stage("first", await_drain)
+    try:
+        await stage("second", note, "second")
+    except Exception:
+        note("caught")
+    except BaseException:
+        if not catch:
+            raise
+    return context().attempt
+
+
+@task
+async def overlapping():
+    """Its second stage starts during the drain, while the first one is running."""
+    events = []
+
+    async def first():
+        events.append("first")
+        await until(lambda: "second" in events)
+
+    async def second():
+        await until(lambda: events)
+        await await_drain()
+        await stage("second", events.append, "second")
+
+    await together(lambda: stage("first", first), second)
+    return context().attempt
+
+
+@task
+async def cursor():
+    if not context().saved:
+        await await_drain()
+        await save(500)
+        raise Snooze(0)
+    return context().saved
+
+
+@task
+async def talk(size=0):
+    """It keeps the interpreter busy, which also blocks an event loop."""
+    print("x" * size + "first")
+    note("printed")
+    while not os.path.exists("talk"):
+        pass
+    print("second")
+    raise RuntimeError("boom")
+
+
+@task
+async def count(saves):
+    for i in range(saves):
+        await save(i)
+    return context().saved
+
+
+@task
+async def plain():
+    print("hello")
+    started = time.monotonic()
+    await until(lambda: time.monotonic() > started + 1.2)
+    return [context().saved, context().draining, await error_of(stage("a", note, "ran")), await error_of(save(1))]

@@ -1,0 +1,341 @@
+#!/usr/bin/env tools/python
+"""Python handlers save checkpoints, resume from them, return their jobs during a drain, and show their output live.
+
+Each kind of handler of both editions runs the tasks of staged_tasks.py against a real node, through a proxy that can
+delay requests and drop responses. The examples of docs/guide/long-tasks.md run too.
+"""
+import asyncio
+import json
+import os
+import pathlib
+import sys
+from typing import Any
+
+from tests.system.lib import checks, manual, processes
+from tests.system.lib.checks import poll_for, wait_for
+from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.lib.http_proxy import HttpProxy
+from tests.system.lib.task_worker import post
+
+sys.path.insert(0, str(ROOT / "sdk/python"))
+
+import chronos_tasks as sdk  # noqa: E402
+from chronos_tasks import testing  # noqa: E402
+
+WAIT_S = 30
+RETRY = sdk.Retry(1, delay=0.001)
+KINDS = [("sync", "1"), ("shared", "1"), ("sync", "2"), ("shared", "2"), ("isolated", "2")]
+FLAGS = ("--worker.heartbeat_interval", "1s", "--worker.lease", "1m", "--worker.lost_after", "1h")
+ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'sdk/python'}:{ROOT / 'tests/system/sdk'}",
+       "PYTHONDONTWRITEBYTECODE": "1"}
+
+
+class Proxy(HttpProxy):
+    last_poll: dict[str, Any] = {}
+
+    def _await_release(self, request):
+        if b'"slots"' in request:
+            self.last_poll = json.loads(request[request.index(b"{"):])
+        super()._await_release(request)
+
+
+class Worker:
+    """A worker with a queue, a directory and a proxy of its own."""
+
+    def __init__(self, kind, edition, *arguments, nodes=None):
+        self.name = f"{kind}, edition {edition}"
+        self.cluster = nodes or cluster
+        self.client = sdk.Client(self.cluster.addresses, token="")
+        self.directory = pathlib.Path(temporary_directory())
+        self.proxy = Proxy(int(self.cluster.addresses.rpartition(":")[2]))
+        self._command = [sys.executable, "-m", "chronos_tasks", "staged_tasks", "-p", "1", "-q", self.directory.name,
+                         "--drain-timeout", "600", *arguments]
+        self._env = {**ENV, "CHRONOS_ADDRESS": self.proxy.address, "KIND": kind, "EDITION": edition}
+        self.touch("ledger")
+        self.start()
+        workers.append(self)
+
+    def start(self):
+        with open(self.directory / "log", "ab") as log:
+            self.process = processes.start(self._command, env=self._env, cwd=self.directory, stdout=log, stderr=log)
+
+    def drain(self):
+        self.process.terminate()
+        return self.process.wait(WAIT_S * checks.patience())
+
+    def touch(self, name):
+        (self.directory / name).touch()
+
+    def submit(self, task, value=None, **options):
+        return self.client.submit(sdk.JobRequest.task(task, value, queue=self.directory.name, **options))
+
+    def noted(self, job):
+        lines = (self.directory / "ledger").read_text(encoding="ascii").splitlines()
+        return [line.split()[1] for line in lines if line.split()[0] == job.id]
+
+    def reached(self, word, task, value=None, **options):
+        job = self.submit(task, value, **options)
+        wait_for(lambda: word in self.noted(job), WAIT_S)
+        return job
+
+    def logs(self, job, *arguments):
+        return self.cluster.cli("job", "logs", job.id, *arguments)
+
+
+def finished(job):
+    return job.wait(WAIT_S * checks.patience())
+
+
+def test_resume(c):
+    for w in lasting:
+        job = w.submit("resume", retry=RETRY)
+        c.equal(f"{w.name}: a value and converted results survive a failure and a snooze",
+                (finished(job).result, w.noted(job), job.info().checkpoint), ([1, 2, 3], ["invoice", "nothing"], None))
+        failed = w.submit("resume")
+        stages = {"invoice": {"day": "2027-01-02", "total": "1.10"}, "nothing": None}
+        c.equal(f"{w.name}: a failed job shows its checkpoint", finished(failed).checkpoint, sdk.Checkpoint([1], stages))
+        resumed = failed.retry()
+        c.equal(f"{w.name}: a manual retry resumes", (finished(resumed).result, w.noted(resumed)), ([1, 1, 2, 3], []))
+        finished(failed := w.submit("resume"))
+        fresh = failed.retry(from_start=True)
+        c.equal(f"{w.name}: with from_start, it starts over",
+                (finished(fresh).checkpoint.value, w.noted(fresh)), ([1], ["invoice", "nothing", "on_failure:[1]"]))
+        c.equal(f"{w.name}: the other form of save works", finished(w.submit("other_form")).result, "other")
+
+
+def test_hooks(c):
+    for w in lasting:
+        for always, word in ((True, "on_failure:1"), (False, "on_success:1")):
+            finished(job := w.submit("crash", {"always": always}))
+            c.check(f"{w.name}: a hook outside the attempt reads the last value, and notes {word}",
+                    poll_for(lambda: w.noted(job) == [word], WAIT_S), w.noted(job))
+
+
+def test_reopen(c):
+    async def reopen(batch_id):
+        async with sdk.AsyncClient(cluster.addresses, token="") as client:
+            return (await client.batch(batch_id).reopen(from_start=True)).id
+
+    w = lasting[0]
+    finished(batch := w.client.submit_batch([sdk.JobRequest.task("resume", queue=w.directory.name)]))
+    finished(batch := w.client.batch(asyncio.run(reopen(batch.id))))
+    c.equal("reopen(from_start=True) starts a member over", [member.state for member in batch.members()], ["failed"])
+    c.equal("reopen() resumes it", list(batch.reopen().results(WAIT_S)), [[1, 1, 2, 3]])
+
+
+def test_errors(c):
+    wanted = {"large": "70002 bytes, and the limit is 65536", "sum": "would have 80", "object": "only plain JSON",
+              "result": "result of stage 'result'", "twice": "used twice", "deep": "cannot save the value"}
+    for w in lasting:
+        info = finished(job := w.submit("reject"))
+        errors = json.loads(info.output.partition("\n")[0])
+        c.check(f"{w.name}: each error names its cause", all(text in errors[name] for name, text in wanted.items())
+                and all("invalid stage name" in text for text in errors["names"]), errors)
+        c.check(f"{w.name}: the checkpoint stays, and no rejected stage runs", len(w.noted(job)) == 1 and (
+            info.checkpoint == sdk.Checkpoint("x" * 40_000, {"first": 0, "again": "\0é"})), info.checkpoint.stages)
+
+
+def test_concurrency(c):
+    for w in lasting:
+        w.proxy.lose("reports")
+        info = finished(w.submit("concurrent"))
+        c.equal(f"{w.name}: concurrent changes survive each other, a rejected one and a lost response",
+                (info.checkpoint, "stage 'large'" in info.error, w.proxy.losses),
+                (sdk.Checkpoint("value", {f"s{i}": i for i in range(20)}), True, []))
+    w = lasting[3]
+    arrived, released = w.proxy.hold("ATTEMPT_OUTCOME_SAVED")
+    jobs = [w.submit("count", {"saves": 20}) for _ in range(50)]
+    wait_for(arrived.is_set, WAIT_S)
+    c.equal("a waiting save does not block the event loop", finished(w.submit("count", {"saves": 0})).state, "completed")
+    before = w.proxy.requests
+    released.set()
+    c.equal("all handlers receive their acknowledgements", {finished(job).result for job in jobs}, {19})
+    c.check("1,000 saves share their requests", w.proxy.requests - before < 300, w.proxy.requests - before)
+
+
+def test_stops(c):
+    for w in lasting:
+        job = w.reached("never", "stopped", {"in_stage": True})
+        job.cancel()
+        c.equal(f"{w.name}: a stopped handler can save, but a stage that has caught the stop has not finished",
+                (finished(job).state, job.info().checkpoint), ("cancelled", sdk.Checkpoint("cleanup")))
+    holds = [w.proxy.hold("ATTEMPT_OUTCOME_SAVED") for w in lasting]
+    jobs = [w.submit("resume", timeout=1, kill_grace=600) for w in lasting]
+    for w, job, (arrived, released) in zip(lasting, jobs, holds):
+        wait_for(lambda: arrived.is_set() and "on_failure:None" in w.noted(job), WAIT_S)
+        wait_for(lambda: f"job {job.id} (resume) failed" in (w.directory / "log").read_text(), WAIT_S)
+        state = poll_for(lambda: job.info().finished, 0.2)
+        released.set()
+        c.equal(f"{w.name}: a time limit interrupts the wait for a save, and the report waits for that save",
+                (state, finished(job).failure_reason, list(job.info().checkpoint.stages)), (False, "timeout", ["invoice"]))
+
+
+def test_stale(c):
+    """The test ends each attempt in the worker's name. The polls are delayed, so only the save shows that to it."""
+    jobs = [w.reached("stale", "stale") for w in lasting]
+    wait_for(lambda: all(w.proxy.last_poll["running"] for w in lasting), WAIT_S)
+    holds = [w.proxy.hold('"slots"') for w in lasting]
+    for w, job, (arrived, released) in zip(lasting, jobs, holds):
+        wait_for(arrived.is_set, WAIT_S)
+        report = {"attempt": w.proxy.last_poll["running"][0]["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"}
+        post(cluster.addresses, "ReportTasks", {"cursor": w.proxy.last_poll["cursor"], "reports": [report]}, "")
+        finished(job)
+        w.touch("stale")
+        poll_for(lambda: len(w.noted(job)) > 1, 10)
+        c.equal(f"{w.name}: a stale save stops the handler", (w.noted(job), job.info().checkpoint),
+                (["stale", "stopped:lost"], None))
+        released.set()
+
+
+def test_drain(c):
+    for kind in KINDS:
+        w = Worker(*kind, "-p", "5")
+        calls = ("drained", None, {}), ("drained", {"catch": True}, {}), ("cursor", None, {}), (
+            "drained", None, {"max_attempts": 1}), ("overlapping", None, {})
+        jobs = plain, catching, cursor, once, overlapping = [
+            w.reached("waiting", task, value, **options) for task, value, options in calls]
+        c.equal(f"{w.name}: the worker leaves without waiting for its drain timeout", w.drain(), 0)
+        c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
+                [(job.info().state, job.info().raw["failures"], w.noted(job),
+                  job.info().raw["earlier_attempts"][0]["message"]) for job in (plain, catching)],
+                [("pending", 0, ["waiting"], "its worker is shutting down")] * 2)
+        c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (once.info().result, w.noted(once)),
+                (1, ["waiting", "second"]))
+        c.equal(f"{w.name}: a job is not returned while a stage runs", overlapping.info().result, 1)
+        w.start()
+        c.equal(f"{w.name}: the next worker resumes them", ([finished(job).result for job in jobs[:3]], w.noted(plain)),
+                ([2, 2, 500], ["waiting", "second"]))
+        w.drain()
+
+
+def test_live_output(c):
+    jobs = [w.reached("printed", "talk") for w in lasting]
+    for w, job in zip(lasting, jobs):
+        c.check(f"{w.name}: the output of a busy handler is shown", poll_for(lambda: w.logs(job)[1] == "first\n", 2))
+        w.touch("talk")
+        finished(job)
+        c.check(f"{w.name}: the stored output continues it", w.logs(job)[1].startswith("first\nsecond\nTraceback"))
+    w = lasting[2]
+    (w.directory / "talk").unlink()
+    job = w.reached("printed", "talk", {"size": 1_000_000})
+    wait_for(lambda: w.logs(job)[1].endswith("first\n"), WAIT_S)
+    _, output, notice = w.logs(job)
+    c.check("of a burst, the end is shown, with the size of the gap",
+            len(output) == 32 << 10 and str(1_000_006 - len(output)) in notice.replace(",", ""), notice)
+    w.touch("talk")
+    quiet = Worker("sync", "2", "--no-capture-logs")
+    arrived, released = quiet.proxy.hold("output")
+    released.set()
+    c.check("--no-capture-logs sends no output", finished(quiet.submit("plain")).output == "" and not arrived.is_set())
+    quiet.drain()
+
+
+def test_older_level(c):
+    w = Worker("sync", "2", nodes=Cluster(1, flags=(*FLAGS, "--cluster.hold_level", "7"), workers=False))
+    holds = [w.proxy.hold(field) for field in ("output_offset", "save_number")]
+    for _, released in holds:
+        released.set()
+    info = finished(job := w.submit("plain"))
+    c.check("below level 8, a stage fails before it runs, and so does a save", info.result[:2] == [None, False]
+            and all("need feature level 8" in text for text in info.result[2:]) and not w.noted(job), info.result)
+    c.equal("the worker sends no new field, and the output arrives at the end",
+            ([arrived.is_set() for arrived, _ in holds], info.output), ([False, False], "hello\n"))
+    w.drain()
+    w.cluster.stop()
+
+
+def interrupted(function, *args, **options):
+    try:
+        return function(*args, **options)
+    except testing.Interrupted as error:
+        return error.checkpoint
+
+
+def test_helpers(c):
+    app, calls = sdk.App("helpers", edition=2), []
+
+    def work(i):
+        calls.append(i)
+        return i
+
+    @app.task
+    def steps(count: int, fail: bool = False):
+        total = sum(sdk.context().stage(f"s{i}", work, i) for i in range(count))
+        if fail:
+            raise sdk.Final("boom")
+        return [total, sdk.context().attempt]
+
+    @app.task
+    async def parallel():
+        async def slow(i):
+            await asyncio.sleep(0)
+            return work(i)
+
+        stage = sdk.context().stage_async
+        return [*await asyncio.gather(stage("a", slow, 0), stage("b", slow, 1)), await stage("c", slow, 2)]
+
+    for name, stages in (("s0", {"s0": 0}), ("s2", {"s0": 0, "s1": 1, "s2": 2})):
+        calls.clear()
+        checkpoint = interrupted(testing.run, app, steps.request(3), interrupt_after=name)
+        c.equal(f"run() interrupts after {name}, and resumes", (checkpoint, testing.run(
+            app, steps.request(3), checkpoint=checkpoint), calls), (sdk.Checkpoint(None, stages), [3, 1], [0, 1, 2]))
+    saves: list[sdk.Checkpoint] = []
+    checkpoint = interrupted(asyncio.run, testing.run_async(app, parallel.request(), interrupt_after="a", saves=saves))
+    c.equal("an interruption waits for concurrent stages", [list(each.stages) for each in (*saves, checkpoint)],
+            [["a"], ["a", "b"], ["a", "b"]])
+    c.equal("a drain returns the job before a stage, unless max_attempts is 1",
+            [interrupted(testing.run, app, task.request(1), draining=True)
+             for task in (steps, steps.options(max_attempts=1))], [sdk.Checkpoint(), [0, 1]])
+    calls.clear()
+    with testing.eager(app, interrupt=True):
+        c.equal("eager() interrupts after every stage, and runs each once",
+                (steps.submit(150).result()[1], parallel.submit().result(), calls),
+                (151, [0, 1, 2], [*range(150), 0, 1, 2]))
+    calls.clear()
+    with testing.eager(app):
+        job = steps.submit(1, True)
+        c.equal("a failed job of eager() has its checkpoint", job.info().checkpoint, sdk.Checkpoint(None, {"s0": 0}))
+        retry = job.retry()
+        c.equal("its retry resumes", (retry.info().state, calls, job.retry().id), ("failed", [0], retry.id))
+        c.equal("from_start runs the stage again", (retry.retry(from_start=True).info().state, calls),
+                ("failed", [0, 0]))
+        c.check("the limit of stages applies", "at most 1000 stages" in steps.submit(1001).info().error)
+
+
+def test_guide(c):
+    """The first block of each example defines a task, and the second one tests it. A worker then runs both tasks."""
+    directory = pathlib.Path(temporary_directory())
+    blocks = manual.blocks((ROOT / "docs/guide/long-tasks.md").read_text(encoding="utf-8"), "python")
+    (directory / "tasks.py").write_text("\n".join(block for block in blocks if "testing." not in block))
+    (directory / "pipeline.py").write_text(
+        "calls = []\ndef ask_model(prompt):\n    calls.append(prompt)\n    return f'answer {len(calls)}'\n")
+    env = {**ENV, "CHRONOS_ADDRESS": cluster.addresses}
+    database = """
+import sqlite3
+with sqlite3.connect("shop.db") as db:
+    db.execute("CREATE TABLE users (id INTEGER PRIMARY KEY, email TEXT)")
+    db.execute("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1000000) "
+               "INSERT INTO users SELECT i, 'A@example.com' FROM n")
+"""
+    tests = "\n".join(["from tasks import *", database, *(block for block in blocks if "testing." in block)])
+    code, _, errors = processes.run([sys.executable, "-c", tests], 60, cwd=directory, env=env)
+    c.check("the tests of the guide pass", code == 0, errors)
+    worker = processes.start([sys.executable, "-m", "chronos_tasks", "tasks", "-p", "1"], cwd=directory, env=env,
+                             stdout=(log := open(directory / "log", "wb")), stderr=log)
+    code, output, errors = processes.run([sys.executable, "-c", """
+from tasks import *
+print(summarize.submit("the report").result().text, lowercase_emails.submit().result(),
+      *sqlite3.connect("shop.db").execute("SELECT email, count(*) FROM users GROUP BY email"))
+"""], 60, cwd=directory, env=env)
+    c.check("a worker runs its tasks", output == "answer 2 None ('a@example.com', 1000000)\n", output + errors)
+    worker.terminate()
+    log.close()
+
+
+if __name__ == "__main__":
+    cluster = Cluster(1, flags=FLAGS, workers=False)
+    workers: list[Worker] = []
+    lasting = [Worker(*kind) for kind in KINDS]
+    checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_stops, test_stale, test_drain,
+               test_live_output, test_older_level, test_helpers, test_guide,
+               on_failure=lambda: print((workers[-1].directory / "log").read_text()[-2000:]))
