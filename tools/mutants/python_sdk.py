@@ -4,11 +4,16 @@ from mutants import system_test
 CALLS = "sdk/python/chronos_tasks/_calls.py"
 EXECUTE = "sdk/python/chronos_tasks/_execute.py"
 HANDLER = "sdk/python/chronos_tasks/_handler.py"
+STAGES = "sdk/python/chronos_tasks/_stages.py"
 WORKER = "sdk/python/chronos_tasks/_worker.py"
 
 
 def conformance(scenario: str, says: str) -> dict[str, object]:
     return system_test("sdk/test_python_conformance.py", scenario, says=says)
+
+
+def checkpoints(part: str, says: str) -> dict[str, object]:
+    return system_test("sdk/test_python_checkpoints.py", part, says=says)
 
 
 MUTANTS = [
@@ -34,4 +39,14 @@ MUTANTS = [
      "                self._endpoints.failed(node)\n",
      "                self._endpoints.failed(node)\n                self._reports.clear()\n",
      system_test("sdk/test_lost_reports.py", "test_python", says="the report is sent again")),
+    ("python-stage-returns-before-its-save", STAGES,
+     "            await self._commit_async(store, name, data)\n",
+     "            asyncio.get_running_loop().call_later(0.2, self._send, store, name, data, bool)\n",
+     system_test("sdk/test_stage_ledger.py", says="no acknowledged save is lost")),
+    ("python-drain-ignores-running-stages", STAGES,
+     "store.is_draining() and not self._running and", "store.is_draining() and",
+     checkpoints("test_drain", "the worker leaves without|test_drain ran to its end|not returned while a stage runs")),
+    ("python-report-overtakes-its-save", WORKER,
+     "if key in self._reporting or key in self._saver.busy:", "if key in self._reporting:",
+     checkpoints("test_stops", "the report waits for that save")),
 ]

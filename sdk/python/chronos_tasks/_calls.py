@@ -437,7 +437,9 @@ class Calls:
         return int(found["demand"])
 
     def retry(self, job_ids: Sequence[str], from_start: bool) -> Call[list[dict[str, Any] | ApiError]]:
-        request = {"job_ids": job_ids, **({"from_start": True} if from_start else {})}  # Older nodes reject the field.
+        request: dict[str, Any] = {"job_ids": job_ids}
+        if from_start:  # A node of release 0.7.0 rejects the field.
+            request["from_start"] = True
         return list(map(_outcome, (yield from self._send("POST", "/v1/RetryJobs", to_json(request)))["results"]))
 
     def retry_one(self, job_id: str, from_start: bool) -> Call[dict[str, Any]]:

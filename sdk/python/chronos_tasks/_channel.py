@@ -51,8 +51,11 @@ TICKET = struct.Struct("=Q")
 # An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
 STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
-# A pool shares one byte for each of these flags with all its children. Only the parent sets them.
-DRAINING, CAN_SAVE = STATUS_FLAGS = range(2)
+# A pool shares its status with all its children, and only the parent writes it. It has the lease_time() at which the
+# last successful poll was sent, followed by one byte for each flag.
+CONFIRMED = struct.Struct("d")
+STATUS_BYTES = CONFIRMED.size + 2
+DRAINING, CAN_SAVE = range(CONFIRMED.size, STATUS_BYTES)
 
 # These are the causes of a replacement that the parent distinguishes.
 OVERSIZED = "reached max_memory"

@@ -109,7 +109,9 @@ class Owner(Protocol):
     is_shared: bool
     status: mmap.mmap
     changed: Callable[[], None]
-    save: Callable[[Attempt, Change], None]
+
+    def save(self, attempt: Attempt, change: Change, /) -> None:
+        ...
 
     def next_numbers(self, count: int) -> range:
         ...
@@ -397,7 +399,9 @@ class Child:
         if self._next_read:
             self._next_read.cancel()
         self._loop.remove_reader(self._channel)
-        for end in (self._outbox, self._reply_outbox, self._tickets_in, self._tickets_out, self._alerts):
+        self._outbox.close()
+        self._reply_outbox.close()
+        for end in (self._tickets_in, self._tickets_out, self._alerts):
             end.close()
         os.close(self._tie)
         return f"was killed by signal {-code}" if code < 0 else f"exited with code {code}"

@@ -165,7 +165,7 @@ class Runner(Recorder):
 
     def _retry(self, job: Job, from_start: bool) -> Job:
         if job["retried_as"]:
-            return {"job_id": job["retried_as"], "existing": True}
+            return {"code": 0, "job_id": job["retried_as"], "existing": True}
         if _state(job) not in ("failed", "cancelled"):
             raise ApiError("FAILED_PRECONDITION", f"job {job['id']} is {_state(job)}, so it cannot be retried")
         if job["spec"]["after"] or job["spec"].get("in_batch") or unique_key(_request_of(job)):
@@ -176,7 +176,7 @@ class Runner(Recorder):
             new = self._jobs[self._create(JobRequest(spec, job["fields"]), [])]
             new.update(origin_id=job["origin_id"] or job["id"], checkpoint=None if from_start else job["checkpoint"])
             job["retried_as"] = new["id"]
-        return {"job_id": new["id"], "existing": False}
+        return {"code": 0, "job_id": new["id"], "existing": False}
 
     def _request_cancel(self, job: Job) -> None:
         if _state(job) == "pending":

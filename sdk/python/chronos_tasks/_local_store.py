@@ -26,6 +26,9 @@ class LocalStore:
     def is_draining(self) -> bool:
         return self._is_draining
 
+    def has_expired(self, context: Context) -> bool:
+        return False
+
     def interrupts_after(self, stage: str) -> bool:
         return self._interrupts_after(stage)
 

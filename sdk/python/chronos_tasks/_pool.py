@@ -19,7 +19,7 @@ from collections.abc import Callable
 
 from ._attempt import RELEASED, Attempt, Change, State
 from ._calls import log
-from ._channel import STATUS_FLAGS, Link
+from ._channel import STATUS_BYTES, Link
 from ._child import Child, OwnDescriptors
 from ._errors import ChronosError
 from ._execute import failure_hooks
@@ -50,7 +50,7 @@ class Pool(abc.ABC):
         self.backlog: deque[Attempt] = deque()
         self.ended: Callable[[Attempt, Ending], None]
         self.save: Callable[[Attempt, Change], None]
-        self.status = mmap.mmap(-1, len(STATUS_FLAGS))
+        self.status = mmap.mmap(-1, STATUS_BYTES)
         self.changed: Callable[[], None]  # It is called if the pool needs maintain() soon.
         self.duration = 1.0  # A moving average of the handlers' durations, in seconds.
         self.last_end = 0.0

@@ -27,6 +27,7 @@ from ._remote_store import RemoteStore
 from ._system import exit_process, own_memory
 
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
+LOST = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "message": "the worker lost contact with the cluster"}
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
 Crash = tuple[dict[str, Any], str, str]
 C = TypeVar("C", bound=Context)
@@ -109,6 +110,8 @@ class HandlerProcess(Generic[C]):
             traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
         if context._is_returned and context.stop_reason == "shutdown":
             return dict(RETURNED), out_of_memory
+        if context.stop_reason == "lost":  # A stage can notice that before the parent does.
+            return dict(LOST), out_of_memory
         return raised(error, context._is_final), out_of_memory
 
     def _is_oversized(self) -> bool:

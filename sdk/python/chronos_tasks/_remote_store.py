@@ -7,12 +7,13 @@ import itertools
 import os
 import threading
 
-from ._channel import CAN_SAVE, DRAINING, Link, unframe
+from ._channel import CAN_SAVE, CONFIRMED, DRAINING, Link, unframe
 from ._checkpoint import ENDED, LEVEL
 from ._errors import CheckpointError
 from ._handler import Context
 from ._hooks import Hooks
 from ._stages import Done
+from ._system import lease_time
 
 
 class RemoteStore:
@@ -28,6 +29,10 @@ class RemoteStore:
 
     def is_draining(self) -> bool:
         return bool(self._link.status[DRAINING])
+
+    def has_expired(self, context: Context) -> bool:
+        silence_ms = (lease_time() - CONFIRMED.unpack_from(self._link.status)[0]) * 1000
+        return bool(0 < context._assignment.get("lost_after_ms", 0) < silence_ms)
 
     def interrupts_after(self, stage: str) -> bool:
         return False

@@ -29,6 +29,9 @@ class Store(Protocol):
     def is_draining(self) -> bool:
         ...
 
+    def has_expired(self, context: Context) -> bool:
+        """Returns True if another worker may have started the job, as after a freeze of this one."""
+
     def check(self, is_blocking: bool) -> None:
         """Raises CheckpointError if the calling code cannot save."""
 
@@ -158,6 +161,8 @@ class Stages:
                 raise CheckpointError(f"the stage name {name!r} is used twice in one attempt; give each stage its own "
                                       "name, for example by adding the index of the loop")
             if name not in self._earlier:
+                if store.has_expired(context):
+                    raise context._interruption("lost")
                 if store.is_draining() and not self._running and context._may_return_job():
                     raise context._return_job()
                 self._running += 1

@@ -20,7 +20,7 @@ from typing import Any
 
 from ._attempt import RELEASED, Attempt, Key, State, key_of
 from ._calls import backoff, log
-from ._channel import CAN_SAVE, DRAINING
+from ._channel import CAN_SAVE, CONFIRMED, DRAINING
 from ._checkpoint import LEVEL
 from ._child import OwnDescriptors
 from ._errors import ApiError, ChronosError
@@ -32,7 +32,7 @@ from ._jobs import declared_retry_delay, to_json
 from ._lifeline import Lifelines
 from ._live_output import LiveOutput
 from ._pool import Pool
-from ._process import Program
+from ._process import LOST, Program
 from ._saver import Saver
 from ._shared_pool import SharedPool
 from ._system import lease_time, restoring_terminal
@@ -112,8 +112,7 @@ def _after_stop(attempt: Attempt, ending: Ending, retries_timeouts: bool) -> End
         return ending
     if attempt.stop_reason in ("cancelled", "expired"):
         return {"outcome": "ATTEMPT_OUTCOME_CANCELLED", "output": output}
-    cause = "was shutting down" if attempt.stop_reason == "shutdown" else "lost contact with the cluster"
-    return {**RELEASED, "message": f"the worker {cause}"}
+    return {**RELEASED, "message": "the worker was shutting down"} if attempt.stop_reason == "shutdown" else LOST
 
 
 class Session:
@@ -460,6 +459,8 @@ class Session:
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
         self._confirmed = sent
+        # pack_into() would clear the bytes first, and a handler can read them at any time.
+        self.pool.status[:CONFIRMED.size] = CONFIRMED.pack(math.inf if self.pool.program.debug else sent)
         if self._rejected:
             log.info("the cluster accepts the token again")
             self._rejected = None

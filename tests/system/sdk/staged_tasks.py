@@ -183,6 +183,16 @@ async def stale():
 
 
 @task
+async def late():
+    await gate("late")
+    try:
+        await stage("late", note, "ran")
+    except (Stopped, asyncio.CancelledError):
+        note(f"stopped:{context().stop_reason}")
+        raise
+
+
+@task
 async def stopped(in_stage):
     async def swallow():
         try:

@@ -8,7 +8,9 @@ import asyncio
 import json
 import os
 import pathlib
+import signal
 import sys
+import time
 from typing import Any
 
 from tests.system.lib import checks, manual, processes
@@ -92,8 +94,8 @@ def test_resume(c):
         c.equal(f"{w.name}: a value and converted results survive a failure and a snooze",
                 (finished(job).result, w.noted(job), job.info().checkpoint), ([1, 2, 3], ["invoice", "nothing"], None))
         failed = w.submit("resume")
-        stages = {"invoice": {"day": "2027-01-02", "total": "1.10"}, "nothing": None}
-        c.equal(f"{w.name}: a failed job shows its checkpoint", finished(failed).checkpoint, sdk.Checkpoint([1], stages))
+        stored = sdk.Checkpoint([1], {"invoice": {"day": "2027-01-02", "total": "1.10"}, "nothing": None})
+        c.equal(f"{w.name}: a failed job shows its checkpoint", finished(failed).checkpoint, stored)
         resumed = failed.retry()
         c.equal(f"{w.name}: a manual retry resumes", (finished(resumed).result, w.noted(resumed)), ([1, 1, 2, 3], []))
         finished(failed := w.submit("resume"))
@@ -146,7 +148,7 @@ def test_concurrency(c):
     arrived, released = w.proxy.hold("ATTEMPT_OUTCOME_SAVED")
     jobs = [w.submit("count", {"saves": 20}) for _ in range(50)]
     wait_for(arrived.is_set, WAIT_S)
-    c.equal("a waiting save does not block the event loop", finished(w.submit("count", {"saves": 0})).state, "completed")
+    c.equal("a waiting save does not block the event loop", finished(w.submit("count", {"saves": 0})).error, "")
     before = w.proxy.requests
     released.set()
     c.equal("all handlers receive their acknowledgements", {finished(job).result for job in jobs}, {19})
@@ -167,7 +169,8 @@ def test_stops(c):
         state = poll_for(lambda: job.info().finished, 0.2)
         released.set()
         c.equal(f"{w.name}: a time limit interrupts the wait for a save, and the report waits for that save",
-                (state, finished(job).failure_reason, list(job.info().checkpoint.stages)), (False, "timeout", ["invoice"]))
+                (state, finished(job).failure_reason, list(job.info().checkpoint.stages)),
+                (False, "timeout", ["invoice"]))
 
 
 def test_stale(c):
@@ -241,7 +244,26 @@ def test_older_level(c):
     c.equal("the worker sends no new field, and the output arrives at the end",
             ([arrived.is_set() for arrived, _ in holds], info.output), ([False, False], "hello\n"))
     w.drain()
-    w.cluster.stop()
+    w.cluster.nodes[0].kill()
+
+
+def test_expired_lease(c):
+    """The main process is frozen, so it cannot stop the handler."""
+    nodes = Cluster(1, flags=("--worker.heartbeat_interval", "500ms", "--worker.lease", "3s"), workers=False)
+    frozen = [Worker(*kind, nodes=nodes) for kind in KINDS[2:4]]
+    jobs = [w.reached("late", "late", lost_after=3) for w in frozen]
+    for w in frozen:
+        w.process.send_signal(signal.SIGSTOP)
+    time.sleep(3)
+    for w, job in zip(frozen, jobs):
+        w.touch("late")
+        wait_for(lambda: len(w.noted(job)) > 1, WAIT_S)
+        c.equal(f"{w.name}: no stage starts after lost_after", w.noted(job), ["late", "stopped:lost"])
+        w.process.send_signal(signal.SIGCONT)
+        c.equal(f"{w.name}: the job runs again without a failure", (finished(job).state, w.noted(job)[2:]),
+                ("completed", ["late", "ran"]))
+        w.drain()
+    nodes.nodes[0].kill()
 
 
 def interrupted(function, *args, **options):
@@ -337,5 +359,5 @@ if __name__ == "__main__":
     workers: list[Worker] = []
     lasting = [Worker(*kind) for kind in KINDS]
     checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_stops, test_stale, test_drain,
-               test_live_output, test_older_level, test_helpers, test_guide,
+               test_live_output, test_older_level, test_expired_lease, test_helpers, test_guide,
                on_failure=lambda: print((workers[-1].directory / "log").read_text()[-2000:]))
