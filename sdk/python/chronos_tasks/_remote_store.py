@@ -1,7 +1,6 @@
 """The Store of a handler process, which passes each save to the worker's main process."""
 from __future__ import annotations
 
-import _thread
 import contextlib
 import itertools
 import os
@@ -51,7 +50,7 @@ class RemoteStore:
             done(ENDED)
             return
         if not (context.is_async or self._reader.locked()):
-            _thread.start_new_thread(self._read, ())  # The application cannot see or join such a thread.
+            threading.Thread(target=self._read, name="chronos-saves", daemon=True).start()
         number = next(self._numbers)
         self._waiting[number] = done
         context._notify("save", (number, stage, data))

@@ -90,8 +90,8 @@ class World:
         seen, deadline = len(self.events()), time.monotonic() + WAIT_S * checks.patience()
         self.submit(share)
         while not checks.poll_for(is_working, 0.5):  # Other workers have taken all the jobs.
-            if time.monotonic() > deadline:
-                raise checks.Timeout(f"the {kind} worker takes no jobs")
+            if time.monotonic() > deadline or any(process.poll() is not None for process in self.workers.values()):
+                raise checks.Abort(f"a worker has exited, or the {kind} worker takes no jobs")
             self.submit(4)
 
     def disturb_leader(self, fault):
