@@ -140,6 +140,7 @@ def test_ledger(c):
     rng, w = random.Random(checks.SEED), World()
     faults = [fault for _ in range(ROUNDS) for fault in rng.sample(FAULTS, len(FAULTS))]
     for position, (fault, kind) in enumerate(faults):
+        print(f"#       {fault} {kind}", flush=True)
         w.await_work(kind, max((JOBS - len(w.jobs)) // (len(faults) - position), 1))
         time.sleep(rng.uniform(0, 0.06))  # The fault can hit any part of a stage or of its save.
         w.disturb_leader(fault) if kind == "leader" else w.disturb_worker(fault, kind)
