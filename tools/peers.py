@@ -6,6 +6,7 @@
     graphile-latency  the time from a submit to the start of its handler, compared with graphile-worker
     bullmq            the throughput of the TypeScript SDK, compared with BullMQ on Redis
     bullmq-latency    the time from a submit to its result, compared with BullMQ
+    bullmq-saves      the saves of checkpoints by 256 concurrent jobs, compared with BullMQ's updateData()
     batches           a batch with a callback, compared with plain tasks and with a BullMQ flow
     celery            the throughput of the Python SDK, compared with Celery on Redis
     rabbitmq          the life of a no-op job, compared with publish, deliver and acknowledge in a quorum queue
@@ -441,6 +442,13 @@ def compare_bullmq_latency(options: argparse.Namespace) -> Iterator[Sample]:
     return compare_latency(options, "result", on_redis("BullMQ", "always"), {3: 1.0, 1: 1.3})
 
 
+def compare_bullmq_saves(options: argparse.Namespace) -> Iterator[Sample]:
+    prepare_node()
+    program = ("node", TASKS / "node_saves.mjs")
+    return compare_sizes("Saves, 256 jobs", on_redis("BullMQ", "always"), {3: 1.0, 1: 1.0}, options, options.rounds,
+                         lambda system: functools.partial(system.measure, options, program, 256, options.seconds))
+
+
 def compare_batches(options: argparse.Namespace) -> Iterator[Sample]:
     def measure(mode: str) -> Figures:
         with Servers(options) as servers:
@@ -468,8 +476,8 @@ def compare_celery(options: argparse.Namespace) -> Iterator[Sample]:
 # The first word of a name is its group in tests/bench/packages.txt.
 COMPARISONS = {"graphile": compare_graphile, "graphile-tls": compare_graphile_tls,
                "graphile-latency": compare_graphile_latency, "bullmq": compare_bullmq,
-               "bullmq-latency": compare_bullmq_latency, "batches": compare_batches, "celery": compare_celery,
-               "rabbitmq": compare_rabbitmq, "etcd": compare_etcd}
+               "bullmq-latency": compare_bullmq_latency, "bullmq-saves": compare_bullmq_saves,
+               "batches": compare_batches, "celery": compare_celery, "rabbitmq": compare_rabbitmq, "etcd": compare_etcd}
 
 
 def ratio(sample: Sample) -> float:
