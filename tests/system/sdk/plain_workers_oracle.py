@@ -6,7 +6,10 @@ Bounded    The number of handler processes never exceeds the bound in the manual
 Exclusive  With isolate, nothing that an attempt has started is active when its job runs again. In a shared process,
            this holds for the work that is bound to the attempt by a task group or by its signal.
 
-There is one exception: if a shared process is lost, its runs do not count, and its hooks may be missing.
+Timely     The worker enforces each time limit. A starved machine can break this rule, so the test repeats the sequence.
+
+If a job crashes or ignores its stop in a shared process, the runs in that process do not count, and their hooks may be
+missing. on_failure may also be missing if the short grace period of the ending "deaf" has left it no time.
 """
 import collections
 import dataclasses
@@ -16,6 +19,7 @@ from tests.system.lib.generated import Violation
 from tests.system.sdk.workers_oracle import TIMED, Entry, Job
 
 ISOLATED_PROCESSES = 2  # The scripted workers have this many processes for isolated handlers.
+TIMELY = "Timely: the worker missed a time limit"
 Problems = Iterator[tuple[str, str]]
 
 
@@ -34,9 +38,19 @@ class History:
 
     def lost_processes(self) -> set[int]:
         """Returns the shared processes that have died. Python kills that of a handler which ignores its stop."""
-        if self.is_isolated or not (self.is_python and self.has("crash", "deaf")):
+        if self.is_isolated or not self.is_python:
             return set()
-        return {e.pid for e in self.ledger if e.word == "process"} - {e.pid for e in self.ledger if e.word == "exit"}
+        # The short grace period of a deaf job can also pass during its steps, or while a late job blocks the loop.
+        deaf = {job.id for job in self.jobs if job.ending == "deaf"}
+        endangered = {e.pid for e in self.ledger if e.word == "crash" or e.job in deaf or deaf and e.word == "late"}
+        return endangered - {e.pid for e in self.ledger if e.word == "exit"}
+
+    def jobs_before_replacement(self, lost: set[int]) -> set[str]:
+        """Returns the jobs that started before the last lost process was replaced, which may have had their hooks."""
+        end = max((i for i, e in enumerate(self.ledger) if e.pid in lost), default=0)
+        while lost and end < len(self.ledger) and (self.ledger[end].word != "process" or self.ledger[end].pid in lost):
+            end += 1
+        return {e.job for e in self.ledger[:end] if e.word == "start"}
 
 
 def expected(job: Job) -> tuple[str, int]:
@@ -55,22 +69,27 @@ def _counted(job: Job, own: list[Entry], lost: set[int], is_affected: bool) -> P
     finals = [e.attempt for e in own if (e.word, e.detail) == ("raise", "final") and e.pid not in lost]
     if len(runs) > count or finals and max(runs) > finals[0]:
         yield f"Counted: a job {'with' if job.retries else 'without'} retries ran too often", f"{len(runs)} runs"
-    # On a slow machine, a time limit can pass before the handler starts, or be noticed after a late one has returned.
-    if job.ending == "late" and job.state == "completed" or is_affected and job.is_once and job.is_lost:
+    if is_affected and job.is_once and job.is_lost:
         return
+    if job.ending in TIMED and job.state != state and (job.ending == "late" and job.state == "completed" or
+                                                       job.recovers and job.state == "failed"):
+        yield TIMELY, f"{job.state} instead of {state}"
+        return
+    # On a slow machine, a time limit can pass before the handler starts.
+    counted = max(job.failures + (state == "completed"), 1) if job.ending in TIMED else len(runs)
     if job.state != state or job.is_lost:
         yield "Counted: a job had the wrong outcome", f"{job.state} instead of {state}"
-    elif not (is_affected or finals) and (max(job.failures, 1) if job.ending in TIMED else len(runs)) < count:
+    elif not (is_affected or finals) and counted < count:
         yield "Counted: a job ran too rarely", f"{len(runs)} runs"
     if job.ending not in TIMED and any(e.word in ("broken", "disconnected") and e.pid not in lost for e in own):
         yield "Counted: a job lost a pool or a program that jobs share", ""
 
 
-def _final(job: Job, own: list[Entry], lost: set[int], is_affected: bool) -> Problems:
+def _final(job: Job, own: list[Entry], is_before_loss: bool, is_affected: bool) -> Problems:
     # on_failure has only the rest of kill_grace, which is short for this ending.
     has_no_time = job.ending == "deaf" and not any((e.word, e.attempt) == ("deaf", job.attempts) for e in own)
     for hook, state, may_be_missing in (("on_failure", "failed", is_affected or has_no_time),
-                                        ("on_success", "completed", lost)):
+                                        ("on_success", "completed", is_before_loss or is_affected)):
         calls = sum(e.word == hook for e in own)
         if calls > (job.state == state):
             yield f"Final: {hook} ran too often", f"{calls} times, and the job is {job.state}"
@@ -118,14 +137,16 @@ def _bounded(h: History) -> Problems:
 def judge(h: History) -> list[Violation]:
     """Returns the violations of a history whose jobs have all finished, and whose worker has exited."""
     lost = h.lost_processes()
+    early = h.jobs_before_replacement(lost)
     violations = [Violation(*found) for found in _bounded(h)]
     for job in h.jobs:
-        if job.is_overdue and job.ending == "deaf":  # The machine has starved the worker for over 5 seconds.
-            continue
         own = [entry for entry in h.ledger if entry.job == job.id]
         starts = [entry for entry in own if entry.word == "start"]
         # An attempt can be lost before its handler has written to the ledger.
         is_affected = bool(lost) and (len(starts) < job.attempts or any(e.pid in lost for e in starts))
-        problems = [*_counted(job, own, lost, is_affected), *_final(job, own, lost, is_affected), *_exclusive(h, own)]
+        problems = [*_counted(job, own, lost, is_affected), *_final(job, own, job.id in early, is_affected)]
+        if job.is_overdue and job.ending == "deaf":
+            problems = [(TIMELY, "was ended by the cluster")]
+        problems += _exclusive(h, own)
         violations += [Violation(kind, f"job {job.id} {detail}".rstrip()) for kind, detail in dict(problems).items()]
     return violations

@@ -45,6 +45,8 @@ SDKS = os.environ.get("SDKS", "python,typescript").split(",")
 PRELOADED = ("chronos_tasks._worker", "concurrent.futures.process", "concurrent.futures.thread", "pkgutil", "uvloop")
 MEMORY_MIB = {"python": 48, "typescript": 96}  # Each is above the size of an idle handler process.
 TIMEOUT_MS = 400
+RECOVERY_TIMEOUT_MS = 4000  # In edition 2, a job that recovers from a timeout needs time for its steps.
+RUNS_MAX = 3
 LONG_MS = 3_600_000
 WAIT_S = 60
 EXIT_WAIT_S = 25  # A process above max_memory must exit after 5 seconds. Other replaced ones can remain for 5 minutes.
@@ -90,7 +92,8 @@ FIXED = ("worker loop; job 0 any connect deaf; job 0 any callback,nap3 return; j
 PLAIN_FIXED = ("worker uvloop plain; job 1 any pool,queue gather recovers; job 0 any pool,queue,nap3 return; "
                "job 0 any queue hang; job 1 any group group",
                "worker isolate plain; job 1 any daemon,calls gather recovers; job 1 any session,calls crash recovers; "
-               "job 1 any shell,calls hang; job 0 any background,calls snooze")
+               "job 1 any shell,calls hang; job 0 any background,calls snooze",
+               "worker loop plain; job 1 any pool hang recovers; job 1 any pool gather; job 0 any pool,nap8 return")
 numbers = itertools.count(1)
 
 
@@ -126,7 +129,7 @@ def generate_plain(rng: random.Random) -> list[str]:
             steps = [common, "nap8"] if number else [common]
         policy = "any" if ending in ("group", "quit") else rng.choices(("any", "listed", "filtered"), (4, 1, 1))[0]
         # On a slow machine, a job with a short time limit would not recover.
-        recovers = ending not in oracle.TIMED and rng.random() < 0.5
+        recovers = (ending not in oracle.TIMED or ending == "hang") and rng.random() < 0.5
         sequence.append(f"job {rng.choice((0, 0, 1, 1, 2))} {policy} {','.join(steps) or 'nap0'} {ending}"
                         + " recovers" * recovers + " once" * (rng.random() < 0.2))
         if rng.random() < 0.12:
@@ -209,12 +212,13 @@ class Run:
         job.is_once = "once" in flags
         plan = json.dumps({"steps": job.steps, "ending": "exit" if exits else job.ending, "recovers": job.recovers,
                            "is_timed": ending in oracle.TIMED})
+        timeout_ms = RECOVERY_TIMEOUT_MS if self.is_plain and job.recovers else TIMEOUT_MS
         spec = rpc.job_pb.JobSpec(
             task=rpc.job_pb.Task(name="shop:" * (self.config["edition"] == 2) + job.policy, input=plan),
             queue=self.config["queue"],
             retry=rpc.job_pb.Retry(times=job.retries, delay_ms=1) if job.retries else None,
             max_attempts=1 if job.is_once else None,
-            run_timeout_ms=TIMEOUT_MS if ending in oracle.TIMED else LONG_MS,
+            run_timeout_ms=timeout_ms if ending in oracle.TIMED else LONG_MS,
             kill_grace_ms=200 if ending == "deaf" else LONG_MS)
         job.id = api.submit(spec).job_id
         self.jobs.append(job)
@@ -277,15 +281,20 @@ class Run:
 
 def execute(sequence):
     result, operations = generated.Result([], collections.Counter()), [operation.split() for operation in sequence]
-    for sdk in SDKS:
+    runs = [(sdk, 1) for sdk in SDKS]
+    for sdk, number in runs:
         run = Run(sdk, *next((arguments for verb, *arguments in operations if verb == "worker"), ()))
         try:
             for verb, *arguments in operations:
                 if verb != "worker":
                     getattr(run, f"op_{verb}")(*arguments)
-            result.violations += [generated.Violation(f"{sdk}: {v.kind}", v.detail) for v in run.finish()]
+            violations = run.finish()
         finally:
             run.close()
+        if number < RUNS_MAX and any(v.kind == plain_oracle.TIMELY for v in violations):
+            violations = [v for v in violations if v.kind != plain_oracle.TIMELY]
+            runs.append((sdk, number + 1))
+        result.violations += [generated.Violation(f"{sdk}: {v.kind}", v.detail) for v in violations]
         words = collections.Counter(entry.word for entry in run.ledger())
         result.counts.update({f"on {sdk} in edition {run.config['edition']}": 1, "jobs": len(run.jobs),
                               "runs": words["start"], "calls": words["call"],
@@ -293,7 +302,7 @@ def execute(sequence):
                               "hooks": words["on_failure"] + words["on_success"], "large processes": words["large"],
                               "cancelled tasks": words["severed"], "disconnected runs": words["disconnected"],
                               "final releases": sum(job.is_lost for job in run.jobs),
-                              "overdue jobs": sum(job.is_overdue for job in run.jobs)})
+                              "repetitions": int(number > 1), "overdue jobs": sum(job.is_overdue for job in run.jobs)})
         result.trace += [sdk, *map(str, run.jobs), *(" ".join(map(str, entry)) for entry in run.ledger()), run.log()]
     return result
 

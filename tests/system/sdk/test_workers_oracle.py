@@ -88,6 +88,12 @@ PLAIN_CASES: list[tuple[str, str, str, str, dict]] = [
     ("Counted: a job with retries", "return", "completed", TWICE + "; exit 0 7 -", {**SHARED, "neighbour": "crash"}),
     ("Counted: a job with retries", "return", "completed", TWICE, {"neighbour": "crash"}),
     ("Counted: a job with retries", "return", "completed", TWICE, {**SHARED, "neighbour": "deaf", "is_python": False}),
+    ("Counted: a job with retries", "return", "completed", TWICE, {**SHARED, "neighbour": "crash", "neighbour_pid": 5}),
+    ("Final: on_success did not run", "return", "completed", "process 0 8 -; start 1 8 -; exit 0 8 -",
+     {**SHARED, "neighbour": "crash"}),
+    ("Timely", "deaf", "failed", "start 1 7 -", {"is_overdue": True}),
+    ("Timely", "late", "completed", "start 1 7 -; on_success 1 7 1,completed", {}),
+    ("", "hang", "completed", TWICE, {"recovers": True, "failures": 1}),
     ("", "snooze", "completed", TWICE, {}),
     ("Counted: a job ran too rarely", "raise", "failed", "start 1 7 -; on_failure 1 7 -", {}),
     ("Counted: a job ran too rarely", "hang", "failed", "start 1 7 -; on_failure 1 7 -", {"failures": 1}),
@@ -147,7 +153,8 @@ def test_plain_histories(c: checks.Checks) -> None:
         for name, value in facts.items():
             if name == "neighbour":
                 history.jobs.append(oracle.Job(0, "any", [], value, False, "n"))
-            else:
+                history.ledger[:0] = ledger_of(history.jobs[1], f"{value} 1 {facts.get('neighbour_pid', 7)} -")
+            elif name != "neighbour_pid":
                 setattr(job if hasattr(job, name) else history, name, value)
         kinds = [found.kind for found in plain_oracle.judge(history) if not found.detail.startswith("job n")]
         c.check(f"edition 2: {expected or 'valid'}: {entries}",

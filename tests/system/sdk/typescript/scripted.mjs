@@ -121,9 +121,22 @@ async function drain() {
   }
 }
 
+/** Sends a line through a helper program that the first job starts, and that the later ones use like a connection. */
+async function usePool(name) {
+  const open = () => {
+    const started = spawn('cat', { stdio: ['pipe', 'ignore', 'ignore'] });
+    started.stdin.on('error', () => {}); // The callback of write() receives the error too.
+    return started;
+  };
+  const child = (pools[name] ??= name === 'pool' ? open() : sdk.shared(open));
+  const error = await new Promise((resolve) => child.stdin.write('\n', resolve));
+  if (error || !isAlive(child.pid)) note('broken');
+}
+
 async function perform(step, context) {
   const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
+  else if (step.endsWith('pool') && config.plain) await usePool(step);
   else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
   else if (step === 'connect') connection ??= connect();
   else if (step === 'callback' || step === 'brief') await startInCallback(step, context);
@@ -197,7 +210,8 @@ if (!config.released) {
 }
 for (const [name, options] of Object.entries(policies)) app.task(name, { ...options, ...hooks }, play);
 if (config.plain) app.onProcessStart(noteProcesses);
-app.onProcessExit(() => note('exit', '-', NO_JOB));
+// With a slow exit, an early report or an early replacement would overlap the process.
+app.onProcessExit(() => sleep(config.plain && sdk.isHandlerProcess ? 300 : 0).then(() => note('exit', '-', NO_JOB)));
 const limits = { maxJobs: config.jobs || undefined, maxMemoryMiB: config.memory || undefined };
 const options = { queues: [config.queue], drainTimeoutMs: 3_600_000, killLeftovers: config.kills || undefined };
 const isolated = { ...options, ...limits, concurrency: 2 };
