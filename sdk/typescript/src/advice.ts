@@ -1,6 +1,8 @@
 // Warns of definitions and jobs that are valid, but may not do what a program from another task queue expects.
+import { camelName } from './json';
 import type { Namespace } from './namespace';
-import { type JobOptions, retriesOf } from './request';
+import { type JobOptions, type JobRequest, retriesOf } from './request';
+import { MESSAGES } from './rules';
 import { DEFAULTS } from './schema';
 import type { Assignment } from './shared';
 import { warnOnce } from './warnings';
@@ -55,4 +57,14 @@ export function policyCheck(declared: JobOptions): PolicyCheck {
       warn(assignment, 'runTimeoutMs');
     }
   };
+}
+
+/** Warns of the options of a task that its jobs cannot have. A submit through the task rejects them, but one by name does not. */
+export function warnOfUnknownOptions(task: string, request: JobRequest): void {
+  const fields = { ...MESSAGES.SubmitJobRequest, ...MESSAGES.JobSpec };
+  for (const [name, value] of Object.entries(request)) {
+    if (value === undefined || camelName(name) in fields || name === 'runAt') continue;
+    const remedy = name === 'isolate' ? 'pass it to app.run() instead' : 'remove it, or correct its name';
+    warnOnce(`${name} is not an option of a task, so it has no effect on task ${task}; ${remedy}`);
+  }
 }

@@ -1,6 +1,6 @@
 // The registry of an application's tasks.
 import { isDeepStrictEqual, types } from 'node:util';
-import { policyCheck, warnOfIdleRetryOn } from './advice';
+import { policyCheck, warnOfIdleRetryOn, warnOfUnknownOptions } from './advice';
 import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } from './client';
 import type { Context, TaskHandler } from './context';
 import { checkSchema, type Schema } from './conversion';
@@ -279,6 +279,7 @@ export class App {
       this.schedule(`${this.#name}.${name.replace(/[:/]/g, '-')}`, cron, task.request(null), { timeZone });
     }
     const request = task.request(null);
+    warnOfUnknownOptions(fullName, request);
     if (retryOn && request.retry === undefined) warnOfIdleRetryOn(fullName, given.retryOn !== undefined);
     const declared = { retries: retriesOf(request), queue: request.queue ?? '', checkPolicy: policyCheck(checkPolicy ? request : {}) };
     this.registry.tasks.set(fullName, { handler, ...declared, ...policy });

@@ -7,7 +7,7 @@ import { abortError, CheckpointError, type StopCause, Stopped } from './errors';
 import { camelCase, decode, toJSON } from './json';
 import { encodeProgress } from './outcome';
 import type { Registry } from './registry';
-import type { Assignment, AttemptEvent, SaveReply } from './shared';
+import { type Assignment, type AttemptEvent, monotonicMs, type SaveReply } from './shared';
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** An assignment can arrive this late, which delays the worker's estimate of its total timeout. */
@@ -324,8 +324,10 @@ export class Attempt implements CheckpointOwner {
     this.link.post({ type: 'save', serial: this.serial, number, checkpoint });
   }
 
-  receiveSaveReply({ number, isStale, problem }: SaveReply): void {
+  receiveSaveReply({ number, isStale, problem, validUntilMs = Infinity }: SaveReply): void {
     if (isStale) this.stop('lost');
+    // After a suspension of the process, the next attempt may already have run the stages that follow this save.
+    else if (monotonicMs() >= validUntilMs) this.openedCheckpoint?.repeat();
     else this.openedCheckpoint?.acknowledge(number, problem);
   }
 

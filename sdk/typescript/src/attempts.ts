@@ -5,7 +5,8 @@ import { killGroup, killIsolated } from './kill';
 import { Log, outputFields } from './output';
 import { type Kill, refOf, refText } from './response';
 import { Saves } from './saves';
-import type { Assignment, AttemptEvent, PollerOptions, Progress, SaveReply, Shared, StopRequest, ToMain } from './shared';
+import { monotonicMs } from './shared';
+import type { Assignment, AttemptEvent, PollerOptions, Progress, SaveEvent, SaveReply, Shared, StopRequest, ToMain } from './shared';
 
 export interface Report {
   /** The JSON text of the AttemptRef. */
@@ -197,14 +198,14 @@ export class Attempts {
     }
   }
 
-  record(event: AttemptEvent, now: number): void {
+  addSave({ serial, number, checkpoint }: SaveEvent): void {
+    const held = this.held.get(serial);
+    if (held && !held.stale) this.saves.add({ serial, ref: held.ref, number, checkpoint });
+    else this.toMain({ type: 'saved', replies: [{ serial, number, isStale: true }] });
+  }
+
+  record(event: Exclude<AttemptEvent, SaveEvent>, now: number): void {
     const held = this.held.get(event.serial);
-    if (event.type === 'save') {
-      const { serial, number, checkpoint } = event;
-      if (held && !held.stale) this.saves.add({ serial, ref: held.ref, number, checkpoint });
-      else this.toMain({ type: 'saved', replies: [{ serial, number, isStale: true }] });
-      return;
-    }
     if (!held) return;
     if (event.type === 'progress') held.progress = event.progress;
     else if (event.type === 'returning') this.startReturn(held, now);
@@ -219,11 +220,19 @@ export class Attempts {
     else this.release(held, "the handler's process ended before the job started");
   }
 
-  /** Passes the responses to saves to their handlers, and stops the attempts that no longer belong to the worker. */
-  replyToSaves(replies: SaveReply[], now: number): void {
-    for (const { serial, isStale } of replies) {
-      const held = isStale && this.held.get(serial);
+  /**
+   * Passes the responses to saves to their handlers, and stops the attempts that no longer belong to the worker. The last
+   * successful poll was sent at `renewedAt`.
+   */
+  replyToSaves(replies: SaveReply[], renewedAt: number): void {
+    const now = performance.now();
+    const renewedAtMs = monotonicMs() - (now - renewedAt);
+    for (const reply of replies) {
+      const held = this.held.get(reply.serial);
       if (!held) continue;
+      const { lost_after_ms: lostAfterMs = 0 } = assignmentOf(held);
+      if (lostAfterMs > 0) reply.validUntilMs = renewedAtMs + lostAfterMs * ENDED_FRACTION;
+      if (!reply.isStale) continue;
       this.markStale(held);
       this.stop(held, 'lost', now + Math.min(assignmentOf(held).kill_grace_ms ?? 0, SHORT_GRACE_MS));
     }

@@ -185,6 +185,11 @@ export class AttemptCheckpoint {
     }
   }
 
+  /** Sends the newest pending save again, to get a new response. */
+  repeat(): void {
+    if (this.pending.length > 0) this.owner.sendSave(this.lastNumber, textOf(this.latest));
+  }
+
   /** Fails the pending saves and all later ones. The cluster may still store the pending ones. */
   close(error: Error): void {
     this.closedBy ??= error;

@@ -26,6 +26,8 @@ export const EDITIONS = {
   abortOnFailure: [false, true],
   /** This is an option of a worker. Without `isolate`, it is false in all editions. */
   captureLogs: [true, false],
+  /** This is an option of a worker too. */
+  inspectProcesses: [false, true],
 } as const;
 
 /** The values of the options whose defaults depend on the edition. */

@@ -1,5 +1,7 @@
 // The protocol between an isolated worker and one of its handler processes. Each message is one line of JSON.
 //
+// A worker starts its processes from the installed package, which can be newer, so existing fields keep their form.
+//
 // It does not use the IPC channel of Node.js, because both directions must work while a handler blocks the event loop.
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
@@ -35,8 +37,9 @@ export interface Finished {
   outcome: Outcome<string>;
   /** This is true if the handler is still running. */
   isRunning: boolean;
-  /** It is set with `trackLeftovers`. If `isClean` is false, work of the attempt may remain in the process. */
-  leftovers: { isClean: boolean; hasPrograms: boolean } | undefined;
+  /** These two fields are set with `trackLeftovers`. If `isClean` is false, work of the attempt may remain in the process. */
+  isClean?: boolean;
+  hasPrograms?: boolean;
   rssBytes: number;
 }
 

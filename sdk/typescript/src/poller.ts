@@ -186,8 +186,8 @@ class Poller {
       case 'waiting':
         this.attempts.record(message, performance.now());
         return;
-      case 'save':
-        this.attempts.record(message, performance.now());
+      case 'saves':
+        for (const save of message.saves) this.attempts.addSave(save);
         this.savesStep ??= setImmediate(() => {
           this.savesStep = undefined;
           this.step();
@@ -527,11 +527,11 @@ class Poller {
     this.saveRequests++;
     try {
       const response = await this.sendReport(`"reports":[${saves.map(saveText).join()}]`);
-      attempts.replyToSaves(attempts.saves.acknowledged(saves, response), performance.now());
+      attempts.replyToSaves(attempts.saves.acknowledged(saves, response), this.renewedAt);
       this.succeeded();
     } catch (error) {
       if (isContentRejected(error)) {
-        attempts.replyToSaves(attempts.saves.rejected(saves, error.message), performance.now());
+        attempts.replyToSaves(attempts.saves.rejected(saves, error.message), this.renewedAt);
       } else {
         attempts.saves.putBack(saves);
         this.failed(error, []);

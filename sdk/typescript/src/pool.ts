@@ -7,7 +7,6 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { Attempt, isExpiry } from './attempt';
 import type { Outcome } from './context';
-import { isInspectable } from './debugging';
 import { type StopCause, Stopped } from './errors';
 import { reencode } from './json';
 import { kill, killGroup, killIsolated, newTag } from './kill';
@@ -17,13 +16,14 @@ import { type Finished, FROM_WORKER_FD, type FromProcess, MARKER, markOf, readLi
 import { TAG } from './proc';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import type { Assignment, SaveReply } from './shared';
+import { type Assignment, NO_SERIAL, type SaveReply } from './shared';
 import { backoffMs } from './transport';
 
 export interface PoolOptions {
   /** The script that calls `app.run()`, and its arguments. */
   argv: readonly string[];
   size: number;
+  opensInspectors: boolean;
   maxJobs: number;
   maxBytes: number;
 }
@@ -47,7 +47,7 @@ export interface Member {
   /** The hooks for an abandoned job wait for the process's last message, which shows whether it has called them. */
   abandoned?: { job: Job; error: Stopped };
   /** This attempt is reported when the process and its programs have ended. */
-  unreported?: { serial: number; outcome: Outcome<string> } | undefined;
+  unreported?: { serial: number; outcome: Outcome<string>; job: Job | undefined } | undefined;
   jobs: number;
   /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
   timer: NodeJS.Timeout;
@@ -58,7 +58,7 @@ export interface Member {
 const START_MS = 60_000;
 const RESTART_DELAY_MS_MAX = 10_000;
 /** A handler process must not compete for the debugger's port, or watch files itself. */
-const WORKER_ONLY_FLAG = /^--(inspect|watch)/;
+const WORKER_ONLY_FLAG = /^--(inspect(?!-publish-uid)|watch)/;
 const FLAGS_WITH_VALUE = ['--inspect-port', '--watch-path', '--watch-kill-signal'];
 
 function isAlive({ exitCode, signalCode }: ChildProcess): boolean {
@@ -191,7 +191,7 @@ export class Pool implements Runner {
     const flags = process.execArgv.filter(
       (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
     );
-    if (isInspectable()) flags.push('--inspect=127.0.0.1:0');
+    if (this.options.opensInspectors) flags.push('--inspect=127.0.0.1:0');
     const tag = newTag();
     let child: ChildProcess;
     try {
@@ -259,7 +259,7 @@ export class Pool implements Runner {
     // The time limit can pass during the exit hooks, and must not replace the handler's own outcome.
     if (outcome.outcome !== 'completed' && !wasStopped) this.host.post({ type: 'failed', serial, outcome });
     this.host.post({ type: 'deferred', serial });
-    member.unreported = { serial, outcome };
+    member.unreported = { serial, outcome, job: member.job };
     // The handler has outlasted its grace period after an uncaught error.
     if (isRunning) killTree(member.child);
     this.retire(member);
@@ -284,13 +284,25 @@ export class Pool implements Runner {
   private reportDeferred(member: Member): void {
     const { unreported } = member;
     member.unreported = undefined;
-    if (unreported) this.host.finish(unreported.serial, unreported.outcome, true);
+    if (!unreported) return;
+    const { serial, outcome, job } = unreported;
+    if (job && !job.hasCalledHooks && job.hasExpired === undefined) this.reportExpiry(job.assignment, outcome);
+    this.host.finish(serial, outcome, true);
+  }
+
+  /** Calls the failure hooks if the exit of a process has taken so long that the total timeout prevents another attempt. */
+  private reportExpiry(assignment: Assignment, outcome: Outcome<string>): void {
+    if (assignment.ends_at_ms === undefined) return;
+    const attempt = new Attempt(NO_SERIAL, assignment, this.host);
+    if (Date.now() >= assignment.ends_at_ms) attempt.stop('cancelled', true);
+    if (outcome.outcome === 'completed') return;
+    void attempt.reportFailure(this.registry, outcome.outcome === 'failed' && new Error(outcome.message), outcome);
   }
 
   private ready(member: Member, tasks: string[]): void {
     const missing = this.tasks.filter((task) => !tasks.includes(task));
     if (missing.length > 0) {
-      member.problem = `its app lacks the tasks ${missing.join(', ')}`;
+      member.problem = `its app lacks the tasks ${missing.join(', ')}, so restart the worker if its code has changed`;
       killTree(member.child);
       return;
     }

@@ -74,7 +74,7 @@ export async function serve(registry: Registry): Promise<never> {
       started.run(registry, (outcome) => {
         attempt = undefined;
         const leftovers = tracking?.endLeftovers(started);
-        send({ type: 'finished', outcome, isRunning: started.isRunning, leftovers, rssBytes: residentBytes() });
+        send({ type: 'finished', outcome, isRunning: started.isRunning, ...leftovers, rssBytes: residentBytes() });
       });
     } else if (message.type === 'success') {
       void new AttemptType(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {

@@ -16,13 +16,16 @@ import { describe, outcomeOfError } from './outcome';
 import { Pool } from './pool';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import { type Assignment, NO_SERIAL, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './shared';
+import { type Assignment, NO_SERIAL, type PollerOptions, Shared } from './shared';
+import type { SaveEvent, StopRequest, ToMain, ToPoller } from './shared';
 import { loadTracking } from './tracking';
 import { Transport } from './transport';
 import type { ResolvedOptions } from './worker-options';
 
 /** After starting handlers for this long, the worker lets the event loop process other events. */
 const TIME_SLICE_MS = 10;
+/** A group of saves is passed to the poller at this size, so that the cluster commits it while other handlers run. */
+const SAVES_MAX = 128;
 const RESOLVED = Promise.resolve();
 
 /** The settings that all sessions of a worker share. */
@@ -59,6 +62,8 @@ export class Session {
   #lifelines: Lifelines | undefined;
   #failure: Error | undefined;
   #isDraining = false;
+  /** The poller receives these saves when the current promise callbacks have run, or before any other message. */
+  readonly #saves: SaveEvent[] = [];
   #starting = false;
   #notification: NodeJS.Immediate | undefined;
 
@@ -165,9 +170,20 @@ export class Session {
     };
   }
 
-  #post(message: ToPoller): void {
-    this.#thread.postMessage(message);
+  #post(message: ToPoller | SaveEvent): void {
+    if (message.type !== 'save') {
+      this.#postSaves();
+      this.#thread.postMessage(message);
+      return;
+    }
+    const count = this.#saves.push(message);
+    if (count === 1) process.nextTick(this.#postSaves);
+    else if (count >= SAVES_MAX) this.#postSaves();
   }
+
+  readonly #postSaves = (): void => {
+    if (this.#saves.length > 0) this.#thread.postMessage({ type: 'saves', saves: this.#saves.splice(0) } satisfies ToPoller);
+  };
 
   /** Logs outside of any attempt, so that the message does not become a job's output. It never throws. */
   log(message: string): void {

@@ -104,6 +104,13 @@ export interface SaveReply {
   isStale?: boolean;
   /** The save was rejected for this reason. */
   problem?: string;
+  /** From this value of `monotonicMs` on, the attempt may have been lost since the response. */
+  validUntilMs?: number;
+}
+
+/** Returns a time that all threads and processes of a worker share. */
+export function monotonicMs(): number {
+  return Number(process.hrtime.bigint()) / 1e6;
 }
 
 export type ToMain =
@@ -130,11 +137,18 @@ export type ToMain =
   | { type: 'log'; message: string }
   | { type: 'exit'; error?: [code: string, message: string, reason: string] };
 
+/** `checkpoint` is the JSON text of the whole checkpoint. The numbers of an attempt's saves never decrease. */
+export interface SaveEvent {
+  type: 'save';
+  serial: number;
+  number: number;
+  checkpoint: string;
+}
+
 export type AttemptEvent =
+  | SaveEvent
   | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'output'; serial: number; text: string }
-  /** `checkpoint` is the JSON text of the whole checkpoint. The numbers of an attempt's saves increase. */
-  | { type: 'save'; serial: number; number: number; checkpoint: string }
   /** The attempt has asked its handler to stop between two stages, because the worker is draining. */
   | { type: 'returning'; serial: number }
   /** This outcome stands, even if a request to stop follows. The failure hooks start, or the handler's process exits. */
@@ -155,7 +169,9 @@ export type AttemptEvent =
   | { type: 'waiting'; serial: number; waiting: boolean };
 
 export type ToPoller =
-  | AttemptEvent
+  | Exclude<AttemptEvent, SaveEvent>
+  /** Saves travel in groups, because a message costs more than the rest of a save. */
+  | { type: 'saves'; saves: SaveEvent[] }
   /** This many handlers can run at a time. It is 0 at first, and below the concurrency while processes start. */
   | { type: 'capacity'; capacity: number }
   /** The main thread has added results to the shared memory. */

@@ -68,8 +68,15 @@ function memberOf(app: App, value: unknown, position: number, task = ''): Member
   return camelCase({ ...member, ...outcome }) as Member;
 }
 
+interface OwnSignal {
+  signal: AbortSignal;
+  abort?: (reason: unknown) => void;
+  /** Stops following the test's signal. */
+  detach?: () => void;
+}
+
 /** Returns the signal of an attempt, which follows the test's signal. If `canAbort` is true, `abort` aborts it too. */
-function signalOf(canAbort: boolean, given = new AbortController().signal): { signal: AbortSignal; abort?: (reason: unknown) => void } {
+function signalOf(canAbort: boolean, given = new AbortController().signal): OwnSignal {
   if (!canAbort) return { signal: given };
   const controller = new AbortController();
   const follow = (): void => {
@@ -77,7 +84,7 @@ function signalOf(canAbort: boolean, given = new AbortController().signal): { si
   };
   if (given.aborted) follow();
   else given.addEventListener('abort', follow, { once: true });
-  return { signal: controller.signal, abort: controller.abort.bind(controller) };
+  return { signal: controller.signal, abort: controller.abort.bind(controller), detach: given.removeEventListener.bind(given, 'abort', follow) };
 }
 
 /** Runs one attempt, and returns its result as the cluster would store it. */
@@ -85,7 +92,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   const { onProgress, results, resultTasks, inputTasks = {}, signal: given, ...others } = options;
   const { checkpoint = {}, onSave, interruptAfter, draining = false, ...fields } = others;
   const { abortOnFailure } = app.registry.rules;
-  const { signal, abort } = signalOf(abortOnFailure || draining || interruptAfter !== undefined, given);
+  const { signal, abort, detach } = signalOf(abortOnFailure || draining || interruptAfter !== undefined, given);
   const taskAt = (position: number) => (typeof resultTasks === 'string' ? resultTasks : resultTasks?.[position]);
   const task = job.task?.name ?? '';
   const isItem = fields.item !== undefined;
@@ -160,7 +167,10 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     if (interruption) return '';
     if (abortOnFailure) abort?.(abortError(error));
     throw error;
-  }).finally(state.close.bind(state, endedError()));
+  }).finally(() => {
+    detach?.();
+    state.close(endedError());
+  });
   // As on a worker, a handler that catches its interruption cannot change the outcome.
   if (interruption) throw new Interrupted(decode(stored) as Checkpoint);
   return decode(json);

@@ -3,6 +3,7 @@ import * as os from 'node:os';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { inspect } from 'node:util';
+import { isInspectable } from './debugging';
 import { APP_LABEL, LABELS_MAX } from './namespace';
 import { isContainer } from './paths';
 import type { PoolOptions } from './pool';
@@ -52,6 +53,11 @@ export interface WorkerOptions {
    * The value is the script's path or URL, or true for the main script.
    */
   isolate?: boolean | string | URL | undefined;
+  /**
+   * If true, as in edition 2, and the worker was started with --inspect, each process of `isolate` opens an inspector port
+   * on 127.0.0.1.
+   */
+  inspectProcesses?: boolean | undefined;
   /** With `isolate`, a process is replaced after this many attempts. */
   maxJobs?: number | undefined;
   /** With `isolate`, a process is replaced if it has more resident memory than this after an attempt. */
@@ -73,6 +79,7 @@ const OPTIONS = [
   'captureLogs',
   'killLeftovers',
   'isolate',
+  'inspectProcesses',
   'maxJobs',
   'maxMemoryMiB',
 ] as const;
@@ -153,8 +160,9 @@ export function resolveWorkerOptions(options: SessionOptions, registry: Registry
     throw new TypeError('killLeftovers needs an app with the option trackLeftovers; remove it, and use isolate to end the programs of an attempt');
   }
   const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
+  const { inspectProcesses: inspects = rules.inspectProcesses } = options;
   const pool: PoolOptions | undefined = isolate
-    ? { argv: argvOf(isolate, isEmbedded), size: concurrency, ...limits }
+    ? { argv: argvOf(isolate, isEmbedded), size: concurrency, opensInspectors: inspects && isInspectable(), ...limits }
     : undefined;
   return {
     ...options,

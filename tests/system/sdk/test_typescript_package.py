@@ -84,6 +84,9 @@ def test_tarball(c: checks.Checks, w: World) -> None:
 
 
 def test_bundles(c: checks.Checks, w: World) -> None:
+    c.equal("the package does not use createRequire(), whose calls webpack replaces with undefined",
+            [path.name for path in (w.project / "node_modules/chronos-tasks/dist").glob("*js")
+             if "createRequire" in path.read_text(encoding="utf-8")], [])
     for source, form in itertools.product(PROGRAMS, ("esm", "cjs")):
         bundle = pathlib.Path(temporary_directory()) / ("bundle.mjs" if form == "esm" else "bundle.cjs")
         subprocess.run([node_sdk.SDK / "node_modules/.bin/esbuild", source, "--bundle", "--minify", "--platform=node",

@@ -7,17 +7,17 @@ import { TrackedAttempt } from './attempt';
 import { attemptTag } from './leftovers';
 
 /** In a handler process: ends the subprocesses and threads of an attempt that has an outcome, and returns the result. */
-export function endLeftovers(attempt: Attempt): Finished['leftovers'] {
+export function endLeftovers(attempt: Attempt): Pick<Finished, 'isClean' | 'hasPrograms'> {
   if (!(attempt instanceof TrackedAttempt)) throw new Error('the attempt has not tracked its leftovers');
   return { isClean: !attempt.endLeftovers() && !attempt.wasInterrupted, hasPrograms: attempt.hasPrograms };
 }
 
 export class TrackingPool extends Pool {
-  protected override finished(member: Member, serial: number, { outcome, isRunning, leftovers, rssBytes }: Finished): void {
-    if (leftovers?.hasPrograms) this.host.post({ type: 'tagged', serial, tag: attemptTag(member.tag, serial) });
+  protected override finished(member: Member, serial: number, { outcome, isRunning, isClean, hasPrograms, rssBytes }: Finished): void {
+    if (hasPrograms) this.host.post({ type: 'tagged', serial, tag: attemptTag(member.tag, serial) });
     // The handler has outlasted its grace period, and must not overlap with a retry.
     if (isRunning) killTree(member.child);
-    if (leftovers?.isClean) this.reuse(member, rssBytes);
+    if (isClean) this.reuse(member, rssBytes);
     else this.retire(member);
     this.host.finish(serial, outcome, true);
   }

@@ -142,6 +142,21 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal((await job.info()).checkpoint ?? null, null);
     });
 
+    if (edition === 2) withWorker('a worker that was suspended beyond its lease starts no further stage', async ({ remote, launch }) => {
+      let worker;
+      // The acknowledgement of the first stage waits in the socket of the suspended worker.
+      const CHRONOS_ADDRESS = await proxy((_, saves) => void (saves[0]?.checkpoint.stages.length === 1 && worker.child.kill('SIGSTOP')));
+      worker = launch({}, { CHRONOS_ADDRESS });
+      const job = await remote('resume').submit(null, { lostAfterMs: 15_000 });
+      await until(async () => (await job.info()).checkpoint);
+      const other = launch();
+      await job.wait();
+      worker.child.kill('SIGCONT');
+      worker.child.kill('SIGTERM');
+      await worker.exit;
+      assert.deepEqual([eventsOf(worker), eventsOf(other)[0]], [['first'], 'date']);
+    });
+
     withWorker('the last report waits for saves that are delayed, repeated and not awaited', async ({ remote, launch }) => {
       let failures = 0;
       const CHRONOS_ADDRESS = await proxy((_, saves) => saves.length > 0 && sleep(100, ++failures <= 2 && 503));

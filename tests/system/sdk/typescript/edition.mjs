@@ -2,6 +2,7 @@
 // queueMicrotask() apply to both editions.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { getEventListeners } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -13,6 +14,24 @@ const ISOLATED = { isolate: true, concurrency: 1 };
 const EDITION_2 = { edition: 2, namespaced: false };
 const appOf = (options) => ({ APP: JSON.stringify(options) });
 const pidsAfter = (word, program) => [...program.output.matchAll(new RegExp(`^${word} (\\d+)`, 'gm'))].map(([, pid]) => Number(pid));
+
+/** Returns true if SIGKILL is pending for a process, which then runs no more code. */
+function isKilled(pid) {
+  try {
+    return (BigInt(`0x${/ShdPnd:\s*(\w+)/.exec(readFileSync(`/proc/${pid}/status`, 'latin1'))[1]}`) & 0x100n) > 0;
+  } catch {
+    return true;
+  }
+}
+
+test('an option that a task cannot have causes a warning', async () => {
+  const [app, warnings] = [new App({ name: 'shop', edition: 2 }), []];
+  process.on('warning', ({ message }) => message.includes('not an option') && warnings.push(message));
+  app.task('valid', { runAt: new Date(), idempotencyKey: 'a', retry: 1, run_timeout_ms: 5, unique: { key: 'a' } }, () => 1);
+  app.task('invalid', { isolate: true, retries: 5 }, () => 1);
+  await until(() => warnings.length >= 2);
+  assert.match(warnings.join(), /^chronos: isolate is not .* shop:invalid; pass it to app.run\(\) instead,chronos: retries is not [^,]*, [^,]*, or correct its name$/);
+});
 
 test('an unknown edition is an error with the remedy, and edition 2 needs a name', () => {
   for (const edition of [0, 3, 1.5, '2', null, true]) {
@@ -54,6 +73,8 @@ for (const [options, isNamespaced, isStrict, aborts] of VARIANTS) {
 test("run() passes on the abort of the test's signal", async () => {
   const app = new App({ name: 'shop', edition: 2 });
   const controller = new AbortController();
+  await run(app, app.task('one', () => 1).request(), { signal: controller.signal });
+  assert.deepEqual(getEventListeners(controller.signal, 'abort'), []);
   const task = app.task('wait', (_, { throwIfStopped }) => (controller.abort(new Error('enough')), throwIfStopped()));
   for (let i = 0; i < 2; i++) await assert.rejects(run(app, task.request(), { signal: controller.signal }), /enough/);
 });
@@ -119,6 +140,33 @@ describe('workers', { concurrency: 4 }, () => {
     assert.deepEqual([job.failureReason, /^Error: left/.test(job.failureMessage)], ['FAILURE_REASON_ERROR', true]);
     await until(() => isGone(pid));
     assert.doesNotMatch(worker.output, /still running/);
+  });
+
+  withApp('a failure is reported only after its process and programs have ended', async ({ queue, remote, launch }) => {
+    const worker = launch(['faulty.mjs'], { isolate: true, concurrency: 2 }, { ...appOf(EDITION_2), EXIT_GATE: queue });
+    const job = await remote('litter').submit();
+    const [pid] = await until(() => pidsAfter('exiting', worker)[0] && pidsAfter('exiting', worker));
+    await remote('pid').call(); // A report that had not waited would precede this job's.
+    const { state } = await job.info();
+    assert.ok(state === 'JOB_STATE_RUNNING' || isGone(pid), state);
+    writeFileSync(queue, '');
+    const programs = [pid, ...(await job.wait()).failureMessage.match(/\d+/g)];
+    assert.deepEqual(programs.filter((each) => !isGone(each) && !isKilled(each)), []);
+  });
+
+  withApp('onFailure is called if the total timeout passes during the exit hooks', async ({ queue, remote, launch }) => {
+    const worker = launch(['faulty.mjs'], ISOLATED, { ...appOf(EDITION_2), EXIT_GATE: queue });
+    await remote('pid').call();
+    const job = await remote('expire').submit(null, { totalTimeoutMs: 3000, retry: { times: 9, delayMs: 1 } });
+    assert.equal((await job.wait()).state, 'JOB_STATE_FAILED');
+    await until(() => pidsAfter('failed', worker).length > 0);
+    assert.equal(pidsAfter('failed', worker).length, 1);
+  });
+
+  withApp('in edition 1, a handler process opens no inspector', async ({ remote, launch }) => {
+    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], ISOLATED);
+    await remote('pid').call();
+    assert.equal(worker.output.match(/listening on ws:/g).length, 1);
   });
 
   withApp('a replacement starts only after its predecessor has exited', async ({ queue, remote, launch }) => {

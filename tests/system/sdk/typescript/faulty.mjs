@@ -42,6 +42,7 @@ app.task('background', () => inBackground('setsid'));
 app.task('litter', () => {
   throw new Error(`left ${spawn('sleep', ['600'], { detached: true, env: {} }).pid}, ${inBackground('setsid')} and ${inBackground('env -i')}`);
 });
+app.task('expire', { onFailure: () => say('failed') }, () => assert.fail('once'));
 app.task('print', (_, { log }) => (console.log('printed'), log('logged')));
 app.task('microtask', () => (queueMicrotask(() => assert.fail(new Error('in a microtask'))), sleep(10, 'done')));
 app.task('breakpoint', () => {

@@ -138,3 +138,10 @@ describe('libraries', { concurrency: 2 }, () => {
     });
   }
 });
+
+withApp('with Sentry, the abort of a subprocess after a failure does not end the worker', async ({ remote, launch }) => {
+  const worker = launch(['libraries/aborted.mjs']);
+  await assert.rejects(remote('dump').call(), /the upload has failed/);
+  // Sentry would exit within 2 seconds.
+  assert.equal(await Promise.race([remote('nap').call(3000), worker.exit]), worker.child.pid);
+});
