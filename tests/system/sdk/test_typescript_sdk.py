@@ -12,7 +12,7 @@ import shutil
 from tests.system.lib import checks, manual, node_sdk, processes
 from tests.system.lib.cluster import BIN, ROOT, Cluster
 
-PAGES = ("docs/guide/typescript.md", "docs/guide/migrating-from-celery-or-bullmq.md")
+PAGES = ("docs/guide/typescript.md", "docs/guide/long-tasks.md", "docs/guide/migrating-from-celery-or-bullmq.md")
 # This CommonJS file compiles only if inputs, results and options are typed.
 TYPES = """import { App } from 'chronos-tasks';
 import { run } from 'chronos-tasks/testing';
