@@ -6,10 +6,12 @@ other task, thread and program belongs to the application. An isolated process r
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import contextvars
 import os
 import signal
 import socket
+import threading
 from typing import Any, NoReturn
 
 from . import _gevent
@@ -21,6 +23,7 @@ from ._process import TOO_LATE, C, HandlerProcess, Program
 from ._system import lease_time
 
 TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to clean up.
+EXECUTOR_WAIT = 2.0  # If the loop's default executor runs no new call for this many seconds, it counts as exhausted.
 FOREIGN_CANCELLATION = ("The worker has not stopped this job. If it has awaited a task or future that jobs share, the "
                         "stop of another job can have cancelled that; await it through asyncio.shield().\n")
 
@@ -41,7 +44,8 @@ class AsyncProcess(HandlerProcess[C]):
         self._running: dict[int, asyncio.Task[None]] = {}
         self._buffer = bytearray()
         self._has_unread_stop = False
-        self._permanent_tasks = asyncio.all_tasks()  # These are the caller and the tasks of the start hooks.
+        self._earlier_tasks: set[asyncio.Task[Any]] = set()  # In an isolated process, these preceded the attempt.
+        self._is_executor_exhausted = False
 
     async def serve(self) -> NoReturn:
         """Runs attempts until the process must exit or the parent shuts down the socket."""
@@ -53,7 +57,7 @@ class AsyncProcess(HandlerProcess[C]):
 
     async def _shut_down(self) -> NoReturn:
         if self._is_exiting:  # An exit hook that closes a connection pool would wait for the attempt's tasks.
-            await self._cancel_tasks(self._permanent_tasks)
+            await self._cancel_tasks(self._earlier_tasks)
         await self._program.hooks.call_exit_hooks_async()
         await self._cancel_tasks({asyncio.current_task()})
         self._exit()
@@ -108,6 +112,8 @@ class AsyncProcess(HandlerProcess[C]):
         if lease_time() > assignment["start_by"]:
             self.send(number, "end", TOO_LATE)
         else:
+            if self._is_isolated:
+                self._earlier_tasks = asyncio.all_tasks()
             context = self._add_attempt(number, assignment, self.send, True)
             self._running[number] = asyncio.create_task(self._run(number, context))
 
@@ -152,6 +158,23 @@ class AsyncProcess(HandlerProcess[C]):
         self._report(number, context, ending, out_of_memory)
         if self._is_exiting:
             self._closed.set()
+        elif isinstance(ending, dict) and not self._is_executor_exhausted and threading.active_count() > 1:
+            self._probe_executor()
+
+    def _probe_executor(self) -> None:
+        """Replaces the process if calls that never return have used up the threads on which later jobs depend."""
+        def check() -> None:
+            if not (has_run.is_set() or self._is_executor_exhausted):
+                self._is_executor_exhausted = True
+                log.warning("all threads of the default executor in handler process %d are busy, so it is replaced; a "
+                            "stop does not end a call of asyncio.to_thread(), so give such calls their own timeout, or "
+                            "give their task the option isolate", self._pid)
+                self.send(0, "retire", "has no free thread in its default executor")
+
+        has_run = threading.Event()
+        with contextlib.suppress(RuntimeError):  # The executor has been shut down, or cannot start a thread.
+            self._loop.run_in_executor(None, has_run.set)
+            self._loop.call_later(EXECUTOR_WAIT, check)
 
     def _read_timeout(self, context: C) -> None:
         """Reads the requests to stop, because a handler may have blocked the event loop beyond its time limit."""

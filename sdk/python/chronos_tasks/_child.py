@@ -28,7 +28,7 @@ from ._channel import ISOLATION, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, fram
 from ._checkpoint import ENDED
 from ._handler import Ending
 from ._process import Program
-from ._programs import TAG_VARIABLE, kill_descendants, kill_tagged, repeat_kill
+from ._programs import TAG_VARIABLE, find_tagged, kill_descendants, kill_tagged, log_detached, repeat_kill
 from ._system import close_terminal_input, detach, leave
 
 # While a synchronous child has this many attempts, the parent reads its messages at an interval. A wake-up for each
@@ -298,6 +298,8 @@ class Child:
         if not self.killed:
             with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS denies a signal to zombies.
                 os.killpg(self.pid, signal.SIGSTOP)  # The handler must not react to the end of its programs.
+            if self.attempts and not self.pool.program.track_leftovers:
+                log_detached(self.pid)
             kill_descendants(self.pid, self._kept)
         self._kill_group()
 
@@ -408,5 +410,7 @@ class Child:
 
     def _clean_up(self, code: int) -> None:
         """Kills the detached programs of a process that has died during an attempt. They have lost their parent."""
-        if any(code or attempt.state is not State.EXITING for attempt in self.attempts.values()):
+        if any(code or attempt.state is not State.EXITING for attempt in self.attempts.values()) and (
+                found := find_tagged(self._tag)):
+            log_detached(self.pid, found)
             repeat_kill(functools.partial(kill_tagged, self._tag))

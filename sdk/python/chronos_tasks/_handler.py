@@ -451,7 +451,7 @@ def _describe(error: BaseException) -> str:
     leaf = next((leaf for leaf in leaves_of(error) if not isinstance(leaf, (RetryAfter, Snooze))), error)
     text = "".join(traceback.format_exception_only(type(leaf), leaf)).strip()
     if text == "bdb.BdbQuit":
-        text += ": the debugger has quit; it can read the terminal only if the worker has the option --debugger"
+        text += ": the debugger has quit; if it showed no usable prompt, give the worker the option --debugger"
     return text if leaf is error else f"{text} (in {type(error).__name__})"
 
 

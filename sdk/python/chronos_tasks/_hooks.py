@@ -90,7 +90,7 @@ class Hooks:
 
     async def call_exit_hooks_async(self) -> None:
         for hook in reversed(self.process_exit):
-            with logging_failure("on_process_exit"):
+            with logging_failure("on_process_exit", asyncio.CancelledError):  # It may await a cancelled task.
                 if inspect.isawaitable(value := hook()):
                     await value
 
@@ -100,11 +100,11 @@ def synchronous(hooks: list[Callable[[], object]]) -> list[Callable[[], object]]
 
 
 @contextlib.contextmanager
-def logging_failure(name: str) -> Iterator[None]:
+def logging_failure(name: str, also: type[BaseException] = Exception) -> Iterator[None]:
     """Logs and suppresses the exception of a function that the application has registered under this name."""
     try:
         yield
-    except Exception:
+    except (Exception, also):
         logging.getLogger("chronos_tasks").exception("an %s function failed", name)
 
 

@@ -76,6 +76,8 @@ class Endpoints:
     def __init__(self, address: str | Sequence[str] | None, token: str | None, token_file: Path | None,
                  tls: ssl.SSLContext | None) -> None:
         self._is_default = address is None and not os.environ.get("CHRONOS_ADDRESS")
+        self._may_be_name = isinstance(address, str) and address.replace("-", "_").isidentifier() and (
+            address != "localhost")
         if address is None:
             address = os.environ.get("CHRONOS_ADDRESS") or "127.0.0.1:7400"
         wants_tls = bool(tls or any(tls_files()[:2]))
@@ -108,6 +110,9 @@ class Endpoints:
                     "CHRONOS_TOKEN")
         if unreachable and self._is_default:
             return "; this is the default address, and CHRONOS_ADDRESS selects another"
+        if unreachable and self._may_be_name:
+            return (f"; if {self.current.host!r} is the name of an App, pass edition=2, because otherwise the first "
+                    "argument of App is its address")
         if unreachable and len(self.nodes) == 1:
             return "; no other address is configured, so if the cluster has more nodes, list them all for failover"
         return ""

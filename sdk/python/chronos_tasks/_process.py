@@ -6,8 +6,10 @@ reports the attempt only after the exit. Nothing that the attempt has started ca
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import functools
 import inspect
+import logging
 import math
 import os
 import threading
@@ -22,7 +24,7 @@ from ._errors import ChronosError
 from ._execute import Executable, call_failure_hooks, timeout_error
 from ._handler import RETURNED, Context, Ending, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure, synchronous
-from ._programs import kill_descendants, own_children, repeat_kill
+from ._programs import kill_descendants, log_detached, own_children, repeat_kill, zombie_count
 from ._remote_store import RemoteStore
 from ._system import exit_process, own_memory
 
@@ -30,6 +32,10 @@ TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The endi
 LOST = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "message": "the worker lost contact with the cluster"}
 # An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
 Crash = tuple[dict[str, Any], str, str]
+# A handler process adopts the orphans of its programs. It cannot wait for them without taking the exit codes of the
+# application's own children, so it is replaced once it has this many zombies. It counts them after every few jobs.
+ZOMBIES_MAX = 100
+ZOMBIE_INTERVAL = 8
 C = TypeVar("C", bound=Context)
 
 
@@ -124,11 +130,16 @@ class HandlerProcess(Generic[C]):
             return STARVED
         if self._is_oversized():
             return OVERSIZED
+        if not (self._jobs % ZOMBIE_INTERVAL or self._program.track_leftovers) and (
+                len(own_children()) >= ZOMBIES_MAX and zombie_count() >= ZOMBIES_MAX):
+            return "has many background programs that have exited"
         return MAX_JOBS if self._jobs >= self._program.max_jobs else ""
 
     def _ends_leftovers(self, context: C, ending: Ending) -> bool:
         """Returns True if everything that a finished attempt has started must end before its report."""
         kill = self._program.kill_leftovers
+        if context.is_async and not kill:  # The option must not remove the guarantee for which a task has isolate.
+            kill = None
         return self._is_isolated and bool(context.stop_reason or (isinstance(ending, dict) if kill is None else kill))
 
     def _report(self, number: int, context: C, ending: Ending, out_of_memory: bool) -> bool:
@@ -146,8 +157,12 @@ class HandlerProcess(Generic[C]):
     def _exit(self) -> NoReturn:
         """Ends the process after its exit hooks. Its detached programs survive, unless a report is waiting."""
         if self._is_exiting and own_children():
+            log_detached(self._pid)
             repeat_kill(functools.partial(kill_descendants, self._pid))
-        exit_process(0)
+        with contextlib.suppress(Exception):
+            logging.shutdown()  # A logging handler may send its records in batches.
+        # A thread can start a program after the last search. After any code but 0, the parent searches again.
+        exit_process(int(self._is_exiting and threading.active_count() > 1))
 
 
 def needs_failure_hooks(task: Executable, context: Context) -> bool:

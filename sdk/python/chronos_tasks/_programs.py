@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import itertools
+import logging
 import os
 import signal
 import sys
@@ -114,14 +115,40 @@ def kill_descendants(leader: int, kept: Container[int] = ()) -> bool:
     return not all(process.is_zombie for process in found)
 
 
-def kill_tagged(tag: str) -> bool:
-    """Kills the processes whose environment contains the tag. Returns True if there were any."""
+def zombie_count() -> int:
+    """Returns the number of this process's children that have exited, and for which nothing has waited."""
+    return sum(child.is_zombie for child in children_by_parent(os.getpid()).get(os.getpid(), ()))
+
+
+def log_detached(leader: int, pids: Iterable[int] | None = None) -> None:
+    """Logs the detached programs that are about to be killed, by default those among the descendants of `leader`."""
+    if pids is None:
+        table = children_by_parent(leader)
+        pids = [process.pid for process in trees(table, table.get(leader, ())) if not process.is_zombie]
+    detached = []
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            if os.getpgid(pid) != leader:
+                detached.append(str(pid))
+    if detached:
+        logging.getLogger(__package__).warning(
+            "killing the detached programs %s with handler process %d; submit work that must outlast its job as a job "
+            "of its own", ", ".join(detached), leader)
+
+
+def find_tagged(tag: str) -> list[int]:
+    """Returns the ids of the processes whose environment contains the tag."""
     found = []
     for name in _all_processes():
         with contextlib.suppress(OSError):
             if tag.encode() in read_file(f"/proc/{name}/environ"):
                 found.append(int(name))
-    kill(found)
+    return found
+
+
+def kill_tagged(tag: str) -> bool:
+    """Kills the processes whose environment contains the tag. Returns True if there were any."""
+    kill(found := find_tagged(tag))
     return bool(found)
 
 

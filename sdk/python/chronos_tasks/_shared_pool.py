@@ -3,7 +3,7 @@
 If a process dies with several attempts, the pool cannot know which one is to blame. It releases them all and divides
 their jobs into groups. When they return, each group runs in a process of its own. Only a job that crashes a process
 alone fails. If the cluster fails a released job because it may start only once, the pool calls its on_failure functions
-in a new process.
+in a new process. If the pool has killed the process because of one job, only that job gets a group at first.
 
 The pool never has more than REGULAR_MAX + GROUPS processes that run attempts.
 """
@@ -55,6 +55,7 @@ class SharedPool(Pool):
         self._suspects: dict[str, int] = {}  # The group of each job that was in a process that died.
         # These are the groups into which the attempts of each process are divided.
         self._groups: weakref.WeakKeyDictionary[Child, Iterator[int]] = weakref.WeakKeyDictionary()
+        self._culprits: weakref.WeakKeyDictionary[Child, Attempt] = weakref.WeakKeyDictionary()
         self._postponed: _Replacement | None = None
 
     def _main(self, link: Link) -> None:
@@ -143,13 +144,23 @@ class SharedPool(Pool):
     def _wanted_groups(self) -> set[int]:
         return set(map(self._group_of, self.backlog)) - {0}
 
+    def _suspect(self, attempt: Attempt, group: int) -> None:
+        self._suspects[attempt.key[0]] = group
+        if len(self._suspects) > SUSPECTS_MAX:
+            del self._suspects[next(iter(self._suspects))]
+
+    def conclude(self, attempt: Attempt, kind: str, ending: Ending) -> None:
+        if self._suspects and kind == "end" and not self.program.track_leftovers:
+            self._suspects.pop(attempt.key[0], None)  # The job has run without harm.
+        super().conclude(attempt, kind, ending)
+
     def separate(self, child: Child, attempt: Attempt, cause: str) -> Ending:
         """Assigns the job to a group for its next attempt, and returns the ending that releases it."""
         if child not in self._groups:
             self._groups[child] = itertools.cycle(self.next_numbers(GROUPS))
-        self._suspects[attempt.key[0]] = next(self._groups[child])
-        if len(self._suspects) > SUSPECTS_MAX:
-            del self._suspects[next(iter(self._suspects))]
+        # A neighbour gets a group only when it loses a second process, so that further kills cannot starve it.
+        is_neighbour = self._culprits.get(child, attempt) is not attempt and attempt.key[0] not in self._suspects
+        self._suspect(attempt, 0 if is_neighbour else next(self._groups[child]))
         message = f"the process that the job shared {cause}"
         assignment: dict[str, Any] = {**attempt.assignment, "was_excused": True, "retry_delay_ms": -1}
         if not attempt.is_success_call and failure_hooks(self.program.tasks[assignment["task"]]):
@@ -208,6 +219,8 @@ class SharedPool(Pool):
     def _kill_for(self, child: Child, attempt: Attempt) -> None:
         if not (child.killed or attempt.is_success_call):
             blocker = child.blocker()
+            self._culprits[child] = blocker or attempt
+            self._suspect(blocker or attempt, self.next_numbers(1)[0])
             problem = f"job {blocker.key[0]} blocks its event loop" if blocker else (
                 f"job {attempt.key[0]} has not stopped in time")
             log.warning("killing handler process %d, because %s; its other jobs will run again; give such a task the "

@@ -109,6 +109,14 @@ def close_terminal_input() -> None:
         os.close(null)
 
 
+def _is_in_background() -> bool:
+    """Returns True if another process group has the terminal, so that a change would suspend this process."""
+    try:
+        return os.tcgetpgrp(0) not in (0, os.getpgrp())
+    except OSError:
+        return False
+
+
 @contextlib.contextmanager
 def restoring_terminal() -> Iterator[None]:
     """Restores the settings of the terminal after the block. A debugger that is killed leaves its echo off."""
@@ -117,7 +125,7 @@ def restoring_terminal() -> Iterator[None]:
         yield
     finally:
         with contextlib.suppress(termios.error):  # The terminal may have been closed.
-            if settings and settings != termios.tcgetattr(0):
+            if settings and settings != termios.tcgetattr(0) and not _is_in_background():
                 termios.tcsetattr(0, termios.TCSANOW, settings)
 
 

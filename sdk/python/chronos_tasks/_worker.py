@@ -701,6 +701,10 @@ def run(endpoints: Endpoints, groups: list[Settings], program: Program, exit_whe
                    if (inspect.iscoroutinefunction(task.function), program.shares_process(task)) == kind}:
             part = dataclasses.replace(program, tasks=own)
             pools.extend((_create_pool(part, *kind, group.processes, descriptors), group) for group in groups)
+    if not any(pool.is_async for pool, _ in pools) and (
+            any(map(inspect.iscoroutinefunction, program.hooks.process_start))):
+        log.warning("the async on_process_start functions never run, because this worker has no async task; for "
+                    "synchronous handlers, use a plain def function")
     with contextlib.closing(asyncio.SelectorEventLoop(descriptors)) as loop:
         with restoring_terminal() if program.debug else contextlib.nullcontext():
             loop.run_until_complete(_serve(endpoints, pools, exit_when_idle))

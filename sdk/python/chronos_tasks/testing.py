@@ -1,8 +1,8 @@
 """Helpers for the unit tests of applications. They need no cluster."""
 from __future__ import annotations
 
-import asyncio
 import contextlib
+import functools
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import date
@@ -71,6 +71,8 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
              saves: list[Checkpoint] | None = None, interrupt_after: str = "",
              draining: bool = False) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
     """Sets the context of an attempt, and yields the task and the context."""
+    if isinstance(request, Task):
+        raise TypeError(f"expected a request, but got the task {request.name}; pass task.request(...)")
     params = dict(params or {})
     fields: dict[str, Any] = {
         "inputs": {key: _given(app, value) for key, value in dict(inputs or {}).items()},
@@ -118,6 +120,13 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
         local_tasks.reset(tasks_token)
 
 
+def _execute(task: Task[Any, Any, Any], context: Context) -> bytes:
+    """Runs a handler from synchronous code. With Django's adapter, an async one uses the connection of the test."""
+    if context.is_async:
+        return bytes(task._hooks.run_coroutine(functools.partial(execute_async, task, context)))
+    return execute(task, context)
+
+
 def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
         progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
         params: Params | None = None, step: str = "", run_id: str = "",
@@ -137,7 +146,7 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
                   position, results, checkpoint, saves, interrupt_after, draining) as call:
         task, context = call
-        result = asyncio.run(execute_async(*call)) if context.is_async else execute(*call)
+        result = _execute(task, context)
         return cast(R, task.parse_result(json.loads(result)))
 
 
@@ -188,7 +197,7 @@ def run_batch(app: App, requests: Sequence[JobRequest[Any]]) -> Any:
     results: list[object] = []
     for request in members:
         with _member(app, request, callback, results) as call:
-            result = asyncio.run(execute_async(*call)) if call[1].is_async else execute(*call)
+            result = _execute(*call)
             results.append(_Result(call[0].name, json.loads(result)))
     return run(app, callback, results=results) if _is_needed(callback, results) else None
 
@@ -221,8 +230,12 @@ class _Lifespan:
 
     async def __aenter__(self) -> None:
         await self._app._hooks.call_start_hooks_async()
+        if self._app in lacking_async_hooks:  # This block is inside a synchronous one.
+            lacking_async_hooks.remove(self._app)
+            self._stack.callback(lacking_async_hooks.append, self._app)
 
     async def __aexit__(self, *_: object) -> None:
+        self._stack.close()
         await self._app._hooks.call_exit_hooks_async()
 
 

@@ -221,7 +221,17 @@ def connections(c, p):
 
     p.worker(count=1, SHOP_DATABASE_SETTINGS='{"CONN_MAX_AGE": 0}')
     p.call("session")
+    p.call("session_in_thread")
     c.check("with CONN_MAX_AGE=0, an idle worker has no connection", poll_for(lambda: not sessions(), WAIT_S))
+    path = p.directory / "strays"
+    for _ in range(5):
+        p.call("leave_query", path=str(path))
+    (found := path.with_suffix(".sessions")).touch()
+    path.touch()
+    wait_for(lambda: len(found.read_text().split()) == 5, WAIT_S)
+    c.check("the tasks that outlast their jobs share one connection",
+            len(set(found.read_text().split())) == 1 and poll_for(lambda: len(sessions()) == 1, WAIT_S), sessions())
+    c.check("a handler cannot save inside a transaction", "a transaction is open" in p.call("staged_order"))
     p.stop_all()
 
     if p.version >= 6:

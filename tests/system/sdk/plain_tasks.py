@@ -7,8 +7,10 @@ import concurrent.futures.process
 import concurrent.futures.thread
 import contextlib
 import contextvars
+import functools
 import io
 import logging
+import logging.handlers
 import multiprocessing.process  # noqa: F401
 import os
 import pathlib
@@ -210,6 +212,56 @@ async def leave_async(ending):
         end(ending)
         await asyncio.sleep(FOREVER_S if ending == "hang" else 0)
     return survivors
+
+
+def orphan():
+    subprocess.run("true &", shell=True, check=True)
+    return os.getpid()
+
+
+async def orphan_async():
+    return orphan()
+
+
+app.task(orphan)
+app.task(orphan_async)
+app.task("orphan_isolated", isolate=True)(orphan_async)
+
+
+@app.task
+async def hang_threads():
+    await asyncio.gather(*(asyncio.to_thread(time.sleep, FOREVER_S) for _ in range(32)))
+
+
+@app.task
+async def use_thread():
+    return await asyncio.to_thread(os.getpid)
+
+
+async def send_receipt(job_id):
+    await until("exiting")
+    note("receipt", job_id)
+
+
+@app.task(isolate=True)
+async def background(fails):
+    cache[fails] = asyncio.create_task(send_receipt(context().job_id))
+    if fails:
+        logging.getLogger("batched").error("batched record")
+        raise ConnectionError
+
+
+async def await_background(key):
+    if key in cache:
+        pathlib.Path("exiting").touch()
+        await cache[key]
+
+
+if "BACKGROUND" in os.environ:
+    app.on_process_exit(functools.partial(await_background, False))
+    app.on_process_exit(functools.partial(await_background, True))
+    logging.getLogger("batched").addHandler(logging.handlers.MemoryHandler(
+        100, logging.CRITICAL, logging.FileHandler("batched", delay=True)))
 
 
 @app.task

@@ -18,7 +18,7 @@ from tests.system.lib.cluster import ROOT
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
-from chronos_tasks import App, _attempt, _editions, _handler, cli, testing  # noqa: E402
+from chronos_tasks import App, _attempt, _editions, _handler, _http, cli, testing  # noqa: E402
 
 PACKAGE = ROOT / "sdk/python/chronos_tasks"
 ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": str(PACKAGE.parent), "PYTHONDONTWRITEBYTECODE": "1"}
@@ -136,6 +136,12 @@ def test_lifespan(c):
             with testing.eager(app):
                 return [await testing.run_async(app, query.request()), await (await query.submit_async()).result()]
 
+    with testing.lifespan(app):
+        c.equal("an async block works inside a synchronous one", asyncio.run(async_test()), [True, True])
+    events.clear()
+    c.check("run() rejects a task in place of its request", "task.request(" in error_of(testing.run, app, query))
+    advice = _http.Endpoints("shop", "", None, None).advice(_http.Unreachable("UNAVAILABLE", ""))
+    c.check("an unreachable address that can be the app's name points to the edition", "edition=2" in advice, advice)
     c.equal("async handlers run on the loop of the start hooks, and the exit hooks run in reverse order",
             (asyncio.run(async_test()), events[0], events[2:]), ([True, True], "start", ["close", "exit"]))
     events.clear()

@@ -6,6 +6,7 @@ Real workers run the tasks of plain_tasks.py against one node, some of them in a
 import contextlib
 import os
 import pathlib
+import re
 import sys
 import termios
 import threading
@@ -255,6 +256,48 @@ def test_process_bound(c):
     worker.stop()
 
 
+def test_zombies(c):
+    worker = Worker()
+    for task in ("orphan", "orphan_async", "orphan_isolated"):
+        pids = {worker.call(task).result for _ in range(130)}
+        c.equal(f"{task}: a process that has adopted 100 exited programs is replaced", len(pids), 2)
+    worker.stop()
+
+
+def test_exhausted_executor(c):
+    worker = Worker()
+    first = worker.call("use_thread").result
+    worker.call("hang_threads", timeout=0.2)
+    c.check("a process whose default executor is full is replaced with a warning",
+            all_end([first]) and "default executor" in worker.log(), worker.log())
+    c.equal("later jobs can use threads", worker.call("use_thread", timeout=10).state, "completed")
+    worker.stop()
+
+
+def test_background_work(c):
+    worker = Worker("--no-kill-leftovers", BACKGROUND="1")
+    completed, failed = (worker.call("background", {"fails": fails}) for fails in (False, True))
+    c.equal("a failure cancels only its own tasks, even with --no-kill-leftovers, and all exit hooks run",
+            (failed.state, worker.noted("receipt"), len(worker.noted("exit"))), ("failed", [completed.id], 1))
+    c.equal("the logging handlers are flushed", (worker.directory / "batched").read_text(), "batched record\n")
+    for ending in ("raise", "crash"):
+        detached = worker.pids(worker.call("leave_async", {"ending": ending}))[2]
+        c.check(f"after {ending}, a warning names a detached program that is killed",
+                re.search(rf"killing the detached programs .*\b{detached}\b", worker.log()), worker.log())
+    worker.stop()
+
+
+def test_known_culprit(c):
+    worker = Worker()
+    neighbours = [worker.started("hold") for _ in range(4)]
+    info = worker.call("ignore_stop", timeout=0.2, kill_grace=0.2, retry=sdk.Retry(2, delay=0.001))
+    worker.touch("gate")
+    c.equal("the retries of a job that ignores its stop run apart, and its neighbours share the regular process",
+            (info.attempt, outcomes(*neighbours), {job.result() for job in neighbours}),
+            (3, [("completed", 2)] * 4, {worker.call("process_async").result[0]}))
+    worker.stop()
+
+
 def test_log(c):
     worker = Worker(MASKING="1")
     c.equal("the output has the redacted log, also of a thread, and omits the records that a late filter rejects",
@@ -327,5 +370,6 @@ if __name__ == "__main__":
     client = sdk.Client(cluster.addresses, token="")
     workers: list[Worker] = []
     checks.run(test_runtime, test_shared_failures, test_shared_stops, test_blocked_loop, test_isolation,
-               test_isolate_options, test_process_bound, test_log, test_terminal, test_debug, test_without_proc,
+               test_isolate_options, test_process_bound, test_zombies, test_exhausted_executor, test_background_work,
+               test_known_culprit, test_log, test_terminal, test_debug, test_without_proc,
                on_failure=lambda: print(workers[-1].log()[-3000:]))

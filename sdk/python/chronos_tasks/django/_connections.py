@@ -6,12 +6,15 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
+import inspect
 import logging
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any
 
-from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
 from django.core.cache import caches
 from django.db import Error, connections, reset_queries
 from django.db.backends.signals import connection_created
@@ -26,6 +29,41 @@ log = logging.getLogger("chronos_tasks")
 
 # This is set when a thread other than the main thread has connected to a database.
 _thread_connected = threading.Event()
+
+
+class _StrayThread(ThreadPoolExecutor):
+    """The thread for the ORM calls of the asyncio tasks that outlast their jobs. It needs only one connection."""
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        def call() -> Any:
+            _close_unusable()
+            return function(*args, **kwargs)
+
+        return super().submit(call)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Does nothing. asgiref calls this method at the end of each job."""
+
+
+class _DefaultExecutor(ThreadPoolExecutor):
+    """The executor of asyncio.to_thread(). It treats the connections of each call like those of a job."""
+
+    def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
+        def call() -> Any:
+            _close_broken()
+            try:
+                return function(*args, **kwargs)
+            finally:
+                _close_expired()
+
+        return super().submit(call)
+
+
+_strays = _StrayThread(1, "chronos-orm")
+
+
+async def _set_default_executor() -> None:
+    asyncio.get_running_loop().set_default_executor(_DefaultExecutor(thread_name_prefix="asyncio"))
 
 
 def install(app: App) -> None:
@@ -43,6 +81,9 @@ def install(app: App) -> None:
     app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
     app._hooks.around_task[:0] = app._hooks.around_outcome
     app._hooks.process_exit.insert(0, _close_all)
+    # A worker with track_leftovers cannot find the owners of the calls in another executor.
+    if not app._track_leftovers and any(inspect.iscoroutinefunction(task.function) for task in app.tasks.values()):
+        app._hooks.process_start.insert(0, _set_default_executor)
     app._hooks.before_save.append(_reject_transaction)
 
 
@@ -82,6 +123,10 @@ def _warn_of_rollback() -> None:
 def _close_broken() -> None:
     """Closes the expired connections, and those that the server has dropped since the last job."""
     _close_expired()
+    _close_unusable()
+
+
+def _close_unusable() -> None:
     for connection in connections.all():
         if connection.connection is not None and not connection.is_usable():
             with contextlib.suppress(Error):
@@ -125,21 +170,33 @@ def _around_sync(context: Context) -> Iterator[None]:
 
 async def _around_async(context: Context) -> AsyncIterator[None]:
     """Gives the job its own thread for the ORM, as Django does for an ASGI request."""
-    async with ThreadSensitiveContext():  # type: ignore[no-untyped-call]
-        try:
-            yield
-        except BaseException as error:
-            # If the job's thread could not start, starting it now would run the call that has just failed.
-            if not (isinstance(error, RuntimeError) and is_out_of_memory(error)):
-                await _in_thread(_close_all)
-            raise
-        await _in_thread(_warn_of_rollback, _close_all)
-
-
-async def _in_thread(*steps: Callable[[], None]) -> None:
-    """Runs the steps of a cleanup in the job's thread. A lack of memory here must not change the job's outcome."""
+    scope = ThreadSensitiveContext()  # type: ignore[no-untyped-call]
     try:
-        await sync_to_async(lambda: [step() for step in steps])()
+        async with scope:
+            try:
+                yield
+            except BaseException as error:
+                # If the job's thread could not start, starting it now would run the call that has just failed.
+                if not (isinstance(error, RuntimeError) and is_out_of_memory(error)):
+                    await _end_thread(scope, _close_all)
+                raise
+            await _end_thread(scope, _warn_of_rollback, _close_all)
+    finally:
+        # Otherwise asgiref would give the job's remaining tasks a new thread, whose connection nothing closes.
+        SyncToAsync.context_to_thread_executor[scope] = _strays
+
+
+async def _end_thread(scope: ThreadSensitiveContext, *steps: Callable[[], None]) -> None:
+    """Runs the steps as the last call of the job's thread. A lack of memory here must not change the job's outcome."""
+    executor = SyncToAsync.context_to_thread_executor.get(scope)
+    SyncToAsync.context_to_thread_executor[scope] = _strays
+    if executor is None:
+        return
+    try:
+        await asyncio.get_running_loop().run_in_executor(
+            executor, contextvars.copy_context().run, lambda: [step() for step in steps])
     except Exception as error:
         if not is_out_of_memory(error):
             raise
+    finally:
+        executor.shutdown()

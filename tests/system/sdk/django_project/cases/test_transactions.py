@@ -17,7 +17,7 @@ from chronos_tasks import ApiError, Client, JobRequest, testing
 from chronos_tasks.django import _transactions, app, submit_on_commit, submit_via_outbox
 from chronos_tasks.django.management.commands import chronos_outbox
 from chronos_tasks.django.models import OutboxJob
-from probes.tasks import echo
+from probes.tasks import echo, order_count
 from shop.models import Invoice, Order
 from shop.tasks import bill
 
@@ -264,3 +264,9 @@ class UnitTests(TestCase):
             self.client.post("/checkout", {"amount": "9.90"})
             relay()
             self.assertEqual((Invoice.objects.get().amount, count_orders.submit().result()), (Decimal("9.90"), 1))
+
+
+class AsyncHandlers(TestCase):
+    def test_run_uses_the_connection_of_the_test(self):
+        Order.objects.create()
+        self.assertEqual(testing.run(app, order_count.request()), Order.objects.count())

@@ -1,4 +1,5 @@
 """Tasks of django.tasks, and receivers that record its signals in the database."""
+import builtins
 import os
 import signal
 
@@ -44,6 +45,8 @@ def succeed_second_time(context):
 def fail(how):
     if how == "crash":
         os.kill(os.getpid(), signal.SIGKILL)
+    if how == "group":
+        raise builtins.ExceptionGroup("steps", [TimeoutError()])
     if how == "result":
         return object()
     raise Final("example.com: no such host") if how == "final" else KeyError(how)

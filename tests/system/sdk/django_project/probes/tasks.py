@@ -11,7 +11,7 @@ from django.contrib.sessions.models import Session
 from django.db import connection, transaction
 from django.utils import timezone, translation
 
-from chronos_tasks import context
+from chronos_tasks import CheckpointError, context
 from chronos_tasks.django import app
 from shop.models import Order
 
@@ -129,3 +129,42 @@ def give_up():
 @app.task(on_failure=record_failure)
 async def give_up_async():
     raise KeyError
+
+
+strays = []
+
+
+@app.task
+async def leave_query(path):
+    """Leaves a task that uses the ORM once PATH exists, and appends its session to PATH.sessions."""
+    async def query():
+        while not os.path.exists(path):
+            await asyncio.sleep(0.02)
+        found = await sync_to_async(session.function)()
+        with open(f"{path}.sessions", "a", encoding="ascii") as file:
+            print(found[1], file=file)
+
+    strays.append(asyncio.create_task(query()))
+    await sync_to_async(session.function)()
+
+
+@app.task
+async def session_in_thread():
+    return await asyncio.to_thread(session.function)
+
+
+@app.task
+async def order_count():
+    return await sync_to_async(Order.objects.count)()
+
+
+@app.task
+def staged_order():
+    """Returns the error of a save inside a transaction. Its stage contains a transaction, which is allowed."""
+    context().stage("order", transaction.atomic(lambda: Order.objects.create().pk))
+    try:
+        with transaction.atomic():
+            context().save(1)
+    except CheckpointError as error:
+        return str(error)
+    return ""
