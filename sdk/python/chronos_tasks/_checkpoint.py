@@ -5,7 +5,7 @@ import json
 import re
 from typing import Any, NamedTuple
 
-from ._errors import CheckpointError
+from ._errors import CheckpointError, InvalidStage
 from ._jobs import to_json
 
 LEVEL = 8  # Checkpoints and live output need this feature level.
@@ -18,12 +18,13 @@ STALE = "stale"
 ENDED = "the attempt has ended, so it cannot save; make the handler wait for the code that saves"
 
 
-def check_name(name: object) -> None:
-    """Raises CheckpointError unless a node accepts the name for a stage."""
+def checked_name(name: object) -> str:
+    """Returns the name of a stage as a plain string, also for a member of an Enum. Raises InvalidStage."""
     if not isinstance(name, str) or re.search("[\0-\x1f\x7f\ud800-\udfff]", name) or not (
             0 < len(name.encode()) <= NAME_BYTES_MAX):
-        raise CheckpointError(f"invalid stage name {repr(name)[:200]}; use a string of 1 to {NAME_BYTES_MAX} bytes in "
-                              "UTF-8, without control characters")
+        raise InvalidStage(f"invalid stage name {repr(name)[:200]}; use a string of 1 to {NAME_BYTES_MAX} bytes in "
+                           "UTF-8, without control characters")
+    return str.__str__(name)
 
 
 def subject_of(stage: str) -> str:

@@ -62,6 +62,10 @@ class CheckpointError(ChronosError):
     """A handler cannot save a value or run a stage. The job's checkpoint stays as it was."""
 
 
+class InvalidStage(CheckpointError):
+    """The name or the result of a stage cannot be stored. It fails the job, because a retry would repeat the stage."""
+
+
 class JobFailed(ChronosError):
     """The awaited job failed. For a task, `job.output` contains the traceback."""
 

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from datetime import date, datetime, timezone
 from typing import TYPE_CHECKING, Any, TypeVar, Union, cast, overload
 
-from ._checkpoint import ENDED
-from ._errors import CheckpointError, ChronosError
+from ._checkpoint import ENDED, checked_name
+from ._errors import CheckpointError, ChronosError, InvalidStage
 from ._jobs import Duration, to_ms
 from ._stages import Conversion, Stages, Store
 
@@ -312,7 +312,7 @@ class Context:
         The result is converted like that of a task, according to the function's annotation. If the worker is draining,
         this method can raise Stopped instead of starting the stage, and another worker then resumes the job.
         """
-        call = functools.partial(function, *args, **kwargs)
+        name, call = checked_name(name), functools.partial(function, *args, **kwargs)
         return cast(T, self._own_stages().run(name, call, self._conversion(name, function)))
 
     @overload
@@ -324,8 +324,8 @@ class Context:
         ...
 
     async def stage_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Does the same as stage() without blocking the event loop. It awaits the function's result if it can."""
-        call = functools.partial(function, *args, **kwargs)
+        """Does the same as stage(), but calls the function on the event loop, and awaits its result if it can."""
+        name, call = checked_name(name), functools.partial(function, *args, **kwargs)
         return await self._own_stages().run_async(name, call, self._conversion(name, function))
 
     def _own_stages(self) -> Stages:
@@ -427,7 +427,7 @@ def deciding(error: BaseException) -> BaseException:
     """
     leaves = leaves_of(error)
     for leaf in leaves:
-        if isinstance(leaf, (Final, MemoryError)):
+        if isinstance(leaf, (Final, InvalidStage, MemoryError)):
             return leaf
     delays = [leaf for leaf in leaves if isinstance(leaf, (RetryAfter, Snooze))]
     if len(delays) == len(leaves):
@@ -443,7 +443,7 @@ def is_failure(context: Context, error: BaseException) -> bool:
 
 
 def is_final(cause: BaseException) -> bool:
-    return isinstance(cause, Final) and not isinstance(cause, InvalidInput)
+    return isinstance(cause, (Final, InvalidStage)) and not isinstance(cause, InvalidInput)
 
 
 def _describe(error: BaseException) -> str:

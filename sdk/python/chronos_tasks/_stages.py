@@ -13,8 +13,8 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Protocol
 
-from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, check_name, stored_in, subject_of
-from ._errors import CheckpointError
+from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
+from ._errors import CheckpointError, InvalidStage
 from ._jobs import parse_checkpoint, snapshot, to_json
 
 if TYPE_CHECKING:
@@ -111,9 +111,16 @@ class Stages:
         else:
             store.save(self._context, stage, data, done)
 
-    def _raise_problem(self, problem: str) -> None:
+    def _raise_problem(self, stage: str, problem: str) -> None:
+        if problem == STALE:
+            raise self._context._interruption("lost")
         if problem:
-            raise self._context._interruption("lost") if problem == STALE else CheckpointError(problem)
+            raise (InvalidStage if stage and problem != ENDED else CheckpointError)(problem)
+
+    def _raise_if_stopped(self) -> None:
+        """Keeps a stopped attempt from starting a stage, and from saving a result that may be incomplete."""
+        if (reason := self._context.stop_reason) and (reason == "lost" or not self._context._completes_after_stop):
+            raise self._context._interruption(reason)
 
     def _commit(self, store: Store, stage: str, data: bytes) -> None:
         problems: list[str] = []
@@ -126,7 +133,7 @@ class Stages:
 
         self._send(store, stage, data, wake)
         finished.acquire()
-        self._raise_problem(problems[0])
+        self._raise_problem(stage, problems[0])
 
     async def _commit_async(self, store: Store, stage: str, data: bytes) -> None:
         loop = asyncio.get_running_loop()
@@ -140,7 +147,7 @@ class Stages:
                 future.set_result(problem)
 
         self._send(store, stage, data, wake)
-        self._raise_problem(await future)
+        self._raise_problem(stage, await future)
 
     def save(self, value: object) -> None:
         self._commit(self._store("save"), "", _encode_value(value))
@@ -152,15 +159,15 @@ class Stages:
 
     def _claim(self, store: Store, name: str) -> bool:
         """Returns True if the stage must run, and then counts it as running. During a drain, it may raise Stopped."""
-        check_name(name)
         context = self._context
         with self._lock:
             if context._is_returned:
                 raise context._return_job()
             if name in self._used:
-                raise CheckpointError(f"the stage name {name!r} is used twice in one attempt; give each stage its own "
-                                      "name, for example by adding the index of the loop")
+                raise InvalidStage(f"the stage name {name!r} is used twice in one attempt; give each stage its own "
+                                   "name, for example by adding the index of the loop")
             if name not in self._earlier:
+                self._raise_if_stopped()
                 if store.has_expired(context):
                     raise context._interruption("lost")
                 if store.is_draining() and not self._running and context._may_return_job():
@@ -184,13 +191,10 @@ class Stages:
 
     @contextlib.contextmanager
     def _calling(self, name: str) -> Iterator[None]:
-        """Surrounds the function of a stage. If it has caught a request to stop, its result may be incomplete."""
-        context = self._context
-        was_stopped = context.stop_reason
+        """Surrounds the function of a stage."""
         try:
             yield
-            if context.stop_reason and not (was_stopped or context._completes_after_stop):
-                raise context._interruption(context.stop_reason)
+            self._raise_if_stopped()
         except BaseException:
             self._used.discard(name)  # The handler may repeat the stage.
             raise
@@ -202,7 +206,7 @@ class Stages:
             with self._calling(name):
                 if inspect.iscoroutine(result := call()):
                     result.close()
-                    raise CheckpointError(f"the function of stage {name!r} is async; use `await stage_async()`")
+                    raise InvalidStage(f"the function of stage {name!r} is async; use `await stage_async()`")
                 data = conversion.to_stored(result)
             self._commit(store, name, data)
         return conversion.from_stored(json.loads(data))

@@ -27,7 +27,7 @@ from decimal import Decimal
 from typing import Any, NamedTuple, Union
 from uuid import UUID
 
-from ._errors import CheckpointError
+from ._errors import CheckpointError, InvalidStage
 from ._handler import Final
 from ._jobs import JSON_SCALARS, JobInfo, snapshot, to_json
 from ._signatures import annotations_of, signature_of
@@ -41,6 +41,7 @@ _NONE = type(None)
 _UNKNOWN_TO_MODEL = {"extra_forbidden", "enum", "literal_error", "union_tag_invalid", "value_error.extra",
                      "type_error.enum", "value_error.const", "value_error.discriminated_union.invalid_discriminator"}
 _log = logging.getLogger("chronos_tasks")
+_stage_hints: dict[tuple[str, object], Any] = {}  # The evaluated annotations of stages, by their text and module.
 
 
 class UnknownMember(ValueError):
@@ -530,16 +531,21 @@ class StageTypes(TaskTypes):
             return {}
         if annotation is inspect.Parameter.empty:
             return {}
-        hint = _evaluate(annotation, _namespace_of(self._function), f"the result of {self._name}")
+        namespace = _namespace_of(self._function)
+        key = annotation if isinstance(annotation, str) else "", namespace.get("__name__")
+        if (hint := _stage_hints.get(key)) is None:
+            hint = _evaluate(annotation, namespace, f"the result of {self._name}")
+            if all(key):
+                _stage_hints[key] = hint
         return {"return": hint} if _needs_conversion(hint) else {}
 
     def to_stored(self, result: Any) -> bytes:
         try:
             return to_json(self.encode_result(result))
         except Final as error:
-            raise CheckpointError(str(error)) from None
+            raise InvalidStage(str(error)) from None
         except (TypeError, ValueError, RecursionError) as error:
-            raise CheckpointError(f"the result of {self._name} is not JSON: {error}") from None
+            raise InvalidStage(f"the result of {self._name} is not JSON: {error}") from None
 
     def from_stored(self, value: Any) -> Any:
         try:

@@ -4,8 +4,10 @@ EDITION selects the edition. Each handler is written once as a coroutine. With K
 that coroutine, whose calls then block instead of suspending it.
 """
 import asyncio
+import contextlib
 import contextvars
 import dataclasses
+import enum
 import inspect
 import json
 import os
@@ -26,6 +28,10 @@ app = App(name="staged", edition=int(os.environ.get("EDITION", "2")), namespaced
 class Invoice:
     day: date
     total: Decimal
+
+
+class Name(str, enum.Enum):
+    NOTHING = "nothing"
 
 
 def note(word):
@@ -113,7 +119,7 @@ async def resume():
     earlier = context().saved
     invoice = await stage("invoice", make_invoice, "1.10")
     assert invoice == Invoice(date(2027, 1, 2), Decimal("1.10")), invoice
-    assert await stage("nothing", note, "nothing") is None
+    assert await stage(Name.NOTHING, note, "nothing") is None
     await save([*(earlier or []), context().attempt])
     if context().attempt < 3:
         raise Snooze(0) if earlier else RuntimeError("boom")
@@ -141,6 +147,11 @@ async def reject():
     assert context().saved == "x" * 40_000
     print(json.dumps(errors))
     raise RuntimeError("boom")
+
+
+@task
+async def unstorable(size):
+    await stage("paid", lambda: note("paid") or ("x" * size if size else object()))
 
 
 @task
@@ -203,6 +214,8 @@ async def stopped(in_stage):
     try:
         await (stage("partial", swallow) if in_stage else gate("never"))
     finally:
+        with contextlib.suppress(Stopped, asyncio.CancelledError):
+            await stage("after", note, "after")
         await save("cleanup")
 
 

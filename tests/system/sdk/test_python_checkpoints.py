@@ -135,6 +135,9 @@ def test_errors(c):
                 and all("invalid stage name" in text for text in errors["names"]), errors)
         c.check(f"{w.name}: the checkpoint stays, and no rejected stage runs", len(w.noted(job)) == 1 and (
             info.checkpoint == sdk.Checkpoint("x" * 40_000, {"first": 0, "again": "\0é"})), info.checkpoint.stages)
+        jobs = [w.submit("unstorable", {"size": size}, retry=RETRY) for size in (0, 65_533, 70_000)]
+        c.equal(f"{w.name}: a result that cannot be stored fails the job without a retry",
+                [(finished(job).state, w.noted(job)) for job in jobs], [("failed", ["paid", "on_failure:None"])] * 3)
 
 
 def test_concurrency(c):
@@ -159,8 +162,9 @@ def test_stops(c):
     for w in lasting:
         job = w.reached("never", "stopped", {"in_stage": True})
         job.cancel()
-        c.equal(f"{w.name}: a stopped handler can save, but a stage that has caught the stop has not finished",
-                (finished(job).state, job.info().checkpoint), ("cancelled", sdk.Checkpoint("cleanup")))
+        c.equal(f"{w.name}: a stopped handler can save, but can neither finish nor start a stage",
+                (finished(job).state, job.info().checkpoint, w.noted(job)),
+                ("cancelled", sdk.Checkpoint("cleanup"), ["never"]))
     holds = [w.proxy.hold("ATTEMPT_OUTCOME_SAVED") for w in lasting]
     jobs = [w.submit("resume", timeout=1, kill_grace=600) for w in lasting]
     for w, job, (arrived, released) in zip(lasting, jobs, holds):

@@ -40,6 +40,7 @@ class Event(NamedTuple):
     stage: int
     token: int
     worker: int
+    line: int
 
 
 class World:
@@ -73,7 +74,8 @@ class World:
             file.seek(self._read_bytes)
             text = b"".join(file.read().rpartition(b"\n")[:2])
         self._read_bytes += len(text)
-        self._events += [Event(word, *map(int, rest)) for word, *rest in map(str.split, text.decode().splitlines())]
+        for word, *fields in map(str.split, text.decode().splitlines()):
+            self._events.append(Event(word, *map(int, fields), len(self._events)))
         return self._events
 
     def submit(self, count):
@@ -117,11 +119,11 @@ class World:
             self.workers[kind] = self.start(kind)
 
 
-def violations(events, stored, frozen):
+def violations(events, previous, stored, frozen):
     """Yields the problems of one stage, given its events in order and its result, the token of the attempt that ran it.
 
-    A worker that is frozen just as it starts a stage records that start after it has thawed. Its attempt is then older
-    than the one that has saved the stage, and it cannot save.
+    A worker that is frozen just as it starts a stage records that start after it has thawed. That is excused only if it
+    had left the previous stage, whose events are `previous`, before another attempt saved this one.
     """
     starts = [e.token for e in events if e.word == "start"]
     done, saved = ({e.token for e in events if e.word == word} for word in ("done", "saved"))
@@ -133,7 +135,9 @@ def violations(events, stored, frozen):
         yield "acknowledged and lost"
     acknowledged = next((i for i, e in enumerate(events) if e.word == "saved"), len(events))
     for late in (e for e in events[acknowledged:] if e.word == "start"):
-        yield "recorded after a thaw" if late.worker in frozen and late.token < stored else "started again"
+        left = [e.line for e in previous if (e.word, e.token) == ("saved", late.token)]
+        is_excused = late.worker in frozen and late.token < stored and max(left, default=0) < events[acknowledged].line
+        yield "recorded after a thaw" if is_excused else "started again"
 
 
 def test_ledger(c):
@@ -155,7 +159,7 @@ def test_ledger(c):
         by_stage[event.key, event.stage].append(event)
     for key, info in enumerate(infos):
         for stage in range(STAGES):
-            for problem in violations(by_stage[key, stage], info.result[stage], w.frozen):
+            for problem in violations(by_stage[key, stage], by_stage[key, stage - 1], info.result[stage], w.frozen):
                 problems[problem].append(by_stage[key, stage])
     c.equal("no stage whose save was acknowledged starts again", problems["started again"][:2], [])
     c.equal("no acknowledged save is lost", problems["acknowledged and lost"][:2], [])

@@ -62,7 +62,8 @@ class Backend(TransactionTestCase):
 
     def test_errors(self):
         for how, kind, text in (("key", KeyError, "in fail"), ("final", Final, "no such host"),
-                                ("result", Final, "not JSON"), ("crash", JobFailed, ""), ("group", TimeoutError, "in fail")):
+                                ("result", Final, "not JSON"), ("crash", JobFailed, ""),
+                                ("group", TimeoutError, "in fail")):
             result = finished(fail.enqueue(how))
             self.assertEqual((result.status, result.errors[-1].exception_class), ("FAILED", kind))
             self.assertIn(text, result.errors[-1].traceback)
