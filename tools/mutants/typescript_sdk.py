@@ -32,7 +32,7 @@ MUTANTS = [
      "withStage(this.latest, name, json)", "withStage(this.stored, name, json)",
      checkpoints("concurrent stages and saves keep each other")),
     ("typescript-drain-returns-a-job-that-runs-once", "sdk/typescript/src/attempt.ts",
-     "this.assignment.at_most_once || ", "", checkpoints("a drain keeps a job that must not start twice")),
+     "!this.assignment.at_most_once && ", "", checkpoints("a drain keeps a job that must not start twice")),
     ("typescript-last-report-overtakes-a-save", "sdk/typescript/src/attempts.ts",
      "else if (this.saves.isPending(held.serial))", "else if (false)", checkpoints("the last report waits for saves")),
 ]

@@ -5,6 +5,7 @@ import type { Context, Outcome, TaskContext } from './context';
 import { current } from './current';
 import { abortError, CheckpointError, type StopCause, Stopped } from './errors';
 import { camelCase, decode, toJSON } from './json';
+import { settlesWithin } from './middleware';
 import { encodeProgress } from './outcome';
 import type { Registry } from './registry';
 import { type Assignment, type AttemptEvent, monotonicMs, type SaveReply } from './shared';
@@ -12,6 +13,8 @@ import { type Assignment, type AttemptEvent, monotonicMs, type SaveReply } from 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** An assignment can arrive this late, which delays the worker's estimate of its total timeout. */
 const EXPIRY_SLACK_MS = 250;
+/** An attempt starts only if at least this fraction of its `lost_after_ms` remains. */
+const START_VALID_FRACTION = 0.125;
 const NO_CHECKPOINTS = 'checkpoints need feature level 8; finish the upgrade of all nodes, and remove the setting cluster.hold_level';
 
 /** The services that an attempt needs from its worker. */
@@ -172,6 +175,9 @@ export class Attempt implements CheckpointOwner {
   private codec: Codec | undefined;
   /** It is created on demand, because most handlers have no checkpoint. */
   private openedCheckpoint: AttemptCheckpoint | undefined;
+  private runAt = 0;
+  /** The last response to a save shows that the attempt is not lost before this value of `monotonicMs`. */
+  private validUntilMs: number | undefined;
   private lastProgress = '';
   private waits = 0;
   /** This is true if the total timeout caused the first request to stop. */
@@ -213,6 +219,7 @@ export class Attempt implements CheckpointOwner {
     const { context } = this;
     const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
     this.codec = registry.codec;
+    this.runAt = performance.now();
     const end = (outcome: Outcome<string>): void => {
       this.ended = true;
       this.openedCheckpoint?.close(endedError());
@@ -325,18 +332,31 @@ export class Attempt implements CheckpointOwner {
   }
 
   receiveSaveReply({ number, isStale, problem, validUntilMs = Infinity }: SaveReply): void {
+    this.validUntilMs = validUntilMs;
     if (isStale) this.stop('lost');
     // After a suspension of the process, the next attempt may already have run the stages that follow this save.
     else if (monotonicMs() >= validUntilMs) this.openedCheckpoint?.repeat();
     else this.openedCheckpoint?.acknowledge(number, problem);
   }
 
-  betweenStages(): void {
-    if (this.link.isDraining()) this.returnJob();
+  wantsReturn(): boolean {
+    return this.link.isDraining() && this.mayReturn();
   }
 
-  afterStage(_name: string, isLast: boolean): void {
-    if (isLast && this.link.interruptsAfterStage?.() && this.returnJob()) this.throwIfStopped();
+  interruptsAfter(): boolean {
+    return this.link.interruptsAfterStage?.() === true && this.mayReturn();
+  }
+
+  returnJob(): void {
+    this.link.post({ type: 'returning', serial: this.serial });
+    this.isRunning = false;
+    this.abandon('shutdown');
+  }
+
+  mayBeLost(): boolean {
+    const { lost_after_ms: lostAfterMs = 0 } = this.assignment;
+    if (this.validUntilMs !== undefined) return monotonicMs() >= this.validUntilMs;
+    return lostAfterMs > 0 && performance.now() - this.runAt >= lostAfterMs * START_VALID_FRACTION;
   }
 
   /** Adds text to the job's output. */
@@ -361,15 +381,9 @@ export class Attempt implements CheckpointOwner {
     conclude();
   }
 
-  /**
-   * Stops the handler so that its job runs again without using a retry, even if the handler catches the error. Returns false
-   * if the job must not start twice, or if something else already decides the outcome.
-   */
-  private returnJob(): boolean {
-    if (this.assignment.at_most_once || !this.isRunning || this.wasInterrupted) return false;
-    this.link.post({ type: 'returning', serial: this.serial });
-    this.stop('shutdown');
-    return true;
+  /** Returns false if the job must not start twice, or if something else already decides the outcome. */
+  private mayReturn(): boolean {
+    return !this.assignment.at_most_once && this.isRunning && !this.wasInterrupted;
   }
 
   private abort(reason: unknown): void {
@@ -403,7 +417,11 @@ export class Attempt implements CheckpointOwner {
     };
     const onError = (error: unknown): void => {
       this.isRunning = false;
-      this.afterError(conclude.bind(undefined, reject, error));
+      const fail = this.afterError.bind(this, conclude.bind(undefined, reject, error));
+      // The other stages of a failed Promise.all() get the grace period to finish, so that the retry does not repeat them.
+      const stages = this.wasInterrupted ? undefined : this.openedCheckpoint?.finish();
+      if (stages) void settlesWithin(stages, Math.min(this.graceMs, TIMER_MS_MAX)).then(fail);
+      else fail();
     };
     this.reject = (error) => {
       settle(reject, error);

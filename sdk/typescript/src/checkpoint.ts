@@ -4,6 +4,7 @@
 // never lose each other, and the acknowledgement of a save also covers the earlier ones.
 import type { StageOptions } from './context';
 import { checkSchema, type Schema } from './conversion';
+import { current } from './current';
 import { CheckpointError, hasCode } from './errors';
 import { encode, lostCollection, reencode } from './json';
 import type { Checkpoint } from './schema';
@@ -28,10 +29,14 @@ export interface CheckpointOwner {
   /** Sends the JSON text of a checkpoint. `acknowledge` must follow, for this save or a later one. */
   sendSave(number: number, checkpoint: string): void;
   throwIfStopped(): void;
-  /** This is called before a stage starts, unless another one is running. It can stop the attempt. */
-  betweenStages(): void;
-  /** This is called when a stage has been saved. `isLast` is true if no other stage is running. It throws to interrupt the handler. */
-  afterStage(name: string, isLast: boolean): void;
+  /** Returns true if the job must be returned instead of starting another stage. */
+  wantsReturn(): boolean;
+  /** Returns true if a test interrupts the handler now that this stage has been saved. */
+  interruptsAfter(name: string): boolean;
+  /** Ends the attempt without resuming its handler, so that the job runs again. */
+  returnJob(): void;
+  /** Returns true if the attempt may have been lost without notice, for example while its process was suspended. */
+  mayBeLost(): boolean;
 }
 
 /** A checkpoint as JSON text. The sizes are those that count toward the limit. */
@@ -52,6 +57,10 @@ interface Pending {
 }
 
 const EMPTY: State = { value: 'null', valueBytes: 0, stages: '', stageBytes: 0 };
+
+function never(): Promise<never> {
+  return new Promise(() => undefined);
+}
 
 function sizeOf(json: string): number {
   return json === 'null' ? 0 : Buffer.byteLength(json);
@@ -97,6 +106,11 @@ export class AttemptCheckpoint {
   /** The names of the stages that this attempt is running, has finished or has skipped. */
   private readonly used = new Set<string>();
   private runningStages = 0;
+  /** These functions are called when no stage is running. */
+  private readonly onIdle: (() => void)[] = [];
+  private isReturned = false;
+  /** If true, the handler has thrown, and only the running stages may finish. */
+  private isFinishing = false;
   /** The number of stages that have finished or are running. */
   private stageCount: number;
   /** If it is set, every save fails with this error. */
@@ -144,30 +158,43 @@ export class AttemptCheckpoint {
       return this.read(json, options.result, what);
     }
 
+    if (this.isReturned) return never();
     this.owner.throwIfStopped();
+    if (this.isFinishing) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
     if (this.closedBy) throw this.closedBy;
+    const store = current.getStore();
+    // A running stage may wait for a nested one, so that must start.
+    if (!(store?.isInStage && this.runningStages > 0) && this.owner.wantsReturn()) {
+      while (this.runningStages > 0) await this.idle();
+      return this.returnJob();
+    }
     if (this.stageCount >= STAGES_MAX) {
       throw new CheckpointError(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
-    }
-    if (this.runningStages === 0) {
-      this.owner.betweenStages();
-      this.owner.throwIfStopped();
     }
     this.used.add(name);
     this.stageCount++;
     this.runningStages++;
     let result: unknown;
     try {
-      result = await this.finishStage(name, await (body as () => unknown)(), options.result, what);
+      // Another attempt may already have run the stage. A save finds that out.
+      if (this.owner.mayBeLost()) await this.commit(this.latest, what);
+      const given = await current.run(store && { ...store, isInStage: true }, body as () => unknown);
+      result = await this.finishStage(name, given, options.result, what);
     } catch (error) {
       this.used.delete(name);
       this.stageCount--;
       throw error;
     } finally {
-      this.runningStages--;
+      // The handler sees the end of this stage first, so its error takes precedence over a return.
+      if (--this.runningStages === 0) for (const wake of this.onIdle.splice(0)) setImmediate(wake);
     }
-    this.owner.afterStage(name, this.runningStages === 0);
-    return result;
+    return this.owner.interruptsAfter(name) && this.runningStages === 0 ? this.returnJob() : result;
+  }
+
+  /** Prevents further stages. Returns a promise for the end of the running ones, or undefined if there are none. */
+  finish(): Promise<void> | undefined {
+    this.isFinishing = true;
+    return this.runningStages > 0 ? this.idle() : undefined;
   }
 
   /** Records the cluster's response to a save. If the cluster has rejected it, `problem` is the reason. */
@@ -197,6 +224,21 @@ export class AttemptCheckpoint {
       promise.catch(() => undefined); // A handler does not have to await its last save.
       reject(error);
     }
+  }
+
+  private idle(): Promise<void> {
+    return new Promise((resolve) => this.onIdle.push(resolve));
+  }
+
+  /** The promise never settles, because a handler could take an error for a failure, and undo its finished stages. */
+  private returnJob(): Promise<never> {
+    if (!this.isReturned && !this.isFinishing) {
+      this.owner.throwIfStopped();
+      if (this.closedBy) throw this.closedBy;
+      this.isReturned = true;
+      this.owner.returnJob();
+    }
+    return never();
   }
 
   private checkName(name: unknown): void {

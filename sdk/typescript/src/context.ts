@@ -91,7 +91,7 @@ export interface TaskContext extends Context {
   /**
    * Calls the function and saves its result, unless an earlier attempt has done so. In both cases, it returns the result
    * after a conversion to JSON and back. Each stage of an attempt needs its own name. Throws like `save`. If the worker is
-   * draining, it can return the job to the cluster and throw Stopped instead of starting the stage.
+   * draining, it can return the job to the cluster instead of starting the stage. The promise then never settles.
    */
   readonly stage: {
     <Result>(name: string, body: () => Result | PromiseLike<Result>): Promise<Result>;

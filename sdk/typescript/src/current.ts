@@ -19,7 +19,7 @@ export interface CurrentAttempt {
  */
 export const current = sharedByCopies(
   'current',
-  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt } | null | undefined>(),
+  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt; isInStage?: boolean } | null | undefined>(),
 );
 
 /** Returns the context of the handler that is calling, for example to add the job's id to log records. */

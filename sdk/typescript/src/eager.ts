@@ -309,6 +309,7 @@ export class EagerCluster implements Destination {
       failures,
       position,
       checkpoint: job.checkpoint,
+      kill_grace_ms: spec.killGraceMs || DEFAULTS.JobSpec.killGraceMs,
       at_most_once: spec.maxAttempts === 1,
       ...fields,
     };

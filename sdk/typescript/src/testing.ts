@@ -31,7 +31,7 @@ export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'pr
   checkpoint?: Checkpoint | undefined;
   /** Receives the whole checkpoint after each save and each stage. */
   onSave?: ((checkpoint: Checkpoint) => void) | undefined;
-  /** When the stage with this name has been saved, the handler is stopped, and `run` throws Interrupted. */
+  /** When the stage with this name has been saved and no other is running, the handler is stopped, and `run` throws Interrupted. */
   interruptAfter?: string | undefined;
   /** The value of `context.draining`. If it is true, `run` throws Interrupted where a worker would return the job. */
   draining?: boolean | undefined;
@@ -101,10 +101,10 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   const batch = members && { [LOCAL_ID]: { batch: LOCAL_ID, ...countsOf(members) } };
   let stored = encode(checkpoint, 'the checkpoint');
   let interruption: Stopped | undefined;
-  const interrupt = (): void => {
-    if (!signal.aborted) abort?.((interruption = new Stopped('shutdown')));
-    signal.throwIfAborted();
-  };
+  let isDue = draining;
+  let interrupt: (error: Stopped) => void;
+  const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
+  const wantsReturn = (): boolean => isDue && job.maxAttempts !== 1;
   const state: AttemptCheckpoint = new AttemptCheckpoint(task, decode(stored) as Checkpoint, app.registry.codec, {
     sendSave(number, text) {
       stored = text;
@@ -112,12 +112,16 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       onSave?.(decode(text) as Checkpoint);
     },
     throwIfStopped: signal.throwIfAborted.bind(signal),
-    betweenStages() {
-      if (draining && job.maxAttempts !== 1) interrupt();
+    wantsReturn,
+    interruptsAfter(name) {
+      isDue ||= name === interruptAfter;
+      return wantsReturn();
     },
-    afterStage(name) {
-      if (name === interruptAfter) interrupt();
+    returnJob() {
+      interrupt((interruption = new Stopped('shutdown')));
+      abort?.(interruption);
     },
+    mayBeLost: () => false,
   });
   const context: TaskContext = {
     jobId: 'jtest',
@@ -162,7 +166,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   };
   addToJSON(context);
   if (members) localMembers.set(context, members);
-  const result = current.run({ context }, () => app.registry.execute(context, inputTasks, (handler) => handler()));
+  const result = current.run({ context }, () => app.registry.execute(context, inputTasks, (handler) => Promise.race([interrupted, handler()])));
   const json = await result.catch((error: unknown) => {
     if (interruption) return '';
     if (abortOnFailure) abort?.(abortError(error));
@@ -171,7 +175,6 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     detach?.();
     state.close(endedError());
   });
-  // As on a worker, a handler that catches its interruption cannot change the outcome.
   if (interruption) throw new Interrupted(decode(stored) as Checkpoint);
   return decode(json);
 }

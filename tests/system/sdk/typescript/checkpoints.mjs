@@ -75,6 +75,9 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.deepEqual([value, stages.sort((a, b) => a.result - b.result)],
         ['last', Array.from({ length: 200 }, (_, i) => ({ name: `s${i}`, result: i }))]);
 
+      const sibling = await (await remote('sibling').submit()).wait();
+      assert.deepEqual([sibling.failureMessage, namesOf(sibling.checkpoint)], ['Error: status 429', ['paid']]);
+
       const { checkpoint, failureMessage } = await (await remote('invalid').submit()).wait();
       assert.deepEqual([failureMessage, checkpoint],
         ['done', { value: 'kept', stages: [{ name: 'é'.repeat(64), result: 1 }, { name: 'large', result: 'kept' }] }]);
@@ -85,15 +88,15 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       eventsOf(worker).forEach((event, i) => assert.match(event, new RegExp(`^CheckpointError .*${expected[i].source}`)));
     });
 
-    withWorker('a draining worker returns each job between two stages, whatever its handler does then', async ({ remote, launch }) => {
-      const reactions = ['rethrow', 'final', 'return', 'continue'];
+    withWorker('a draining worker returns each job between two stages, without an error in its handler', async ({ remote, launch }) => {
+      const reactions = [1, 2];
       const first = launch({ concurrency: reactions.length });
       const jobs = await remote('drained').submitMany(reactions);
       await until(() => eventsOf(first).length === jobs.length);
       first.child.kill('SIGTERM');
       assert.equal(await first.exit, 0);
       await until(() => eventsOf(first).length >= 2 * jobs.length);
-      assert.deepEqual(eventsOf(first).slice(jobs.length), jobs.map(() => 'caught Stopped shutdown true'));
+      assert.deepEqual(eventsOf(first).slice(jobs.length), jobs.map(() => 'aborted shutdown'));
       for (const job of jobs) {
         const { state, failures, checkpoint, earlierAttempts } = await job.info();
         const { end, message } = earlierAttempts.at(-1);
@@ -107,18 +110,15 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
     });
 
     withWorker('a drain keeps a job that must not start twice, and waits for concurrent stages', async ({ remote, launch }) => {
-      const worker = launch({ concurrency: 3 });
-      const once = await remote('drained').submit('rethrow', { maxAttempts: 1 });
+      const worker = launch({ concurrency: 2 });
+      const once = await remote('drained').submit(null, { maxAttempts: 1 });
       const overlap = await remote('overlap').submit();
-      const hanging = await remote('drained').submit('hang', { killGraceMs: 100 });
-      await until(() => eventsOf(worker).length === 3);
+      await until(() => eventsOf(worker).length === 2);
       worker.child.kill('SIGTERM');
       assert.equal(await worker.exit, 0);
       assert.equal((await once.info()).state, 'JOB_STATE_COMPLETED');
-      for (const [job, names] of [[overlap, ['long', 'next', 'short']], [hanging, ['a']]]) {
-        const { state, failures, checkpoint } = await job.info();
-        assert.deepEqual([state, failures, namesOf(checkpoint).sort()], ['JOB_STATE_PENDING', 0, names]);
-      }
+      const { state, failures, checkpoint } = await overlap.info();
+      assert.deepEqual([state, failures, namesOf(checkpoint)], ['JOB_STATE_PENDING', 0, ['short', 'nested', 'long']]);
     });
 
     withWorker('a stage that was stopped runs again, and a stopped handler can save', async ({ remote, launch }) => {
@@ -155,6 +155,18 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       worker.child.kill('SIGTERM');
       await worker.exit;
       assert.deepEqual([eventsOf(worker), eventsOf(other)[0]], [['first'], 'date']);
+    });
+
+    if (edition === 1) withWorker('a stage after a long wait starts only if the attempt is not lost', async ({ queue, remote, launch }) => {
+      let cursor;
+      const CHRONOS_ADDRESS = await proxy((body) => void ((cursor = body.cursor), delete body.running));
+      const worker = launch({}, { CHRONOS_ADDRESS });
+      await remote('late').submit(queue, { lostAfterMs: 15_000 });
+      const attempt = JSON.parse((await until(() => eventsOf(worker)[0])).replace('attempt ', ''));
+      assert.ok((await post('/v1/workers/report', JSON.stringify({ cursor, reports: [{ attempt, outcome: 'ATTEMPT_OUTCOME_FAILED' }] }))).ok);
+      await sleep(2000); // The assignment no longer proves that the attempt belongs to the worker.
+      writeFileSync(queue, '');
+      assert.equal(await until(() => eventsOf(worker)[1]), 'caught lost');
     });
 
     withWorker('the last report waits for saves that are delayed, repeated and not awaited', async ({ remote, launch }) => {
@@ -309,6 +321,12 @@ describe('the test helpers', () => {
       else await assert.rejects(run(app, task.request()), /^CheckpointError: the result of the stage "now" has an instance of Date/);
     });
   }
+
+  test('run() interrupts only when the concurrent stages have finished', async () => {
+    const app = new App({ name: 'shop', edition: 2 });
+    const task = app.task('both', (_, { stage }) => Promise.all([stage('a', () => 1), stage('b', () => sleep(10))]));
+    await assert.rejects(run(app, task.request(), { interruptAfter: 'a' }), ({ checkpoint }) => namesOf(checkpoint).join() === 'a,b');
+  });
 
   test('run() passes a saved value in and out', async () => {
     const [app, saves] = [new App({ name: 'shop', edition: 2 }), []];

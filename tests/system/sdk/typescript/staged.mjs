@@ -51,33 +51,36 @@ app.task('invalid', async (_, context) => {
   throw new Final('done');
 });
 
-/** Runs three stages. The first one lasts until the worker drains. `then` selects the reaction to an error. */
-app.task('drained', { onFailure }, async (then, context) => {
+/** Runs three stages. The first one lasts until the worker drains. A failure would be undone. */
+app.task('drained', { onFailure }, async (_, context) => {
   const { stage, attempt } = context;
+  context.signal.addEventListener('abort', () => say('aborted', context.signal.reason.cause));
   try {
     await stage('a', async () => (say('a'), context.log('in a'), await waitFor(() => context.draining)));
     await stage('b', () => say('b'));
   } catch (error) {
     say('caught', error.name, error.cause, context.signal.aborted);
-    if (then === 'rethrow') throw error;
-    if (then === 'final') throw new Final('no');
-    if (then === 'return') return 'partial';
-    if (then === 'hang') await new Promise(() => {});
+    return 'undone';
   }
   await stage('c', () => say('c'));
   return attempt;
 });
 
-/** The stage "short" is followed by another one while the stage "long" is running. */
+/** The stage "short" is followed by another one while the stage "long" is running, which then starts a nested one. */
 app.task('overlap', async (_, context) => {
   const { stage } = context;
   let isDone = false;
   await Promise.all([
-    stage('long', () => waitFor(() => isDone)),
-    stage('short', () => (say('short'), waitFor(() => context.draining))).then(() => stage('next', () => (isDone = true))),
+    stage('long', () => waitFor(() => isDone).then(() => stage('nested', () => 1))),
+    stage('short', () => (say('short'), waitFor(() => context.draining))).then(() => ((isDone = true), stage('next', () => 1))),
   ]);
   await stage('last', () => say('last'));
 });
+
+app.task('sibling', (_, { stage }) => Promise.all([
+  stage('paid', () => sleep(200)).then(() => stage('further', () => 1)),
+  stage('bad', () => Promise.reject(new Error('status 429'))),
+]));
 
 app.task('blocking', async (_, context) => {
   if (context.saved) return context.saved;
@@ -100,6 +103,12 @@ app.task('stale', async (gate, { save, signal, jobId, attempt, fencingToken }) =
   say('attempt', JSON.stringify({ job_id: jobId, attempt, fencing_token: fencingToken }));
   await waitFor(() => existsSync(gate));
   for (const value of [1, 2]) await save(value).catch((error) => say('caught', error.name, error.cause, signal.aborted));
+});
+
+app.task('late', async (gate, { stage, jobId, attempt, fencingToken }) => {
+  say('attempt', JSON.stringify({ job_id: jobId, attempt, fencing_token: fencingToken }));
+  await waitFor(() => existsSync(gate));
+  await stage('late', () => say('started')).catch((error) => say('caught', error.cause));
 });
 
 app.task('unawaited', (_, { save, saved }) => {
