@@ -111,8 +111,8 @@ app.task('late', async (gate, { stage, jobId, attempt, fencingToken }) => {
   await stage('late', () => say('started')).catch((error) => say('caught', error.cause));
 });
 
-app.task('unawaited', (_, { save, saved }) => {
-  if (saved) return saved;
+app.task('unawaited', (_, { save, saved, attempt }) => {
+  if (saved || attempt > 5) return saved;
   for (const value of [1, 2, 3]) void save(value);
   throw new Snooze(1);
 });
