@@ -98,10 +98,20 @@ def _result(task: Executable, context: Context, value: object) -> bytes:
     return result
 
 
+def _is_own_failure(error: BaseException) -> bool:
+    """Returns False for a stop, a cancellation or an exit, which must not wait for running stages."""
+    return any(isinstance(leaf, Exception) for leaf in leaves_of(error))
+
+
 def _call(task: Executable, context: Context) -> bytes:
-    value = task.function(**_arguments(task, context))
-    if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
-        value = asyncio.run(value)
+    try:
+        value = task.function(**_arguments(task, context))
+        if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
+            value = asyncio.run(value)
+    except BaseException as error:
+        if context._stages and _is_own_failure(error):
+            context._stages.finish(leaves_of(error))
+        raise
     return _result(task, context, value)
 
 
@@ -254,8 +264,14 @@ async def execute_async(task: Executable, context: Context) -> bytes:
         await task._find_input_tasks(context)
         async with contextlib.AsyncExitStack() as stack:
             await enter_async(stack, task._hooks.around_task, context)
-            value = task.function(**_arguments(task, context))
-            result = _result(task, context, await value if inspect.iscoroutine(value) else value)
+            try:
+                value = task.function(**_arguments(task, context))
+                value = await value if inspect.iscoroutine(value) else value
+            except BaseException as error:
+                if context._stages and _is_own_failure(error):
+                    await context._stages.finish_async(leaves_of(error))
+                raise
+            result = _result(task, context, value)
         return result
     except BaseException as error:
         with _failing(task, context, error) as final:

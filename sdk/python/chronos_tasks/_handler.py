@@ -94,6 +94,13 @@ def _upstream_failure(item: dict[str, Any]) -> UpstreamFailure:
                            item["failure_message"], item["last_line"])
 
 
+def _bound(function: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Callable[[], Any]:
+    if not callable(function):
+        raise InvalidStage(f"a stage needs a function, but got a {type(function).__name__}; write "
+                           "stage(name, work, x) instead of stage(name, work(x))")
+    return functools.partial(function, *args, **kwargs)
+
+
 class Phase(enum.IntEnum):
     """The state of an attempt in the process of its handler. _attempt.py has the state in the main process."""
 
@@ -312,7 +319,7 @@ class Context:
         The result is converted like that of a task, according to the function's annotation. If the worker is draining,
         this method can raise Stopped instead of starting the stage, and another worker then resumes the job.
         """
-        name, call = checked_name(name), functools.partial(function, *args, **kwargs)
+        name, call = checked_name(name), _bound(function, args, kwargs)
         return cast(T, self._own_stages().run(name, call, self._conversion(name, function)))
 
     @overload
@@ -325,7 +332,7 @@ class Context:
 
     async def stage_async(self, name: str, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Does the same as stage(), but calls the function on the event loop, and awaits its result if it can."""
-        name, call = checked_name(name), functools.partial(function, *args, **kwargs)
+        name, call = checked_name(name), _bound(function, args, kwargs)
         return await self._own_stages().run_async(name, call, self._conversion(name, function))
 
     def _own_stages(self) -> Stages:
@@ -338,6 +345,9 @@ class Context:
         if self._types is None:  # The context belongs to a hook for a crash.
             raise CheckpointError(ENDED)
         return self._types.of_stage(stage, function)
+
+    def _is_current(self) -> bool:
+        return current.get(None) is self
 
     def _may_return_job(self) -> bool:
         return self._phase is Phase.HANDLING and not (self.stop_reason or self._assignment.get("at_most_once"))

@@ -40,8 +40,8 @@ class RemoteStore:
         if os.getpid() != self._pid:
             raise CheckpointError("a forked process cannot save; pass its result to the handler, and save it there")
         if not self._link.status[CAN_SAVE]:
-            raise CheckpointError(f"checkpoints need feature level {LEVEL}; finish the upgrade of all nodes, and "
-                                  "remove cluster.hold_level")
+            raise CheckpointError(f"checkpoints need feature level {LEVEL}; upgrade all nodes, and if the level is "
+                                  "held, run `chronos cluster finalize`")
         for hook in self._hooks.before_save if is_blocking else ():
             hook()
 

@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import enum
 import inspect
 import json
 import threading
 from collections.abc import Callable, Iterator
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
 from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
@@ -21,6 +23,13 @@ if TYPE_CHECKING:
     from ._handler import Context
 
 Done = Callable[[str], None]  # It receives the problem of a save, or "" once the save is committed.
+_enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", default=None)  # It is set inside a stage.
+
+
+class _Claim(enum.Enum):
+    RUN = enum.auto()
+    SKIP = enum.auto()  # An earlier attempt has finished the stage.
+    WAIT = enum.auto()  # The worker is draining, so the job is returned once the running stages have ended.
 
 
 class Store(Protocol):
@@ -59,6 +68,36 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
+def _wait(start: Callable[[Done], None]) -> str:
+    """Passes a callback to `start`, and returns the argument with which any thread calls it."""
+    problems: list[str] = []
+    finished = threading.Lock()  # Unlike an Event, it has no state that Stopped could leave inconsistent.
+    finished.acquire()
+
+    def wake(problem: str) -> None:
+        problems.append(problem)
+        finished.release()
+
+    start(wake)
+    finished.acquire()
+    return problems[0]
+
+
+async def _wait_async(start: Callable[[Done], None]) -> str:
+    loop = asyncio.get_running_loop()
+    future: asyncio.Future[str] = loop.create_future()
+
+    def wake(problem: str) -> None:
+        if _running_loop() is not loop:
+            with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                loop.call_soon_threadsafe(wake, problem)
+        elif not future.done():
+            future.set_result(problem)
+
+    start(wake)
+    return await future
+
+
 def _encode_value(value: object) -> bytes:
     try:
         return to_json(value, "save only plain JSON")
@@ -72,11 +111,14 @@ class Stages:
     def __init__(self, context: Context) -> None:
         stored = parse_checkpoint(stored_in(context._assignment))
         self._context = context
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._value = stored.value  # The last value that is known to be committed.
         self._earlier = stored.stages  # The results of the stages that earlier attempts have finished.
         self._used: set[str] = set()  # The stages that are running, or that this attempt has saved or skipped.
-        self._running = 0
+        self._running: dict[str, bool] = {}  # A value is true if the stage has the context variables of the handler.
+        self._on_idle: list[Done] = []  # These are called when no stage is running.
+        self._late_errors: list[Exception] = []  # The stages that have raised these were being waited for.
+        self._is_finishing = False  # It is true if the handler has raised an exception.
         self._is_stale = False
         self._is_interrupt_due = False
 
@@ -123,31 +165,10 @@ class Stages:
             raise self._context._interruption(reason)
 
     def _commit(self, store: Store, stage: str, data: bytes) -> None:
-        problems: list[str] = []
-        finished = threading.Lock()  # Unlike an Event, it has no state that Stopped could leave inconsistent.
-        finished.acquire()
-
-        def wake(problem: str) -> None:
-            problems.append(problem)
-            finished.release()
-
-        self._send(store, stage, data, wake)
-        finished.acquire()
-        self._raise_problem(stage, problems[0])
+        self._raise_problem(stage, _wait(lambda wake: self._send(store, stage, data, wake)))
 
     async def _commit_async(self, store: Store, stage: str, data: bytes) -> None:
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[str] = loop.create_future()
-
-        def wake(problem: str) -> None:
-            if _running_loop() is not loop:
-                with contextlib.suppress(RuntimeError):  # The loop has been closed.
-                    loop.call_soon_threadsafe(wake, problem)
-            elif not future.done():
-                future.set_result(problem)
-
-        self._send(store, stage, data, wake)
-        self._raise_problem(stage, await future)
+        self._raise_problem(stage, await _wait_async(lambda wake: self._send(store, stage, data, wake)))
 
     def save(self, value: object) -> None:
         self._commit(self._store("save"), "", _encode_value(value))
@@ -157,8 +178,14 @@ class Stages:
 
     # Stages
 
-    def _claim(self, store: Store, name: str) -> bool:
-        """Returns True if the stage must run, and then counts it as running. During a drain, it may raise Stopped."""
+    def _may_be_nested(self) -> bool:
+        """Returns True if a running stage may be waiting for the caller. A new thread has no context variables."""
+        if self._context._is_current():
+            return bool(self._running) and _enclosing.get() is self
+        return _enclosing.get() is self or any(self._running.values())
+
+    def _claim(self, store: Store, name: str) -> _Claim:
+        """Decides about the call of a stage, and counts it as running if it must run. It may raise Stopped."""
         context = self._context
         with self._lock:
             if context._is_returned:
@@ -166,27 +193,50 @@ class Stages:
             if name in self._used:
                 raise InvalidStage(f"the stage name {name!r} is used twice in one attempt; give each stage its own "
                                    "name, for example by adding the index of the loop")
-            if name not in self._earlier:
-                self._raise_if_stopped()
-                if store.has_expired(context):
-                    raise context._interruption("lost")
-                if store.is_draining() and not self._running and context._may_return_job():
-                    raise context._return_job()
-                self._running += 1
+            if name in self._earlier:
+                self._used.add(name)
+                return _Claim.SKIP
+            self._raise_if_stopped()
+            if store.has_expired(context):
+                raise context._interruption("lost")
+            if self._is_finishing and not (context._is_failing or self._may_be_nested()):
+                raise CheckpointError(f"stage {name!r} does not start, because its handler has raised an exception")
+            if store.is_draining() and context._may_return_job() and not self._may_be_nested():
+                if self._running:
+                    return _Claim.WAIT
+                raise context._return_job()
             self._used.add(name)
-        return name not in self._earlier
+            self._running[name] = context._is_current()
+        return _Claim.RUN
+
+    def _call_when_idle(self, wake: Done) -> None:
+        with self._lock:
+            if self._running:
+                self._on_idle.append(wake)
+                return
+        wake("")
 
     @contextlib.contextmanager
     def _running_stage(self, store: Store, name: str) -> Iterator[None]:
         """Surrounds the call of a claimed stage and its save."""
+        token = _enclosing.set(self)
         try:
             yield
+        except Exception as error:
+            if self._on_idle:
+                self._late_errors.append(error)
+            raise
         finally:
             with self._lock:
-                self._running -= 1
+                self._running.pop(name, None)
+                waiting, self._on_idle = ([], self._on_idle) if self._running else (self._on_idle, [])
+            for wake in waiting:
+                wake("")
+            with contextlib.suppress(ValueError):  # The garbage collector closes a coroutine in another context.
+                _enclosing.reset(token)
         with self._lock:
             self._is_interrupt_due |= store.interrupts_after(name)
-            if self._is_interrupt_due and not self._running and self._context._may_return_job():
+            if self._is_interrupt_due and not (self._running or self._is_finishing) and self._context._may_return_job():
                 raise self._context._return_job()
 
     @contextlib.contextmanager
@@ -200,7 +250,9 @@ class Stages:
             raise
 
     def run(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        if not self._claim(store := self._store("stage"), name):
+        while (claim := self._claim(store := self._store("stage"), name)) is _Claim.WAIT:
+            _wait(self._call_when_idle)
+        if claim is _Claim.SKIP:
             return conversion.from_stored(self._earlier[name])
         with self._running_stage(store, name):
             with self._calling(name):
@@ -212,7 +264,9 @@ class Stages:
         return conversion.from_stored(json.loads(data))
 
     async def run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        if not self._claim(store := self._store(), name):
+        while (claim := self._claim(store := self._store(), name)) is _Claim.WAIT:
+            await _wait_async(self._call_when_idle)
+        if claim is _Claim.SKIP:
             return conversion.from_stored(self._earlier[name])
         with self._running_stage(store, name):
             with self._calling(name):
@@ -220,3 +274,24 @@ class Stages:
                 data = conversion.to_stored(await result if inspect.isawaitable(result) else result)
             await self._commit_async(store, name, data)
         return conversion.from_stored(json.loads(data))
+
+    # The failure of the handler
+
+    def _must_finish(self, errors: list[BaseException]) -> bool:
+        """Prevents further stages after the handler's exceptions. Returns True if the running ones must be awaited."""
+        context = self._context
+        with self._lock:
+            self._is_finishing = True
+            if context._is_returned and context.stop_reason == "shutdown" and any(
+                    error is late for error in errors for late in self._late_errors):
+                context._is_returned, context.stop_reason = False, None  # The failure has preceded the return.
+            return bool(self._running) and not context.stop_reason
+
+    def finish(self, errors: list[BaseException]) -> None:
+        """Lets the running stages save their results, so that a retry does not repeat them."""
+        if self._must_finish(errors):
+            _wait(self._call_when_idle)
+
+    async def finish_async(self, errors: list[BaseException]) -> None:
+        if self._must_finish(errors):
+            await _wait_async(self._call_when_idle)

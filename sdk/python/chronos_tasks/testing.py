@@ -115,6 +115,8 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
                 if call[1]._is_returned and not isinstance(error, KeyboardInterrupt):
                     raise Interrupted(latest) from error
                 raise
+        if interrupt_after and interrupt_after not in latest.stages:
+            raise ValueError(f"interrupt_after is {interrupt_after!r}, but the stages are {list(latest.stages)}")
     finally:
         local_members.reset(token)
         local_tasks.reset(tasks_token)

@@ -11,17 +11,20 @@ import enum
 import inspect
 import json
 import os
+import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import date
 from decimal import Decimal
 
-from chronos_tasks import App, CheckpointError, Snooze, Stopped, context
+from chronos_tasks import App, CheckpointError, Final, Snooze, Stopped, context
 
 KIND = os.environ.get("KIND", "sync")
 IS_ASYNC = KIND != "sync"
 app = App(name="staged", edition=int(os.environ.get("EDITION", "2")), namespaced=False, strict=True,
           defaults={"isolate": KIND == "isolated"})
+
+background: list[object] = []
 
 
 @dataclasses.dataclass
@@ -237,22 +240,56 @@ async def drained(catch=False):
     return context().attempt
 
 
+async def pause(seconds=0.3):
+    started = time.monotonic()
+    await until(lambda: time.monotonic() > started + seconds)
+
+
 @task
-async def overlapping():
-    """Its second stage starts during the drain, while the first one is running."""
+async def overlapping(fails=False):
+    """Its second stage is called during the drain, while the first one is running. That one then has a nested stage."""
     events = []
 
     async def first():
         events.append("first")
-        await until(lambda: "second" in events)
+        await until(lambda: "called" in events)
+        await pause()
+        await stage("nested", note, "nested")
+        if fails:
+            raise Final("boom")
 
     async def second():
-        await until(lambda: events)
-        await await_drain()
-        await stage("second", events.append, "second")
+        if context().attempt == 1:
+            await until(lambda: events)
+            await await_drain()
+        events.append("called")
+        await stage("second", note, "second")
 
     await together(lambda: stage("first", first), second)
     return context().attempt
+
+
+@task
+async def sibling():
+    """The first attempt fails while a stage is running, after which a further stage is called."""
+    async def paid():
+        note("paid")
+        started.append(True)
+        await pause()
+
+    async def both():
+        await stage("paid", paid)
+        await stage("next", note, f"next:{context().attempt}")
+
+    if context().attempt > 1:
+        return await both()
+    started: list[bool] = []
+    if IS_ASYNC:
+        background.append(asyncio.ensure_future(error_of(both())))
+    else:
+        threading.Thread(target=contextvars.copy_context().run, args=(drive, error_of(both()))).start()
+    await until(lambda: started)
+    raise RuntimeError("boom")
 
 
 @task
@@ -285,6 +322,5 @@ async def count(saves):
 @task
 async def plain():
     print("hello")
-    started = time.monotonic()
-    await until(lambda: time.monotonic() > started + 1.2)
+    await pause(1.2)
     return [context().saved, context().draining, await error_of(stage("a", note, "ran")), await error_of(save(1))]

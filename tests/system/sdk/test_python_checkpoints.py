@@ -147,6 +147,9 @@ def test_concurrency(c):
         c.equal(f"{w.name}: concurrent changes survive each other, a rejected one and a lost response",
                 (info.checkpoint, "stage 'large'" in info.error, w.proxy.losses),
                 (sdk.Checkpoint("value", {f"s{i}": i for i in range(20)}), True, []))
+        info = finished(job := w.submit("sibling", retry=RETRY))
+        c.equal(f"{w.name}: a failure waits for a running stage, and no further one starts",
+                (info.state, w.noted(job)), ("completed", ["paid", "next:2"]))
     w = lasting[3]
     arrived, released = w.proxy.hold("ATTEMPT_OUTCOME_SAVED")
     jobs = [w.submit("count", {"saves": 20}) for _ in range(50)]
@@ -196,10 +199,11 @@ def test_stale(c):
 
 def test_drain(c):
     for kind in KINDS:
-        w = Worker(*kind, "-p", "5")
+        w = Worker(*kind, "-p", "6")
         calls = ("drained", None, {}), ("drained", {"catch": True}, {}), ("cursor", None, {}), (
-            "drained", None, {"max_attempts": 1}), ("overlapping", None, {})
-        jobs = plain, catching, cursor, once, overlapping = [
+            "drained", None, {"max_attempts": 1}), ("overlapping", None, {}), (
+            "overlapping", {"fails": True}, {})
+        jobs = plain, catching, cursor, once, overlapping, failing = [
             w.reached("waiting", task, value, **options) for task, value, options in calls]
         c.equal(f"{w.name}: the worker leaves without waiting for its drain timeout", w.drain(), 0)
         c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
@@ -208,10 +212,16 @@ def test_drain(c):
                 [("pending", 0, ["waiting"], "its worker is shutting down")] * 2)
         c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (once.info().result, w.noted(once)),
                 (1, ["waiting", "second"]))
-        c.equal(f"{w.name}: a job is not returned while a stage runs", overlapping.info().result, 1)
+        c.equal(f"{w.name}: a job is not returned while a stage runs, and only nested stages start meanwhile",
+                (overlapping.info().state, overlapping.info().checkpoint, w.noted(overlapping)),
+                ("pending", sdk.Checkpoint(None, {"nested": None, "first": None}), ["waiting", "nested"]))
+        c.equal(f"{w.name}: the failure of that stage takes precedence", (failing.info().error, w.noted(failing)),
+                ("boom", ["waiting", "nested", "on_failure:None"]))
         w.start()
         c.equal(f"{w.name}: the next worker resumes them", ([finished(job).result for job in jobs[:3]], w.noted(plain)),
                 ([2, 2, 500], ["waiting", "second"]))
+        c.equal(f"{w.name}: that includes the stage that had to wait", (finished(overlapping).result,
+                w.noted(overlapping)), (2, ["waiting", "nested", "second"]))
         w.drain()
 
 
@@ -277,6 +287,14 @@ def interrupted(function, *args, **options):
         return error.checkpoint
 
 
+def error_of(function, *args, **options):
+    try:
+        function(*args, **options)
+    except ValueError as error:
+        return str(error)
+    return ""
+
+
 def test_helpers(c):
     app, calls = sdk.App("helpers", edition=2), []
 
@@ -305,6 +323,8 @@ def test_helpers(c):
         checkpoint = interrupted(testing.run, app, steps.request(3), interrupt_after=name)
         c.equal(f"run() interrupts after {name}, and resumes", (checkpoint, testing.run(
             app, steps.request(3), checkpoint=checkpoint), calls), (sdk.Checkpoint(None, stages), [3, 1], [0, 1, 2]))
+    c.check("run() rejects the name of a stage that never finishes", "the stages are ['s0']" in error_of(
+        testing.run, app, steps.request(1), interrupt_after="typo"))
     saves: list[sdk.Checkpoint] = []
     checkpoint = interrupted(asyncio.run, testing.run_async(app, parallel.request(), interrupt_after="a", saves=saves))
     c.equal("an interruption waits for concurrent stages", [list(each.stages) for each in (*saves, checkpoint)],
