@@ -176,7 +176,7 @@ def test_stops(c):
         state = poll_for(lambda: job.info().finished, 0.2)
         released.set()
         c.equal(f"{w.name}: a time limit interrupts the wait for a save, and the report waits for that save",
-                (state, finished(job).failure_reason, list(job.info().checkpoint.stages)),
+                (state, finished(job).failure_reason, list((job.info().checkpoint or sdk.Checkpoint()).stages)),
                 (False, "timeout", ["invoice"]))
 
 
