@@ -35,7 +35,7 @@ lacking_async_hooks: list[App] = []
 
 @contextlib.contextmanager
 def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, failures: int,
-               notify: Callable[[str, Any], None], store: LocalStore,
+               notify: Callable[[str, Any], None], store: LocalStore | None = None,
                **fields: Any) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
     """Sets the context of an attempt, and yields the task and the context. `fields` complete the assignment."""
     spec = json.loads(to_json(request.spec))
