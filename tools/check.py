@@ -47,6 +47,8 @@ def changed_files(commit):
         return sorted(set((files + output("git", "ls-files", "--others", "--exclude-standard")).split("\n")) - {""})
 
     if commit:
+        if not output("git", "rev-parse", "--verify", "--quiet", f"{commit}^{{commit}}"):
+            sys.exit(f"SINCE: {commit} is not a commit; name a branch, a tag or a hash")
         return since(commit), commit
     base = output("git", "merge-base", "HEAD", "main").strip() or "HEAD"
     files = since(base)

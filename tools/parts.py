@@ -10,7 +10,8 @@ from suite import ROOT, Task
 
 TABLE = "tests/parts.toml"
 # These files decide how every test is run.
-RUNNER = (TABLE, "tests/tiers.txt", "tools/run_tests.py", "tools/suite.py")
+RUNNER = (TABLE, "tests/tiers.txt", "tests/skips.txt", "tools/run_tests.py", "tools/suite.py", "tools/tiers.py",
+          "tools/suite_compatibility.py", "tools/suite_platforms.py")
 
 
 @dataclasses.dataclass(frozen=True)

@@ -197,8 +197,10 @@ class ListTest(unittest.TestCase):
 
     def test_a_new_correction_needs_evidence(self) -> None:
         lost = {"lost_work": "The prune deleted another team's schedules."}
-        entries({"class": differences.CORRECTION, "since": "0.7.0"}, CORRECTION | lost,
-                CORRECTION | {"contradicts": QUOTATION})
+        entries({"class": differences.CORRECTION, "since": "0.7.0"}, CORRECTION | lost)
+        entries(CORRECTION | {"contradicts": QUOTATION})
+        with self.assertRaisesRegex(ValueError, "same announcement"):
+            entries(CORRECTION | lost, CORRECTION | {"contradicts": QUOTATION})
         self.rejects(CORRECTION, "needs announced, and contradicts or lost_work")
         self.rejects(CORRECTION | {"releases": ["0.5.0"]}, "needs announced, and")
         self.rejects(CORRECTION | lost | {"announced": None}, "needs announced")

@@ -114,6 +114,8 @@ def check_entry(entry: Table, tests: Tests) -> None:
         check_fields(edit, EDIT)
         if not edit["file"].startswith(("tests/", "web/test/")) or not set(edit["releases"]) <= tests.keys():
             raise ValueError("an edit must name known releases, and a file of their tests")
+        if edit["file"] == "tests/system/lib/checks.py":
+            raise ValueError("an edit must not change the code that records and reports checks")
     releases = [x for table in (*entry.get("failure", ()), *entry.get("edit", ())) for x in table["releases"]]
     if not releases:
         raise ValueError("it has neither a failure nor an edit")
@@ -144,6 +146,9 @@ def parse(text: str, tests: Tests) -> list[Table]:
     for reason, count in collections.Counter(entry["reason"] for entry in entries).items():
         if count > 1:
             raise ValueError(f"{count} entries have the reason {reason!r}; merge them")
+    announcements = [entry["announced"] for entry in entries if "announced" in entry]
+    if len(announcements) != len(set(announcements)):
+        raise ValueError("two corrections quote the same announcement; merge them, or announce each")
     return entries
 
 
