@@ -13,14 +13,11 @@ import json
 import threading
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
 from ._errors import CheckpointError, InvalidStage
 from ._jobs import parse_checkpoint, snapshot, to_json
-
-if TYPE_CHECKING:
-    from ._handler import Context
 
 Done = Callable[[str], None]  # It receives the problem of a save, or "" once the save is committed.
 _enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", default=None)  # It is set inside a stage.
@@ -33,22 +30,53 @@ class _Claim(enum.Enum):
 
 
 class Store(Protocol):
-    """The connection between the attempts of a process and their checkpoints."""
+    """The connection between the attempts of a process and their checkpoints. `context` is the handler's Context."""
 
     def is_draining(self) -> bool:
         ...
 
-    def has_expired(self, context: Context) -> bool:
+    def has_expired(self, context: Any) -> bool:
         """Returns True if another worker may have started the job, as after a freeze of this one."""
 
     def check(self, is_blocking: bool) -> None:
         """Raises CheckpointError if the calling code cannot save."""
 
-    def save(self, context: Context, stage: str, data: bytes, done: Done) -> None:
+    def save(self, context: Any, stage: str, data: bytes, done: Done) -> None:
         """Starts to save the result of a stage, or the value if `stage` is empty. Any thread may call `done`."""
 
     def interrupts_after(self, stage: str) -> bool:
         """Returns True if a test interrupts the handler after this stage."""
+
+
+class StagedContext(Protocol):
+    """The members of a handler's Context that its stages use. That class documents them."""
+
+    _assignment: dict[str, Any]
+    _completes_after_stop: bool
+    _is_returned: bool
+    _store: Store | None
+    is_async: bool
+    stop_reason: str | None
+
+    @property
+    def _has_ended(self) -> bool:
+        ...
+
+    @property
+    def _is_failing(self) -> bool:
+        ...
+
+    def _interruption(self, reason: str) -> BaseException:
+        ...
+
+    def _is_current(self) -> bool:
+        ...
+
+    def _may_return_job(self) -> bool:
+        ...
+
+    def _return_job(self) -> BaseException:
+        ...
 
 
 class Conversion(Protocol):
@@ -108,7 +136,7 @@ def _encode_value(value: object) -> bytes:
 class Stages:
     """Its context creates it at the first use, so that other handlers do not pay for it."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: StagedContext) -> None:
         stored = parse_checkpoint(stored_in(context._assignment))
         self._context = context
         self._lock = threading.RLock()

@@ -167,7 +167,7 @@ PAGES = {page: found for page in [ROOT / "README.md", *sorted((ROOT / "docs").rg
 RUN_ELSEWHERE = {"python.md": "sdk/test_python_sdk.py", "typescript.md": "sdk/test_typescript_sdk.py",
                  "migrating-from-celery-or-bullmq.md": "sdk/test_typescript_sdk.py",
                  "container-jobs.md": "jobs/test_containers.py", "django.md": "lib/django_suite.py",
-                 "celery.md": "sdk/test_celery.py"}
+                 "celery.md": "sdk/test_celery.py", "long-tasks.md": "sdk/test_python_checkpoints.py"}
 
 
 def test_coverage(c):

@@ -191,7 +191,7 @@ def test_stale(c):
         post(cluster.addresses, "ReportTasks", {"cursor": w.proxy.last_poll["cursor"], "reports": [report]}, "")
         finished(job)
         w.touch("stale")
-        poll_for(lambda: len(w.noted(job)) > 1, 10)
+        wait_for(lambda: len(w.noted(job)) > 1, 10)
         c.equal(f"{w.name}: a stale save stops the handler", (w.noted(job), job.info().checkpoint),
                 (["stale", "stopped:lost"], None))
         released.set()

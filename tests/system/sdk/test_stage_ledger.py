@@ -75,7 +75,8 @@ class World:
             text = b"".join(file.read().rpartition(b"\n")[:2])
         self._read_bytes += len(text)
         for word, *fields in map(str.split, text.decode().splitlines()):
-            self._events.append(Event(word, *map(int, fields), len(self._events)))
+            key, stage, token, worker = map(int, fields)
+            self._events.append(Event(word, key, stage, token, worker, len(self._events)))
         return self._events
 
     def submit(self, count):
