@@ -13,15 +13,12 @@ from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import date, datetime, timezone
-from typing import TYPE_CHECKING, Any, TypeVar, Union, cast, overload
+from typing import Any, TypeVar, Union, cast, overload
 
 from ._checkpoint import ENDED, checked_name
 from ._errors import CheckpointError, ChronosError, InvalidStage
 from ._jobs import Duration, to_ms
-from ._stages import Conversion, Stages, Store
-
-if TYPE_CHECKING:
-    from ._types import TaskTypes
+from ._stages import Conversion, Conversions, Stages, Store
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
 MESSAGE_BYTES = 1024
@@ -139,7 +136,7 @@ class Context:
         self._completes_after_stop = completes_after_stop
         self._store: Store | None = None  # It is None if the attempt has ended before this context was created.
         self._stages: Stages | None = None
-        self._types: TaskTypes | None = None
+        self._types: Conversions | None = None
         self._is_returned = False  # It is true if a stage has stopped the handler to return its job.
         self.is_async = is_async  # It is true if the handler is an async function.
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".

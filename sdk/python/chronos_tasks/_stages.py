@@ -89,6 +89,13 @@ class Conversion(Protocol):
         ...
 
 
+class Conversions(Protocol):
+    """The source of the conversions of one task's stages."""
+
+    def of_stage(self, name: str, function: Callable[..., Any]) -> Conversion:
+        ...
+
+
 def _running_loop() -> asyncio.AbstractEventLoop | None:
     try:
         return asyncio.get_running_loop()
