@@ -77,7 +77,7 @@ static void answer_pause(struct api_call *call, Chronos__V1__PauseScheduleRespon
                          struct fsm_longer_pause longer) {
     const struct pause_request *p = call->data;
     struct timed_pause_report report;
-    char *warning = report.warning.s;
+    char *warning;
 
     if (longer.reason) {
         /* The scope was checked before the command, when the schedule may have been another. */
@@ -85,6 +85,7 @@ static void answer_pause(struct api_call *call, Chronos__V1__PauseScheduleRespon
             longer.reason = "";
         resp.longer_pause = timed_pause_report(p->name[0] ? p->name : "every schedule", p->until_ms,
                                                &longer, &report);
+        warning = report.warning.s;
         resp.warnings = &warning;
         resp.n_warnings = 1;
     }
