@@ -22,7 +22,7 @@ import re
 import time
 from collections.abc import Iterator
 
-from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, JOB_STOPS, TIMED, Moment
+from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, JOB_STOPS, TIMED, Moment, Start
 from tests.system.lib.generated import Violation
 
 EFFECT_S = 1  # An operation takes effect within this time.
@@ -30,6 +30,7 @@ CONNECT_S = 20  # A worker that can reach the node has done so, and has exchange
 HEARTBEAT_S, LEASE_S = 5, 15
 START_S = 20  # A due entry starts within this time.
 CATCH_UP_S = 10  # Like cron, the worker takes this long for each minute that it catches up.
+LATE_S = 120  # The command of a line can start for this long after the line has changed.
 BOOT_ALARM_S = 200  # The host reports within this time that the cluster has not started an @reboot entry.
 OLD_GRACE_S = 2  # In edition 1, SIGKILL follows SIGTERM after this time.
 AMNESIA = "restored", "rolled back", "replaced"  # These events lose results.
@@ -191,6 +192,12 @@ class Oracle(Timeline):
         stopped = s.terminated or s.ended
         return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[stopped]
 
+    def is_forgotten(self, earlier: Start, s: Start) -> bool:
+        """Returns true if a restore before the start `s` has used a backup that can lack the result of `earlier`."""
+        restores = [i for i in range(earlier.moment, s.moment + 1) if self.moments[i].event == "restored"]
+        backups = [max(k for k in range(i) if self.moments[k].event == "backup") for i in restores]
+        return any(not any(self.connected[(earlier.ended or s.moment) + 1:backup]) for backup in backups)
+
     def may_follow(self, earlier, s):
         """Returns true if the manual permits this second start for the same minute or boot."""
         if id(s) in self.manual:
@@ -198,13 +205,16 @@ class Oracle(Timeline):
         if self.is_retry(s):
             # After a restore of the cluster, "a retry of any entry" can run again.
             return (earlier.exit_code != 0 and earlier.attempt == 1) or (
-                earlier.attempt > 1 and self.happened("restored", earlier.moment, s.moment))
+                earlier.attempt > 1 and self.is_forgotten(earlier, s))
         # An entry that the cluster starts "can run again after the cluster is restored from a backup".
         if self.happened("restored", earlier.moment, s.moment) and self.may_need_cluster(s.entry, s.moment, s.moment):
             return True
         # "An @reboot entry that Chronos itself has stopped starts again."
+        # If "the cluster started the run, but no longer knows it", "the worker kills the process".
         if s.entry in AT_BOOT:
-            return self.was_drained(earlier)
+            return self.was_drained(earlier) or (
+                id(earlier) in self.manual and earlier.exit_code is None and self.is_forgotten(earlier, s) and
+                earlier.ended is not None and earlier.ended <= s.moment)
         # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."
         # "A cron daemon that starts after the step" runs all of them again.
         return (s.entry != "fixed" or s.attempt == 0) and any(
@@ -228,9 +238,10 @@ class Oracle(Timeline):
     def owner_moment(self, s):
         """Returns the moment whose crontab and handover apply to a start.
 
-        If the cluster starts an entry, "a tick that was due before an edit or before `cron disable` can still start".
+        If the cluster starts an entry, "a tick that was due before an edit or before `cron disable` can still start,
+        for up to 2 minutes".
         """
-        due = max((i for i in self.due.get(s.tick, []) if i <= s.moment), default=None)
+        due = max((i for i in self.due.get(s.tick, []) if self.at(s.moment, -LATE_S) <= i <= s.moment), default=None)
         is_tick = due is not None and s.entry not in AT_BOOT and not self.is_retry(s)
         has_rival = {"cron", "enabled"} <= self.settled(s.moment)
         return due if is_tick and not has_rival and self.may_need_cluster(s.entry, due, due) and \
@@ -300,7 +311,9 @@ class Oracle(Timeline):
         is_open = f"overlap {entry}" in self.ever(previous, due) and (
             {f"running {entry}", f"retry {entry}"} & self.ever(previous, due) or
             not CONTACT <= self.always(previous, self.at(due, -55)) or
-            any(t.entry == entry and self.at(previous, -60) <= t.moment <= due for t in self.record.triggers))
+            any(t.entry == entry and self.at(previous, -60) <= t.moment <= due and
+                not any(s.ended and self.connected[s.ended] and s.ended < self.at(due, -EFFECT_S) for s in starts)
+                for t, starts in self.triggered_starts))
         contact = next((i for i in range(served, self.at(due, 60 - CONNECT_S)) if CONTACT <= self.moments[i].facts), 0)
         if is_open or not contact or (last := self.at(contact, CONNECT_S + START_S)) is None:
             return False
@@ -326,8 +339,10 @@ class Oracle(Timeline):
 
     def may_lose_boot(self, entry: str, first: int, last: int) -> bool:
         """Returns true if the job for the boot at moment `first` can be "lost in a restore of the cluster"."""
-        reported = next((i for i in range(first, 0, -1) if self.connected[i]), 0)
-        return self.may_need_cluster(entry, first, first) and self.happened("restored", reported, last)
+        contact = next((i for i in range(first, last) if CONTACT <= self.moments[i].facts), last)
+        restored = next((i for i in range(contact, last + 1) if self.moments[i].event == "restored"), None)
+        return restored is not None and self.may_need_cluster(entry, first, first) and \
+            not self.could_boot(entry, first, restored)
 
     def must_retry(self, s):
         """Returns true if this run has failed under a retry policy, and its entry has stayed as it was."""
@@ -336,7 +351,9 @@ class Oracle(Timeline):
         last = len(self.moments) - 1
         reported = next((i for i in range(s.ended or last, last) if self.connected[i]), None)
         # "A run is not retried if its failure is reported over a minute after the entry's next tick."
-        if reported and s.entry in TIMED and self.moments[reported].wall > self.moments[s.ended].wall // 60 * 60 + 120:
+        period = 120 if s.entry == "even" else 60
+        if reported and s.entry in TIMED and \
+                self.moments[reported].wall > (self.moments[s.ended].wall // period + 1) * period + 60:
             return False
         return (reported and any(seen.is_final for seen in self.record.inspections) and
                 all(f"retry {s.entry}" in facts for facts in self.known[self.at(s.moment, -CONNECT_S):reported]) and
@@ -381,10 +398,12 @@ class Oracle(Timeline):
             for earlier, s in zip(starts, starts[1:]):
                 is_retry = self.is_retry(s) and earlier.exit_code != 0
                 is_restart = t.entry in AT_BOOT and self.was_drained(earlier)  # It is "the entry's run for this boot".
-                if not is_retry and not is_restart and not self.happened("restored", earlier.moment, s.moment):
+                if not is_retry and not is_restart and not self.is_forgotten(earlier, s):
                     yield "a trigger ran twice", self.describe(s)
-            for s in starts:
-                pauses = {"queue pause", "cluster pause"} if self.may_be_assigned(t.moment, s.moment) else set()
+            for queued, s in zip([t.moment, *(s.ended or s.moment for s in starts)], starts):
+                if f"line {s.entry} {s.version}" not in self.ever(self.at(s.moment, -LATE_S), s.moment):
+                    yield "a trigger ran an outdated command", self.describe(s)
+                pauses = {"queue pause", "cluster pause"} if self.may_be_assigned(queued, s.moment) else set()
                 if stops := JOB_STOPS & self.known[s.moment] - pauses:
                     yield f"a trigger started while a {kind_of(stops)} was in force", self.describe(s)
             first, last = self.at(t.moment, -EFFECT_S), self.at(t.moment, CONNECT_S + EFFECT_S)

@@ -53,6 +53,10 @@ FIXED = [
     # A worker restarts in a drain whose timeout has expired, and has an assignment.
     "crash; boot; wait 15; kill worker; trigger app; begin worker drain; wait 40; start worker; wait 6; start cron; "
     "wait 25; end worker drain; wait 2; stop cron; wait 15",
+    # The host boots before it learns that a restore has removed the setting that needed the cluster.
+    "wait 15; backup; begin queue limit; wait 15; shutdown; restore; boot; wait 40; inspect",
+    # A drain stops a daemon that was added after the boot, and then triggered.
+    "add daemon; wait 15; trigger daemon; wait 6; begin worker drain; wait 25; end worker drain; wait 40; inspect",
     # The job of a removed line waits for a worker that is stopped during `cron disable`.
     "begin queue limit; until -10; kill worker; remove fixed; disable; wait 6; start worker; wait 6",
 ]
