@@ -166,8 +166,8 @@ static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
     return (int64_t) ms;
 }
 
-/* Returns true if a worker of the drain accepts jobs, as it does after `undrain`. Its attempts are
- * then no longer being stopped, so there is no cleanup to wait for. */
+/* Returns true if a worker of the drain accepts jobs, as it does after `undrain`. A cleanup can
+ * continue, but the worker is no longer going to be idle. */
 static bool is_undrained(const Chronos__V1__SetDrainRequest *req,
                          const Chronos__V1__GetClusterStatusResponse *s) {
     for (size_t i = 0; i < s->n_workers; i++)

@@ -4,12 +4,12 @@
  * stored with the claim before its run starts:
  *
  *     OWED ------ permitted -----> STARTED --- stopped by the worker ---> OWED
- *                                     | a retry
- *                                     v
+ *      ^                              | a retry
+ *      | left to the host             v
  *     AWAITED --- assignment ----> ASSIGNED -- stopped by the worker ---> AWAITED
  *
- * A manual run makes an item ASSIGNED unless its run is in progress. A waiting item whose line is
- * removed becomes DROPPED. */
+ * A manual run makes an item ASSIGNED unless its run is in progress, and adds one for a line that
+ * is newer than the boot. A waiting item whose line is removed becomes DROPPED. */
 #include "lib/schedule/host_cron_internal.h"
 
 #include "base/array.h"
@@ -24,7 +24,7 @@
 static void set_state(struct host_boot_item *b, enum host_boot_state to) {
     static const unsigned next[] = {
         [BOOT_OWED] = 1U << BOOT_STARTED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
-        [BOOT_AWAITED] = 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
+        [BOOT_AWAITED] = 1U << BOOT_OWED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
         [BOOT_STARTED] = 1U << BOOT_OWED | 1U << BOOT_ASSIGNED,
         [BOOT_ASSIGNED] = 1U << BOOT_AWAITED | 1U << BOOT_ASSIGNED,
         [BOOT_DROPPED] = 0,
@@ -74,6 +74,16 @@ static void follow_edit(struct host_cron *h, struct host_boot_item *b) {
             b->key = e->key;
 }
 
+/* Takes over the first start of @b if the cluster believes that the host starts the entry. The
+ * cluster then creates no job, as after a restore that has removed the setting which needed it. If
+ * it has one nevertheless, host_boot_admits() rejects that job. */
+static void follow_cluster(struct host_cron *h, struct host_boot_item *b) {
+    const struct host_entry *e = u64map_get(&h->by_key, b->key);
+
+    if (b->state == BOOT_AWAITED && b->tick_s == 0 && e && e->times && e->line->start->by_host)
+        set_state(b, BOOT_OWED);
+}
+
 int host_boot_review(struct host_cron *h) {
     const bool lists = h->claim.boot == HOST_BOOT_UNLISTED;
     /* A daemon that has come and gone before this worker has started the entries. */
@@ -88,8 +98,10 @@ int host_boot_review(struct host_cron *h) {
     }
     if (lists)
         set_phase(h, h->claim.items_count > 0 ? HOST_BOOT_LISTED : HOST_BOOT_BEGUN);
-    for (size_t i = 0; i < h->claim.items_count; i++)
+    for (size_t i = 0; i < h->claim.items_count; i++) {
         follow_edit(h, &h->claim.items[i]);
+        follow_cluster(h, &h->claim.items[i]);
+    }
     return 0;
 }
 

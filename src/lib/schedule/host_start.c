@@ -246,6 +246,13 @@ void host_cron_assigned(struct host_cron *h, const Chronos__V1__Assignment *a) {
     struct host_boot_item *b = current ? host_boot_find(h, current) : NULL;
     const int64_t tick_s = a->tick_ms / 1000;
 
+    /* The line is newer than the boot. Without memory for its item, a drain fails the run. */
+    if (!b && current && current->at_boot && cause_of(a) == CAUSE_USER) {
+        struct host_boot_item item = {.key = current->key, .state = BOOT_AWAITED};
+
+        memcpy(item.schedule, current->schedule, sizeof(item.schedule));
+        b = host_boot_add(h, item) == 0 ? host_boot_find(h, current) : NULL;
+    }
     if (b && b->state == BOOT_OWED) /* the entry may now return to the cluster */
         h->has_news = current->state_is_due = true;
     /* A manual run takes the place of a start that is deferred or lost, or whose run has ended. */

@@ -8,6 +8,7 @@
 #include "core/fsm/access/hosts.h"
 #include "lib/job/job_path.h"
 #include "lib/job/job_payload.h"
+#include "lib/schedule/cron_entry.h"
 #include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_job.h"
@@ -76,9 +77,27 @@ static void explain_pending(struct explanation *x, const struct fsm_job *j,
 
 /* ---- running --------------------------------------------------------------------------------- */
 
+/* Returns the spec of @rec, or NULL if out of memory. */
+static const Chronos__V1__JobSpec *spec_of(struct explanation *x,
+                                           const Chronos__Internal__V1__JobRecord *rec) {
+    return chronos__v1__job_spec__unpack(arena_pb(&x->call->api->scratch), rec->spec.len,
+                                         rec->spec.data);
+}
+
+/* Returns true if @rec is the run of a mirrored @reboot entry, which outlasts a drain. */
+static bool is_boot_run(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec) {
+    const struct fsm_schedule *s =
+        rec->schedule_seq ? fsm_schedule_by_seq(explain_fsm(x), rec->schedule_seq) : NULL;
+    const Chronos__V1__JobSpec *spec = s && s->boot_worker != 0 ? spec_of(x, rec) : NULL;
+
+    for (size_t i = 0; spec && i < spec->n_labels; i++)
+        if (strcmp(spec->labels[i]->key, CRONTAB_ENTRY_LABEL) == 0)
+            return true;
+    return false;
+}
+
 static void add_timeout(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec) {
-    const Chronos__V1__JobSpec *spec = chronos__v1__job_spec__unpack(
-        arena_pb(&x->call->api->scratch), rec->spec.len, rec->spec.data);
+    const Chronos__V1__JobSpec *spec = spec_of(x, rec);
 
     if (spec && spec->run_timeout_ms > 0)
         explain_detail(x, "Its timeout is %s", explain_duration(x, spec->run_timeout_ms));
@@ -87,7 +106,9 @@ static void add_timeout(struct explanation *x, const Chronos__Internal__V1__JobR
 static void add_drain(struct explanation *x, const struct fsm_worker *w,
                       const Chronos__Internal__V1__JobRecord *rec) {
     struct replica *r = x->call->api->replica;
-    const char *outcome = rec->max_attempts == 1 ? "is stopped and fails" : "restarts elsewhere";
+    const char *outcome = is_boot_run(x, rec)      ? "is stopped, and its entry starts again later"
+                          : rec->max_attempts == 1 ? "is stopped and fails"
+                                                   : "restarts elsewhere";
     int64_t left_ms = MAX(w->drain_until_ms - replica_wall(r).ms, (int64_t) 0);
 
     if (w->lost)
@@ -121,8 +142,10 @@ static void add_cleanup(struct explanation *x, const struct fsm_worker *w,
                        "A drain or shutdown has stopped it. Ending or extending a drain does "
                        "not undo that");
     explain_detail(x, "It has received SIGTERM, and may clean up until its grace period ends");
-    explain_detail(x, "An interrupted job %s",
-                   rec->max_attempts == 1 ? "with only one attempt fails" : "returns to its queue");
+    explain_detail(x, "An interrupted %s",
+                   is_boot_run(x, rec) ? "@reboot entry starts again when its host accepts jobs"
+                   : rec->max_attempts == 1 ? "job with only one attempt fails"
+                                            : "job returns to its queue");
 }
 
 /* Describes what happens to @j, whose worker has been unreachable since @since_ms. */
