@@ -7,14 +7,18 @@ set -eu
     "published port, start the image with --dev instead." >&2
 data=${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}
 
-reject_development_volume() {
-    if [ -e "$data/development" ] && [ -e "$data/meta" ]; then
+# Prepares the volume for a node without --dev.
+prepare_volume() {
+    [ -e "$data/development" ] || return 0
+    if [ -e "$data/meta" ]; then
         echo "chronos: the volume contains a cluster for development; add --dev, or use another volume" >&2
         exit 2
     fi
+    # A first start with --dev has failed before it created a cluster. Its token may be known, so it must not be used.
+    rm -f "$data/admin-token" "$data/worker-token" "$data/development"
 }
 
-[ "${1:-}" != server ] || reject_development_volume
+[ "${1:-}" != server ] || prepare_volume
 case ${1:--} in
 -h | --help | --version | [!-]*) exec chronos "$@" ;;
 esac
@@ -25,9 +29,7 @@ name=$(uname -n)
 for option; do
     [ "$option" != --dev ] || exec chronos-development "$data" "$engine exec $name" "$@"
 done
-reject_development_volume
-# A first start with --dev has failed before it created a cluster. Its token may be known, so it must not be used.
-[ ! -e "$data/development" ] || rm -f "$data/admin-token" "$data/worker-token" "$data/development"
+prepare_volume
 
 # A member of a larger cluster must not get the addresses of the single node.
 [ -z "${CHRONOS_SERVER_MEMBER:-}${CHRONOS_SERVER_JOIN:-}" ] || exec chronos server "$@"
