@@ -175,6 +175,18 @@ def connections(c, p):
         c.equal(f"{name}: after a database restart, no job fails and no process is replaced",
                 [p.call(task)[0] for task in tasks], before)
 
+    def check_remaining_tasks(name):
+        path = p.directory / name
+        for _ in range(3):
+            p.call("leave_query", path=str(path))
+        (found := path.with_suffix(".sessions")).touch()
+        path.touch()
+        c.check(f"{name}: the tasks that outlast different jobs have their own threads and sessions",
+                poll_for(lambda: len(set(found.read_text().split())) == 3, WAIT_S), found.read_text())
+        path.with_suffix(".end").touch()
+        wait_for(lambda: len(found.read_text().split()) == 6, WAIT_S)
+        c.equal(f"{name}: each of them keeps its session", len(set(found.read_text().split())), 3)
+
     logged = len(p.log())
     p.worker(SHOP_QUERY_AT_IMPORT="1")
     job, path = p.hold("first")
@@ -223,15 +235,22 @@ def connections(c, p):
     p.call("session")
     p.call("session_in_thread")
     c.check("with CONN_MAX_AGE=0, an idle worker has no connection", poll_for(lambda: not sessions(), WAIT_S))
-    path = p.directory / "strays"
-    for _ in range(5):
-        p.call("leave_query", path=str(path))
-    (found := path.with_suffix(".sessions")).touch()
+    check_remaining_tasks("edition 2")
+    c.check("their connections close when they end", poll_for(lambda: not sessions(), WAIT_S), sessions())
+    path = p.directory / "abandoned"
+    job = p.client.submit(JobRequest.task("shop:abandon_call", {"path": str(path)}, timeout=1, kill_grace=600))
+    c.check("a job that has abandoned a slow call ends at its time limit, and the event loop continues",
+            poll_for(lambda: job.info().failure_reason == "timeout", WAIT_S) and p.call("session_async"))
     path.touch()
-    wait_for(lambda: len(found.read_text().split()) == 5, WAIT_S)
-    c.check("the tasks that outlast their jobs share one connection",
-            len(set(found.read_text().split())) == 1 and poll_for(lambda: len(sessions()) == 1, WAIT_S), sessions())
+    c.check("its connection closes after that call", poll_for(lambda: not sessions(), WAIT_S), sessions())
     c.check("a handler cannot save inside a transaction", "a transaction is open" in p.call("staged_order"))
+    p.stop_all()
+
+    p.append("edition1.py", 'from settings import *\ndel CHRONOS["EDITION"]\nCHRONOS["NAMESPACED"] = True\n')
+    p.worker(count=1, DJANGO_SETTINGS_MODULE="edition1")
+    session = p.call("session_async")[1]
+    c.check("edition 1: an async job closes its connection", poll_for(lambda: session not in sessions(), WAIT_S))
+    check_remaining_tasks("edition 1")
     p.stop_all()
 
     if p.version >= 6:

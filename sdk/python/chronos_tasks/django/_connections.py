@@ -11,7 +11,7 @@ import inspect
 import logging
 import threading
 from collections.abc import AsyncIterator, Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import Any
 
 from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
@@ -31,18 +31,33 @@ log = logging.getLogger("chronos_tasks")
 _thread_connected = threading.Event()
 
 
-class _StrayThread(ThreadPoolExecutor):
-    """The thread for the ORM calls of the asyncio tasks that outlast their jobs. It needs only one connection."""
+class _StrayThread(Executor):
+    """The ORM's thread for the asyncio tasks that outlast one job. It ends with the last task that has used it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()  # The tasks can belong to event loops in different threads.
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._thread: ThreadPoolExecutor | None = None
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         def call() -> Any:
             _close_unusable()
             return function(*args, **kwargs)
 
-        return super().submit(call)
+        with self._lock:
+            if (task := asyncio.current_task()) and task not in self._tasks:
+                self._tasks.add(task)
+                task.add_done_callback(self._release)
+            self._thread = self._thread or ThreadPoolExecutor(1, "chronos-orm")
+            return self._thread.submit(call)
 
-    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
-        """Does nothing. asgiref calls this method at the end of each job."""
+    def _release(self, task: asyncio.Task[Any]) -> None:
+        with self._lock:
+            self._tasks.remove(task)
+            if self._thread and not self._tasks:
+                thread, self._thread = self._thread, None
+                thread.submit(_close_all)
+                thread.shutdown(wait=False)
 
 
 class _DefaultExecutor(ThreadPoolExecutor):
@@ -57,9 +72,6 @@ class _DefaultExecutor(ThreadPoolExecutor):
                 _close_expired()
 
         return super().submit(call)
-
-
-_strays = _StrayThread(1, "chronos-orm")
 
 
 async def _set_default_executor() -> None:
@@ -77,8 +89,12 @@ def install(app: App) -> None:
         cache.close()
     connection_created.connect(_note_thread)
     _statements.install(app)
+    around_async: Callable[[Context], AsyncIterator[None]] = _around_async
+    if app._track_leftovers:
+        from ._edition1 import async_middleware
+        around_async = async_middleware(_warn_of_rollback, _close_all)
     # These are outermost, because the project's own middleware and exit hooks can use the database.
-    app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
+    app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, around_async)]
     app._hooks.around_task[:0] = app._hooks.around_outcome
     app._hooks.process_exit.insert(0, _close_all)
     # A worker with track_leftovers cannot find the owners of the calls in another executor.
@@ -170,33 +186,40 @@ def _around_sync(context: Context) -> Iterator[None]:
 
 async def _around_async(context: Context) -> AsyncIterator[None]:
     """Gives the job its own thread for the ORM, as Django does for an ASGI request."""
-    scope = ThreadSensitiveContext()  # type: ignore[no-untyped-call]
+    scope, strays = ThreadSensitiveContext(), _StrayThread()  # type: ignore[no-untyped-call]
+    executors: Any = SyncToAsync.context_to_thread_executor
+    steps = [_close_all]
     try:
         async with scope:
             try:
                 yield
-            except BaseException as error:
+                steps = [_warn_of_rollback, _close_all]
+            except RuntimeError as error:
                 # If the job's thread could not start, starting it now would run the call that has just failed.
-                if not (isinstance(error, RuntimeError) and is_out_of_memory(error)):
-                    await _end_thread(scope, _close_all)
+                if is_out_of_memory(error):
+                    steps = []
                 raise
-            await _end_thread(scope, _warn_of_rollback, _close_all)
+            finally:
+                # On leaving the scope, asgiref would block the event loop until the job's thread has ended.
+                thread, executors[scope] = executors.get(scope), strays
+                if thread:
+                    await _end_thread(thread, steps)
     finally:
         # Otherwise asgiref would give the job's remaining tasks a new thread, whose connection nothing closes.
-        SyncToAsync.context_to_thread_executor[scope] = _strays
+        executors[scope] = strays
 
 
-async def _end_thread(scope: ThreadSensitiveContext, *steps: Callable[[], None]) -> None:
-    """Runs the steps as the last call of the job's thread. A lack of memory here must not change the job's outcome."""
-    executor = SyncToAsync.context_to_thread_executor.get(scope)
-    SyncToAsync.context_to_thread_executor[scope] = _strays
-    if executor is None:
-        return
+async def _end_thread(thread: Executor, steps: list[Callable[[], None]]) -> None:
+    """Runs the steps as the last call of the job's thread. A lack of memory here must not change the job's outcome.
+
+    If the job is stopped during an earlier call that its handler has abandoned, the steps still follow that call.
+    """
     try:
-        await asyncio.get_running_loop().run_in_executor(
-            executor, contextvars.copy_context().run, lambda: [step() for step in steps])
+        if steps:
+            await asyncio.shield(asyncio.get_running_loop().run_in_executor(
+                thread, contextvars.copy_context().run, lambda: [step() for step in steps]))
     except Exception as error:
         if not is_out_of_memory(error):
             raise
     finally:
-        executor.shutdown()
+        thread.shutdown(wait=False)

@@ -1,5 +1,6 @@
 """Tasks that inspect or disturb the worker. None of them has a retry policy."""
 import asyncio
+import contextlib
 import os
 import pathlib
 import signal
@@ -136,16 +137,32 @@ strays = []
 
 @app.task
 async def leave_query(path):
-    """Leaves a task that uses the ORM once PATH exists, and appends its session to PATH.sessions."""
-    async def query():
-        while not os.path.exists(path):
-            await asyncio.sleep(0.02)
+    """Leaves a task that uses the ORM once PATH exists, and then blocks its thread until PATH.end exists.
+
+    Before and after that, the task appends its session to PATH.sessions.
+    """
+    async def record():
         found = await sync_to_async(session.function)()
         with open(f"{path}.sessions", "a", encoding="ascii") as file:
             print(found[1], file=file)
 
+    async def query():
+        while not os.path.exists(path):
+            await asyncio.sleep(0.02)
+        await record()
+        await sync_to_async(hold.function)(f"{path}.end")
+        await record()
+
     strays.append(asyncio.create_task(query()))
     await sync_to_async(session.function)()
+
+
+@app.task
+async def abandon_call(path):
+    """Returns while its thread has a connection, and is blocked until PATH exists."""
+    await sync_to_async(session.function)()
+    with contextlib.suppress(asyncio.TimeoutError):
+        await asyncio.wait_for(asyncio.shield(sync_to_async(hold.function)(path)), 0.1)
 
 
 @app.task
