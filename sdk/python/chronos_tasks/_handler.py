@@ -454,12 +454,13 @@ def is_final(cause: BaseException) -> bool:
 
 
 def _describe(error: BaseException) -> str:
-    """Returns the error message of a job. The text of an exception group would not name the cause."""
+    """Returns the error message of a job. It starts with the class. For a group, the first cause is appended."""
     leaf = next((leaf for leaf in leaves_of(error) if not isinstance(leaf, (RetryAfter, Snooze))), error)
-    text = "".join(traceback.format_exception_only(type(leaf), leaf)).strip()
+    text = ": ".join("".join(traceback.format_exception_only(type(each), each)).strip()
+                     for each in ([error] if leaf is error else [error, leaf]))
     if text == "bdb.BdbQuit":
         text += ": the debugger has quit; if it showed no usable prompt, give the worker the option --debugger"
-    return text if leaf is error else f"{text} (in {type(error).__name__})"
+    return text
 
 
 def raised(error: BaseException, final: bool = False) -> dict[str, Any]:

@@ -48,6 +48,9 @@ def add_worker_arguments(parser: argparse.ArgumentParser, *, async_concurrency: 
         help="poll with the token in this file, and leave CHRONOS_TOKEN to the handlers' submits")
     add("--max-jobs", type=int, metavar="N", help="replace a process after this many jobs")
     add("--max-memory", type=float, metavar="MIB", help="replace a process that has this much memory after a job")
+    # These abbreviations are older than the next option, which would make them ambiguous.
+    add("--max-m", "--max-me", "--max-mem", "--max-memo", "--max-memor", dest="max_memory", type=float,
+        help=argparse.SUPPRESS)
     add("--max-memory-grace", type=float, metavar="SECONDS",
         help="in edition 1, time for the background work of a process that has reached --max-memory (default: 5)")
     add("--no-capture-logs", dest="capture_logs", action="store_false", default=None,

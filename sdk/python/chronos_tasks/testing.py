@@ -2,6 +2,7 @@
 from __future__ import annotations
 
 import contextlib
+import contextvars
 import functools
 import json
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,7 +16,7 @@ from ._capture import Blocks, Recorder
 from ._eager import Runner, attempt_of, lacking_async_hooks
 from ._execute import execute, execute_async
 from ._handler import Context, UpstreamFailure
-from ._hooks import synchronous
+from ._hooks import Hooks, synchronous
 from ._jobs import Checkpoint, JobRequest, Progress, parse_checkpoint, task_name, to_json
 from ._local_store import LocalStore
 from ._types import encode
@@ -122,11 +123,13 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
         local_tasks.reset(tasks_token)
 
 
-def _execute(task: Task[Any, Any, Any], context: Context) -> bytes:
-    """Runs a handler from synchronous code. With Django's adapter, an async one uses the connection of the test."""
-    if context.is_async:
-        return bytes(task._hooks.run_coroutine(functools.partial(execute_async, task, context)))
-    return execute(task, context)
+def _execute(app: App, task: Task[Any, Any, Any], context: Context) -> bytes:
+    """Runs a handler from synchronous code."""
+    if not context.is_async:
+        return execute(task, context)
+    # With Django's adapter, the handler uses the connection of the test. It also exports context variables.
+    adapter = Hooks().run_coroutine if app._track_leftovers else task._hooks.run_coroutine
+    return bytes(contextvars.copy_context().run(adapter, functools.partial(execute_async, task, context)))
 
 
 def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
@@ -148,7 +151,7 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
                   position, results, checkpoint, saves, interrupt_after, draining) as call:
         task, context = call
-        result = _execute(task, context)
+        result = _execute(app, task, context)
         return cast(R, task.parse_result(json.loads(result)))
 
 
@@ -199,7 +202,7 @@ def run_batch(app: App, requests: Sequence[JobRequest[Any]]) -> Any:
     results: list[object] = []
     for request in members:
         with _member(app, request, callback, results) as call:
-            result = _execute(*call)
+            result = _execute(app, *call)
             results.append(_Result(call[0].name, json.loads(result)))
     return run(app, callback, results=results) if _is_needed(callback, results) else None
 

@@ -97,6 +97,8 @@ def test_own_command(c):
     for arguments in (["--debug"], ["--debugger", "--isolate"]):
         cli.execute(Subclass(), vars(parser.parse_args(arguments)))
     c.equal("the program keeps its --debug, and run() gets no new argument", calls, [(False, False), (True, True)])
+    c.equal("the abbreviations of --max-memory remain valid",
+            {parser.parse_args(["--max-memory"[:size], "5"]).max_memory for size in range(7, 13)}, {5})
 
 
 def test_django(c):
@@ -112,6 +114,22 @@ def test_django(c):
     c.check("an unknown edition names the setting",
             'ImproperlyConfigured: CHRONOS["EDITION"]: unknown edition 3' in configured(NAME="shop", EDITION=3))
     c.check("edition 2 needs a name", 'ImproperlyConfigured: set CHRONOS["NAME"]' in configured(EDITION=2))
+    for edition in 1, 2:
+        output = python(f"""
+import contextvars, threading
+from asgiref.sync import sync_to_async
+from django.conf import settings
+settings.configure(CHRONOS={{"NAME": "shop", "EDITION": {edition}}})
+from chronos_tasks import testing
+from chronos_tasks.django import app
+variable = contextvars.ContextVar("variable", default="clean")
+@app.task
+async def query():
+    variable.set("leaked")
+    return await sync_to_async(threading.get_ident)()
+print(testing.run(app, query.request()) == threading.get_ident(), variable.get())""")
+        c.equal(f"edition {edition}: run() leaks no context variable, and only edition 2 queries in the test's thread",
+                output, f"{edition == 2} clean")
 
 
 def test_lifespan(c):

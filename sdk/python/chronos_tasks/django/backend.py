@@ -233,7 +233,7 @@ def _stored_result(task: Task, job: JobInfo) -> TaskResult:
 def _error(message: str, output: str) -> TaskError:
     """Returns the error of an attempt. Its class is JobFailed if no exception is named, as after a crash."""
     path = "chronos_tasks.JobFailed"
-    name = re.split(r":|\n| \(in ", message, maxsplit=1)[0]
+    name = re.split(r":|\n", message, maxsplit=1)[0]
     if f"{Final.__module__}.Final: {message}" in output:  # The message of a Final does not include the class.
         path = "chronos_tasks.Final"
     elif re.fullmatch(r"\w+(\.\w+)+", name):

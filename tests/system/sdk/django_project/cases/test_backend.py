@@ -1,4 +1,5 @@
 """The backend of django.tasks, against a real cluster and a running worker."""
+import builtins
 import os
 from datetime import datetime, timedelta
 from unittest import mock
@@ -63,7 +64,7 @@ class Backend(TransactionTestCase):
     def test_errors(self):
         for how, kind, text in (("key", KeyError, "in fail"), ("final", Final, "no such host"),
                                 ("result", Final, "not JSON"), ("crash", JobFailed, ""),
-                                ("group", TimeoutError, "in fail")):
+                                ("group", builtins.ExceptionGroup, "in fail")):
             result = finished(fail.enqueue(how))
             self.assertEqual((result.status, result.errors[-1].exception_class), ("FAILED", kind))
             self.assertIn(text, result.errors[-1].traceback)
