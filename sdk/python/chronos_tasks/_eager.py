@@ -28,6 +28,7 @@ from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, pars
 from ._local_store import LocalStore
 
 SNOOZES_MAX = 100
+KILL_GRACE_MS = 10_000  # The default of a node.
 INPUTS_BYTES = 1 << 20
 # These apps are inside a synchronous block of lifespan(), which cannot call their async start hooks.
 lacking_async_hooks: list[App] = []
@@ -44,6 +45,7 @@ def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, fai
                   "input": spec["task"].get("input"), "queue": queue_of(request), "failures": failures,
                   "labels": spec.get("labels"), "member_of": spec.get("in_batch", ""),
                   "retry_delay_ms": declared_retry_delay(spec, failures),
+                  "kill_grace_ms": spec.get("kill_grace_ms") or KILL_GRACE_MS,
                   "at_most_once": spec.get("max_attempts") == 1, **request.fields, **fields}
     context = Context(assignment, notify, inspect.iscoroutinefunction(task.function))
     context._store = store

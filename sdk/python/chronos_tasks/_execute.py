@@ -110,7 +110,7 @@ def _call(task: Executable, context: Context) -> bytes:
             value = asyncio.run(value)
     except BaseException as error:
         if context._stages and _is_own_failure(error):
-            context._stages.finish(leaves_of(error))
+            context._stages.finish()
         raise
     return _result(task, context, value)
 
@@ -269,7 +269,7 @@ async def execute_async(task: Executable, context: Context) -> bytes:
                 value = await value if inspect.iscoroutine(value) else value
             except BaseException as error:
                 if context._stages and _is_own_failure(error):
-                    await context._stages.finish_async(leaves_of(error))
+                    await context._stages.finish_async()
                 raise
             result = _result(task, context, value)
         return result

@@ -103,8 +103,11 @@ def _running_loop() -> asyncio.AbstractEventLoop | None:
         return None
 
 
-def _wait(start: Callable[[Done], None]) -> str:
-    """Passes a callback to `start`, and returns the argument with which any thread calls it."""
+def _wait(start: Callable[[Done], None], seconds: float = -1) -> str:
+    """Passes a callback to `start`, and returns the argument with which any thread calls it.
+
+    Unless `seconds` is negative, it returns "" after that time.
+    """
     problems: list[str] = []
     finished = threading.Lock()  # Unlike an Event, it has no state that Stopped could leave inconsistent.
     finished.acquire()
@@ -114,11 +117,10 @@ def _wait(start: Callable[[Done], None]) -> str:
         finished.release()
 
     start(wake)
-    finished.acquire()
-    return problems[0]
+    return problems[0] if finished.acquire(timeout=seconds) else ""
 
 
-async def _wait_async(start: Callable[[Done], None]) -> str:
+async def _wait_async(start: Callable[[Done], None], seconds: float = -1) -> str:
     loop = asyncio.get_running_loop()
     future: asyncio.Future[str] = loop.create_future()
 
@@ -130,6 +132,9 @@ async def _wait_async(start: Callable[[Done], None]) -> str:
             future.set_result(problem)
 
     start(wake)
+    if seconds >= 0:
+        timer = loop.call_later(seconds, wake, "")
+        future.add_done_callback(lambda _: timer.cancel())
     return await future
 
 
@@ -152,7 +157,7 @@ class Stages:
         self._used: set[str] = set()  # The stages that are running, or that this attempt has saved or skipped.
         self._running: dict[str, bool] = {}  # A value is true if the stage has the context variables of the handler.
         self._on_idle: list[Done] = []  # These are called when no stage is running.
-        self._late_errors: list[Exception] = []  # The stages that have raised these were being waited for.
+        self._failed: set[str] = set()  # The last call of each of these stages has raised an exception.
         self._is_finishing = False  # It is true if the handler has raised an exception.
         self._is_stale = False
         self._is_interrupt_due = False
@@ -219,6 +224,10 @@ class Stages:
             return bool(self._running) and _enclosing.get() is self
         return _enclosing.get() is self or any(self._running.values())
 
+    def _may_return_job(self) -> bool:
+        """Returns False after a failure, for which the handler may be undoing stages that a new attempt would skip."""
+        return not self._failed and self._context._may_return_job()
+
     def _claim(self, store: Store, name: str) -> _Claim:
         """Decides about the call of a stage, and counts it as running if it must run. It may raise Stopped."""
         context = self._context
@@ -236,7 +245,7 @@ class Stages:
                 raise context._interruption("lost")
             if self._is_finishing and not (context._is_failing or self._may_be_nested()):
                 raise CheckpointError(f"stage {name!r} does not start, because its handler has raised an exception")
-            if store.is_draining() and context._may_return_job() and not self._may_be_nested():
+            if store.is_draining() and self._may_return_job() and not self._may_be_nested():
                 if self._running:
                     return _Claim.WAIT
                 raise context._return_job()
@@ -257,9 +266,9 @@ class Stages:
         token = _enclosing.set(self)
         try:
             yield
-        except Exception as error:
-            if self._on_idle:
-                self._late_errors.append(error)
+            self._failed.discard(name)
+        except BaseException:
+            self._failed.add(name)
             raise
         finally:
             with self._lock:
@@ -271,7 +280,7 @@ class Stages:
                 _enclosing.reset(token)
         with self._lock:
             self._is_interrupt_due |= store.interrupts_after(name)
-            if self._is_interrupt_due and not (self._running or self._is_finishing) and self._context._may_return_job():
+            if self._is_interrupt_due and not (self._running or self._is_finishing) and self._may_return_job():
                 raise self._context._return_job()
 
     @contextlib.contextmanager
@@ -312,21 +321,28 @@ class Stages:
 
     # The failure of the handler
 
-    def _must_finish(self, errors: list[BaseException]) -> bool:
-        """Prevents further stages after the handler's exceptions. Returns True if the running ones must be awaited."""
-        context = self._context
+    def _must_finish(self) -> bool:
+        """Prevents further stages after the handler's exception. Returns True if the running ones must be awaited."""
         with self._lock:
             self._is_finishing = True
-            if context._is_returned and context.stop_reason == "shutdown" and any(
-                    error is late for error in errors for late in self._late_errors):
-                context._is_returned, context.stop_reason = False, None  # The failure has preceded the return.
-            return bool(self._running) and not context.stop_reason
+            return bool(self._running) and not self._context.stop_reason
 
-    def finish(self, errors: list[BaseException]) -> None:
+    @contextlib.contextmanager
+    def _grace_period(self) -> Iterator[float]:
+        """Yields the time for the running stages. A stop ends the wait without replacing the handler's exception."""
+        try:
+            yield self._context._assignment["kill_grace_ms"] / 1000
+        except BaseException:
+            if not self._context.stop_reason:
+                raise
+
+    def finish(self) -> None:
         """Lets the running stages save their results, so that a retry does not repeat them."""
-        if self._must_finish(errors):
-            _wait(self._call_when_idle)
+        with self._grace_period() as seconds:
+            if self._must_finish():
+                _wait(self._call_when_idle, seconds)
 
-    async def finish_async(self, errors: list[BaseException]) -> None:
-        if self._must_finish(errors):
-            await _wait_async(self._call_when_idle)
+    async def finish_async(self) -> None:
+        with self._grace_period() as seconds:
+            if self._must_finish():
+                await _wait_async(self._call_when_idle, seconds)

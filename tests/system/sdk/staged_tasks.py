@@ -269,6 +269,48 @@ async def overlapping(fails=False):
     return context().attempt
 
 
+def in_background(call):
+    if IS_ASYNC:
+        background.append(asyncio.ensure_future(call))
+    else:
+        threading.Thread(target=contextvars.copy_context().run, args=(drive, call), daemon=True).start()
+
+
+@task
+async def refunding():
+    """A stage fails while another one waits to return the job. The handler then undoes its work in a further stage."""
+    async def fail():
+        variables.run(in_background, second())
+        await until(lambda: context().draining)
+        await pause()
+        raise ValueError
+
+    async def second():
+        await await_drain()
+        await stage("second", int)
+
+    variables = contextvars.copy_context()  # With these, the second stage is not nested in the first.
+    try:
+        await stage("first", fail)
+    except ValueError:
+        await pause()
+        await stage("refund", note, "refund")
+        raise Final("refunded") from None
+
+
+@task
+async def starved():
+    """It fails while a stage waits for an event that never happens."""
+    async def consume():
+        started.append(True)
+        await until(lambda: os.path.exists("fed"))
+
+    started: list[bool] = []
+    in_background(error_of(stage("consumer", consume)))
+    await until(lambda: started)
+    raise Final("no input")
+
+
 @task
 async def sibling():
     """The first attempt fails while a stage is running, after which a further stage is called."""
@@ -284,10 +326,7 @@ async def sibling():
     if context().attempt > 1:
         return await both()
     started: list[bool] = []
-    if IS_ASYNC:
-        background.append(asyncio.ensure_future(error_of(both())))
-    else:
-        threading.Thread(target=contextvars.copy_context().run, args=(drive, error_of(both()))).start()
+    in_background(error_of(both()))
     await until(lambda: started)
     raise RuntimeError("boom")
 

@@ -5,6 +5,7 @@ Each kind of handler of both editions runs the tasks of staged_tasks.py against 
 delay requests and drop responses. The examples of docs/guide/long-tasks.md run too.
 """
 import asyncio
+import contextlib
 import json
 import os
 import pathlib
@@ -161,6 +162,17 @@ def test_concurrency(c):
     c.check("1,000 saves share their requests", w.proxy.requests - before < 300, w.proxy.requests - before)
 
 
+def test_starved_stage(c):
+    jobs = [[w.submit("starved", retry=RETRY, **options) for options in (
+        {"kill_grace": 0.1}, {"kill_grace": 600, "timeout": 1})] for w in lasting]
+    for w, (brief, limited) in zip(lasting, jobs):
+        c.check(f"{w.name}: a failure waits only kill_grace for a stage",
+                poll_for(lambda: brief.info().error == "no input", WAIT_S) and brief.info().attempt == 1, brief.info())
+        c.equal(f"{w.name}: Final prevents the retry if the time limit ends that wait",
+                (finished(limited).state, limited.info().attempt), ("failed", 1))
+        w.touch("fed")
+
+
 def test_stops(c):
     for w in lasting:
         job = w.reached("never", "stopped", {"in_stage": True})
@@ -199,11 +211,11 @@ def test_stale(c):
 
 def test_drain(c):
     for kind in KINDS:
-        w = Worker(*kind, "-p", "6")
+        w = Worker(*kind, "-p", "7")
         calls = ("drained", None, {}), ("drained", {"catch": True}, {}), ("cursor", None, {}), (
             "drained", None, {"max_attempts": 1}), ("overlapping", None, {}), (
-            "overlapping", {"fails": True}, {})
-        jobs = plain, catching, cursor, once, overlapping, failing = [
+            "overlapping", {"fails": True}, {}), ("refunding", None, {})
+        jobs = plain, catching, cursor, once, overlapping, failing, refunding = [
             w.reached("waiting", task, value, **options) for task, value, options in calls]
         c.equal(f"{w.name}: the worker leaves without waiting for its drain timeout", w.drain(), 0)
         c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
@@ -215,8 +227,10 @@ def test_drain(c):
         c.equal(f"{w.name}: a job is not returned while a stage runs, and only nested stages start meanwhile",
                 (overlapping.info().state, overlapping.info().checkpoint, w.noted(overlapping)),
                 ("pending", sdk.Checkpoint(None, {"nested": None, "first": None}), ["waiting", "nested"]))
-        c.equal(f"{w.name}: the failure of that stage takes precedence", (failing.info().error, w.noted(failing)),
-                ("boom", ["waiting", "nested", "on_failure:None"]))
+        c.equal(f"{w.name}: the failure of that stage takes precedence", (failing.info().error, w.noted(failing)[-1]),
+                ("boom", "on_failure:None"))
+        c.equal(f"{w.name}: a job is not returned while its handler processes a failure",
+                (refunding.info().error, w.noted(refunding)), ("refunded", ["waiting", "refund", "on_failure:None"]))
         w.start()
         c.equal(f"{w.name}: the next worker resumes them", ([finished(job).result for job in jobs[:3]], w.noted(plain)),
                 ([2, 2, 500], ["waiting", "second"]))
@@ -318,6 +332,15 @@ def test_helpers(c):
         stage = sdk.context().stage_async
         return [*await asyncio.gather(stage("a", slow, 0), stage("b", slow, 1)), await stage("c", slow, 2)]
 
+    @app.task
+    def flaky():
+        with contextlib.suppress(ZeroDivisionError):
+            sdk.context().stage("a", divmod, 1, 0)
+        sdk.context().stage("b", int)
+        sdk.context().stage("a", int)
+
+    c.equal("after the failure of a stage, a job is not returned until that stage has succeeded",
+            interrupted(testing.run, app, flaky.request(), interrupt_after="b"), sdk.Checkpoint(None, {"b": 0, "a": 0}))
     for name, stages in (("s0", {"s0": 0}), ("s2", {"s0": 0, "s1": 1, "s2": 2})):
         calls.clear()
         checkpoint = interrupted(testing.run, app, steps.request(3), interrupt_after=name)
@@ -382,6 +405,6 @@ if __name__ == "__main__":
     cluster = Cluster(1, flags=FLAGS, workers=False)
     workers: list[Worker] = []
     lasting = [Worker(*kind) for kind in KINDS]
-    checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_stops, test_stale, test_drain,
-               test_live_output, test_older_level, test_expired_lease, test_helpers, test_guide,
+    checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_starved_stage, test_stops,
+               test_stale, test_drain, test_live_output, test_older_level, test_expired_lease, test_helpers, test_guide,
                on_failure=lambda: print((workers[-1].directory / "log").read_text()[-2000:]))
