@@ -65,6 +65,6 @@ export function warnOfUnknownOptions(task: string, request: JobRequest): void {
   for (const [name, value] of Object.entries(request)) {
     if (value === undefined || camelName(name) in fields || name === 'runAt') continue;
     const remedy = name === 'isolate' ? 'pass it to app.run() instead' : 'remove it, or correct its name';
-    warnOnce(`${name} is not an option of a task, so it has no effect on task ${task}; ${remedy}`);
+    warnOnce(`${name} is not an option of a task, so it is ignored by workers and rejected by the submits of task ${task}; ${remedy}`);
   }
 }

@@ -28,6 +28,8 @@ export interface Link {
   readStops(): void;
   /** Returns true if the worker is shutting down. */
   isDraining(): boolean;
+  /** Returns true if this process is running a job that must not start twice. */
+  runsAtMostOnce?(): boolean;
   /** If this returns true when a stage has been saved and no other is running, the attempt returns its job. Tests use it. */
   interruptsAfterStage?(): boolean;
   log(message: string): void;
@@ -162,6 +164,8 @@ export class Attempt implements CheckpointOwner {
   hasOutput = false;
   /** This is true if a request to stop or an uncaught error has interrupted the handler. */
   wasInterrupted = false;
+  /** This is the app's option `abortOnFailure`. It is set only if this object runs the handler. */
+  abortsOnFailure = false;
   /** It is fulfilled when an asynchronous handler has ended. */
   protected settled: Promise<void> | undefined;
   private readonly graceMs: number;
@@ -219,6 +223,7 @@ export class Attempt implements CheckpointOwner {
     const { context } = this;
     const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
     this.codec = registry.codec;
+    this.abortsOnFailure = registry.rules.abortOnFailure;
     this.runAt = performance.now();
     const end = (outcome: Outcome<string>): void => {
       this.ended = true;
@@ -229,7 +234,7 @@ export class Attempt implements CheckpointOwner {
       const outcome = registry.outcomeOf(error, context.task, this.controller?.signal.reason instanceof Stopped);
       const endFailed = (): void => {
         // The middleware and the failure hooks have finished, so they could still use the signal.
-        if (registry.rules.abortOnFailure) this.abort(abortError(error));
+        if (this.abortsOnFailure) this.abort(abortError(error));
         end(outcome);
       };
       const reported = this.reportFailure(registry, error, outcome);
@@ -340,7 +345,8 @@ export class Attempt implements CheckpointOwner {
   }
 
   wantsReturn(): boolean {
-    return this.link.isDraining() && this.mayReturn();
+    // The handler may hold a lock that its neighbours need. One that cannot be requeued would fail at the drain timeout.
+    return this.link.isDraining() && this.mayReturn() && !this.link.runsAtMostOnce?.();
   }
 
   interruptsAfter(): boolean {

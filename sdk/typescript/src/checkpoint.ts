@@ -33,7 +33,7 @@ export interface CheckpointOwner {
   wantsReturn(): boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
-  /** Ends the attempt without resuming its handler, so that the job runs again. */
+  /** Stops the attempt and ends it without waiting for its handler, so that the job runs again. */
   returnJob(): void;
   /** Returns true if the attempt may have been lost without notice, for example while its process was suspended. */
   mayBeLost(): boolean;
@@ -57,10 +57,6 @@ interface Pending {
 }
 
 const EMPTY: State = { value: 'null', valueBytes: 0, stages: '', stageBytes: 0 };
-
-function never(): Promise<never> {
-  return new Promise(() => undefined);
-}
 
 function sizeOf(json: string): number {
   return json === 'null' ? 0 : Buffer.byteLength(json);
@@ -105,6 +101,8 @@ export class AttemptCheckpoint {
   private readonly inherited = new Map<string, string>();
   /** The names of the stages that this attempt is running, has finished or has skipped. */
   private readonly used = new Set<string>();
+  /** The last call of each of these stages has thrown. */
+  private readonly failed = new Set<string>();
   private runningStages = 0;
   /** These functions are called when no stage is running. */
   private readonly onIdle: (() => void)[] = [];
@@ -149,7 +147,7 @@ export class AttemptCheckpoint {
     const [options, body] = (third === undefined ? [{}, second] : [second, third]) as [StageOptions<unknown>, unknown];
     this.checkName(name);
     if (typeof body !== 'function') throw new TypeError(`the last argument of the stage "${name}" must be a function, such as () => work()`);
-    checkOptions('a stage', options, ['result']);
+    checkOptions('a stage', options, ['result', 'throwOnReturn']);
     checkSchema(options.result, `the option result of the stage "${name}"`);
     const what = `the result of the stage "${name}"`;
     const json = this.inherited.get(name);
@@ -158,15 +156,18 @@ export class AttemptCheckpoint {
       return this.read(json, options.result, what);
     }
 
-    if (this.isReturned) return never();
-    this.owner.throwIfStopped();
-    if (this.isFinishing) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
-    if (this.closedBy) throw this.closedBy;
     const store = current.getStore();
     // A running stage may wait for a nested one, so that must start.
-    if (!(store?.isInStage && this.runningStages > 0) && this.owner.wantsReturn()) {
-      while (this.runningStages > 0) await this.idle();
-      return this.returnJob();
+    const isNested = store?.isInStage === true && this.runningStages > 0;
+    for (;;) {
+      if (this.isReturned) return this.returnJob(options);
+      this.owner.throwIfStopped();
+      if (this.isFinishing && !isNested) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
+      if (this.closedBy) throw this.closedBy;
+      if (isNested || !this.mayReturn || !this.owner.wantsReturn()) break;
+      if (this.runningStages === 0) return this.returnJob(options);
+      await this.idle();
+      this.checkName(name);
     }
     if (this.stageCount >= STAGES_MAX) {
       throw new CheckpointError(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
@@ -180,15 +181,17 @@ export class AttemptCheckpoint {
       if (this.owner.mayBeLost()) await this.commit(this.latest, what);
       const given = await current.run(store && { ...store, isInStage: true }, body as () => unknown);
       result = await this.finishStage(name, given, options.result, what);
+      this.failed.delete(name);
     } catch (error) {
+      this.failed.add(name);
       this.used.delete(name);
       this.stageCount--;
       throw error;
     } finally {
-      // The handler sees the end of this stage first, so its error takes precedence over a return.
+      // The handler sees the end of this stage first, so that no waiting stage starts if it rethrows the error.
       if (--this.runningStages === 0) for (const wake of this.onIdle.splice(0)) setImmediate(wake);
     }
-    return this.owner.interruptsAfter(name) && this.runningStages === 0 ? this.returnJob() : result;
+    return this.owner.interruptsAfter(name) && this.runningStages === 0 && this.mayReturn ? this.returnJob(options) : result;
   }
 
   /** Prevents further stages. Returns a promise for the end of the running ones, or undefined if there are none. */
@@ -226,19 +229,25 @@ export class AttemptCheckpoint {
     }
   }
 
+  /** This is false after a failure, for which the handler may be undoing stages that another attempt would skip. */
+  private get mayReturn(): boolean {
+    return this.failed.size === 0;
+  }
+
   private idle(): Promise<void> {
     return new Promise((resolve) => this.onIdle.push(resolve));
   }
 
-  /** The promise never settles, because a handler could take an error for a failure, and undo its finished stages. */
-  private returnJob(): Promise<never> {
-    if (!this.isReturned && !this.isFinishing) {
+  /** By default, the promise never settles, because a handler could take an error for a failure, and undo its finished stages. */
+  private returnJob({ throwOnReturn }: StageOptions<unknown>): Promise<never> {
+    if (!this.isReturned) {
       this.owner.throwIfStopped();
       if (this.closedBy) throw this.closedBy;
       this.isReturned = true;
       this.owner.returnJob();
     }
-    return never();
+    if (throwOnReturn) this.owner.throwIfStopped();
+    return new Promise(() => undefined);
   }
 
   private checkName(name: unknown): void {

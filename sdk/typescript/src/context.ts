@@ -75,6 +75,11 @@ export interface Context {
 export interface StageOptions<Given, Result = Given> {
   /** This schema checks and converts the stage's result, like the option `result` of a task. */
   result?: Schema<Given, Result> | undefined;
+  /**
+   * If true, the call throws Stopped once the job has been returned to the cluster, instead of never settling. Set it if the
+   * handler holds a lock, a connection or a slot of a limiter that other jobs need. A `catch` block must then undo nothing.
+   */
+  throwOnReturn?: boolean | undefined;
 }
 
 /** The context that a handler receives. With its additional members, a long task resumes where it stopped. */
@@ -91,7 +96,8 @@ export interface TaskContext extends Context {
   /**
    * Calls the function and saves its result, unless an earlier attempt has done so. In both cases, it returns the result
    * after a conversion to JSON and back. Each stage of an attempt needs its own name. Throws like `save`. If the worker is
-   * draining, it can return the job to the cluster instead of starting the stage. The promise then never settles.
+   * draining, it can return the job to the cluster instead of starting the stage. The promise then never settles,
+   * unless the stage has the option `throwOnReturn`.
    */
   readonly stage: {
     <Result>(name: string, body: () => Result | PromiseLike<Result>): Promise<Result>;

@@ -8,6 +8,7 @@ export interface CurrentAttempt {
   readonly context: Context;
   readonly assignment: { readonly omitted_prefix?: string };
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
+  readonly abortsOnFailure: boolean;
   fail(error: unknown): boolean;
   write(text: string): void;
   waitFor<T>(promise: Promise<T>): Promise<T>;

@@ -34,6 +34,10 @@ export class LocalRunner implements Runner {
     return this.running.size === 0;
   }
 
+  get runsAtMostOnce(): boolean {
+    return [...this.running.values()].some(({ assignment }) => assignment.at_most_once);
+  }
+
   start(serial: number, assignment: Assignment): Attempt {
     const attempt = this.createAttempt(serial, assignment);
     this.running.set(serial, attempt);

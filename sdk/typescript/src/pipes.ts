@@ -1,6 +1,6 @@
 // The protocol between an isolated worker and one of its handler processes. Each message is one line of JSON.
 //
-// A worker starts its processes from the installed package, which can be newer, so existing fields keep their form.
+// A worker starts its processes from the installed package, which can be newer or older, so existing fields keep their form.
 //
 // It does not use the IPC channel of Node.js, because both directions must work while a handler blocks the event loop.
 import { createInterface } from 'node:readline';
@@ -45,7 +45,8 @@ export interface Finished {
 
 export type FromProcess =
   | AttemptEvent
-  | { type: 'ready'; tasks: string[] }
+  /** A process of release 0.7.0 lacks `knowsDrain`, and would take "drain" for "exit". */
+  | { type: 'ready'; tasks: string[]; knowsDrain?: boolean }
   /** The process has received the assignment, and calls its handler next. */
   | { type: 'started' }
   | { type: 'reported'; rssBytes: number }

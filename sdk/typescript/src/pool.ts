@@ -49,6 +49,8 @@ export interface Member {
   /** This attempt is reported when the process and its programs have ended. */
   unreported?: { serial: number; outcome: Outcome<string>; job: Job | undefined } | undefined;
   jobs: number;
+  /** This is true if the process understands the message "drain". */
+  knowsDrain?: boolean;
   /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
   timer: NodeJS.Timeout;
   /** If the pool has killed a process that was starting, this is the reason. */
@@ -112,7 +114,7 @@ export class Pool implements Runner {
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
     this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0 });
-    if (this.host.isDraining()) this.send(member, { type: 'drain' });
+    if (member.knowsDrain && this.host.isDraining()) this.send(member, { type: 'drain' });
     this.send(member, { type: 'run', serial, assignment });
   }
 
@@ -131,7 +133,7 @@ export class Pool implements Runner {
   }
 
   drain(): void {
-    for (const member of this.members) if (member.job) this.send(member, { type: 'drain' });
+    for (const member of this.members) if (member.knowsDrain && member.job) this.send(member, { type: 'drain' });
   }
 
   abandon(serial: number, cause: StopCause): void {
@@ -238,7 +240,7 @@ export class Pool implements Runner {
     if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
     // The handler can end before the poller's own request to stop arrives.
     if (message.type === 'returning' && job) job.hasExpired ??= false;
-    if (message.type === 'ready') this.ready(member, message.tasks);
+    if (message.type === 'ready') this.ready(member, message.tasks, message.knowsDrain === true);
     else if (message.type === 'reported') this.reuse(member, message.rssBytes);
     else if (message.type === 'log') this.host.log(message.message);
     else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
@@ -299,7 +301,7 @@ export class Pool implements Runner {
     void attempt.reportFailure(this.registry, outcome.outcome === 'failed' && new Error(outcome.message), outcome);
   }
 
-  private ready(member: Member, tasks: string[]): void {
+  private ready(member: Member, tasks: string[], knowsDrain: boolean): void {
     const missing = this.tasks.filter((task) => !tasks.includes(task));
     if (missing.length > 0) {
       member.problem = `its app lacks the tasks ${missing.join(', ')}, so restart the worker if its code has changed`;
@@ -308,6 +310,7 @@ export class Pool implements Runner {
     }
     clearTimeout(member.timer);
     member.state = 'idle';
+    member.knowsDrain = knowsDrain;
     this.wasReady = true;
     this.startFailures = 0;
     this.announce();

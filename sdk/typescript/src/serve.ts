@@ -103,6 +103,6 @@ export async function serve(registry: Registry): Promise<never> {
 
   for (const hook of registry.startHooks) await hook();
   port.on('message', receive);
-  send({ type: 'ready', tasks: [...registry.tasks.keys()] });
+  send({ type: 'ready', tasks: [...registry.tasks.keys()], knowsDrain: true });
   return new Promise(() => undefined);
 }

@@ -156,6 +156,7 @@ export class Session {
       capturesLogs,
       readStops,
       isDraining: () => this.#isDraining,
+      runsAtMostOnce: () => this.#runner.runsAtMostOnce === true,
       post: this.#post.bind(this),
       log: this.log.bind(this),
       finish: this.#finish.bind(this),

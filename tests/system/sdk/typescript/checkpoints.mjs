@@ -76,7 +76,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
         ['last', Array.from({ length: 200 }, (_, i) => ({ name: `s${i}`, result: i }))]);
 
       const sibling = await (await remote('sibling').submit()).wait();
-      assert.deepEqual([sibling.failureMessage, namesOf(sibling.checkpoint)], ['Error: status 429', ['paid']]);
+      assert.deepEqual([sibling.failureMessage, namesOf(sibling.checkpoint)], ['Error: status 429', ['nested', 'paid']]);
 
       const { checkpoint, failureMessage } = await (await remote('invalid').submit()).wait();
       assert.deepEqual([failureMessage, checkpoint],
@@ -109,14 +109,35 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.deepEqual(eventsOf(second), jobs.flatMap(() => ['b', 'c']));
     });
 
-    withWorker('a drain keeps a job that must not start twice, and waits for concurrent stages', async ({ remote, launch }) => {
+    withWorker('a drain keeps a job that must not start twice, and no returned job blocks it', async ({ remote, launch }) => {
+      const worker = launch({ concurrency: 2, drainTimeoutMs: 5000 });
+      await remote('locking').submit({ delayMs: 0 });
+      const once = await remote('locking').submit({ delayMs: 300 }, { maxAttempts: 1 });
+      await until(() => eventsOf(worker).length === 2);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      assert.equal((await once.info()).result, 1);
+    });
+
+    if (!isolate) withWorker('with throwOnReturn, a returned job releases its lock', async ({ remote, launch }) => {
+      const worker = launch({ concurrency: 2, drainTimeoutMs: 600_000 });
+      const jobs = await remote('locking').submitMany([0, 100].map((delayMs) => ({ delayMs, throwOnReturn: true })));
+      await until(() => eventsOf(worker).length === 2);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      await until(() => eventsOf(worker).length >= 4);
+      assert.deepEqual(eventsOf(worker).slice(2), jobs.map(() => 'caught Stopped shutdown'));
+      for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
+    });
+
+    withWorker('a drain waits for concurrent stages, and keeps a job whose stage has failed', async ({ remote, launch }) => {
       const worker = launch({ concurrency: 2 });
-      const once = await remote('drained').submit(null, { maxAttempts: 1 });
+      const refunding = await remote('refunding').submit();
       const overlap = await remote('overlap').submit();
       await until(() => eventsOf(worker).length === 2);
       worker.child.kill('SIGTERM');
       assert.equal(await worker.exit, 0);
-      assert.equal((await once.info()).state, 'JOB_STATE_COMPLETED');
+      assert.equal((await refunding.info()).failureMessage, 'refunded');
       const { state, failures, checkpoint } = await overlap.info();
       assert.deepEqual([state, failures, namesOf(checkpoint)], ['JOB_STATE_PENDING', 0, ['short', 'nested', 'long']]);
     });
@@ -326,6 +347,22 @@ describe('the test helpers', () => {
     const app = new App({ name: 'shop', edition: 2 });
     const task = app.task('both', (_, { stage }) => Promise.all([stage('a', () => 1), stage('b', () => sleep(10))]));
     await assert.rejects(run(app, task.request(), { interruptAfter: 'a' }), ({ checkpoint }) => namesOf(checkpoint).join() === 'a,b');
+  });
+
+  test('after the failure of a stage, a job is not returned until that stage has succeeded', async () => {
+    const app = new App({ name: 'shop', edition: 2 });
+    const task = app.task('flaky', (_, { stage }) => stage('a', assert.fail).catch(() => stage('b', () => 1)).then(() => stage('a', () => 1)));
+    await assert.rejects(run(app, task.request(), { interruptAfter: 'b' }), ({ checkpoint }) => namesOf(checkpoint).join() === 'b,a');
+  });
+
+  test('with throwOnReturn, an interrupted handler runs its finally block, and its result is ignored', async () => {
+    const [app, events] = [new App({ name: 'shop', edition: 2 }), []];
+    const task = app.task('release', (_, { stage, attempt }) =>
+      stage('a', { throwOnReturn: true }, () => 'whole').catch(() => 'partial').finally(() => events.push(attempt)));
+    const [{ result }] = await eager(app, () => task.submit(), { interrupt: true });
+    assert.deepEqual([result, events], ['whole', [1, 2]]);
+    await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
+    assert.equal(events.length, 3);
   });
 
   test('run() passes a saved value in and out', async () => {

@@ -28,9 +28,9 @@ test('an option that a task cannot have causes a warning', async () => {
   const [app, warnings] = [new App({ name: 'shop', edition: 2 }), []];
   process.on('warning', ({ message }) => message.includes('not an option') && warnings.push(message));
   app.task('valid', { runAt: new Date(), idempotencyKey: 'a', retry: 1, run_timeout_ms: 5, unique: { key: 'a' } }, () => 1);
-  app.task('invalid', { isolate: true, retries: 5 }, () => 1);
+  await assert.rejects(app.task('invalid', { isolate: true, retries: 5 }, () => 1).submit(), /isolate|retries/);
   await until(() => warnings.length >= 2);
-  assert.match(warnings.join(), /^chronos: isolate is not .* shop:invalid; pass it to app.run\(\) instead,chronos: retries is not [^,]*, [^,]*, or correct its name$/);
+  assert.match(warnings.join(), /^chronos: isolate is not .* rejected by the submits of task shop:invalid; pass it to app.run\(\) instead,chronos: retries is not [^,]*, [^,]*, or correct its name$/);
 });
 
 test('an unknown edition is an error with the remedy, and edition 2 needs a name', () => {

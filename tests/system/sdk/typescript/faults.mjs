@@ -122,6 +122,22 @@ describe('faults', { concurrency: 4 }, () => {
     }
   }
 
+  withApp("only with abortOnFailure, the worker adds a listener for an abort's error", async ({ remote, launch }) => {
+    const worker = launch(['faulty.mjs'], {}, { COUNT_LISTENERS: '1' });
+    await remote('rethrow').submit(null, BRIEF);
+    assert.equal(await pidAfter('others', worker), TRACKS_LEFTOVERS ? 0 : 1);
+  });
+
+  withApp('a process of release 0.7.0 receives no notice of a drain', async ({ queue, remote, launch }) => {
+    const worker = launch(['rolled_back.mjs'], ISOLATED, { GATE: queue });
+    const job = await remote('wait').submit();
+    await pidAfter('running', worker);
+    worker.child.kill('SIGTERM');
+    await until(() => worker.output.includes('draining'));
+    writeFileSync(queue, '');
+    assert.deepEqual([await worker.exit, (await job.info()).result], [0, 1]);
+  });
+
   withApp('a shared callback harms no other job, and does not end the worker', async ({ queue, remote, launch }) => {
     const worker = launch(['faulty.mjs']);
     const opener = await remote('open').submit(queue);

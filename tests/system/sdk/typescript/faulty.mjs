@@ -89,6 +89,14 @@ app.task('borrow', (_, { log }) => new Promise((resolve) => query(() => {
   throw new Error('bug of the borrower');
 })));
 
+app.task('rethrow', (_, { signal }) => new Promise(() => {
+  signal.addEventListener('abort', () => setImmediate(() => signal.throwIfAborted()));
+}));
+
+// Like Sentry's listener, this one looks for others.
+if (process.env.COUNT_LISTENERS) process.on('uncaughtException', () => say('others', others));
+let others = 0;
+process.on('newListener', (event) => (others += event === 'uncaughtException'));
 if (process.env.LISTEN) process.on(process.env.LISTEN, (error) => console.log(`own listener: ${error.message}`));
 // These errors belong to the application, and not to a handler.
 process.on('SIGUSR2', () => {

@@ -78,9 +78,36 @@ app.task('overlap', async (_, context) => {
 });
 
 app.task('sibling', (_, { stage }) => Promise.all([
-  stage('paid', () => sleep(200)).then(() => stage('further', () => 1)),
+  stage('paid', () => sleep(200).then(() => stage('nested', () => 1))).then(() => stage('further', () => 1)),
   stage('bad', () => Promise.reject(new Error('status 429'))),
 ]));
+
+/** A stage fails while another one waits to return the job. The handler then undoes its work in a further stage. */
+app.task('refunding', (_, context) => Promise.all([
+  context.stage('first', () => waitFor(() => context.draining).then(() => sleep(200)).then(() => Promise.reject(new Error('declined')))),
+  (say('waiting'), waitFor(() => context.draining)).then(() => context.stage('second', () => 1)),
+]).catch(async () => {
+  await sleep(200);
+  await context.stage('refund', () => 1);
+  throw new Final('refunded');
+}));
+
+let lock = Promise.resolve();
+/** Calls the functions of all jobs one after another, like a shared limiter. */
+function exclusive(body) {
+  const result = lock.then(body);
+  lock = result.catch(() => undefined);
+  return result;
+}
+
+/** Reaches a stage during a drain, while it holds the lock. */
+app.task('locking', { onFailure }, async ({ delayMs, throwOnReturn }, context) => {
+  say('waiting');
+  await waitFor(() => context.draining);
+  await sleep(delayMs);
+  const options = throwOnReturn ? { throwOnReturn } : {};
+  return exclusive(() => context.stage('a', options, () => 1)).catch((error) => say('caught', error.name, error.cause));
+});
 
 app.task('blocking', async (_, context) => {
   if (context.saved) return context.saved;
