@@ -8,6 +8,7 @@ import time
 
 from celery import Celery, signals
 from celery.worker.control import control_command
+from kombu import Exchange, Queue
 
 DIRECTORY = os.environ["APP_DIRECTORY"]
 app = Celery("shop", broker=os.environ["APP_BROKER"], backend=f"file://{DIRECTORY}/results")
@@ -18,6 +19,9 @@ app.conf.update(result_chord_retry_interval=0.1, worker_lost_wait=0.5, worker_pr
 if INSPECT_TIMEOUT := os.environ.get("APP_INSPECT_TIMEOUT"):  # A starting worker waits only a second for the others.
     inspect = app.control.inspect
     app.control.inspect = lambda **options: inspect(**{**options, "timeout": int(INSPECT_TIMEOUT)})
+if os.environ.get("APP_SUBSCRIBES"):
+    app.conf.task_queues = [Queue("plain"), Queue("own", Exchange("own"), "own"),
+                            Queue("audit", Exchange("orders", "topic"), "order.#")]
 
 
 def note(word, key):
@@ -51,6 +55,10 @@ def work(key, seconds):
 
 early_work = app.task(name="early_work", ignore_result=True)(work)
 late_work = app.task(name="late_work", ignore_result=True, acks_late=True)(work)
+
+
+for number in range(int(os.environ.get("APP_EXTRA_TASKS", 0))):
+    app.task(name=f"accounting.invoices.background.tasks.remind_the_customer_{number:04}")(hold)
 
 
 @app.task(name="add")

@@ -14,6 +14,7 @@ PYTHON = os.environ.get("CELERY_PYTHON", sys.executable)
 PATHS = [str(ROOT / "sdk/python"), str(ROOT / "tests/system/sdk")]
 PREFIX = "chronos_tasks.celery.Transport+"
 SECONDS = 120
+PATIENT = f"timeout={SECONDS}&send_timeout=none"
 sys.dont_write_bytecode = True
 sys.path[:0] = PATHS
 sdk = importlib.import_module("chronos_tasks")
@@ -76,9 +77,18 @@ class World:
         found = checks.wait_for(lambda: [j for j in self.jobs(result)[-1:] if j.state in states], SECONDS, 0.1)
         return self.client.job(found[0].id).info()
 
+    def log(self, name):
+        return (self.directory / f"{name}.log").read_text()
+
     def print_logs(self):
         for path in self.directory.glob("*.log"):
             print(f"--- {path.name}\n{path.read_text()[-4000:]}")
+
+
+def stop(worker):
+    """Shuts a worker down, and returns its exit code."""
+    worker.terminate()
+    return worker.wait(SECONDS)
 
 
 def value(result):

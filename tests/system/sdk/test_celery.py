@@ -100,6 +100,7 @@ def test_eta_and_revoke(c, w):
     c.equal("an ETA waits in the cluster", w.jobs(delayed)[0].raw["wait_reason"], "WAIT_REASON_SCHEDULED")
     naive = t.add.apply_async((1, 3), eta=datetime.datetime(2200, 1, 1))
     c.equal("an ETA without a zone is in UTC", w.jobs(naive)[0].raw["spec"]["run_at_ms"] // 1000, 7258118400)
+    w.client.job(w.jobs(naive)[0].id).cancel()
     w.client.job(w.jobs(delayed)[0].id).run_now()
     c.equal("run-now starts it", value(delayed), 2)
     revoked.revoke()
@@ -157,7 +158,7 @@ def test_full_queue(c, w):
     c.equal("and the retry has started once", len(w.ledger("start", "full")), 3)
     w.job(filler, "cancelled")
     w.cluster.must("queue", "set", "celery", "--max-pending", "none")
-    revoked, _ = (t.add.apply_async((1, 1), countdown=86400) for _ in range(2))
+    revoked, other = (t.add.apply_async((1, 1), countdown=86400) for _ in range(2))
     w.cluster.must("queue", "set", "celery", "--max-pending", "1")
     w.app.control.revoke([revoked.id] * 2)
     c.equal("a revocation is deferred too, and only once", [job.task for job in w.jobs(revoked)],
@@ -165,7 +166,7 @@ def test_full_queue(c, w):
     w.cluster.must("queue", "set", "celery", "--max-pending", "none")
     value(revoked)
     c.equal("and then takes effect", (revoked.state, w.job(revoked, "cancelled").task), ("REVOKED", "add"))
-    w.app.control.purge()
+    w.client.job(w.jobs(other)[0].id).cancel()
 
 
 def test_repeated_deferral(c, w):

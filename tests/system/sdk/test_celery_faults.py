@@ -20,7 +20,7 @@ import kombu
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import FEATURE_LEVEL, Cluster
-from tests.system.sdk.celery_world import SECONDS, World, raised, value
+from tests.system.sdk.celery_world import SECONDS, World, raised, stop, value
 
 LOST_AFTER = 12
 THAW_SECONDS = 2  # A worker that was frozen has this long to stop the tasks that it has lost.
@@ -66,11 +66,6 @@ def start_worker(w, *flags):
     return worker
 
 
-def stop_worker(worker):
-    worker.terminate()
-    worker.wait(SECONDS)
-
-
 def test_wrong_tls_settings(c, w):
     def error_of(url):
         return str(raised(w.app.connection_for_write(url).connect))
@@ -100,8 +95,8 @@ def test_routing_and_beat(c, w):
     argv, env = w.command("beat", "--schedule", f"{w.directory}/beat-schedule")
     beat = processes.start(argv, env=env, stdout=subprocess.DEVNULL)
     c.equal("beat sends its task repeatedly", w.await_start("beat", times=3), worker.pid)
-    stop_worker(beat)
-    stop_worker(worker)
+    stop(beat)
+    stop(worker)
 
 
 def test_cut_off_worker(c, w):
@@ -135,7 +130,7 @@ def test_cut_off_worker(c, w):
     c.equal("the acks_late task completes once", (value(late), len(w.ledger("end", "late"))), ("late", 1))
     c.equal("each other task has started once", [len(w.ledger("start", key)) for key in ("early", "queued", "limited")],
             [1] * 3)
-    stop_worker(worker)
+    stop(worker)
 
 
 def test_stalled_loop(c, w):
@@ -148,13 +143,13 @@ def test_stalled_loop(c, w):
     cut_off(worker.group)
     other = start_worker(w, "-P", "solo", "-Q", "stalled")
     value(result)
-    stop_worker(other)
+    stop(other)
     cut_off()
     w.open("stall")
     w.tasks.early.apply_async(("after",), queue="stalled")
     c.equal("a task that has moved is not sent to the pool's process, which runs the next task",
             (w.await_start("after"), w.ledger("start", "stalled")), (pid, [other.pid]))
-    stop_worker(worker)
+    stop(worker)
 
 
 def test_stubborn_task(c, w):
@@ -174,7 +169,7 @@ def test_stubborn_task(c, w):
     c.equal("a cancelled task that ignores SIGTERM is killed", w.job(result).state, "cancelled")
     c.equal("so is one whose worker is in a warm shutdown", (stopping.wait(SECONDS), processes.alive(stopping_pid)),
             (0, False))
-    stop_worker(worker)
+    stop(worker)
 
 
 def test_cold_shutdown(c, w):
@@ -204,7 +199,7 @@ def test_recycled_processes(c, w):
         worker = start_worker(w, "-c", str(POOL), "--max-tasks-per-child", "1", "-Q", "recycled")
         checks.wait_for(lambda: w.call("GetQueue", name="recycled")["queue"]["running"], SECONDS)
         w.await_start(key)
-        stop_worker(worker)
+        stop(worker)
     jobs = list(w.client.jobs(queue="recycled"))
     c.equal("warm shutdowns of a worker that replaces its processes fail no task",
             {job.state for job in jobs} - {"completed", "pending"}, set())
@@ -317,7 +312,7 @@ def test_ledger(c, w):
                     SECONDS, 0.5)
     c.equal("the workers that were not killed are running", [worker.poll() for worker in workers], [None] * 3)
     for worker in workers:
-        stop_worker(worker)
+        stop(worker)
     judge(c, load.acknowledged, list(w.client.jobs(queue="ledger")), runs_of(w, thaws), tuple(killed))
 
 

@@ -11,7 +11,8 @@ import select
 import socket
 import time
 import urllib.parse
-from collections.abc import Callable
+import uuid
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from celery._state import _get_active_apps
@@ -20,20 +21,48 @@ from celery.worker.consumer import Mingle
 from kombu.common import maybe_declare
 from kombu.transport import virtual
 
-from .._calls import WarnOnce, _new_key
+from .._calls import _new_key
 from .._errors import ChronosError
-from . import _control, _deferred, _worker
+from . import _backlog, _control, _deferred, _options, _routing, _worker
 from ._broker import TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
+from ._options import warn_once
 from ._session import Inbox
 
 __all__ = ["Transport"]
 KEYS = "chronos_keys"  # This property holds the idempotency keys of a message that Kombu may publish again.
 ANY_TOKEN = re.compile(r"chr_[\w-]{20,}")
-warn_once = WarnOnce()
+
+
+class Declared:
+    """Kombu's result of declaring a queue. Counting reads the whole backlog, so it happens only on demand."""
+
+    consumer_count = 0
+
+    def __init__(self, queue: str, count: Callable[[], int]) -> None:
+        self.queue, self._count = queue, count
+
+    @functools.cached_property
+    def message_count(self) -> int:
+        return self._count()
+
+    def __getitem__(self, index: int) -> Any:
+        return getattr(self, ("queue", "message_count", "consumer_count")[index])
+
+    def __iter__(self) -> Iterator[Any]:
+        return map(self.__getitem__, range(3))
+
+
+def _size(broker: Broker, queue: str) -> int:
+    return 0 if queue.endswith(_control.SUFFIX) else _backlog.size(broker, safe_name(queue))
 
 
 class Channel(virtual.Channel):
     do_restore = False  # The cluster requeues the attempts of a worker.
+
+    def __init__(self, connection: Any, **kwargs: Any) -> None:
+        super().__init__(connection, **kwargs)
+        if connection.broker.has_amqp_topics:
+            self.exchange_types["topic"] = _routing.TopicExchange(self)
 
     def exchange_declare(self, exchange: str | None = None, type: str = "direct", *args: Any, **kwargs: Any) -> None:
         if type not in (None, "direct", "topic") and not str(exchange).endswith(_control.SUFFIX):
@@ -41,17 +70,20 @@ class Channel(virtual.Channel):
                                        "topic exchanges; instead of a broadcast, send the task to each worker's queue")
         super().exchange_declare(exchange, type, *args, **kwargs)
 
+    def queue_declare(self, queue: str | None = None, passive: bool = False, **kwargs: Any) -> Any:
+        if passive:
+            return super().queue_declare(queue, passive, **kwargs)
+        queue = queue or f"amq.gen-{uuid.uuid4()}"
+        return Declared(queue, functools.partial(_size, self.connection.broker, queue))
+
     def _size(self, queue: str) -> int:
-        if queue.endswith(_control.SUFFIX):
-            return 0
-        return int(self.connection.broker.call("GetQueue", name=safe_name(queue))["queue"]["pending"])
+        return _size(self.connection.broker, queue)
 
     def _purge(self, queue: str) -> int:
         if queue.endswith(_control.SUFFIX):
             _control.awaited.pop(queue, None)
             return 0
-        cancel = functools.partial(self.connection.broker.pending, "CancelJobs", "pending_job_ids")
-        return len(cancel(labels={_deferred.QUEUE_LABEL: safe_name(queue)}) + cancel(queue=safe_name(queue)))
+        return _backlog.purge(self.connection.broker, safe_name(queue))
 
     # Sending
 
@@ -101,6 +133,8 @@ class Channel(virtual.Channel):
                       **kwargs: Any) -> None:
         if queue not in _control.awaited:
             worker = _worker.attach(self.connection.broker)
+            if not queue.endswith(_control.SUFFIX):
+                _routing.warn_of_bindings(self, worker.app, queue)
             self.connection.watch(worker.subscribe(queue, lambda raw: callback(self.Message(raw, channel=self))))
         super().basic_consume(queue, True, callback, consumer_tag, **kwargs)
 
@@ -134,12 +168,10 @@ class Transport(virtual.Transport):
         super().__init__(client, **kwargs)
         if client.alt:
             raise ImproperlyConfigured("broker_url has several URLs; list the nodes in one, separated by commas")
-        if client.ssl:
-            raise ImproperlyConfigured("Chronos does not use broker_use_ssl; use an https URL, and CHRONOS_TLS_CA")
         if match := TOKEN.search(client.hostname):  # Celery hides only the password, for example from `inspect stats`.
             client.hostname, client.password = TOKEN.sub("", client.hostname), urllib.parse.unquote(match[1])
         self._url, self._token = client.hostname, client.password or None
-        self.broker: Broker = broker_of(self._url, self._token)
+        self.broker: Broker = broker_of(self._url, self._token, _options.files_of(client.ssl, self._url))
         self._inboxes: dict[int, Inbox] = {}
         self._hub: Any = None
 

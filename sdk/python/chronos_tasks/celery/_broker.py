@@ -3,8 +3,9 @@ from __future__ import annotations
 
 import base64
 import functools
+import math
 import re
-import urllib.parse
+import time
 import zlib
 from typing import Any, cast
 
@@ -13,16 +14,18 @@ from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.exceptions import OperationalError
 from kombu.utils import json
 
-from .._calls import INPUT_BYTES, _new_key
+from .._calls import INPUT_BYTES, Calls, _new_key
 from .._client import Client
 from .._errors import ApiError, Unavailable
 from .._http import Endpoints
 from .._jobs import to_json
+from . import _options
 
 Message = dict[str, Any]
 
 LEVEL = 7
 ID_LABEL = "celery.id"
+QUEUE_LABEL = "celery.queue"  # A purge selects jobs by this label.
 REVOKED_HEADER = "chronos_revoked"  # The worker that receives a message with this header discards it as revoked.
 COMPRESS_BYTES = 8 << 10
 MAX_ATTEMPTS = 100  # A task with acks_late survives this many lost workers.
@@ -31,7 +34,10 @@ PRIORITY_MAX = 255
 URL_PREFIX = "chronos_tasks.celery.Transport+"
 TOKEN = re.compile(r"(?<=//):([^@/]*)@")
 URL = re.compile(r"(https?)://([^@/?]+)(/[^?]*)?(?:\?(.*))?")
-OPTIONS = {"timeout": r"[1-9]\d*", "lost_after": r"[1-9]\d*", "first_priority": "highest|lowest"}
+# With send_timeout, a connection is only probed for this many seconds after a call has failed. Kombu's default retries
+# fit into that time, and so do not multiply the timeout.
+PROBING_SECONDS = 3.0
+PROBE_TIMEOUT = 0.25
 
 
 class Disconnected(ConnectionError):
@@ -45,27 +51,34 @@ class Rejected(ApiError, OperationalError):
 class Broker:
     """The client of one cluster. Threads and forked processes can share it."""
 
-    def __init__(self, url: str, token: str | None) -> None:
+    in_worker = False  # A worker's sends continue accepted work, so send_timeout does not apply to its processes.
+
+    def __init__(self, url: str, token: str | None, tls_files: tuple[str | None, ...]) -> None:
         if not (match := URL.fullmatch(url)):
             raise ImproperlyConfigured(f"broker_url must have the form {URL_PREFIX}https://:TOKEN@HOST:PORT,HOST:PORT")
         scheme, hosts, path, query = match.groups()
-        options = dict(urllib.parse.parse_qsl(query or "", keep_blank_values=True))
-        for name, value in options.items():
-            if name not in OPTIONS or not re.fullmatch(OPTIONS[name], value):
-                raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; use timeout=SECONDS, "
-                                           "lost_after=SECONDS or first_priority=lowest")
-        self.timeout = int(options.get("timeout", 10))
-        self.lost_after_ms = 1000 * int(options.get("lost_after", 0))
-        self.priority_sign = -1 if options.get("first_priority") == "lowest" else 1
+        options, tls = _options.parse(query or ""), _options.tls_context(tls_files)
+        self.timeout, self._send_timeout = int(options["timeout"]), _options.seconds(options["send_timeout"])
+        self.lost_after_ms = 1000 * _options.seconds(options["lost_after"])
+        self.kills_worker = options["kill_worker"] == "true"
+        self.has_amqp_topics = options["topics"] == "amqp"
+        self.priority_sign = -1 if options["first_priority"] == "lowest" else 1
         addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]
-        self.new_endpoints = functools.partial(Endpoints, addresses, token, None, None)
-        self._client = Client(addresses, token=token, timeout=self.timeout)
+        self.new_endpoints = functools.partial(Endpoints, addresses, token, None, tls)
+        self._client = Client(addresses, token=token, tls=tls, timeout=self.timeout)
+        self._hasty_calls, self._probes = (Calls(self._client._calls._endpoints, timeout, None)
+                                           for timeout in (self._send_timeout, PROBE_TIMEOUT))
+        self._probing_until = -math.inf
         self._level = 0
 
     def check(self) -> None:
         """Raises ImproperlyConfigured if the cluster cannot be a broker, or Disconnected if it may be one later."""
         try:
-            self.call("ListQueues", page_size=1)  # Unlike the status, this needs a quorum.
+            # Unlike the status, this method needs a quorum.
+            if time.monotonic() < self._probing_until:
+                self._send(self._probes, "ListQueues", 0, {"page_size": 1})
+            else:
+                self.call("ListQueues", page_size=1)
             if self._level >= LEVEL:
                 return
             status = self.call("GetClusterStatus")
@@ -84,9 +97,18 @@ class Broker:
 
     def call(self, method: str, wait_ms: int = 0, **request: object) -> dict[str, Any]:
         """Calls an API method that is safe to repeat. Raises Rejected or Disconnected."""
+        if self.in_worker or not self._send_timeout:
+            return self._send(self._client._calls, method, wait_ms, request)
+        try:
+            return self._send(self._hasty_calls, method, wait_ms, request)
+        except Disconnected:
+            self._probing_until = time.monotonic() + PROBING_SECONDS
+            raise
+
+    def _send(self, calls: Calls, method: str, wait_ms: int, request: dict[str, object]) -> dict[str, Any]:
         path = f"/v1/{method}?wait={wait_ms}ms" if wait_ms else f"/v1/{method}"
         try:
-            return self._client._run(self._client._calls._send("POST", path, to_json(request), wait_ms / 1000))
+            return self._client._run(calls._send("POST", path, to_json(request), wait_ms / 1000))
         except Unavailable as error:
             raise Disconnected(error.message) from None
         except ApiError as error:
@@ -115,7 +137,9 @@ def safe_name(name: str, limit: int = 128, punctuation: str = "._-") -> str:
     return name if safe == name and len(name) <= limit else f"{safe[:limit - 9]}-{zlib.crc32(name.encode()):08x}"
 
 
-task_name = functools.partial(safe_name, punctuation=":/._-")
+@functools.lru_cache(1 << 14)
+def task_name(name: str) -> str:
+    return safe_name(name, punctuation=":/._-")
 
 
 def safe_text(text: object, limit: int) -> str:
@@ -160,6 +184,7 @@ def task_spec(broker: Broker, queue: str, message: Message) -> dict[str, Any]:
     priority = min(max(int(message["properties"].get("priority") or 0), 0), PRIORITY_MAX)
     eta = eta_of(message)
     return {"task": {"name": task_name(headers["task"]), "input": value}, "queue": safe_name(queue),
-            "labels": {ID_LABEL: safe_name(str(headers["id"]))}, "run_timeout_ms": -1, "max_attempts": MAX_ATTEMPTS,
+            "labels": {ID_LABEL: safe_name(str(headers["id"])), QUEUE_LABEL: safe_name(queue)},
+            "run_timeout_ms": -1, "max_attempts": MAX_ATTEMPTS,
             "lost_after_ms": broker.lost_after_ms, "run_at_ms": int(eta * 1000) + 1 if eta > 0 else 0,
             "head_start_ms": broker.priority_sign * priority * PRIORITY_STEP_MS}

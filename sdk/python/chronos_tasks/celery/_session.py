@@ -1,8 +1,11 @@
-"""One registration of a Celery worker with the cluster.
+"""The exchange of attempts between a Celery worker and the cluster.
 
 A session polls in a native thread of its own, so that neither a task nor a greenlet that blocks Celery's loop can
 interrupt its lease. The methods of Session that are not private may be called from any thread. The session passes work
 to Celery's loop through its inbox.
+
+A poll can name only a limited number of tasks and queues. A session that offers more has several registrations, which
+the cluster regards as separate workers.
 """
 from __future__ import annotations
 
@@ -18,7 +21,8 @@ import math
 import os
 import sys
 import threading
-from collections.abc import Awaitable, Callable
+import time
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 import celery
@@ -36,11 +40,29 @@ from ._broker import Broker
 
 TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
 REFILL_PAUSE = 0.02  # A worker with enough tasks delays its next poll by at most this many seconds.
+OFFER_PAUSE = 0.02  # Celery adds its queues one by one, so an offer is sent when it has lasted for this many seconds.
+NAMES_MAX, NAMES_BYTES, QUEUES_MAX = 1000, 32 << 10, 100  # The limits of PollTasksRequest.
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
 @dataclasses.dataclass(eq=False)
+class Registration:
+    work: dict[str, Any]  # These are the tasks, queues and slots to offer.
+    registered: dict[str, Any] | None = None  # The last successful poll has offered this work.
+    worker_id: str = ""
+    cursor: str = ""
+    heartbeat: float = 0
+    lease: float = 0
+    confirmed: float = 0  # The last successful poll was sent at this lease_time().
+    poll: asyncio.Task[dict[str, Any] | None] | None = None
+    reports: collections.deque[tuple[bytes, Callable[[bool], None] | None]] = dataclasses.field(
+        default_factory=collections.deque)
+    has_reports: asyncio.Event | None = None
+
+
+@dataclasses.dataclass(eq=False)
 class Attempt:
+    registration: Registration
     assignment: dict[str, Any]
     tag: str  # Kombu's delivery tag.
     request: Any = None  # Celery's Request, once the worker has accepted the message.
@@ -55,6 +77,19 @@ class Attempt:
 
 def tag_of(reference: dict[str, Any]) -> str:
     return f"{reference['job_id']}.{reference['attempt']}"
+
+
+def _split(names: list[str], count_max: int) -> list[list[str]]:
+    """Returns consecutive parts of a list, each of which fits into a poll."""
+    parts: list[list[str]] = []
+    size = 0
+    for name in names:
+        if not parts or len(parts[-1]) == count_max or size + len(name) > NAMES_BYTES:
+            parts.append([])
+            size = 0
+        parts[-1].append(name)
+        size += len(name) + 1
+    return parts
 
 
 def _native(name: str) -> Any:
@@ -82,6 +117,12 @@ async def _resolve(host: str, port: int, *, family: int = 0, type: int = 0, prot
     return result
 
 
+async def _first_of(*coroutines: Coroutine[Any, Any, None]) -> None:
+    """Runs coroutines until one of them ends, and raises its exception. The others continue until the loop ends."""
+    done, _ = await asyncio.wait(list(map(asyncio.ensure_future, coroutines)), return_when=asyncio.FIRST_COMPLETED)
+    done.pop().result()
+
+
 class Inbox:
     """A queue of functions for Celery's loop. A pipe has one byte for each, so that the loop can wait for them."""
 
@@ -107,7 +148,7 @@ class Session:
     def __init__(self, broker: Broker, name: str, labels: dict[str, str], *, receive: Callable[[Attempt], None],
                  cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None],
                  upkeep: Callable[[], Awaitable[None]], upkeep_interval: float) -> None:
-        self.worker_id = ""
+        self.can_stop_tasks = True  # If false, `kill` is not called, and a started task outlasts its attempt.
         self.inbox = Inbox()
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
         self.expects_start = False  # If true, outcomes wait up to TICK to share the commit of the next STARTED.
@@ -117,45 +158,56 @@ class Session:
         self._transport = AsyncTransport(self._endpoints)
         self._receive, self._cancel, self._kill, self._upkeep = receive, cancel, kill, upkeep
         self._upkeep_interval = upkeep_interval
-        self._offer: dict[str, Any] = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
-        self._reports: collections.deque[tuple[bytes, Callable[[bool], None] | None]] = collections.deque()
-        self._cursor = ""
-        self._heartbeat = self._lease = 0.0
-        self._confirmed = lease_time()  # The last successful poll was sent at this time.
+        self._identity = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
+        self._registrations: list[Registration] = []
+        self._tasks: set[str] = set()
+        self._queues: set[str] = set()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._poll: asyncio.Task[dict[str, Any] | None] | None = None
+        self._lifelines: list[Lifelines] = []
         self._failures = 0
         self._leaving = False
         self._pid = os.getpid()
         self._ended = _native("allocate_lock")()  # It is held while the thread runs.
 
+    @property
+    def worker_id(self) -> str:
+        return self._registrations[0].worker_id
+
     def attempts(self) -> list[Attempt]:
         return list(self.held.values())  # Another thread may change the dictionary.
 
-    def offer(self, tasks: list[str], queues: list[str], slots: int) -> None:
-        """Sets the work that the worker accepts, and starts to poll. Raises an error if the cluster rejects it."""
-        work: dict[str, Any] = {"tasks": tasks, "queues": queues, "slots": slots} if queues else {"tasks": [NO_TASK]}
-        offer = {**self._offer, **work}
-        if set(queues) - set(self._offer.get("queues", ())):
-            self._check(offer)
-        if offer != self._offer:
-            self._offer = offer
-            self._call_soon(self._interrupt_poll)
-
-    def _check(self, offer: dict[str, Any]) -> None:
-        """Sends a poll without a cursor, which registers nothing. The first one supplies the session's cursor."""
+    def check(self, queue: str) -> None:
+        """Raises an error if the cluster rejects a worker for a queue. A poll without a cursor registers nothing."""
         try:
-            response = self._broker.call("PollTasks", **offer)
+            self._broker.call("PollTasks", **self._identity, tasks=[NO_TASK], queues=[queue])
         except ApiError as error:
-            advice = "; the token needs --role submitter --allow work, and these queues"
-            raise ImproperlyConfigured(f"Chronos rejects a worker for the queues {', '.join(offer['queues'])}: "
+            advice = "; the token needs --role submitter --allow work, and this queue"
+            raise ImproperlyConfigured(f"Chronos rejects a worker for the queue {queue}: "
                                        f"{error.message}{advice * (error.code == 'PERMISSION_DENIED')}") from None
-        if not self._cursor:
-            self._offer = offer
-            self._accept(response, lease_time())
+
+    def offer(self, tasks: list[str], queues: list[str], slots: int) -> None:
+        """Sets the work that the worker accepts, and starts to poll."""
+        parts = [(some, others) for some in _split(tasks, NAMES_MAX) for others in _split(queues, QUEUES_MAX)]
+        share = min(max(slots // max(len(parts), 1), self.reserve), slots)  # One part alone must keep the pool busy.
+        works = [{"tasks": some, "queues": others, "slots": share} for some, others in parts]
+        works += [{"tasks": [NO_TASK]}] * (len(self._registrations) - len(works))
+        self._tasks, self._queues = set(tasks), set(queues)
+        is_first = not self._registrations
+        for registration, work in zip(self._registrations, works):
+            if registration.work != work:
+                registration.work = work
+                self._call_soon(functools.partial(self._interrupt_poll, registration))
+        self._registrations += map(Registration, works[len(self._registrations):])
+        if is_first and works:
             self._ended.acquire()
-            _native("start_new_thread")(asyncio.run, (self._serve(),))
+            _native("start_new_thread")(self._run_thread, ())
             atexit.register(self.leave)  # Celery may exit without stopping its worker.
+
+    def await_registration(self) -> None:
+        """Waits until the cluster knows the current offer, but at most for the broker's timeout."""
+        deadline = time.monotonic() + self._broker.timeout
+        while any(r.registered is not r.work for r in self._registrations) and time.monotonic() < deadline:
+            time.sleep(0.01)
 
     def end(self, attempt: Attempt, outcome: str, **fields: object) -> None:
         """Reports the outcome of an attempt, unless it has already ended."""
@@ -166,22 +218,25 @@ class Session:
     def report(self, attempt: Attempt, outcome: str, done: Callable[[bool], None] | None, /, **fields: object) -> None:
         """Sends a report until it is committed. Celery's loop then calls `done`, with False if the report is stale."""
         report = {"attempt": attempt.assignment["attempt"], "outcome": f"ATTEMPT_OUTCOME_{outcome}", **fields}
-        self._reports.append((to_json(report), done))
+        attempt.registration.reports.append((to_json(report), done))
         if not self.expects_start:
             self.send_reports()
 
     def send_reports(self) -> None:
         self.expects_start = False
-        if self._reports:
-            self._call_soon(lambda: self._has_reports.set())
+        for registration in self._registrations:
+            if registration.reports and registration.has_reports:
+                self._call_soon(registration.has_reports.set)
 
     def leave(self) -> None:
         """Sends the remaining reports and removes the worker from the cluster, unless this is a forked process."""
-        if os.getpid() == self._pid and self._cursor and not self._leaving:
+        if os.getpid() == self._pid and self._registrations and not self._leaving:
             self._leaving = True
-            self._call_soon(self._interrupt_poll)
+            for registration in self._registrations:
+                self._call_soon(functools.partial(self._interrupt_poll, registration))
             if not self._ended.acquire(timeout=self._broker.timeout):
-                log.warning("the cluster is unreachable; exiting with %d unacknowledged reports", len(self._reports))
+                log.warning("the cluster is unreachable; exiting with %d unacknowledged reports",
+                            sum(len(registration.reports) for registration in self._registrations))
 
     def _call_soon(self, function: Callable[[], None]) -> None:
         if loop := self._loop:
@@ -190,49 +245,76 @@ class Session:
 
     # The remaining methods run in the session's thread.
 
+    def _run_thread(self) -> None:
+        try:
+            asyncio.run(self._serve())
+        finally:
+            self._ended.release()
+        if "gevent.monkey" in sys.modules:  # greenlet crashes if a thread ends while the interpreter exits.
+            lock = _native("allocate_lock")()
+            lock.acquire()
+            lock.acquire()
+
     async def _serve(self) -> None:
         # If Celery 5.2 sees no second named thread, its signal handlers raise an exception at an arbitrary point.
         threading.current_thread().name = "chronos-session"
-        self._has_reports, self._needs_refill = asyncio.Event(), asyncio.Event()
+        self._needs_refill = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         setattr(self._loop, "getaddrinfo", _resolve)
-        lifelines = Lifelines(self._endpoints, lambda: self._cursor, lambda: None)
-        loops = [asyncio.ensure_future(loop())
-                 for loop in (self._poll_loop, self._report_loop, self._watch_loop, self._upkeep_loop)]
-        done, _ = await asyncio.wait(loops, return_when=asyncio.FIRST_COMPLETED)
-        if error := done.pop().exception():
-            log.critical("the worker cannot continue to poll, and shuts down", exc_info=error)
+        try:
+            await _first_of(self._serve_registrations(), self._watch_loop(), self._upkeep_loop())
+        except Exception:
+            log.critical("the worker cannot continue to poll, and shuts down", exc_info=True)
             state.should_stop = 1  # This is the exit code of a warm shutdown.
             for attempt in self.attempts():
                 self._abandon(attempt)
-        await lifelines.close()
+        for lifelines in self._lifelines:
+            await lifelines.close()
         await self._transport.close()
-        self._ended.release()
 
-    def _interrupt_poll(self) -> None:
-        if self._poll:
-            self._poll.cancel()
+    async def _serve_registrations(self) -> None:
+        """Serves each registration, including later ones, until all have left."""
+        served: list[asyncio.Task[None]] = []
+        while not (self._leaving and all(task.done() for task in served)):
+            served += [asyncio.ensure_future(_first_of(self._poll_loop(new), self._report_loop(new)))
+                       for new in self._registrations[len(served):]]
+            for task in (await asyncio.wait(served, timeout=TICK, return_when=asyncio.FIRST_EXCEPTION))[0]:
+                task.result()
 
-    async def _poll_loop(self) -> None:
+    def _interrupt_poll(self, registration: Registration) -> None:
+        if registration.poll:
+            registration.poll.cancel()
+
+    async def _poll_loop(self, r: Registration) -> None:
+        sent_work = None
         while not self._leaving:
+            if r.work is not sent_work:
+                sent_work = r.work
+                await asyncio.sleep(OFFER_PAUSE)
+                continue
             sent = lease_time()
             # A waiting poll renews the lease only from its start, so two in a row can be too long for a short lease.
-            is_urgent = bool(self.held) and sent + self._heartbeat - self._confirmed > 0.75 * self._lease
-            running = [{"attempt": a.assignment["attempt"]} for a in self.attempts() if not (a.once or a.cancelled)]
-            body = to_json({**self._offer, "cursor": self._cursor, "running": running,
-                            "no_wait": is_urgent or self._failures > 0})
-            timeout = self._heartbeat + max((self._lease - self._heartbeat) / 3, 1.0)
-            poll = self._poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout))
+            is_urgent = bool(self.held) and sent + r.heartbeat - r.confirmed > 0.75 * r.lease
+            running = [{"attempt": a.assignment["attempt"]} for a in self.attempts()
+                       if a.registration is r and not (a.once or a.cancelled)]
+            body = to_json({**self._identity, **sent_work, "cursor": r.cursor, "running": running,
+                            "no_wait": is_urgent or self._failures > 0 or r.registered is not sent_work})
+            timeout = r.heartbeat + max((r.lease - r.heartbeat) / 3, 1.0) if r.cursor else TRY_TIMEOUT
+            poll = r.poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout))
             await asyncio.wait([poll])
             if not poll.cancelled() and (response := poll.result()):
-                self._accept(response, sent)
+                if r.cursor:
+                    r.registered = sent_work
+                else:
+                    self._lifelines.append(Lifelines(self._endpoints, lambda: r.cursor, lambda: None))
+                self._accept(r, response, sent)
                 if response["assignments"] and len(self.held) > self.reserve:
                     await self._pause()
-        self._poll = None
-        while self._reports:
+        r.poll = None
+        while r.reports:
             await asyncio.sleep(0.01)
-        body = to_json({**self._offer, "cursor": self._cursor, "leaving": True})
-        while await self._send("/v1/workers/poll", body, TRY_TIMEOUT) is None:
+        body = to_json({**self._identity, **r.work, "cursor": r.cursor, "leaving": True})
+        while r.cursor and await self._send("/v1/workers/poll", body, TRY_TIMEOUT) is None:
             pass
 
     async def _pause(self) -> None:
@@ -242,36 +324,37 @@ class Session:
         await self._needs_refill.wait()
         timer.cancel()
 
-    def _accept(self, response: dict[str, Any], sent: float) -> None:
+    def _accept(self, r: Registration, response: dict[str, Any], sent: float) -> None:
         for assignment in response["assignments"]:
-            new = Attempt(assignment, tag_of(assignment["attempt"]))
+            new = Attempt(r, assignment, tag_of(assignment["attempt"]))
             self.held[new.tag] = new
-            if assignment["task"] in self._offer["tasks"] and assignment["queue"] in self._offer["queues"]:
+            if assignment["task"] in self._tasks and assignment["queue"] in self._queues:
                 self._receive(new)
             else:  # The offer has changed in the meantime, and Celery's loop may have stopped.
                 self.end(new, "RELEASED")
         for kill in response["kill"]:
             attempt = self.held.get(tag_of(kill["attempt"]))
             if attempt and not kill["cancelled"]:
-                self._abandon(attempt)
+                self._abandon(attempt, is_stale=True)
             elif attempt and not attempt.cancelled:
                 attempt.cancelled = True
                 self._cancel(attempt)
-        self.worker_id, self._cursor, self._confirmed = response["worker_id"], response["cursor"], sent
-        self._heartbeat, self._lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
+        r.worker_id, r.cursor, r.confirmed = response["worker_id"], response["cursor"], sent
+        r.heartbeat, r.lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
 
-    async def _report_loop(self) -> None:
+    async def _report_loop(self, r: Registration) -> None:
+        has_reports = r.has_reports = asyncio.Event()
         while True:
-            self._has_reports.clear()
-            if not self._reports:
-                await self._has_reports.wait()
+            has_reports.clear()
+            if not r.reports:
+                await has_reports.wait()
                 continue
-            reports = [report for report, _ in self._reports.copy()]
+            reports = [report for report, _ in r.reports.copy()]
             batch = b",".join(reports[:next(_parts(reports)).stop])
-            body = b'{"cursor":%b,"reports":[%b]}' % (to_json(self._cursor), batch)
+            body = b'{"cursor":%b,"reports":[%b]}' % (to_json(r.cursor), batch)
             if response := await self._send("/v1/workers/report", body, TRY_TIMEOUT):
                 for result in response["results"]:
-                    if done := self._reports.popleft()[1]:
+                    if done := r.reports.popleft()[1]:
                         self.inbox.post(done, not result["stale"])
                 if len(self.held) <= self.reserve:
                     self._needs_refill.set()
@@ -279,7 +362,7 @@ class Session:
     def is_overdue(self, attempt: Attempt) -> bool:
         """Returns True if the cluster may soon give an attempt's job to another worker."""
         limit: float = attempt.assignment["lost_after_ms"] / 1000
-        return 0 < LOST_STOP * limit < lease_time() - self._confirmed
+        return 0 < LOST_STOP * limit < lease_time() - attempt.registration.confirmed
 
     async def _watch_loop(self) -> None:
         while True:
@@ -307,14 +390,24 @@ class Session:
     async def _exchange(self, node: Node, path: str, body: bytes, timeout: float) -> dict[str, Any]:
         return (await self._transport.send(Request(node, "POST", path, body, timeout))).value(node)
 
-    def _abandon(self, attempt: Attempt) -> None:
-        """Stops and releases an attempt, unless no other worker can repeat it."""
-        if attempt.once or not self.held.pop(attempt.tag, None):
+    def _abandon(self, attempt: Attempt, *, is_stale: bool = False) -> None:
+        """Stops and releases an attempt, unless no other worker can repeat it.
+
+        A task that cannot be stopped keeps its attempt until the cluster has taken that away (`is_stale`).
+        """
+        if attempt.once or (attempt.started and not (self.can_stop_tasks or is_stale)):
             return
-        attempt.abandoned = True
-        if attempt.started:
-            log.warning("stopping job %s, because another worker may run it", attempt.assignment["attempt"]["job_id"])
-            self._kill(attempt)
+        if not self.held.pop(attempt.tag, None):
+            return
+        job_id = attempt.assignment["attempt"]["job_id"]
+        if attempt.started and not self.can_stop_tasks:
+            log.warning("job %s continues although another worker may run it, because this pool cannot stop a task",
+                        job_id)
+        else:
+            attempt.abandoned = True
+            if attempt.started:
+                log.warning("stopping job %s, because another worker may run it", job_id)
+                self._kill(attempt)
         self.report(attempt, "RELEASED", None, started=attempt.started,
                     message="the worker lost contact with the cluster")
 

@@ -31,7 +31,7 @@ from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_nam
 from ._session import Attempt, Session
 
 REQUEUE_DELAY_MS = 100
-NAMES_MAX, NAMES_BYTES = 1000, 32 << 10  # The limits of PollTasksRequest.tasks.
+FEW_QUEUES = 10  # A worker with more queues lists the busy ones, instead of reading each of its own.
 Receiver = Callable[[Message], None]
 
 
@@ -85,6 +85,7 @@ class Tasks:
                                         upkeep_interval=5.0)
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
+        self.session.can_stop_tasks = self.can_kill or broker.kills_worker
         self._consumer = consumer
         self._waiting: collections.deque[Attempt] = collections.deque()
         self._admitted: set[Attempt] = set()  # Each of these has a place in the pool.
@@ -96,15 +97,41 @@ class Tasks:
         self._prefork: Any = None
         if self.can_kill and isinstance(consumer.pool._pool, AsynPool):
             self._prefork, consumer.pool.flush = consumer.pool._pool, self._flush
+        if grow := getattr(consumer.pool, "grow", None):
+            consumer.pool.grow = functools.partial(self._grow, grow)
 
-    def offer(self, *new_queues: str) -> None:
+    def _grow(self, original: Callable[..., None], *args: Any, **kwargs: Any) -> None:
+        original(*args, **kwargs)
+        self.session.inbox.post(self._admit)  # The autoscaler may have its own thread.
+
+    def _capacity(self) -> int:
+        """Returns the number of tasks that the pool can run at a time."""
+        pool = self._consumer.pool
+        if self.can_kill:
+            return max(int(pool.num_processes), 1)
+        return max(int(pool._pool.size if hasattr(pool, "grow") else pool.limit), 1)  # gevent leaves `limit` unchanged.
+
+    def offer(self) -> None:
         """Tells the cluster which work the worker accepts now."""
-        registered = set(map(task_name, self._consumer.strategies))
-        names = sorted(registered | self._unknown)
-        if len(names) > NAMES_MAX or len(" ".join(names)) > NAMES_BYTES:
-            names = sorted(registered)
-        slots = min(self._consumer.initial_prefetch_count or SLOTS_MAX, SLOTS_MAX)
-        self.session.offer(names, sorted({*self.receivers, *new_queues}), slots)
+        consumer, registered = self._consumer, set(map(task_name, self._consumer.strategies))
+        if autoscaler := getattr(consumer.controller, "autoscaler", None):
+            size = autoscaler.max_concurrency
+        else:
+            size = self._capacity() if hasattr(consumer.pool, "grow") else consumer.controller.concurrency
+        self.session.reserve = 2 * self._capacity()
+        self.session.offer(sorted(registered) + sorted(self._unknown - registered), list(self.receivers),
+                           min(size * consumer.prefetch_multiplier or SLOTS_MAX, SLOTS_MAX))
+
+    async def _queues_to_search(self) -> list[str]:
+        """Returns the worker's queues, or those with pending jobs if it has many. It runs in the session's thread."""
+        if len(self.receivers) <= FEW_QUEUES:
+            return list(self.receivers)
+        names, token = [], ""
+        while True:
+            page = await self.session.call("ListQueues", page_size=1000, page_token=token)
+            names += [queue["name"] for queue in page["queues"] if queue["pending"] and queue["name"] in self.receivers]
+            if not (token := page["next_page_token"]):
+                return names
 
     async def _find_unknown(self) -> None:
         """Accepts the waiting tasks that no live worker has registered, so that Celery fails them as NotRegistered.
@@ -112,7 +139,7 @@ class Tasks:
         It runs in the session's thread.
         """
         unknown = set()
-        for queue in list(self.receivers):
+        for queue in await self._queues_to_search():
             response = await self.session.call("GetQueue", name=queue, period="ACTIVITY_PERIOD_HOUR")
             for task in response["queue"]["tasks"]:
                 if task["ready"] and task["workers"] <= int(task["task"] in self._unknown):  # This worker may count.
@@ -221,8 +248,7 @@ class Tasks:
             _forget(request)
 
     def _admit(self) -> None:
-        pool = self._consumer.pool
-        capacity = max(pool.num_processes if self.can_kill else pool.limit, 1)
+        capacity = self._capacity()
         self.session.reserve = 2 * capacity  # Each place in the pool needs a task and its successor.
         for _ in range(min(capacity - len(self._admitted), len(self._waiting))):
             attempt = self._waiting.popleft()

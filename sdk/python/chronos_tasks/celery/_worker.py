@@ -26,7 +26,7 @@ HONORED_OPTIONS = {"max_retries", "interval_start", "interval_step", "interval_m
                    "confirm_publish", "x-max-priority"}
 
 
-def _check(controller: Any, can_kill: bool) -> None:
+def _check(controller: Any, kills_itself: bool) -> None:
     """Raises ImproperlyConfigured for a setting that cannot work, and warns of those that work only in part."""
     app = controller.app
     if isinstance(app.backend, RPCBackend):
@@ -42,9 +42,9 @@ def _check(controller: Any, can_kill: bool) -> None:
                     "and separate applications by their queues", ", ".join(ignored))
     if controller.task_events:
         log.warning("Chronos discards Celery's events; use its dashboard instead of a monitor such as Flower")
-    if not can_kill and any(task.acks_late for task in app.tasks.values()):
+    if kills_itself and any(task.acks_late for task in app.tasks.values()):
         log.warning("this pool cannot stop one task, so the worker kills itself if it is cut off from the cluster for "
-                    "lost_after while a task with acks_late runs; to avoid that, use the prefork pool")
+                    "lost_after while a task with acks_late runs; to avoid that, add edition=2 to broker_url")
     for name, task in app.tasks.items():
         if task.Strategy != celery.Task.Strategy:
             log.warning("task %s has its own Strategy, so it may start twice, and its outcome is not recorded", name)
@@ -55,14 +55,16 @@ class Worker:
 
     def __init__(self, broker: Broker, controller: Any) -> None:
         self._broker, self._consumer = broker, controller.consumer
+        self.app = controller.app
         self.tasks = Tasks(broker, self._consumer)
-        _check(controller, self.tasks.can_kill)
+        _check(controller, broker.kills_worker and not self.tasks.can_kill)
         self._command_queue = safe_name(self._consumer.app.control.mailbox.exchange.name)
         self._claims: dict[str, int] = {}  # The commands that this worker is taking during a pause.
         self._commands: Session = Session(
             broker, "celery-control", {_control.NODE_LABEL: safe_name(self._consumer.hostname)}, receive=self._route,
             cancel=lambda _: None, kill=lambda _: None, upkeep=self._sweep, upkeep_interval=_control.SWEEP_INTERVAL)
         self._command_receiver: Receiver | None = None
+        self._commands.check(self._command_queue)
         self._commands.offer([_deferred.TASK], [self._command_queue], CONTROL_SLOTS)  # Commands may be disabled.
         self.reply: Message | None = None  # The reply to the command in progress.
         # Handlers of atexit are too late for this, because the one for SIGHUP replaces the process.
@@ -78,9 +80,11 @@ class Worker:
         if queue.endswith(_control.SUFFIX):
             self._commands.offer([_control.TASK, _deferred.TASK], [self._command_queue], CONTROL_SLOTS)
             self._command_receiver = receiver
+            self._commands.await_registration()  # A command must reach a worker that has reported that it is ready.
             return self._commands.inbox
-        self.tasks.offer(safe_name(queue))
+        self.tasks.session.check(safe_name(queue))
         self.tasks.receivers[safe_name(queue)] = receiver
+        self.tasks.offer()
         return self.tasks.session.inbox
 
     def unsubscribe(self, queue: str) -> None:
@@ -143,6 +147,7 @@ def attach(broker: Broker) -> Worker:
 def _on_worker_init(sender: Any, instance: Any = None, **_: Any) -> None:
     global _controller, current
     _controller, current = instance or sender, None
+    Broker.in_worker = True
 
 
 @signals.task_received.connect

@@ -1,0 +1,69 @@
+"""The options of the broker's URL, their defaults in each edition, and Celery's TLS setting.
+
+docs/reference/editions.md has the same table of editions. Other code reads an option, and never the edition.
+"""
+from __future__ import annotations
+
+import re
+import ssl
+import urllib.parse
+from typing import Any
+
+from celery.exceptions import ImproperlyConfigured
+
+from .._calls import WarnOnce
+from .._credentials import tls_files
+
+FORMS = {"edition": "1|2", "timeout": "SECONDS", "send_timeout": "SECONDS|none", "lost_after": "SECONDS|cluster",
+         "kill_worker": "true|false", "topics": "kombu|amqp", "first_priority": "highest|lowest"}
+DEFAULTS = {"timeout": "10", "first_priority": "highest"}
+EDITIONS = {
+    "1": {"lost_after": "cluster", "kill_worker": "true", "send_timeout": "none", "topics": "kombu"},
+    "2": {"lost_after": "3600", "kill_worker": "false", "send_timeout": "4", "topics": "amqp"},
+}
+TLS_FILES = "ca_certs", "certfile", "keyfile"  # These are keys of broker_use_ssl. For Redis, they start with "ssl_".
+warn_once = WarnOnce()
+
+
+def parse(query: str) -> dict[str, str]:
+    """Returns the value of every option. Raises ImproperlyConfigured for an invalid one."""
+    given = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
+    for name, value in given.items():
+        if name not in FORMS or not re.fullmatch(FORMS[name].replace("SECONDS", "[1-9][0-9]*"), value):
+            usage = ", ".join(f"{known}={form}" for known, form in FORMS.items() if known == name or name not in FORMS)
+            advice = ", or upgrade the package chronos-tasks" if name == "edition" else ""
+            raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; use {usage}{advice}")
+    return {**DEFAULTS, **EDITIONS[given.pop("edition", "1")], **given}
+
+
+def seconds(value: str) -> int:
+    """Returns the number in an option's value, or 0 for a word."""
+    return int(value) if value.isdigit() else 0
+
+
+def files_of(use_ssl: Any, url: str) -> tuple[str | None, ...]:
+    """Returns the files that broker_use_ssl names, in the order of TLS_FILES. Raises ImproperlyConfigured for HTTP."""
+    if use_ssl and not url.startswith("https:"):
+        raise ImproperlyConfigured("broker_use_ssl is set, but broker_url is not encrypted; use an https URL")
+    entries = {name.removeprefix("ssl_"): value for name, value in use_ssl.items()} if isinstance(use_ssl, dict) else {}
+    files = tuple(entries.pop(name, None) for name in TLS_FILES)
+    implied = ("cert_reqs", ssl.CERT_REQUIRED), ("cert_reqs", "required"), ("check_hostname", True)
+    if ignored := ", ".join(name for name, value in entries.items() if (name, value) not in implied):
+        warn_once("", ignored, f"Chronos always verifies the node's certificate, and ignores these entries of "
+                  f"broker_use_ssl: {ignored}; remove them")
+    return files
+
+
+def tls_context(files: tuple[str | None, ...]) -> ssl.SSLContext | None:
+    """Returns a context for the result of files_of(), or None if the environment alone decides."""
+    if not any(files):
+        return None
+    default_ca, *default_pair = tls_files()
+    cert, key = files[1:] if files[1] else default_pair
+    try:
+        context = ssl.create_default_context(cafile=files[0] or default_ca)
+        if cert:
+            context.load_cert_chain(cert, key)
+    except OSError as error:
+        raise ImproperlyConfigured(f"cannot load the files in broker_use_ssl: {error}") from None
+    return context

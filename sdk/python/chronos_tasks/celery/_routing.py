@@ -1,0 +1,41 @@
+"""Topic exchanges with the wildcards of AMQP, and the warning about bindings that a sender may not know."""
+from __future__ import annotations
+
+import functools
+import re
+from collections.abc import Iterable
+from typing import Any
+
+from kombu.transport.virtual import exchange
+
+from ._options import warn_once
+
+WILDCARDS = {"*": r"\.[^.]*", "#": r"(\.[^.]*)*"}
+
+
+@functools.lru_cache(1024)
+def _compile(pattern: str) -> re.Pattern[str]:
+    return re.compile("".join(WILDCARDS.get(word, re.escape(f".{word}")) for word in pattern.split(".")))
+
+
+def matches(pattern: str, routing_key: str) -> bool:
+    """Returns True if a key matches a pattern, in which "*" is one word and "#" is any number of words."""
+    return bool(_compile(pattern).fullmatch(f".{routing_key}"))
+
+
+class TopicExchange(exchange.TopicExchange):
+    """In Kombu's own class, both wildcards match one or more words."""
+
+    def lookup(self, table: Iterable[tuple[str, str, str]], exchange: str, routing_key: str, default: Any) -> set[str]:
+        return {queue for pattern, _, queue in table if matches(pattern, routing_key)}
+
+
+def warn_of_bindings(channel: Any, app: Any, queue: str) -> None:
+    """Warns if a worker's queue has a binding other than those that Celery gives every queue."""
+    default = app.amqp.default_exchange.name, app.conf.task_default_routing_key or app.conf.task_default_queue
+    for name, key, _ in channel.state.queue_bindings(queue):
+        is_private = key in (queue, default[1]) if name in (queue, default[0]) else key == queue
+        if not (is_private or queue == f"{key}.dq2"):  # The last is the queue of worker_direct.
+            warn_once(name, "bindings", f"the queue {queue} is bound to the exchange {name} with the key {key!r}, but "
+                      "Chronos applies only the sender's bindings; check that task_queues of every sender has all "
+                      "queues of this exchange")

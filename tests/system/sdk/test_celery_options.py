@@ -1,0 +1,200 @@
+#!/usr/bin/env tools/python
+"""Goal: the Celery transport has the options and editions of the manual, and matches Redis where users expect it to.
+
+Method: this process sends the tasks of celery_app.py to stock workers, with edition 2 unless a case says otherwise.
+"""
+import importlib
+import os
+import re
+import socket
+import ssl
+import time
+import unittest.mock
+
+import celery
+import kombu
+from celery.exceptions import ImproperlyConfigured
+from kombu.exceptions import OperationalError
+
+from tests.system.lib import checks, manual
+from tests.system.lib.cluster import Cluster
+from tests.system.sdk.celery_world import PATIENT, PREFIX, SECONDS, World, raised, sdk, stop, value
+
+transport = importlib.import_module("chronos_tasks.celery")
+
+
+def app_with(w, options, **settings):
+    app = celery.Celery(broker=w.url().replace(w.options, options), set_as_current=False)
+    app.conf.update(settings)
+    return app
+
+
+def test_editions(c, w):
+    rows = re.findall(r"^\| `(.+?)` \| `(.+?)` \| `(.+?)` \|", manual.section("docs/reference/editions.md", "Celery"),
+                      re.M)
+    first, second = transport._options.EDITIONS.values()
+    c.equal("the manual has exactly the table of the transport", rows,
+            [(name, first[name], second[name]) for name in {**first, **second}])
+    c.check("each row is a difference", all(old != new for _, old, new in rows))
+
+    def lost_after_ms(options):
+        result = app_with(w, f"timeout={SECONDS}&send_timeout=none&{options}").send_task("add", queue="unserved")
+        return w.jobs(result)[0].raw["spec"]["lost_after_ms"]
+
+    c.equal("edition 1 is the default, and an option overrides the edition",
+            list(map(lost_after_ms, ["", "edition=2", "edition=2&lost_after=7", "lost_after=cluster&edition=2"])),
+            [0, 3600_000, 7000, 0])
+    for option, remedy in ("edition=3", "upgrade the package"), ("kill_worker=1", "kill_worker=true|false"):
+        error = raised(lambda: app_with(w, option).send_task("add"))
+        c.check(f"{option} is rejected", isinstance(error, ImproperlyConfigured) and remedy in str(error), error)
+
+
+def test_purge(c, w):
+    for edition in 1, 2:
+        queue = f"shared{edition}"
+        app = app_with(w, f"{PATIENT}&edition={edition}", task_default_queue=queue)
+        due = [app.send_task("add"), app.send_task("add", countdown=-5)]
+        future = app.send_task("add", countdown=86400)
+        spec = w.jobs(due[0])[0].raw["spec"]
+        old = w.call("SubmitJob", spec={"task": spec["task"], "queue": queue, "labels": {"celery.id": "old"}})["job_id"]
+        others = [w.call("SubmitJob", spec={"queue": queue, **payload})["job_id"]
+                  for payload in ({"shell": "true"}, {"task": {"name": "add", "input": {"queue": queue}}})]
+        with app.connection_for_write() as connection:
+            declare = connection.default_channel.queue_declare
+            c.equal(f"in edition {edition}, the size counts Celery's due messages, also those of release 0.7.0",
+                    [declare(queue, passive=True).message_count, declare(queue).message_count, tuple(declare(queue))],
+                    [3, 3, (queue, 3, 0)])
+        c.equal("a purge removes them", (app.control.purge(), [w.jobs(result)[0].state for result in due],
+                                         w.client.job(old).info().state), (3, ["cancelled"] * 2, "cancelled"))
+        c.equal("and spares a future ETA, a command and a task of another SDK",
+                [w.jobs(future)[0].state, *(w.client.job(job).info().state for job in others)], ["pending"] * 3)
+    w.cluster.must("queue", "set", queue, "--max-pending", "1")
+    with unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: app):
+        deferred = app.send_task("add"), app.send_task("add", countdown=86400)
+    c.equal("the same rule applies to deferred tasks", (app.control.purge(), [w.jobs(r)[0].state for r in deferred]),
+            (1, ["cancelled", "pending"]))
+    w.client.job(w.jobs(deferred[1])[0].id).cancel()
+
+
+def test_topics(c, w):
+    exchange = kombu.Exchange("topics", "topic")
+    patterns = {"one": "eu.*", "urgent": "eu.*.urgent", "all": "eu.#", "inner": "#.fr.#"}
+    queues = [kombu.Queue(name, exchange, pattern) for name, pattern in patterns.items()]
+
+    def receivers(options, key):
+        app = app_with(w, f"{PATIENT}&{options}", task_queues=queues, task_default_queue="all")
+        return sorted(job.queue for job in w.jobs(app.send_task("add", queue="all", routing_key=key)))
+
+    c.equal("* is one word, and # is any number of words",
+            [receivers("edition=2", key) for key in ("eu", "eu.fr", "eu.de.urgent", "fr")],
+            [["all"], ["all", "inner", "one"], ["all", "urgent"], ["inner"]])
+    c.equal("edition 1 has Kombu's rules", receivers("edition=1", "eu.de.urgent"), ["all", "one", "urgent"])
+
+
+def test_subscriber(c, w):
+    worker = w.start("subscriber", "-P", "solo", "-l", "info", APP_SUBSCRIBES="1")
+    checks.wait_for(lambda: " ready." in w.log("subscriber"), SECONDS, 0.01)
+    c.equal("a worker that is ready receives commands", w.app.control.ping(timeout=SECONDS),
+            [{"subscriber@test": {"ok": "pong"}}])
+    stop(worker)
+    c.equal("it warns only of the binding that a sender may lack",
+            re.findall(r"the queue (\S+) is bound .* only the sender's bindings", w.log("subscriber")), ["audit"])
+
+
+def test_growing_pool(c, w):
+    for pool in "prefork", "gevent":
+        worker = w.start(pool, "-P", pool, "-c", "1", "-Q", pool)
+        results = [w.tasks.early.apply_async((pool,), queue=pool) for _ in range(3)]
+        w.await_start(pool)
+        checks.wait_for(lambda: results[2].id in str(w.app.control.inspect(timeout=SECONDS).reserved()), SECONDS, 0.2)
+        w.app.control.pool_grow(2)
+        w.await_start(pool, times=3)
+        results += [w.tasks.early.apply_async((pool,), queue=pool) for _ in range(9)]
+        c.equal(f"a {pool} pool that grows starts the prefetched tasks, and prefetches more",
+                (w.job(results[-1], "running").state, len(w.ledger("start", pool))), ("running", 3))
+        w.open(pool)
+        value(results[-1])
+        c.equal("and exits with code 0", stop(worker), 0)
+
+
+def test_large_application(c, w):
+    queues = [f"tenant-{n}" for n in range(200)]
+    worker = w.start("large", "-P", "threads", "-c", "2", "-Q", ",".join(queues), APP_EXTRA_TASKS="2000")
+    w.open("large")
+    results = [w.app.send_task(f"accounting.invoices.background.tasks.remind_the_customer_{n:04}", ["large"],
+                               queue=queue) for n in range(0, 2000, 333) for queue in (queues[0], queues[-1])]
+    c.equal("a worker with 2,000 tasks and 200 queues runs each", [w.job(r).state for r in results], ["completed"] * 14)
+    c.equal("once", len(w.ledger("start", "large")), 14)
+    c.equal("and fails an unregistered one", type(value(w.app.send_task("unknown", queue=queues[150]))).__name__,
+            "NotRegistered")
+    w.app.control.add_consumer("one-more", reply=True, timeout=SECONDS)
+    c.equal("it can add a queue", value(w.tasks.add.apply_async((1, 2), queue="one-more")), 3)
+    c.equal("it exits", stop(worker), 0)
+    c.equal("and has left the cluster", [x["id"] for x in w.call("GetClusterStatus")["workers"] if x["is_alive"]], [])
+
+
+def test_patched_resolver(c, w):
+    def getaddrinfo(host, port, family=0, socktype=0, proto=0, flags=0, original=socket.getaddrinfo):
+        return original(host, port, family, socktype, proto, flags)
+
+    with unittest.mock.patch.object(socket, "getaddrinfo", getaddrinfo):
+        client = sdk.Client(f"localhost:{w.cluster.nodes[0].port}", timeout=SECONDS)
+        c.equal("a client works if getaddrinfo() has the arguments of eventlet's", client.demand("empty"), 0)
+
+
+def test_outage(c):
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s"]),
+              f"edition=2&{PATIENT}&lost_after=4")
+    worker, node = w.start("threads", "-P", "threads", "-c", "2"), w.cluster.nodes[0]
+    early, late = w.tasks.early.delay("early"), w.tasks.late.delay("late")
+    w.await_start("early"), w.await_start("late")
+    hasty = app_with(w, "edition=2")
+    checks.wait_for(lambda: not raised(lambda: hasty.send_task("add", queue="unserved")), SECONDS)
+    node.freeze()
+    started = time.monotonic()
+    with unittest.mock.patch.object(transport._broker.Calls, "_deadline", autospec=True,
+                                    side_effect=transport._broker.Calls._deadline) as calls:
+        error = raised(lambda: hasty.send_task("add", queue="unserved"))
+    timeouts = [call.args[0]._timeout for call in calls.call_args_list]
+    c.check("during an outage, a send raises Kombu's error", isinstance(error, OperationalError), error)
+    c.check("its retries do not repeat the timeout", timeouts[:2] == [4, 0.25], timeouts)
+    time.sleep(max(started + 6 - time.monotonic(), 0))  # The outage must outlast lost_after.
+    w.open("early"), w.open("late")
+    c.equal("the running tasks finish", (value(early), value(late), worker.poll()), ("early", "late", None))
+    node.thaw()
+    c.equal("the worker continues", value(w.tasks.add.delay(1, 2)), 3)
+    c.equal("the task without acks_late has run once", len(w.ledger("start", "early")), 1)
+    stop(worker)
+
+
+def test_use_ssl(c):
+    cluster = Cluster(1, start=False, workers=False)
+    secrets = f"{cluster.directory}/credentials"
+    cluster.must("credentials", secrets)
+    with open(f"{secrets}/admin-token", encoding="ascii") as file:
+        token = file.read().strip()
+    cluster.flags += ["--tls.ca_dir", secrets, "--security.admin_token_file", f"{secrets}/admin-token"]
+    cluster.nodes[0].start()
+
+    def send(use_ssl, scheme="https", options=PATIENT):
+        app = celery.Celery(broker=f"{PREFIX}{scheme}://:{token}@{cluster.addresses}?{options}", set_as_current=False)
+        app.conf.broker_use_ssl = use_ssl
+        return raised(lambda: app.send_task("add"))
+
+    checks.wait_for(lambda: not send({"ca_certs": f"{secrets}/ca.crt"}), SECONDS, 0.2)
+    c.equal("broker_use_ssl can name the CA in the form for Redis too",
+            send({"ssl_ca_certs": f"{secrets}/ca.crt", "ssl_cert_reqs": ssl.CERT_REQUIRED}), None)
+    with unittest.mock.patch.dict(os.environ, CHRONOS_TLS_CA=f"{secrets}/ca.crt"):
+        c.equal("True is accepted with https", send(True), None)
+    error = send({"cert_reqs": ssl.CERT_NONE}, options="send_timeout=1")
+    c.check("the certificate is always verified", isinstance(error, OperationalError), error)
+    c.check("http is rejected", "use an https URL" in str(send(True, "http")))
+    c.check("so is a missing file", "cannot load the files in broker_use_ssl" in str(send({"ca_certs": "/missing"})))
+
+
+if __name__ == "__main__":
+    world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
+                  f"edition=2&{PATIENT}")
+    checks.run(*checks.bind(world, test_editions, test_purge, test_topics, test_subscriber, test_growing_pool,
+                            test_large_application, test_patched_resolver),
+               test_outage, test_use_ssl, on_failure=world.print_logs)
