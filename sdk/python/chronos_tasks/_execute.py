@@ -6,10 +6,11 @@ import contextlib
 import functools
 import inspect
 import json
+import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
-from ._advice import PolicyCheck
+from ._advice import DEFAULT_TIMEOUT_MS, PolicyCheck
 from ._calls import log
 from ._handler import (Context, Final, InvalidInput, Phase, RetryAfter, Snooze, Stopped, deciding, is_final, leaves_of,
                        raised)
@@ -103,6 +104,18 @@ def _is_own_failure(error: BaseException) -> bool:
     return any(isinstance(leaf, Exception) for leaf in leaves_of(error))
 
 
+def _time_for_stages(context: Context, error: BaseException) -> float:
+    """Returns the number of seconds for which the running stages may delay the handler's exception.
+
+    The wait ends shortly before the time limit, so that the attempt does not count as timed out.
+    """
+    assignment, now = context._assignment, time.monotonic()
+    seconds = DEFAULT_TIMEOUT_MS / 1000
+    if (limit := assignment.get("run_timeout_ms", 0) / 1000) > 0:
+        seconds = max(assignment["arrived"] + limit - min(limit / 10, 1) - now, 0)
+    return float(min(seconds, assignment["kill_grace_ms"] / 1000) if is_final(deciding(error)) else seconds)
+
+
 def _call(task: Executable, context: Context) -> bytes:
     try:
         value = task.function(**_arguments(task, context))
@@ -110,7 +123,7 @@ def _call(task: Executable, context: Context) -> bytes:
             value = asyncio.run(value)
     except BaseException as error:
         if context._stages and _is_own_failure(error):
-            context._stages.finish()
+            context._stages.finish(_time_for_stages(context, error))
         raise
     return _result(task, context, value)
 
@@ -269,7 +282,7 @@ async def execute_async(task: Executable, context: Context) -> bytes:
                 value = await value if inspect.iscoroutine(value) else value
             except BaseException as error:
                 if context._stages and _is_own_failure(error):
-                    await context._stages.finish_async()
+                    await context._stages.finish_async(_time_for_stages(context, error))
                 raise
             result = _result(task, context, value)
         return result

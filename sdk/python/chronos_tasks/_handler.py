@@ -22,6 +22,7 @@ from ._stages import Conversion, Conversions, Stages, Store
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
 MESSAGE_BYTES = 1024
+CAUSES_MAX = 100  # The causes of an exception can form a cycle.
 YEAR_MS = 365 * 86_400_000
 
 _PARAM_TYPES: dict[str, Callable[[str], Any]] = {"integer": int, "boolean": "true".__eq__, "date": date.fromisoformat}
@@ -427,6 +428,15 @@ def is_out_of_memory(error: BaseException) -> bool:
                for leaf in leaves_of(error))
 
 
+def _is_invalid_stage(error: BaseException | None) -> bool:
+    """Returns True for InvalidStage, and for an error that was raised from it without requesting another attempt."""
+    for _ in range(CAUSES_MAX):
+        if error is None or isinstance(error, (InvalidStage, RetryAfter, Snooze)):
+            break
+        error = error.__cause__
+    return isinstance(error, InvalidStage)
+
+
 def deciding(error: BaseException) -> BaseException:
     """Returns the exception that determines the outcome. It differs from `error` only for an exception group.
 
@@ -434,7 +444,7 @@ def deciding(error: BaseException) -> BaseException:
     """
     leaves = leaves_of(error)
     for leaf in leaves:
-        if isinstance(leaf, (Final, InvalidStage, MemoryError)):
+        if isinstance(leaf, (Final, MemoryError)) or _is_invalid_stage(leaf):
             return leaf
     delays = [leaf for leaf in leaves if isinstance(leaf, (RetryAfter, Snooze))]
     if len(delays) == len(leaves):
@@ -450,7 +460,7 @@ def is_failure(context: Context, error: BaseException) -> bool:
 
 
 def is_final(cause: BaseException) -> bool:
-    return isinstance(cause, (Final, InvalidStage)) and not isinstance(cause, InvalidInput)
+    return (isinstance(cause, Final) or _is_invalid_stage(cause)) and not isinstance(cause, InvalidInput)
 
 
 def _describe(error: BaseException) -> str:

@@ -65,8 +65,9 @@ class Hooks:
     process_crash: list[Callable[[Exception, Context], object]] = field(default_factory=list)
     failure: list[FailureHook] = field(default_factory=list)
     success: list[SuccessHook] = field(default_factory=list)
-    # A worker calls these before a blocking save or stage. They raise CheckpointError to reject it.
+    # A worker calls these before a save, and before and after the function of a stage. They can raise CheckpointError.
     before_save: list[Callable[[], None]] = field(default_factory=list)
+    before_save_async: list[Callable[[], Awaitable[None]]] = field(default_factory=list)
     around_outcome: list[Middleware] = field(default_factory=list)  # These surround on_failure and on_success.
     # These call an async function from synchronous code, and the reverse. Django needs its own adapters.
     run_coroutine: Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any] = field(default=_run_coroutine)

@@ -32,7 +32,13 @@ class LocalStore:
     def interrupts_after(self, stage: str) -> bool:
         return self._interrupts_after(stage)
 
-    def check(self, is_blocking: bool) -> None:
+    def check(self) -> None:
+        pass
+
+    def check_caller(self) -> None:
+        pass
+
+    async def check_caller_async(self) -> None:
         pass
 
     def save(self, context: Context, stage: str, data: bytes, done: Done) -> None:

@@ -36,14 +36,20 @@ class RemoteStore:
     def interrupts_after(self, stage: str) -> bool:
         return False
 
-    def check(self, is_blocking: bool) -> None:
+    def check(self) -> None:
         if os.getpid() != self._pid:
             raise CheckpointError("a forked process cannot save; pass its result to the handler, and save it there")
         if not self._link.status[CAN_SAVE]:
             raise CheckpointError(f"checkpoints need feature level {LEVEL}; upgrade all nodes, and if the level is "
                                   "held, run `chronos cluster finalize`")
-        for hook in self._hooks.before_save if is_blocking else ():
+
+    def check_caller(self) -> None:
+        for hook in self._hooks.before_save:
             hook()
+
+    async def check_caller_async(self) -> None:
+        for hook in self._hooks.before_save_async:
+            await hook()
 
     def save(self, context: Context, stage: str, data: bytes, done: Done) -> None:
         if context._has_ended:  # A stage has outlasted its handler.

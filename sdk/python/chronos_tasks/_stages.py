@@ -38,8 +38,14 @@ class Store(Protocol):
     def has_expired(self, context: Any) -> bool:
         """Returns True if another worker may have started the job, as after a freeze of this one."""
 
-    def check(self, is_blocking: bool) -> None:
-        """Raises CheckpointError if the calling code cannot save."""
+    def check(self) -> None:
+        """Raises CheckpointError if this process cannot save."""
+
+    def check_caller(self) -> None:
+        """Raises CheckpointError if the work of the calling code can still be rolled back."""
+
+    async def check_caller_async(self) -> None:
+        ...
 
     def save(self, context: Any, stage: str, data: bytes, done: Done) -> None:
         """Starts to save the result of a stage, or the value if `stage` is empty. Any thread may call `done`."""
@@ -169,12 +175,20 @@ class Stages:
         """Returns the store, or raises an exception if the calling code cannot save."""
         if blocking_call and self._context.is_async and _running_loop():
             raise CheckpointError(f"{blocking_call}() would block the event loop; use `await {blocking_call}_async()`")
+        if self._context._is_returned:  # A handler that has caught Stopped could record skipped stages as done.
+            raise self._context._return_job()
         if self._is_stale:
             raise self._context._interruption("lost")
         if (store := self._context._store) is None or self._context._has_ended:
             raise CheckpointError(ENDED)
-        store.check(bool(blocking_call))
+        store.check()
+        if blocking_call:
+            store.check_caller()
         return store
+
+    async def _store_async(self) -> Store:
+        await self._store().check_caller_async()
+        return self._store()  # The attempt may have changed meanwhile.
 
     # Saves
 
@@ -214,7 +228,7 @@ class Stages:
         self._commit(self._store("save"), "", _encode_value(value))
 
     async def save_async(self, value: object) -> None:
-        await self._commit_async(self._store(), "", _encode_value(value))
+        await self._commit_async(await self._store_async(), "", _encode_value(value))
 
     # Stages
 
@@ -304,11 +318,12 @@ class Stages:
                     result.close()
                     raise InvalidStage(f"the function of stage {name!r} is async; use `await stage_async()`")
                 data = conversion.to_stored(result)
+                store.check_caller()
             self._commit(store, name, data)
         return conversion.from_stored(json.loads(data))
 
     async def run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        while (claim := self._claim(store := self._store(), name)) is _Claim.WAIT:
+        while (claim := self._claim(store := await self._store_async(), name)) is _Claim.WAIT:
             await _wait_async(self._call_when_idle)
         if claim is _Claim.SKIP:
             return conversion.from_stored(self._earlier[name])
@@ -316,6 +331,7 @@ class Stages:
             with self._calling(name):
                 result = call()
                 data = conversion.to_stored(await result if inspect.isawaitable(result) else result)
+                await store.check_caller_async()
             await self._commit_async(store, name, data)
         return conversion.from_stored(json.loads(data))
 
@@ -328,21 +344,21 @@ class Stages:
             return bool(self._running) and not self._context.stop_reason
 
     @contextlib.contextmanager
-    def _grace_period(self) -> Iterator[float]:
-        """Yields the time for the running stages. A stop ends the wait without replacing the handler's exception."""
+    def _until_stopped(self) -> Iterator[None]:
+        """Lets a request to stop end the wait without replacing the handler's exception."""
         try:
-            yield self._context._assignment["kill_grace_ms"] / 1000
+            yield
         except BaseException:
             if not self._context.stop_reason:
                 raise
 
-    def finish(self) -> None:
+    def finish(self, seconds: float) -> None:
         """Lets the running stages save their results, so that a retry does not repeat them."""
-        with self._grace_period() as seconds:
+        with self._until_stopped():
             if self._must_finish():
                 _wait(self._call_when_idle, seconds)
 
-    async def finish_async(self) -> None:
-        with self._grace_period() as seconds:
+    async def finish_async(self, seconds: float) -> None:
+        with self._until_stopped():
             if self._must_finish():
                 await _wait_async(self._call_when_idle, seconds)

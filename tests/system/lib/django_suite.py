@@ -244,6 +244,10 @@ def connections(c, p):
     path.touch()
     c.check("its connection closes after that call", poll_for(lambda: not sessions(), WAIT_S), sessions())
     c.check("a handler cannot save inside a transaction", "a transaction is open" in p.call("staged_order"))
+    for task in ("stage_in_transaction", "stage_in_transaction_async"):
+        errors = [p.call(task, way=way)[:21] for way in ("atomic", "manual", "manual async", "committed")]
+        c.equal(f"{task}: no stage is saved before its commit", errors, ["a transaction is open"] * 3 + [""])
+    c.equal("the transaction of a concurrent stage is no obstacle", p.call("overlapping_transactions"), None)
     p.stop_all()
 
     p.append("edition1.py", 'from settings import *\ndel CHRONOS["EDITION"]\nCHRONOS["NAMESPACED"] = True\n')

@@ -154,7 +154,12 @@ async def reject():
 
 @task
 async def unstorable(size):
-    await stage("paid", lambda: note("paid") or ("x" * size if size else object()))
+    try:
+        await stage("paid", lambda: note("paid") or ("x" * size if size else object()))
+    except CheckpointError as error:
+        if size == 70_000:
+            raise RuntimeError("the pipeline has failed") from error
+        raise
 
 
 @task
@@ -237,6 +242,7 @@ async def drained(catch=False):
     except BaseException:
         if not catch:
             raise
+        await save("skipped")
     return context().attempt
 
 
@@ -299,7 +305,7 @@ async def refunding():
 
 
 @task
-async def starved():
+async def starved(final):
     """It fails while a stage waits for an event that never happens."""
     async def consume():
         started.append(True)
@@ -308,7 +314,7 @@ async def starved():
     started: list[bool] = []
     in_background(error_of(stage("consumer", consume)))
     await until(lambda: started)
-    raise Final("no input")
+    raise (Final if final else ValueError)("no input")
 
 
 @task

@@ -148,7 +148,7 @@ def test_concurrency(c):
         c.equal(f"{w.name}: concurrent changes survive each other, a rejected one and a lost response",
                 (info.checkpoint, "stage 'large'" in info.error, w.proxy.losses),
                 (sdk.Checkpoint("value", {f"s{i}": i for i in range(20)}), True, []))
-        info = finished(job := w.submit("sibling", retry=RETRY))
+        info = finished(job := w.submit("sibling", retry=RETRY, kill_grace=0.01))
         c.equal(f"{w.name}: a failure waits for a running stage, and no further one starts",
                 (info.state, w.noted(job)), ("completed", ["paid", "next:2"]))
     w = lasting[3]
@@ -163,10 +163,13 @@ def test_concurrency(c):
 
 
 def test_starved_stage(c):
-    jobs = [[w.submit("starved", retry=RETRY, **options) for options in (
+    jobs = [[w.submit("starved", {"final": True}, retry=RETRY, **options) for options in (
         {"kill_grace": 0.1}, {"kill_grace": 600, "timeout": 1})] for w in lasting]
-    for w, (brief, limited) in zip(lasting, jobs):
-        c.check(f"{w.name}: a failure waits only kill_grace for a stage",
+    others = [w.submit("starved", {"final": False}, timeout=5) for w in lasting]
+    for w, (brief, limited), other in zip(lasting, jobs, others):
+        c.equal(f"{w.name}: the wait for a stage ends before the time limit, so the exception stands",
+                finished(other).error, "ValueError: no input")
+        c.check(f"{w.name}: Final waits only kill_grace for a stage",
                 poll_for(lambda: brief.info().error == "no input", WAIT_S) and brief.info().attempt == 1, brief.info())
         c.equal(f"{w.name}: Final prevents the retry if the time limit ends that wait",
                 (finished(limited).state, limited.info().attempt), ("failed", 1))
@@ -222,6 +225,7 @@ def test_drain(c):
                 [(job.info().state, job.info().raw["failures"], w.noted(job),
                   job.info().raw["earlier_attempts"][0]["message"]) for job in (plain, catching)],
                 [("pending", 0, ["waiting"], "its worker is shutting down")] * 2)
+        c.equal(f"{w.name}: that handler can no longer save", catching.info().checkpoint.value, None)
         c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (once.info().result, w.noted(once)),
                 (1, ["waiting", "second"]))
         c.equal(f"{w.name}: a job is not returned while a stage runs, and only nested stages start meanwhile",
@@ -377,7 +381,8 @@ def test_guide(c):
     blocks = manual.blocks((ROOT / "docs/guide/long-tasks.md").read_text(encoding="utf-8"), "python")
     (directory / "tasks.py").write_text("\n".join(block for block in blocks if "testing." not in block))
     (directory / "pipeline.py").write_text(
-        "calls = []\ndef ask_model(prompt):\n    calls.append(prompt)\n    return f'answer {len(calls)}'\n")
+        "calls = []\ndef ask_model(prompt):\n    calls.append(prompt)\n    return f'answer {len(calls)}'\n"
+        "reserve = release = print\ndef ship(item):\n    raise OSError\n")
     env = {**ENV, "CHRONOS_ADDRESS": cluster.addresses}
     database = """
 import sqlite3
@@ -397,6 +402,11 @@ print(summarize.submit("the report").result().text, lowercase_emails.submit().re
       *sqlite3.connect("shop.db").execute("SELECT email, count(*) FROM users GROUP BY email"))
 """], 60, cwd=directory, env=env)
     c.check("a worker runs its tasks", output == "answer 2 None ('a@example.com', 1000000)\n", output + errors)
+    job = sdk.Client(cluster.addresses, token="").submit(
+        sdk.JobRequest.task("shop:order", {"item": "book"}, queue="shop", retry=RETRY))
+    c.equal("a failed order is undone, and not retried",
+            (finished(job).error, job.info().checkpoint, job.info().attempt),
+            ("cannot ship book", sdk.Checkpoint(None, {"reserve": None, "release": None}), 1))
     worker.terminate()
     log.close()
 

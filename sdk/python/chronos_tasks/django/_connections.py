@@ -13,6 +13,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import Any
+from weakref import WeakKeyDictionary
 
 from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
 from django.core.cache import caches
@@ -21,7 +22,7 @@ from django.db.backends.signals import connection_created
 from django.utils import timezone, translation
 
 from .. import App, CheckpointError, Context
-from .._handler import is_out_of_memory
+from .._handler import current, is_out_of_memory
 from .._hooks import middleware
 from . import _statements
 
@@ -29,6 +30,9 @@ log = logging.getLogger("chronos_tasks")
 
 # This is set when a thread other than the main thread has connected to a database.
 _thread_connected = threading.Event()
+# Django's connections in all threads, with the attempts that have last opened them.
+_openers: WeakKeyDictionary[Any, Context | None] = WeakKeyDictionary()
+_recording_opener = threading.Lock()
 
 
 class _StrayThread(Executor):
@@ -100,15 +104,33 @@ def install(app: App) -> None:
     # A worker with track_leftovers cannot find the owners of the calls in another executor.
     if not app._track_leftovers and any(inspect.iscoroutinefunction(task.function) for task in app.tasks.values()):
         app._hooks.process_start.insert(0, _set_default_executor)
+    connection_created.connect(_note_opener)
     app._hooks.before_save.append(_reject_transaction)
+    app._hooks.before_save_async.append(_reject_transaction_async)
 
 
 def _reject_transaction() -> None:
     for connection in connections.all():
-        if connection.in_atomic_block:
+        if connection.in_atomic_block or _in_transaction(connection):
             raise CheckpointError(f"a transaction is open on the database {connection.alias}, and its rollback would "
-                                  "undo work that the checkpoint records as done; save after the atomic block, or move "
-                                  "that block into the stage")
+                                  "undo work that the checkpoint records as done; save after the commit, or move the "
+                                  "whole transaction into the stage")
+
+
+async def _reject_transaction_async() -> None:
+    """Checks the ORM's thread of the caller. That thread can be busy, so it is used only if a transaction is open."""
+    context = current.get(None)
+    with _recording_opener:
+        # A synchronous handler has its process to itself, and also uses the connections of earlier jobs.
+        own = [each for each, opener in _openers.items() if opener is context or not (context and context.is_async)]
+    # In the ORM's thread, the check follows the call of a concurrent stage, and so it does not see that transaction.
+    if any(each.in_atomic_block or each.connection is not None and not each.autocommit for each in own):
+        await sync_to_async(_reject_transaction)()
+
+
+def _note_opener(connection: Any, **_: object) -> None:
+    with _recording_opener:
+        _openers[connection] = current.get(None)
 
 
 def _note_thread(**_: object) -> None:

@@ -7,7 +7,7 @@ import signal
 import time
 from unittest import mock
 
-from asgiref.sync import sync_to_async
+from asgiref.sync import async_to_sync, sync_to_async
 from django.contrib.sessions.models import Session
 from django.db import connection, transaction
 from django.utils import timezone, translation
@@ -185,3 +185,45 @@ def staged_order():
     except CheckpointError as error:
         return str(error)
     return ""
+
+
+def stage_in_transaction(way):
+    """Returns the error of a stage whose row is rolled back, or "" for the way "committed"."""
+    def create():
+        Order.objects.create()
+        if way == "committed":
+            transaction.commit()
+
+    async def create_async():
+        await context().stage_async("order", sync_to_async(create))
+
+    transaction.set_autocommit(way == "atomic")
+    try:
+        with transaction.atomic() if way == "atomic" else contextlib.nullcontext():
+            context().stage("order", create) if way == "manual" else async_to_sync(create_async)()
+    except CheckpointError as error:
+        return str(error)
+    finally:
+        transaction.rollback()
+        transaction.set_autocommit(True)
+    return ""
+
+
+app.task("stage_in_transaction")(stage_in_transaction)
+
+
+@app.task
+async def stage_in_transaction_async(way):
+    return await sync_to_async(stage_in_transaction)(way)
+
+
+@app.task
+async def overlapping_transactions():
+    """One stage is saved while the other has a transaction in the job's thread."""
+    @transaction.atomic
+    def slow():
+        time.sleep(0.3)
+        return Order.objects.create().pk
+
+    await asyncio.gather(context().stage_async("slow", sync_to_async(slow)),
+                         context().stage_async("brief", asyncio.sleep, 0.1))
