@@ -5,9 +5,9 @@ import type { Context, Outcome, TaskContext } from './context';
 import { current } from './current';
 import { abortError, CheckpointError, type StopCause, Stopped } from './errors';
 import { camelCase, decode, toJSON } from './json';
-import { settlesWithin } from './middleware';
-import { encodeProgress } from './outcome';
+import { encodeProgress, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
+import { DEFAULTS } from './schema';
 import { type Assignment, type AttemptEvent, monotonicMs, type SaveReply } from './shared';
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -179,6 +179,10 @@ export class Attempt implements CheckpointOwner {
   private codec: Codec | undefined;
   /** It is created on demand, because most handlers have no checkpoint. */
   private openedCheckpoint: AttemptCheckpoint | undefined;
+  /** It is set if a stage has returned the job without a notice to the handler. The signal is then never aborted. */
+  private parkedBy: Stopped | undefined;
+  /** After the handler has thrown, this timer ends the wait for its running stages. */
+  private stagesTimer: NodeJS.Timeout | undefined;
   private runAt = 0;
   /** The last response to a save shows that the attempt is not lost before this value of `monotonicMs`. */
   private validUntilMs: number | undefined;
@@ -213,6 +217,11 @@ export class Attempt implements CheckpointOwner {
     return (this.openedCheckpoint = opened);
   }
 
+  /** This is the reason of the signal, or that of a return which has not aborted the signal. */
+  protected get stopReason(): unknown {
+    return this.parkedBy ?? this.controller?.signal.reason;
+  }
+
   /** Returns true if the attempt must learn of a pending request to stop before it accepts the end of its handler. */
   protected checksStopsAtEnd(): boolean {
     return true;
@@ -231,7 +240,7 @@ export class Attempt implements CheckpointOwner {
       onEnd(outcome);
     };
     const fail = (error: unknown): void => {
-      const outcome = registry.outcomeOf(error, context.task, this.controller?.signal.reason instanceof Stopped);
+      const outcome = registry.outcomeOf(error, context.task, this.stopReason instanceof Stopped);
       const endFailed = (): void => {
         // The middleware and the failure hooks have finished, so they could still use the signal.
         if (this.abortsOnFailure) this.abort(abortError(error));
@@ -271,7 +280,7 @@ export class Attempt implements CheckpointOwner {
     const task = registry.tasks.get(context.task);
     if (!task?.failureHooks.length) return undefined;
     // After a request to stop, its cause decides the outcome. Final only prevents the retry of a timeout.
-    const reason: unknown = this.controller?.signal.reason;
+    const reason = this.stopReason;
     const stop = reason instanceof Stopped ? reason : undefined;
     const isTimeout = this.hasExpired === true || stop?.cause === 'timeout';
     const isFinal = outcome.outcome === 'failed' && outcome.final;
@@ -305,7 +314,7 @@ export class Attempt implements CheckpointOwner {
   /** Stops waiting for a handler that was asked to stop. */
   abandon(cause: StopCause): void {
     this.stop(cause);
-    this.reject?.(this.signal.reason);
+    this.reject?.(this.stopReason);
   }
 
   /**
@@ -353,9 +362,10 @@ export class Attempt implements CheckpointOwner {
     return this.link.interruptsAfterStage?.() === true && this.mayReturn();
   }
 
-  returnJob(): void {
+  returnJob(aborts: boolean): void {
     this.link.post({ type: 'returning', serial: this.serial });
     this.isRunning = false;
+    if (!aborts) this.parkedBy = new Stopped('shutdown');
     this.abandon('shutdown');
   }
 
@@ -392,7 +402,16 @@ export class Attempt implements CheckpointOwner {
     return !this.assignment.at_most_once && this.isRunning && !this.wasInterrupted;
   }
 
+  /** Returns the time for which the running stages may delay an error. It ends shortly before the time limit, so the error stands. */
+  private timeForStagesMs(error: unknown): number {
+    const { run_timeout_ms: limitMs = 0 } = this.assignment;
+    const leftMs = limitMs > 0 ? this.runAt + limitMs - Math.min(limitMs / 10, 1000) - performance.now() : DEFAULTS.JobSpec.runTimeoutMs;
+    const outcome = outcomeOfError(error);
+    return Math.max(0, Math.min(leftMs, outcome.outcome === 'failed' && outcome.final ? this.graceMs : Infinity, TIMER_MS_MAX));
+  }
+
   private abort(reason: unknown): void {
+    if (this.parkedBy) return;
     const controller = (this.controller ??= new AbortController());
     // An exception in one of the signal's listeners belongs to this attempt.
     current.run({ context: this.context, attempt: this }, () => {
@@ -406,6 +425,7 @@ export class Attempt implements CheckpointOwner {
       if (!this.reject) return;
       this.reject = undefined;
       clearTimeout(this.graceTimer);
+      clearTimeout(this.stagesTimer);
       callback(value);
     };
     const conclude = (callback: (value: unknown) => void, value: unknown): void => {
@@ -424,10 +444,14 @@ export class Attempt implements CheckpointOwner {
     const onError = (error: unknown): void => {
       this.isRunning = false;
       const fail = this.afterError.bind(this, conclude.bind(undefined, reject, error));
-      // The other stages of a failed Promise.all() get the grace period to finish, so that the retry does not repeat them.
+      // The other stages of a failed Promise.all() may finish, so that the retry neither repeats nor overlaps them.
       const stages = this.wasInterrupted ? undefined : this.openedCheckpoint?.finish();
-      if (stages) void settlesWithin(stages, Math.min(this.graceMs, TIMER_MS_MAX)).then(fail);
-      else fail();
+      if (stages) {
+        const expired = new Promise((expire) => (this.stagesTimer = setTimeout(expire, this.timeForStagesMs(error))));
+        void Promise.race([stages, expired]).then(fail);
+      } else {
+        fail();
+      }
     };
     this.reject = (error) => {
       settle(reject, error);

@@ -5,7 +5,7 @@
 import type { StageOptions } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { current } from './current';
-import { CheckpointError, hasCode } from './errors';
+import { CheckpointError, hasCode, InvalidStage, Stopped } from './errors';
 import { encode, lostCollection, reencode } from './json';
 import type { Checkpoint } from './schema';
 import { checkOptions } from './settings';
@@ -33,8 +33,8 @@ export interface CheckpointOwner {
   wantsReturn(): boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
-  /** Stops the attempt and ends it without waiting for its handler, so that the job runs again. */
-  returnJob(): void;
+  /** Ends the attempt without waiting for its handler, so that the job runs again. Unless `aborts` is true, its signal stays intact. */
+  returnJob(aborts: boolean): void;
   /** Returns true if the attempt may have been lost without notice, for example while its process was suspended. */
   mayBeLost(): boolean;
 }
@@ -57,6 +57,10 @@ interface Pending {
 }
 
 const EMPTY: State = { value: 'null', valueBytes: 0, stages: '', stageBytes: 0 };
+
+function never(): Promise<never> {
+  return new Promise(() => undefined);
+}
 
 function sizeOf(json: string): number {
   return json === 'null' ? 0 : Buffer.byteLength(json);
@@ -85,9 +89,9 @@ function isTooDeep(json: string): boolean {
   return false;
 }
 
-/** Returns the error of an invalid value as a CheckpointError, and any other error as it is. */
-function asCheckpointError(error: unknown): unknown {
-  return hasCode(error, 'INVALID_ARGUMENT') ? new CheckpointError(error.message) : error;
+/** Returns the error of an invalid value as a CheckpointError of this type, and any other error as it is. */
+function asCheckpointError(error: unknown, Type = CheckpointError): unknown {
+  return hasCode(error, 'INVALID_ARGUMENT') ? new Type(error.message) : error;
 }
 
 export class AttemptCheckpoint {
@@ -107,6 +111,8 @@ export class AttemptCheckpoint {
   /** These functions are called when no stage is running. */
   private readonly onIdle: (() => void)[] = [];
   private isReturned = false;
+  /** If true, the job has been returned, and no call may fail. The handler could take an error for a failure, and undo its stages. */
+  private isParked = false;
   /** If true, the handler has thrown, and only the running stages may finish. */
   private isFinishing = false;
   /** The number of stages that have finished or are running. */
@@ -134,6 +140,7 @@ export class AttemptCheckpoint {
 
   /** Implements `TaskContext.save`. It never throws, but rejects its promise. */
   save(value: unknown): Promise<void> {
+    if (this.isParked) return never();
     const what = 'the saved value';
     try {
       return this.commit(withValue(this.latest, this.encode(value, what, this.codec.isStrict)), what);
@@ -170,7 +177,7 @@ export class AttemptCheckpoint {
       this.checkName(name);
     }
     if (this.stageCount >= STAGES_MAX) {
-      throw new CheckpointError(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
+      throw new InvalidStage(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
     }
     this.used.add(name);
     this.stageCount++;
@@ -223,6 +230,7 @@ export class AttemptCheckpoint {
   /** Fails the pending saves and all later ones. The cluster may still store the pending ones. */
   close(error: Error): void {
     this.closedBy ??= error;
+    if (this.isParked) return;
     for (const { promise, reject } of this.pending.splice(0)) {
       promise.catch(() => undefined); // A handler does not have to await its last save.
       reject(error);
@@ -238,16 +246,17 @@ export class AttemptCheckpoint {
     return new Promise((resolve) => this.onIdle.push(resolve));
   }
 
-  /** By default, the promise never settles, because a handler could take an error for a failure, and undo its finished stages. */
-  private returnJob({ throwOnReturn }: StageOptions<unknown>): Promise<never> {
+  /** Returns the job unless that has happened, and then returns the promise for a call of `stage`. */
+  private returnJob({ throwOnReturn = false }: StageOptions<unknown>): Promise<never> {
     if (!this.isReturned) {
       this.owner.throwIfStopped();
       if (this.closedBy) throw this.closedBy;
       this.isReturned = true;
-      this.owner.returnJob();
+      this.isParked = !throwOnReturn;
+      this.close(new Stopped('shutdown'));
+      this.owner.returnJob(throwOnReturn);
     }
-    if (throwOnReturn) this.owner.throwIfStopped();
-    return new Promise(() => undefined);
+    return this.isParked && !throwOnReturn ? never() : Promise.reject(new Stopped('shutdown'));
   }
 
   private checkName(name: unknown): void {
@@ -255,10 +264,10 @@ export class AttemptCheckpoint {
     if (typeof name !== 'string' || !/^[^\p{Cc}\p{Cs}]+$/u.test(name) || Buffer.byteLength(name) > NAME_BYTES_MAX) {
       const shown = typeof name === 'string' ? JSON.stringify(name.slice(0, NAME_BYTES_MAX)) : `of the type ${typeof name}`;
       const rule = `use a string with 1 to ${NAME_BYTES_MAX} bytes of valid Unicode and no control characters`;
-      throw new CheckpointError(`the stage name ${shown} is invalid; ${rule}`);
+      throw new InvalidStage(`the stage name ${shown} is invalid; ${rule}`);
     }
     if (this.used.has(name)) {
-      throw new CheckpointError(`the stage name "${name}" is used twice in one attempt; give each stage its own name, such as "${name} 2"`);
+      throw new InvalidStage(`the stage name "${name}" is used twice in one attempt; give each stage its own name, such as "${name} 2"`);
     }
   }
 
@@ -267,15 +276,14 @@ export class AttemptCheckpoint {
     // Like a handler, a function that was asked to stop may have returned a partial result.
     this.owner.throwIfStopped();
     const { isStrict } = this.codec;
-    let json: string;
     try {
-      json = this.encode(schema ? await sendable(schema, given, { what, task: this.task, isStrict }) : given, what, isStrict && !schema);
+      const json = this.encode(schema ? await sendable(schema, given, { what, task: this.task, isStrict }) : given, what, isStrict && !schema);
+      const result = schema ? await this.read(json, schema, what) : this.codec.decode(json);
+      await this.commit(withStage(this.latest, name, json), what);
+      return result;
     } catch (error) {
-      throw asCheckpointError(error);
+      throw asCheckpointError(error, InvalidStage);
     }
-    const result = schema ? await this.read(json, schema, what) : this.codec.decode(json);
-    await this.commit(withStage(this.latest, name, json), what);
-    return result;
   }
 
   private async read(json: string, schema: Schema | undefined, what: string): Promise<unknown> {

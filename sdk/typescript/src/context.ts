@@ -76,7 +76,7 @@ export interface StageOptions<Given, Result = Given> {
   /** This schema checks and converts the stage's result, like the option `result` of a task. */
   result?: Schema<Given, Result> | undefined;
   /**
-   * If true, the call throws Stopped once the job has been returned to the cluster, instead of never settling. Set it if the
+   * If true, the call aborts the signal and throws Stopped when it returns the job, instead of never settling. Set it if the
    * handler holds a lock, a connection or a slot of a limiter that other jobs need. A `catch` block must then undo nothing.
    */
   throwOnReturn?: boolean | undefined;

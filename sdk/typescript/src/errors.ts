@@ -73,6 +73,9 @@ export class CheckpointError extends ChronosError {
   }
 }
 
+/** @internal The name or the result of a stage cannot be stored. It fails the job, because a retry would repeat the stage. */
+export class InvalidStage extends CheckpointError {}
+
 /** A handler throws this error to fail its job without a retry. */
 export class Final extends Error {
   override name = 'Final';
@@ -134,6 +137,7 @@ matchAcrossCopies({
   CheckpointError,
   ChronosError,
   Final,
+  InvalidStage,
   JobCancelled,
   JobFailed,
   ResultUnusable,

@@ -1,11 +1,13 @@
 // Converts a handler's return value or exception to an outcome. The worker and the test helpers share these rules.
 import { inspect } from 'node:util';
 import type { Context, Outcome } from './context';
-import { Final, RetryAfter, Snooze, Stopped } from './errors';
+import { Final, InvalidStage, RetryAfter, Snooze, Stopped } from './errors';
 import { encode, lostCollection } from './json';
 
 const RESULT_BYTES_MAX = 65536;
 const GROUP_MEMBERS_MAX = 1000;
+/** The causes of an error can form a cycle. */
+const CAUSES_MAX = 100;
 /** The tasks for which a warning about the result has been emitted. */
 const warned = new Set<string>();
 
@@ -47,6 +49,12 @@ export function describe(error: unknown): string {
   }
 }
 
+/** Returns true for InvalidStage, and for an error that has it as a cause and does not request another attempt. */
+function isInvalidStage(error: unknown, depth = 0): boolean {
+  if (!(error instanceof Error) || error instanceof RetryAfter || error instanceof Snooze || depth > CAUSES_MAX) return false;
+  return error instanceof InvalidStage || isInvalidStage(error.cause, depth + 1);
+}
+
 /**
  * Returns the error that decides the outcome. In an AggregateError, a Final takes precedence. A RetryAfter or a Snooze
  * applies only if the group has no ordinary error.
@@ -61,7 +69,7 @@ export function decisive(error: unknown): unknown {
   const members = [...all].filter((each) => !(each instanceof AggregateError));
   const onlyDelays = members.every((each) => each instanceof RetryAfter || each instanceof Snooze);
   const first = (type: typeof Final | typeof RetryAfter): unknown => members.find((each) => each instanceof type);
-  return first(Final) ?? (onlyDelays ? (first(RetryAfter) ?? members[0]) : undefined) ?? error;
+  return first(Final) ?? members.find((each) => isInvalidStage(each)) ?? (onlyDelays ? (first(RetryAfter) ?? members[0]) : undefined) ?? error;
 }
 
 export function outcomeOfError(thrown: unknown): Outcome<never> {
@@ -70,10 +78,10 @@ export function outcomeOfError(thrown: unknown): Outcome<never> {
   try {
     const error = decisive(thrown);
     if (error instanceof Snooze) return { outcome: 'snoozed', delayMs: Math.ceil(error.delayMs) };
-    const final = error instanceof Final;
+    const final = error instanceof Final || isInvalidStage(error);
     // In a report, a delay of 0 selects the job's retry policy.
     const delayMs = error instanceof RetryAfter ? Math.max(1, Math.ceil(error.delayMs)) : 0;
-    const message = !(error instanceof Error) ? stack : final || delayMs ? error.message : String(error);
+    const message = !(error instanceof Error) ? stack : error instanceof Final || delayMs ? error.message : String(error);
     return { ...failed, message: printable(message, 1024), final, delayMs };
   } catch {
     return { ...failed, message: 'the handler threw a value that cannot be printed' };

@@ -117,9 +117,9 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       isDue ||= name === interruptAfter;
       return wantsReturn();
     },
-    returnJob() {
+    returnJob(aborts) {
       interrupt((interruption = new Stopped('shutdown')));
-      abort?.(interruption);
+      if (aborts) abort?.(interruption);
     },
     mayBeLost: () => false,
   });

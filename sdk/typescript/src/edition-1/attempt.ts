@@ -27,7 +27,7 @@ export class TrackedAttempt extends Attempt implements Owner {
 
   /** This is true if the attempt was stopped, and its job can get another one even after a delayed report. */
   get mayBeRepeatedLater(): boolean {
-    const reason: unknown = this.signal.reason;
+    const reason = this.stopReason;
     if (!(reason instanceof Stopped) || this.isFailing || this.assignment.ends_at_ms !== undefined) return false;
     return reason.cause === 'timeout' ? !isLast(this.assignment) : reason.cause !== 'cancelled';
   }

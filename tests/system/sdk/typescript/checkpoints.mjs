@@ -75,7 +75,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.deepEqual([value, stages.sort((a, b) => a.result - b.result)],
         ['last', Array.from({ length: 200 }, (_, i) => ({ name: `s${i}`, result: i }))]);
 
-      const sibling = await (await remote('sibling').submit()).wait();
+      const sibling = await (await remote('sibling').submit(null, { killGraceMs: 1 })).wait();
       assert.deepEqual([sibling.failureMessage, namesOf(sibling.checkpoint)], ['Error: status 429', ['nested', 'paid']]);
 
       const { checkpoint, failureMessage } = await (await remote('invalid').submit()).wait();
@@ -95,18 +95,28 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       await until(() => eventsOf(first).length === jobs.length);
       first.child.kill('SIGTERM');
       assert.equal(await first.exit, 0);
-      await until(() => eventsOf(first).length >= 2 * jobs.length);
-      assert.deepEqual(eventsOf(first).slice(jobs.length), jobs.map(() => 'aborted shutdown'));
+      await until(() => first.child.stdout.closed);
+      assert.deepEqual(eventsOf(first).slice(jobs.length), []);
       for (const job of jobs) {
         const { state, failures, checkpoint, earlierAttempts } = await job.info();
         const { end, message } = earlierAttempts.at(-1);
-        assert.deepEqual([state, failures, namesOf(checkpoint), end, message],
-          ['JOB_STATE_PENDING', 0, ['a'], 'ATTEMPT_END_SNOOZED', 'its worker is shutting down']);
+        assert.deepEqual([state, failures, namesOf(checkpoint), checkpoint.value, end, message],
+          ['JOB_STATE_PENDING', 0, ['a'], 'early', 'ATTEMPT_END_SNOOZED', 'its worker is shutting down']);
       }
       const second = launch();
       for (const job of jobs) assert.equal((await job.wait()).state, 'JOB_STATE_COMPLETED');
       await until(() => eventsOf(second).length >= 2 * jobs.length);
       assert.deepEqual(eventsOf(second), jobs.flatMap(() => ['b', 'c']));
+    });
+
+    withWorker('a stage that cannot be stored is not retried, and one that hangs does not hide an error', async ({ remote, launch }) => {
+      launch();
+      const retry = { times: 1, delayMs: 1 };
+      const jobs = await remote('unstorable', { retry }).submitMany(['large', 'circular', 'wrapped', 'group']);
+      for (const job of jobs) assert.deepEqual(await job.wait().then(({ state, attempt }) => [state, attempt]), ['JOB_STATE_FAILED', 1]);
+      const final = await (await remote('starved').submit(true, { retry, killGraceMs: 100 })).wait();
+      const other = await (await remote('starved').submit(false, { runTimeoutMs: 5000, killGraceMs: 60_000 })).wait();
+      assert.deepEqual([final.attempt, final.failureMessage, other.failureMessage], [1, 'no input', 'Error: no input']);
     });
 
     withWorker('a drain keeps a job that must not start twice, and no returned job blocks it', async ({ remote, launch }) => {

@@ -57,7 +57,9 @@ app.task('drained', { onFailure }, async (_, context) => {
   context.signal.addEventListener('abort', () => say('aborted', context.signal.reason.cause));
   try {
     await stage('a', async () => (say('a'), context.log('in a'), await waitFor(() => context.draining)));
-    await stage('b', () => say('b'));
+    // Neither a call with the signal nor a save may fail when the job is returned.
+    const pause = () => sleep(100, 0, { signal: context.signal }).then(() => context.save('late'));
+    await Promise.all([context.save('early'), stage('b', () => say('b')), pause()]);
   } catch (error) {
     say('caught', error.name, error.cause, context.signal.aborted);
     return 'undone';
@@ -108,6 +110,15 @@ app.task('locking', { onFailure }, async ({ delayMs, throwOnReturn }, context) =
   const options = throwOnReturn ? { throwOnReturn } : {};
   return exclusive(() => context.stage('a', options, () => 1)).catch((error) => say('caught', error.name, error.cause));
 });
+
+app.task('starved', (isFinal, { stage }) => Promise.all([
+  stage('consumer', () => new Promise(() => undefined)),
+  stage('producer', () => Promise.reject(new (isFinal ? Final : Error)('no input'))),
+]));
+
+app.task('unstorable', (way, { stage }) => stage('paid', () => (way === 'circular' ? globalThis : 'x'.repeat(70_000))).catch((cause) => {
+  throw way === 'wrapped' ? new Error('the pipeline has failed', { cause }) : way === 'group' ? new AggregateError([cause]) : cause;
+}));
 
 app.task('blocking', async (_, context) => {
   if (context.saved) return context.saved;
