@@ -219,7 +219,7 @@ export class Attempt implements CheckpointOwner {
 
   /** This is the reason of the signal, or that of a return which has not aborted the signal. */
   protected get stopReason(): unknown {
-    return this.parkedBy ?? this.controller?.signal.reason;
+    return this.parkedBy ?? (this.controller?.signal.reason as unknown);
   }
 
   /** Returns true if the attempt must learn of a pending request to stop before it accepts the end of its handler. */

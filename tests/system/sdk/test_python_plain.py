@@ -121,8 +121,8 @@ def test_shared_failures(c):
         c.equal(f"{loop}: each failure uses a retry, and names its cause",
                 [(info.state, info.attempt, info.error) for info in failed.values()],
                 [("failed", 2, "ConnectionError: status 503"),
-                 ("failed", 2, "ExceptionGroup: unhandled errors in a TaskGroup (1 sub-exception): ConnectionError: the "
-                               "quota is exhausted"),
+                 ("failed", 2, "ExceptionGroup: unhandled errors in a TaskGroup (1 sub-exception): ConnectionError: "
+                               "the quota is exhausted"),
                  ("failed", 2, "SystemExit: 3")])
         worker.touch("gate")
         c.equal(f"{loop}: the neighbour runs once", outcomes(neighbour), [("completed", 1)])
