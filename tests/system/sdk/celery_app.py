@@ -189,6 +189,20 @@ def disturb_mingle(instance, **_):
     broker.call = call
 
 
+@signals.celeryd_after_setup.connect
+def delay_checks(instance, **_):
+    """With APP_SLOW_CHECKS, other greenlets can run while a starting worker checks a queue."""
+    if not os.environ.get("APP_SLOW_CHECKS"):
+        return
+    broker = instance.app.connection_for_read().transport.broker
+
+    def call(method, *args, original=broker.call, **request):
+        time.sleep(method == "PollTasks")
+        return original(method, *args, **request)
+
+    broker.call = call
+
+
 @control_command()
 def lose_response(_, method="CancelJobList"):
     """Makes the worker lose the response to its next call of an API method."""

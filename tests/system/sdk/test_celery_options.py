@@ -117,6 +117,16 @@ def test_growing_pool(c, w):
         c.equal("and exits with code 0", stop(worker), 0)
 
 
+def test_gevent_start(c, w):
+    worker = w.start("slow", "-P", "gevent", "-Q", "slow", APP_SLOW_CHECKS="1")
+    checks.wait_for(lambda: w.app.control.ping(["slow@test"], SECONDS), SECONDS, 0.2)
+    c.equal("a gevent worker whose first calls are slow runs tasks",
+            value(w.tasks.add.apply_async((1, 2), queue="slow")), 3)
+    c.equal("and registers once for tasks and once for commands",
+            sum(x["is_alive"] for x in w.call("GetClusterStatus")["workers"]), 2)
+    stop(worker)
+
+
 def test_large_application(c, w):
     queues = [f"tenant-{n}" for n in range(200)]
     worker = w.start("large", "-P", "threads", "-c", "2", "-Q", ",".join(queues), APP_EXTRA_TASKS="2000")
@@ -196,5 +206,5 @@ if __name__ == "__main__":
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
                   f"edition=2&{PATIENT}")
     checks.run(*checks.bind(world, test_editions, test_purge, test_topics, test_subscriber, test_growing_pool,
-                            test_large_application, test_patched_resolver),
+                            test_gevent_start, test_large_application, test_patched_resolver),
                test_outage, test_use_ssl, on_failure=world.print_logs)

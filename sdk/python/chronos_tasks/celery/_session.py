@@ -119,7 +119,7 @@ async def _resolve(host: str, port: int, *, family: int = 0, type: int = 0, prot
 
 async def _first_of(*coroutines: Coroutine[Any, Any, None]) -> None:
     """Runs coroutines until one of them ends, and raises its exception. The others continue until the loop ends."""
-    done, _ = await asyncio.wait(list(map(asyncio.ensure_future, coroutines)), return_when=asyncio.FIRST_COMPLETED)
+    done, _ = await asyncio.wait([asyncio.ensure_future(c) for c in coroutines], return_when=asyncio.FIRST_COMPLETED)
     done.pop().result()
 
 
@@ -158,7 +158,7 @@ class Session:
         self._transport = AsyncTransport(self._endpoints)
         self._receive, self._cancel, self._kill, self._upkeep = receive, cancel, kill, upkeep
         self._upkeep_interval = upkeep_interval
-        self._identity = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
+        self._identity: dict[str, Any] = {"name": name, "labels": labels, "version": f"celery-{celery.__version__}"}
         self._registrations: list[Registration] = []
         self._tasks: set[str] = set()
         self._queues: set[str] = set()

@@ -3,6 +3,7 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import threading
 from collections.abc import Callable
 from typing import Any
 
@@ -124,6 +125,7 @@ class Worker:
 
 _controller: Any = None
 current: Worker | None = None
+_attaching = threading.Lock()  # With gevent, two greenlets attach, and a new Worker waits for the cluster.
 
 
 def sending_app() -> Any:
@@ -137,7 +139,8 @@ def attach(broker: Broker) -> Worker:
     if not (_controller and _controller.consumer):
         raise ImproperlyConfigured("only a Celery worker can consume from Chronos, so rpc:// results and monitors of "
                                    "events do not work; use another result backend, and the dashboard of Chronos")
-    current = current or Worker(broker, _controller)
+    with _attaching:
+        current = current or Worker(broker, _controller)
     return current
 
 
