@@ -119,7 +119,8 @@ static char *abilities(struct worker *w, struct arena *a) {
         r = executor_table[i]->advertise(w->env.states[i], &words);
     if (r == 0)
         r = buf_printf(&words,
-                       "secrets workflows for_each params mail place:%" PRIx64 " edition:%u ",
+                       "secrets workflows for_each params mail last_tick place:%" PRIx64
+                       " edition:%u ",
                        w->place, w->o.edition);
     if (r == 0 && w->cron)
         r = buf_append_str(&words, "cron cron_waits ");

@@ -16,6 +16,7 @@ from schema import INTERNAL, PUBLIC, Field, Message, Schema, snake_case
 # The messages that get a struct, besides the items of commands.
 RECORDS = {
     INTERNAL + "AccessRecord": "record_access",
+    INTERNAL + "ApprovalRecord": "record_approval",
     INTERNAL + "AuditRecord": "record_audit",
     INTERNAL + "BatchRecord": "record_batch",
     INTERNAL + "BufferedTick": "record_buffered",
@@ -47,6 +48,7 @@ RECORDS = {
     INTERNAL + "TickRecord": "record_tick",
     INTERNAL + "TokenRecord": "record_token",
     INTERNAL + "WorkerRecord": "record_worker",
+    PUBLIC + "Approval": "record_approval_spec",
     PUBLIC + "Batch": "record_batch_spec",
     PUBLIC + "EarlierAttempt": "record_attempt",
     PUBLIC + "Http": "record_http",

@@ -29,6 +29,11 @@ MESSAGES: dict[str, dict[str, dict[str, Any]]] = {
     'Batch': {
         'close_timeout_ms': {'type': 'int', 'range': [0, 31536000000], 'expected': 'must be 0 to 31,536,000,000 (365 days)'},
     },
+    'Approval': {
+        'timeout_ms': {'type': 'int', 'range': [1000, 2592000000], 'expected': 'must be 0 or 1,000 (1 second) to 2,592,000,000 (30 days)'},
+        'prompt': {'type': 'string', 'max_bytes': 1000, 'expected': 'must be at most 1,000 bytes', 'patterns': [('[^\\x00-\\x1f\\x7f]*', 'must not contain control characters')]},
+        'notify_to': {'type': 'string', 'shape': 'list', 'max_items': 8, 'patterns': [('[^\\x00]*', 'must not contain NUL')]},
+    },
     'Container': {
         'image': {'type': 'string', 'required': True, 'max_bytes': 512, 'expected': 'must be at most 512 bytes', 'patterns': [('[^\\x00-\\x1f\\x7f]*', 'must not contain control characters')]},
         'pull': {'type': 'enum', 'values': ['IMAGE_PULL_MISSING', 'IMAGE_PULL_ALWAYS', 'IMAGE_PULL_NEVER'], 'expected': 'must be one of IMAGE_PULL_MISSING, IMAGE_PULL_ALWAYS, IMAGE_PULL_NEVER'},
@@ -54,6 +59,7 @@ MESSAGES: dict[str, dict[str, dict[str, Any]]] = {
         'task': {'type': 'message', 'oneof': True, 'message': 'Task'},
         'http': {'type': 'message', 'oneof': True, 'message': 'Http'},
         'batch': {'type': 'message', 'oneof': True, 'message': 'Batch'},
+        'approval': {'type': 'message', 'oneof': True, 'message': 'Approval'},
         'name': {'type': 'string', 'max_bytes': 255, 'expected': 'must be at most 255 bytes', 'patterns': [('[^\\x00-\\x1f\\x7f]*', 'must not contain control characters')]},
         'env': {'type': 'string', 'shape': 'map', 'max_key_bytes': 255, 'max_items': 1000, 'patterns': [('[^\\x00]*', 'must not contain NUL')], 'key_patterns': [('(?!CHRONOS_)[A-Za-z_][A-Za-z0-9_]*', 'must match [A-Za-z_][A-Za-z0-9_]* and not start with CHRONOS_')]},
         'secrets': {'type': 'string', 'shape': 'map', 'max_bytes': 128, 'max_key_bytes': 255, 'max_items': 100, 'expected': 'the value must be at most 128 bytes', 'patterns': [('[^\\x00-\\x1f\\x7f]*', 'must not contain control characters'), ('[A-Za-z0-9._-]+', 'must be the name of a secret, made of A-Z a-z 0-9 . _ -, and not its value')], 'key_patterns': [('(?!CHRONOS_)[A-Za-z_][A-Za-z0-9_]*', 'must match [A-Za-z_][A-Za-z0-9_]* and not start with CHRONOS_')]},
@@ -105,12 +111,13 @@ MESSAGES: dict[str, dict[str, dict[str, Any]]] = {
 
 # A JobSpec is invalid if all conditions of one of these rules hold.
 CONFLICTS: list[dict[str, Any]] = [
-    {'when': [['unset', 'command', 'shell', 'noop', 'task', 'http', 'batch', 'container']], 'error': 'payload: set one of command, shell, noop, task, http, batch'},
-    {'when': [['set', 'command'], ['set', 'shell', 'noop', 'task', 'http', 'batch']], 'error': '{}: cannot be combined with command'},
-    {'when': [['set', 'shell'], ['set', 'noop', 'task', 'http', 'batch']], 'error': '{}: cannot be combined with shell'},
-    {'when': [['set', 'noop'], ['set', 'task', 'http', 'batch']], 'error': '{}: cannot be combined with noop'},
-    {'when': [['set', 'task'], ['set', 'http', 'batch']], 'error': '{}: cannot be combined with task'},
-    {'when': [['set', 'http'], ['set', 'batch']], 'error': '{}: cannot be combined with http'},
+    {'when': [['unset', 'command', 'shell', 'noop', 'task', 'http', 'batch', 'approval', 'container']], 'error': 'payload: set one of command, shell, noop, task, http, batch, approval'},
+    {'when': [['set', 'command'], ['set', 'shell', 'noop', 'task', 'http', 'batch', 'approval']], 'error': '{}: cannot be combined with command'},
+    {'when': [['set', 'shell'], ['set', 'noop', 'task', 'http', 'batch', 'approval']], 'error': '{}: cannot be combined with shell'},
+    {'when': [['set', 'noop'], ['set', 'task', 'http', 'batch', 'approval']], 'error': '{}: cannot be combined with noop'},
+    {'when': [['set', 'task'], ['set', 'http', 'batch', 'approval']], 'error': '{}: cannot be combined with task'},
+    {'when': [['set', 'http'], ['set', 'batch', 'approval']], 'error': '{}: cannot be combined with http'},
+    {'when': [['set', 'batch'], ['set', 'approval']], 'error': '{}: cannot be combined with batch'},
     {'when': [['set', 'batch'], ['set', 'env', 'secrets', 'secret_files', 'env_file', 'user', 'working_dir', 'like_cron', 'leave_running', 'ok_exit_codes', 'mail_to', 'container', 'limit_key', 'head_start_ms', 'memory_bytes', 'cpu_milli', 'tasks', 'limits_optional', 'lost_after_ms', 'retry', 'queue_timeout_ms', 'total_timeout_ms', 'unique', 'require', 'prefer', 'host', 'run_on', 'run_at_ms', 'delay_ms', 'max_delay_ms', 'after', 'after_run', 'when', 'in_batch']], 'error': '{}: cannot be set for a batch; set it on the members'},
     {'when': [['set', 'batch'], ['is_not', 'run_timeout_ms', 300000], ['set', 'run_timeout_ms']], 'error': '{}: cannot be set for a batch; set it on the members'},
     {'when': [['set', 'batch'], ['is_not', 'kill_grace_ms', 10000], ['set', 'kill_grace_ms']], 'error': '{}: cannot be set for a batch; set it on the members'},

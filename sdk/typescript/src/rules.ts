@@ -53,6 +53,11 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
     "Batch": {
         "closeTimeoutMs": {"type": "int", "range": [0, 31536000000], "expected": "must be 0 to 31,536,000,000 (365 days)"},
     },
+    "Approval": {
+        "timeoutMs": {"type": "int", "range": [1000, 2592000000], "expected": "must be 0 or 1,000 (1 second) to 2,592,000,000 (30 days)"},
+        "prompt": {"type": "string", "maxBytes": 1000, "expected": "must be at most 1,000 bytes", "patterns": [["[^\\x00-\\x1f\\x7f]*", "must not contain control characters"]]},
+        "notifyTo": {"type": "string", "shape": "list", "maxItems": 8, "patterns": [["[^\\x00]*", "must not contain NUL"]]},
+    },
     "Container": {
         "image": {"type": "string", "required": true, "maxBytes": 512, "expected": "must be at most 512 bytes", "patterns": [["[^\\x00-\\x1f\\x7f]*", "must not contain control characters"]]},
         "pull": {"type": "enum", "values": ["IMAGE_PULL_MISSING", "IMAGE_PULL_ALWAYS", "IMAGE_PULL_NEVER"], "expected": "must be one of IMAGE_PULL_MISSING, IMAGE_PULL_ALWAYS, IMAGE_PULL_NEVER"},
@@ -78,6 +83,7 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
         "task": {"type": "message", "oneof": true, "message": "Task"},
         "http": {"type": "message", "oneof": true, "message": "Http"},
         "batch": {"type": "message", "oneof": true, "message": "Batch"},
+        "approval": {"type": "message", "oneof": true, "message": "Approval"},
         "name": {"type": "string", "maxBytes": 255, "expected": "must be at most 255 bytes", "patterns": [["[^\\x00-\\x1f\\x7f]*", "must not contain control characters"]]},
         "env": {"type": "string", "shape": "map", "maxKeyBytes": 255, "maxItems": 1000, "patterns": [["[^\\x00]*", "must not contain NUL"]], "keyPatterns": [["(?!CHRONOS_)[A-Za-z_][A-Za-z0-9_]*", "must match [A-Za-z_][A-Za-z0-9_]* and not start with CHRONOS_"]]},
         "secrets": {"type": "string", "shape": "map", "maxBytes": 128, "maxKeyBytes": 255, "maxItems": 100, "expected": "the value must be at most 128 bytes", "patterns": [["[^\\x00-\\x1f\\x7f]*", "must not contain control characters"], ["[A-Za-z0-9._-]+", "must be the name of a secret, made of A-Z a-z 0-9 . _ -, and not its value"]], "keyPatterns": [["(?!CHRONOS_)[A-Za-z_][A-Za-z0-9_]*", "must match [A-Za-z_][A-Za-z0-9_]* and not start with CHRONOS_"]]},
@@ -129,12 +135,13 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
 
 /** @internal A JobSpec is invalid if all conditions of one of these rules hold. */
 export const CONFLICTS: readonly { when: readonly Condition[]; error: string }[] = [
-    {"when": [["unset", "command", "shell", "noop", "task", "http", "batch", "container"]], "error": "payload: set one of command, shell, noop, task, http, batch"},
-    {"when": [["set", "command"], ["set", "shell", "noop", "task", "http", "batch"]], "error": "{}: cannot be combined with command"},
-    {"when": [["set", "shell"], ["set", "noop", "task", "http", "batch"]], "error": "{}: cannot be combined with shell"},
-    {"when": [["set", "noop"], ["set", "task", "http", "batch"]], "error": "{}: cannot be combined with noop"},
-    {"when": [["set", "task"], ["set", "http", "batch"]], "error": "{}: cannot be combined with task"},
-    {"when": [["set", "http"], ["set", "batch"]], "error": "{}: cannot be combined with http"},
+    {"when": [["unset", "command", "shell", "noop", "task", "http", "batch", "approval", "container"]], "error": "payload: set one of command, shell, noop, task, http, batch, approval"},
+    {"when": [["set", "command"], ["set", "shell", "noop", "task", "http", "batch", "approval"]], "error": "{}: cannot be combined with command"},
+    {"when": [["set", "shell"], ["set", "noop", "task", "http", "batch", "approval"]], "error": "{}: cannot be combined with shell"},
+    {"when": [["set", "noop"], ["set", "task", "http", "batch", "approval"]], "error": "{}: cannot be combined with noop"},
+    {"when": [["set", "task"], ["set", "http", "batch", "approval"]], "error": "{}: cannot be combined with task"},
+    {"when": [["set", "http"], ["set", "batch", "approval"]], "error": "{}: cannot be combined with http"},
+    {"when": [["set", "batch"], ["set", "approval"]], "error": "{}: cannot be combined with batch"},
     {"when": [["set", "batch"], ["set", "env", "secrets", "secretFiles", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "container", "limitKey", "headStartMs", "memoryBytes", "cpuMilli", "tasks", "limitsOptional", "lostAfterMs", "retry", "queueTimeoutMs", "totalTimeoutMs", "unique", "require", "prefer", "host", "runOn", "runAtMs", "delayMs", "maxDelayMs", "after", "afterRun", "when", "inBatch"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "runTimeoutMs", 300000], ["set", "runTimeoutMs"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "killGraceMs", 10000], ["set", "killGraceMs"]], "error": "{}: cannot be set for a batch; set it on the members"},

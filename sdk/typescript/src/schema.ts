@@ -17,7 +17,7 @@ export type JobState = 'JOB_STATE_UNSPECIFIED' | 'JOB_STATE_PENDING' | 'JOB_STAT
 export type WaitReason = 'WAIT_REASON_UNSPECIFIED' | 'WAIT_REASON_QUEUED' | 'WAIT_REASON_SCHEDULED' | 'WAIT_REASON_RETRYING' | 'WAIT_REASON_BLOCKED';
 
 /** FailureReason is the cause of a failed job or attempt. */
-export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED' | 'FAILURE_REASON_MEMBERS' | 'FAILURE_REASON_NOT_CLOSED';
+export type FailureReason = 'FAILURE_REASON_UNSPECIFIED' | 'FAILURE_REASON_EXIT_CODE' | 'FAILURE_REASON_SIGNAL' | 'FAILURE_REASON_TIMEOUT' | 'FAILURE_REASON_START' | 'FAILURE_REASON_WORKER_LOST' | 'FAILURE_REASON_OUTPUT_LIMIT' | 'FAILURE_REASON_OUT_OF_MEMORY' | 'FAILURE_REASON_QUEUE_TIMEOUT' | 'FAILURE_REASON_TOTAL_TIMEOUT' | 'FAILURE_REASON_ERROR' | 'FAILURE_REASON_INTERRUPTED' | 'FAILURE_REASON_MEMBERS' | 'FAILURE_REASON_NOT_CLOSED' | 'FAILURE_REASON_REJECTED' | 'FAILURE_REASON_APPROVAL_TIMEOUT';
 
 /** UniqueConflict selects the result of a submit whose unique key is held by an unfinished job. */
 export type UniqueConflict = 'UNIQUE_CONFLICT_EXISTING' | 'UNIQUE_CONFLICT_REFUSE' | 'UNIQUE_CONFLICT_REPLACE' | 'UNIQUE_CONFLICT_WAIT';
@@ -57,6 +57,9 @@ export type ParamType = 'PARAM_TYPE_STRING' | 'PARAM_TYPE_INTEGER' | 'PARAM_TYPE
 
 /** StepSkip is the reason why a step was skipped. The job of a skipped step is CANCELLED. */
 export type StepSkip = 'STEP_SKIP_NONE' | 'STEP_SKIP_UPSTREAM_FAILED' | 'STEP_SKIP_NOT_NEEDED';
+
+/** ApprovalState is the stage of an approval step. */
+export type ApprovalState = 'APPROVAL_STATE_UNSPECIFIED' | 'APPROVAL_STATE_NOT_OPEN' | 'APPROVAL_STATE_OPEN' | 'APPROVAL_STATE_APPROVED' | 'APPROVAL_STATE_REJECTED' | 'APPROVAL_STATE_EXPIRED' | 'APPROVAL_STATE_CANCELLED';
 
 /** PromiseOutcome is the result of checking one deadline of a tick. It is decided once. */
 export type PromiseOutcome = 'PROMISE_OUTCOME_NONE' | 'PROMISE_OUTCOME_KEPT' | 'PROMISE_OUTCOME_BROKEN';
@@ -126,6 +129,16 @@ export interface Batch {
   closeTimeoutMs: number;
 }
 
+/** Approval is a step of a workflow that waits for a decision. No worker receives it. It opens when its rule is met, and stays PENDING until ApproveStep completes it, or until RejectStep or its timeout fails it. Its result is an object with the keys approver, reason and value. Of the other fields of JobSpec, it can have only name, queue and labels. */
+export interface Approval {
+  /** The step fails with APPROVAL_TIMEOUT if it is still undecided this many milliseconds after it has opened. The default is 604,800,000 (7 days). Limits: 0 or 1,000 (1 second) to 2,592,000,000 (30 days). */
+  timeoutMs?: number;
+  /** This question is shown to the approvers. Limits: at most 1,000 bytes; no control characters. */
+  prompt?: string;
+  /** These notifiers receive the request when the step opens, and "none" disables it. By default, it goes to the recipients of the notification rule for the step's queue, unless that rule has the event "none". Limits: at most 8 elements. */
+  notifyTo?: string[];
+}
+
 /** Container runs a job in a Podman container. */
 export interface Container {
   /** The job runs in a container of this image, on a worker that allows it (worker.containerImages). A command replaces the image's CMD, and a shell line also replaces its ENTRYPOINT. Without either, the image's own command runs. Limits: at most 512 bytes; no control characters. */
@@ -176,6 +189,8 @@ export interface JobSpec {
   http?: Http;
   /** The job is a batch. It stands for a group of other jobs, its members, which are added with inBatch. It cannot be set in the job of a schedule. It requires feature level 5. */
   batch?: Batch;
+  /** The job waits for a decision. It must be a step of a workflow. It requires feature level 8. */
+  approval?: Approval;
   /** This name is shown in lists and notifications. It need not be unique. Limits: at most 255 bytes; no control characters. */
   name: string;
   /** These variables are added to the job's minimal environment. A name must match [A-Za-z_][A-Za-z0-9_]* and must not start with CHRONOS_. Names that start with LD_ require feature level 4. The variables take effect only after the switch to the job's user. NAME=VALUE has the same size limit as an argument. Limits: at most 1,000 entries; at most 255 bytes per key. */
@@ -378,6 +393,8 @@ export interface Job {
   scheduleRevision: number;
   /** This is the timestamp of the schedule's tick, without spread and jitter. */
   tickMs: number;
+  /** This is the newest earlier tick of the schedule that had completed when the run was created, or 0 if there is none. It is the same for all attempts, steps, manual retries and reruns of the run. It requires feature level 8. */
+  lastCompletedTickMs?: number;
   /** If nonzero, the running job's worker has been unreachable since this timestamp. */
   unreachableSinceMs: number;
   /** Up to 16 attempts that did not finish the job are kept, oldest first. */
@@ -396,7 +413,7 @@ export interface Job {
   replaces: string;
   /** If the job waits for its unique key, this is the id of the key's oldest unfinished job. */
   blockedBy: string;
-  /** The total timeout expires at this timestamp. It is 0 if the job has no total timeout, has finished, or cannot start yet. */
+  /** The total timeout, or the timeout of an approval, expires at this timestamp. It is 0 if the job has no such timeout, has finished, or cannot start yet. */
   endsByMs: number;
   /** These are the ids of the upstream jobs. */
   after: string[];
@@ -778,6 +795,8 @@ export interface TickOutcome {
   retriedBy: string;
   /** With TICK_REASON_HELD, this is true if the stop was a drain. It is false below feature level 7, and if a worker of release 0.6.0 has reported the tick. */
   drained: boolean;
+  /** With TICK_REASON_OVERLAP, this is true if an open run was waiting for an approval. The tick then misses no deadline. */
+  awaitedApproval?: boolean;
 }
 
 /** ScheduleHealth summarizes whether the due runs of a schedule start and succeed. */
@@ -898,8 +917,10 @@ export interface Schedule {
   runningJobs: number;
   /** If a job is waiting, this text gives the reason for the oldest one, in English. */
   waitingReason: string;
-  /** A run last completed at this timestamp. It is 0 if no success is known. */
+  /** A run last completed at this timestamp. It is 0 if no success is known. This is a finish time, which any backfill or manual run advances. An incremental job must use Job.lastCompletedTickMs instead. */
   lastSuccessMs: number;
+  /** A run for a later tick would now receive this timestamp as Job.lastCompletedTickMs. It is 0 if there is none. */
+  lastCompletedTickMs?: number;
   /** This text describes the ticks in English. ListSchedules sets it only with withRecent. */
   inWords: string;
   /** These are the ticks that did not run among the newest 20, newest first. ListSchedules sets them only with withRecent. */
@@ -962,6 +983,46 @@ export interface RerunWorkflowRequest {
   ignoreOverlap: boolean;
 }
 
+/** ApprovalStatus is the state of an approval step in one run. */
+export interface ApprovalStatus {
+  /** This is the current state. */
+  state?: ApprovalState;
+  /** This run created the step. A rerun that reuses the step has another id. */
+  runId?: string;
+  /** This is the name of the step. */
+  step?: string;
+  /** This is the step's job. */
+  jobId?: string;
+  /** This was the name of the workflow when the run was created. */
+  schedule?: string;
+  /** This is the step's queue. */
+  queue?: string;
+  /** This is the timestamp of the run's tick. */
+  tickMs?: number;
+  /** This is Approval.prompt. */
+  prompt?: string;
+  /** This is Approval.timeoutMs, with its default. */
+  timeoutMs?: number;
+  /** The step opened at this timestamp. It is 0 if the step has not opened. */
+  openedAtMs?: number;
+  /** While the step is open, it must be decided before this timestamp. */
+  expiresAtMs?: number;
+  /** The step was approved or rejected at this timestamp, or 0. */
+  decidedAtMs?: number;
+  /** This token, user, certificate or client address made the decision. */
+  decidedBy?: string;
+  /** This reason was given with the decision. */
+  reason?: string;
+  /** This JSON value was given with the approval. */
+  value?: unknown;
+  /** This is true if the caller's right and scope permit a decision, whatever the state. */
+  canDecide?: boolean;
+  /** This is Run.startedBy. */
+  startedBy?: string;
+  /** These are the values of the parameters that the workflow declared. */
+  params?: Record<string, string>;
+}
+
 /** RunStep is the state of one step in a run of a workflow. */
 export interface RunStep {
   /** This is the name of the step. */
@@ -1008,6 +1069,8 @@ export interface RunStep {
   forEach: string;
   /** With forEach, these are the counts of the items. The step is PENDING until they have all finished, and its startedAtMs is the time at which they became known. ListMembers with jobId lists them. */
   batch?: BatchProgress;
+  /** This field is set for an approval step. Its startedAtMs is the time at which it opened. */
+  approval?: ApprovalStatus;
 }
 
 /** Run is one run of a workflow. */
@@ -1044,6 +1107,8 @@ export interface Run {
   startedBy: string;
   /** The steps come from this revision of the workflow. It is 0 if unknown. */
   scheduleRevision: number;
+  /** This is Job.lastCompletedTickMs of its steps. */
+  lastCompletedTickMs?: number;
 }
 
 /** RunResponse contains one run of a workflow. */

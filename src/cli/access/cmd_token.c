@@ -41,6 +41,9 @@ static int check_supported(const struct cli_common *common,
         if (req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
             r = job_level_connect_and_require(common, "token create", FSM_TEAMS_LEVEL,
                                               "--allow run");
+        else if (req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE)
+            r = job_level_connect_and_require(common, "token create", FSM_APPROVAL_LEVEL,
+                                              "--allow approve");
     if (r == 0 && req->n_kinds > 0)
         r = job_level_connect_and_require(common, "token create",
                                           SCHEMA_CREATE_TOKEN_REQUEST_KINDS_LEVEL, "--kind");

@@ -92,7 +92,7 @@ static const struct field_table *table_of(const ProtobufCMessageDescriptor *mess
     for (size_t i = 0; i < ARRAY_LEN(message_tables); i++)
         if (message_tables[i].message == message)
             return message_tables[i].table;
-    return NULL;
+    return message == &chronos__v1__approval__descriptor ? &schedule_approval_table : NULL;
 }
 
 /* Skips the components of *io that lead to the fields of one table, and returns that table. */

@@ -28,6 +28,25 @@ const struct schedule_field schedule_step_fields[] = {
      .offset = offsetof(Chronos__V1__Step, run_if_cancelled)},
 };
 
+static const struct schedule_field approval_fields[] = {
+    {.key = "timeout",
+     .path = "timeout_ms",
+     .kind = SCHEDULE_DURATION,
+     .offset = offsetof(Chronos__V1__Approval, timeout_ms),
+     .def = "7d"},
+    {.key = "prompt",
+     .path = "prompt",
+     .kind = SCHEDULE_TEXT,
+     .offset = offsetof(Chronos__V1__Approval, prompt)},
+    {.key = "notify_to",
+     .path = "notify_to",
+     .kind = SCHEDULE_TEXTS,
+     .offset = offsetof(Chronos__V1__Approval, notify_to),
+     .count_offset = offsetof(Chronos__V1__Approval, n_notify_to)},
+};
+
+const struct field_table schedule_approval_table = {approval_fields, ARRAY_LEN(approval_fields)};
+
 static const char *const param_types[] = {"string", "integer", "boolean", "date", NULL};
 
 static const struct schedule_field param_fields[] = {

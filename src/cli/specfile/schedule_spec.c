@@ -66,6 +66,9 @@ static void strip_job(const Chronos__V1__ScheduleSpec *spec, Chronos__V1__JobSpe
     size_t kept = 0;
 
     strip_defaults(schedule_job_fields, schedule_job_fields_count, &job->base);
+    if (job_payload_approval(job))
+        strip_defaults(schedule_approval_table.rows, schedule_approval_table.count,
+                       &job->approval->base);
     for (size_t i = 0; i < job->n_labels; i++) {
         if (!has_label(spec, job->labels[i]))
             job->labels[kept++] = job->labels[i];
@@ -203,6 +206,8 @@ static const char *payload_text(const Chronos__V1__JobSpec *j, struct arena *are
 
     if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP)
         return "(noop)";
+    if (job_payload_approval(j))
+        return "(approval)";
     if (count == 0 || is_in_table(j))
         return NULL;
     if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
@@ -232,6 +237,7 @@ static const char *input_of(const Chronos__V1__JobSpec *j) {
 static void compare_jobs(struct comparison *c, const char *prefix, const Chronos__V1__JobSpec *a,
                          const Chronos__V1__JobSpec *b) {
     static const Chronos__V1__JobSpec none = CHRONOS__V1__JOB_SPEC__INIT;
+    static const Chronos__V1__Approval no_approval = CHRONOS__V1__APPROVAL__INIT;
     const char *before, *after;
 
     a = a ? a : &none;
@@ -245,6 +251,10 @@ static void compare_jobs(struct comparison *c, const char *prefix, const Chronos
     if (!task_input_equal(before, after))
         note_change(c, note_key(c, prefix, "input"), before[0] ? before : NULL,
                     after[0] ? after : NULL);
+    for (size_t i = 0; job_payload_approval(b) && i < schedule_approval_table.count; i++)
+        compare_field(c, prefix, &schedule_approval_table.rows[i],
+                      job_payload_approval(a) ? &a->approval->base : &no_approval.base,
+                      &b->approval->base);
     for (size_t i = 0; i < schedule_job_fields_count; i++)
         compare_field(c, prefix, &schedule_job_fields[i], &a->base, &b->base);
 }
@@ -278,8 +288,10 @@ static void compare_steps(struct comparison *c, const Chronos__V1__ScheduleSpec 
         old = old ? old : &empty;
         for (size_t k = 0; k < schedule_step_fields_count; k++)
             compare_field(&details, prefix, &schedule_step_fields[k], &old->base, &step->base);
-        compare_jobs(&details, must_have(arena_printf(c->arena, "%sjob.", prefix)), old->job,
-                     step->job);
+        compare_jobs(&details,
+                     must_have(arena_printf(c->arena, "%s%s.", prefix,
+                                            job_payload_approval(step->job) ? "approval" : "job")),
+                     old->job, step->job);
     }
     if (details.last != c->last)
         (void) note_key(c, "", "steps");

@@ -89,7 +89,8 @@ extern const size_t schedule_job_fields_count;
 extern const struct schedule_field schedule_step_fields[]; /* of Step, except job */
 extern const size_t schedule_step_fields_count;
 
-extern const struct field_table schedule_param_table; /* of Param */
+extern const struct field_table schedule_param_table;    /* of Param */
+extern const struct field_table schedule_approval_table; /* of Approval */
 
 extern const char *const schedule_dependency_rule_names[];
 extern const char *const schedule_dst_names[];

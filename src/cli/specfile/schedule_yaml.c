@@ -202,6 +202,7 @@ static const char *foreign_key_remedy(const char *owner, const char *key) {
         {"step", "run script", "put the command in the step's job, as in job: {shell: ./dump}"},
         {"job", "timeout time_limit", "use run_timeout"},
         {"job", "retries", "use retry"},
+        {"job", "approval", "use approval in a step, in place of its job"},
         {"job", "cwd workdir dir directory", "use working_dir"},
         {"job", "environment", "use env"},
         {"job", "run script cmd", "use shell for a command line, or command for a list"},
@@ -329,9 +330,43 @@ static const char *place_of(const struct reader *r, const yaml_node_t *n) {
 
 /* ---- steps ----------------------------------------------------------------------------------- */
 
+/* Reads the key "approval" of a step, which also holds the name, queue and labels of its job. */
+static int read_approval(const struct reader *r, const yaml_node_t *n, Chronos__V1__JobSpec **ret) {
+    static const char *const others[] = {"name", "queue", "labels", NULL};
+    const struct field_table *t = &schedule_approval_table;
+    Chronos__V1__JobSpec *job = must_have(arena_zalloc(r->arena, sizeof(*job)));
+    int rc = 0;
+
+    chronos__v1__job_spec__init(job);
+    job->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL;
+    job->approval = must_have(arena_zalloc(r->arena, sizeof(*job->approval)));
+    chronos__v1__approval__init(job->approval);
+    *ret = job;
+    if (n->type != YAML_MAPPING_NODE)
+        return refuse(r, n, "approval", "must be a mapping, such as {timeout: 3d} or {}");
+    for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
+         rc == 0 && p < n->data.mapping.pairs.top; p++) {
+        const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
+        const char *key = yaml_tree_text(at);
+        const struct schedule_field *f = key ? schedule_field_find(t->rows, t->count, key) : NULL;
+
+        if (!key)
+            rc = refuse(r, at, "approval", "a key must be a string");
+        else if (yaml_tree_is_repeated(&r->tree, n, p, key))
+            rc = refuse(r, at, key, "duplicate key; remove one");
+        else if (f)
+            rc = read_field(r, f, &job->approval->base, value);
+        else if (words_have("name queue labels", ' ', key, strlen(key)))
+            rc = read_field(r, schedule_field_of(key, /* job= */ true), &job->base, value);
+        else if (!is_extension(key))
+            rc = refuse_key(r, at, "approval", t->rows, t->count, others);
+    }
+    return rc;
+}
+
 static int read_step_pair(const struct reader *r, Chronos__V1__Step *step,
                           const yaml_node_t *mapping, const yaml_node_pair_t *p) {
-    static const char *const others[] = {"job", NULL};
+    static const char *const others[] = {"job", "approval", NULL};
     const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
     const char *key = yaml_tree_text(at);
     const struct schedule_field *f;
@@ -345,6 +380,10 @@ static int read_step_pair(const struct reader *r, Chronos__V1__Step *step,
     f = schedule_field_find(schedule_step_fields, schedule_step_fields_count, key);
     if (f)
         return read_field(r, f, &step->base, value);
+    if (step->job && (strcmp(key, "job") == 0 || strcmp(key, "approval") == 0))
+        return refuse(r, at, key, "a step has either a job or an approval; use two steps");
+    if (strcmp(key, "approval") == 0)
+        return read_approval(r, value, &step->job);
     if (strcmp(key, "job") == 0)
         return read_job(r, value, /* of_step= */ true, &step->job);
     if (is_job_key(key))

@@ -8,6 +8,7 @@
 #include "cli/must.h"
 #include "cli/specfile/schedule_yaml.h"
 #include "cli/specfile/task_input.h"
+#include "lib/job/job_payload.h"
 #include "lib/yaml/yaml_escape.h"
 
 #include <ctype.h>
@@ -161,6 +162,10 @@ static void write_payload(const Chronos__V1__JobSpec *j, const char *indent, str
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK:
         write_task(j->task, indent, out);
         break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL:
+        for (size_t i = 0; i < schedule_approval_table.count; i++)
+            write_field(&schedule_approval_table.rows[i], &j->approval->base, indent, out);
+        break;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP: /* its fields are in the table */
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
@@ -169,14 +174,25 @@ static void write_payload(const Chronos__V1__JobSpec *j, const char *indent, str
     }
 }
 
-/* Writes the key "job" and, at @indent, the keys of @job. Writes nothing if @job is NULL. */
+static const char *key_of_job(const Chronos__V1__JobSpec *job) {
+    return job_payload_approval(job) ? "approval" : "job";
+}
+
+/* Writes the key of @job and, at @indent, its own keys. Writes nothing if @job is NULL. */
 static void write_job(const Chronos__V1__JobSpec *job, const char *indent, struct buf *out) {
+    size_t start;
+
     if (!job)
         return;
-    must_print(out, "%sjob:\n", indent + 2);
+    must_print(out, "%s%s:\n", indent + 2, key_of_job(job));
+    start = out->len;
     write_payload(job, indent, out);
     for (size_t i = 0; i < schedule_job_fields_count; i++)
         write_field(&schedule_job_fields[i], &job->base, indent, out);
+    if (out->len == start && job_payload_approval(job)) {
+        out->len--;
+        must_print(out, " {}\n");
+    }
 }
 
 /* Writes the @fields of @m as an item of a list. Its first line carries the dash. */
@@ -252,7 +268,7 @@ static void put_field(struct buf *out, const struct schedule_field *f, const Pro
 static void put_job(struct buf *out, const Chronos__V1__JobSpec *j) {
     if (!j)
         return;
-    cli_json_put(out, AS_TEXT("job", "{"));
+    cli_json_put(out, AS_TEXT(key_of_job(j), "{"));
     if (j->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND) {
         cli_json_put(out, AS_TEXT("command", "["));
         for (size_t i = 0; i < j->command->n_argv; i++)
@@ -270,6 +286,8 @@ static void put_job(struct buf *out, const Chronos__V1__JobSpec *j) {
                          ? AS_TEXT("input", input)
                          : ONLY_IF(input[0], AS_STRING("input_json", input)));
     }
+    for (size_t i = 0; job_payload_approval(j) && i < schedule_approval_table.count; i++)
+        put_field(out, &schedule_approval_table.rows[i], &j->approval->base);
     for (size_t i = 0; i < schedule_job_fields_count; i++)
         put_field(out, &schedule_job_fields[i], &j->base);
     must_print(out, "}");

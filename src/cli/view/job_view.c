@@ -2,6 +2,7 @@
 
 #include "base/units.h"
 #include "cli/call/field_options.h"
+#include "lib/job/job_payload.h"
 #include "lib/job/http_job.h"
 
 #include <inttypes.h>
@@ -85,6 +86,10 @@ const char *cli_job_command_text(const Chronos__V1__JobSpec *spec, char *out, si
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
         (void) snprintf(out, bytes, "(batch)%s%s", spec->name[0] ? " " : "", spec->name);
         break;
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL:
+        (void) snprintf(out, bytes, "(approval)%s%s", spec->approval->prompt[0] ? " " : "",
+                        spec->approval->prompt);
+        break;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK:
         (void) snprintf(out, bytes, "task %s%s%s", spec->task->name,
                         spec->task->input[0] ? " " : "", spec->task->input);
@@ -146,6 +151,7 @@ const char *cli_job_result_text(const Chronos__V1__Job *j, char *out, size_t byt
     if (j->starts_at_ms > 0)
         (void) snprintf(out, bytes, "%s %s", wait_verb(j), text_time(j->starts_at_ms, when));
     if (j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && !cli_job_is_task(j->spec) &&
+        !job_payload_approval(j->spec) &&
         !(j->spec && j->spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP))
         (void) snprintf(out, bytes, "exit code %d", j->exit_code);
     if (j->unreachable_since_ms > 0)
@@ -375,7 +381,8 @@ int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t outpu
         cli_job_print_spec(j->spec, "name env http http_method queue run_timeout in_batch");
         text_field("Queue", j->spec->queue);
         if (j->spec->run_timeout_ms != 0 &&
-            j->spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH)
+            j->spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH &&
+            !job_payload_approval(j->spec))
             text_field("Time limit",
                        j->spec->run_timeout_ms > 0
                            ? units_print_duration((uint64_t) j->spec->run_timeout_ms, limit)

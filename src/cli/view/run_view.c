@@ -63,9 +63,15 @@ static bool has_items(const Chronos__V1__RunStep *s) {
     return s->batch && s->batch->closed;
 }
 
+bool run_step_awaits_approval(const Chronos__V1__RunStep *s) {
+    return s->approval && s->approval->state == CHRONOS__V1__APPROVAL_STATE__APPROVAL_STATE_OPEN;
+}
+
 static const char *state_text(const Chronos__V1__RunStep *s) {
     if (has_items(s) && s->state == STATE(PENDING))
         return job_state_label(STATE(RUNNING));
+    if (run_step_awaits_approval(s))
+        return approval_state_label(s->approval->state);
     return s->reused ? "Reused" : is_skipped(s) ? "Skipped" : job_state_label(s->state);
 }
 
@@ -204,8 +210,8 @@ static void print_tree(const struct tree *t, size_t first, size_t count, int64_t
 /* ---- the run --------------------------------------------------------------------------------- */
 
 const char *run_counts_text(const Chronos__V1__Run *run, char counts[RUN_COUNTS_BYTES]) {
-    static const char *const kinds[] = {"reused",  "completed", "failed", "cancelled",
-                                        "skipped", "running",   "pending"};
+    static const char *const kinds[] = {"reused",  "completed", "failed",  "cancelled",
+                                        "skipped", "running",   "waiting", "pending"};
     size_t len = 0;
 
     counts[0] = '\0';
@@ -264,8 +270,8 @@ static void print_results(const Chronos__V1__Run *run, FILE *out) {
         const Chronos__V1__RunStep *s = run->steps[i];
         const bool whole = !s->result_omitted && strlen(s->result) < RESULT_BYTES;
         char result[RESULT_BYTES];
-        const bool unusable =
-            s->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED && s->message[0];
+        const bool unusable = s->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED &&
+                              s->message[0] && !s->approval;
 
         if (s->batch ? !has_items(s) : !s->result[0] && !s->result_omitted && !unusable)
             continue;
@@ -285,8 +291,18 @@ static void print_results(const Chronos__V1__Run *run, FILE *out) {
     }
 }
 
+void run_view_print_request(const Chronos__V1__RunStep *s, FILE *out) {
+    if (s->approval->prompt[0])
+        print_line(out, "Step %s asks: %s", s->name, s->approval->prompt);
+    print_line(out, "To decide: chronos workflow approve|reject %s %s", s->approval->run_id,
+               s->name);
+}
+
 /* Prints the next command for a run that has been rerun or did not complete. */
 static void print_advice(const Chronos__V1__Run *run, FILE *out) {
+    for (size_t i = 0; i < run->n_steps; i++)
+        if (run_step_awaits_approval(run->steps[i]))
+            run_view_print_request(run->steps[i], out);
     if (run->rerun_as[0])
         print_line(out, "To see the rerun of this run: chronos workflow get %s", run->rerun_as);
     else if (!job_state_is_terminal(run->state))

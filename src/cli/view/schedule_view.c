@@ -132,6 +132,8 @@ static const char *reason_of(const Chronos__V1__TickOutcome *o, char out[256]) {
     if (o->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_HELD)
         return o->drained ? "its worker was drained; \"undrain\" ends a drain"
                           : "held on its host; \"cron release\" ends a hold";
+    if (o->awaited_approval)
+        return "the previous run was waiting for approval";
     if (o->dropped_by_pause)
         return "skipped day, not postponed because of a pause";
     if (o->after[0] == '\0')

@@ -278,12 +278,19 @@ static const struct arg_command cmd_cancel = {
     .run = run_cancel,
 };
 
-static const struct arg_command *const children[] = {&cmd_workflow_list, &cmd_get,    &cmd_follow,
-                                                     &cmd_rerun,         &cmd_cancel, NULL};
+static const struct arg_command *const children[] = {&cmd_workflow_list,
+                                                     &cmd_get,
+                                                     &cmd_follow,
+                                                     &cmd_rerun,
+                                                     &cmd_cancel,
+                                                     &cmd_workflow_approvals,
+                                                     &cmd_workflow_approve,
+                                                     &cmd_workflow_reject,
+                                                     NULL};
 
 const struct arg_command cmd_workflow = {
     .name = "workflow",
-    .summary = "list, inspect, rerun and cancel the runs of workflows",
+    .summary = "list, inspect, approve, rerun and cancel the runs of workflows",
     .details =
         "A workflow is a schedule with steps. Define it with \"chronos schedule apply\", and "
         "start\n"

@@ -38,6 +38,7 @@ struct follower {
     struct change *changes; /* owned */
     size_t changes_count, changes_cap;
     bool reported[STEP_GRAPH_MAX]; /* the terminal state of the step has been printed */
+    bool asked[STEP_GRAPH_MAX];    /* the opening of the approval step has been printed */
     /* VIEW_LIVE */
     size_t frame_lines;
     int64_t drawn_ms;
@@ -109,6 +110,19 @@ static void print_changes(struct follower *f) {
         run_view_print_change(run, f->reported[c->step] ? now : &then, c->at_ms, stdout);
     }
     f->changes_count = 0;
+}
+
+/* An approval step stays pending when it opens, so the opening is not a transition. */
+static void print_requests(struct follower *f) {
+    const Chronos__V1__Run *run = f->res->run;
+
+    for (size_t i = 0; i < run->n_steps; i++) {
+        if (f->asked[i] || !run_step_awaits_approval(run->steps[i]))
+            continue;
+        f->asked[i] = true;
+        run_view_print_change(run, run->steps[i], run->steps[i]->started_at_ms, stdout);
+        run_view_print_request(run->steps[i], stdout);
+    }
 }
 
 static void note_change(struct follower *f, const Chronos__V1__JobEvent *ev) {
@@ -186,6 +200,8 @@ static int update(struct follower *f, const char *name, bool restart) {
         print_changes(f);
     else if (f->view == VIEW_LIVE && !is_done(f))
         draw(f);
+    if (f->view == VIEW_LINES)
+        print_requests(f);
     flush();
     return 0;
 }

@@ -37,6 +37,7 @@ struct fsm *fsm_free(struct fsm *f) {
     bytesmap_done(&f->tally.by_name);
     bytesmap_done(&f->unique);
     u64map_done(&f->claims);
+    u64map_done(&f->approvals);
     u64map_done(&f->retried);
     u64map_done(&f->full_batches);
     free(f->item_inputs.text);

@@ -8,6 +8,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/workers/workers_internal.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -121,6 +122,8 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
         r = schedules_rules_changed(f, a);
     if (r == 0)
         r = settle(f, a);
+    if (r == 0 && a->first_ready)
+        r = approvals_open_ready(f, a);
     if (r == 0 && f->apart_idle)
         r = workers_sweep(f);
     return r;

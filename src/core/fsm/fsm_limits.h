@@ -41,6 +41,8 @@
 #define FSM_KEEP_PAUSE_LEVEL 8  /* a timed pause can leave a longer pause in force */
 #define FSM_LOST_BOOT_LEVEL 8   /* the @reboot entries of a lost host are cancelled, not failed */
 #define FSM_CHECKPOINT_LEVEL 8  /* tasks can save checkpoints */
+#define FSM_APPROVAL_LEVEL 8    /* a step can wait for an approval */
+#define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 

@@ -243,6 +243,7 @@ struct fsm {
     /* Derived from the records, and kept only in memory. */
     struct seqmap jobs;              /* seq -> struct fsm_job, for unfinished jobs */
     struct after after;              /* dependencies between jobs */
+    struct u64map approvals;         /* the subset of `jobs` that are approval steps */
     struct bytesmap queues;          /* name -> struct fsm_queue, owned */
     size_t queues_kept_count;        /* the queues that have a record */
     struct order_tree queues_open;   /* fsm_queue.node */
@@ -315,6 +316,7 @@ struct apply {
     uint32_t batch_slots;      /* slots that were filled or cancelled */
     bool may_hold_batch;       /* batch_hold() may defer its write to the next item */
     struct batch *held;        /* see batch_hold() */
+    struct ready_approval *first_ready, *last_ready; /* see approvals_note_ready() */
     /* The client that requested the command. These fields are empty if a node proposed it, and
      * below feature level 3. */
     struct item_caller caller;

@@ -46,6 +46,11 @@ static inline uint64_t record_job_origin(uint64_t seq, const struct record_job *
     return rec->retry_origin ? rec->retry_origin : rec->retry_of ? rec->retry_of : seq;
 }
 
+/* Returns true if the job is a batch or an approval step, which are not work for their queue. */
+static inline bool record_job_needs_no_worker(const struct record_job *rec) {
+    return rec->batch.len + rec->approval.len > 0;
+}
+
 /* Returns true if the job has failed, and has not been retried, rerun or dismissed. */
 bool record_is_open_failure(const struct record_job *rec);
 

@@ -25,6 +25,7 @@ size_t job_payload_words(const Chronos__V1__JobSpec *spec, char *const **ret) {
         return 1;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
     case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
         break;

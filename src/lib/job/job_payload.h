@@ -14,3 +14,9 @@ size_t job_payload_words(const Chronos__V1__JobSpec *spec, char *const **ret);
 /* Returns the value of the variable @name in spec->env, or @fallback if it is not set. */
 const char *job_payload_env(const Chronos__V1__JobSpec *spec, const char *name,
                             const char *fallback);
+
+/* Returns the approval of @spec, or NULL if @spec is NULL or has another payload. */
+static inline Chronos__V1__Approval *job_payload_approval(const Chronos__V1__JobSpec *spec) {
+    return spec && spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL ? spec->approval
+                                                                                 : NULL;
+}

@@ -137,6 +137,9 @@ static void put_headers(struct writer *w, int64_t now_s) {
     put_default(w, "Chronos-Schedule", a->schedule_id);
     if (a->schedule_id[0] != '\0')
         put_default(w, "Chronos-Tick", civil_print(a->tick_ms / 1000, "Z", tick));
+    if (a->last_completed_tick_ms > 0)
+        put_default(w, "Chronos-Last-Completed-Tick",
+                    civil_print(a->last_completed_tick_ms / 1000, "Z", tick));
     put_default(w, "Chronos-Step", a->step);
     put_default(w, "Chronos-Run-Id", a->run_id);
     put_default(w, "webhook-id", id);

@@ -19,7 +19,7 @@
 
 #define BASE_VARIABLES 8  /* PATH, HOME, LANG; USER, LOGNAME, SHELL; TRACEPARENT, TRACESTATE */
 #define RULE_VARIABLES 32 /* the defaults in CRON_RULES */
-#define OWN_VARIABLES 14  /* CHRONOS_* */
+#define OWN_VARIABLES 15  /* CHRONOS_* */
 #define ENV_START "CHRONOS_STARTED_AT="
 /* The end of the year 9999: what four digits can say. */
 #define LAUNCH_TIME_MS_MAX 253402300799999LL
@@ -74,6 +74,9 @@ static void set_schedule(struct env_list *e, const Chronos__V1__Assignment *a) {
     (void) civil_print_ms(MIN(MAX(a->tick_ms, 0), LAUNCH_TIME_MS_MAX), text);
     env_set(e, "CHRONOS_SCHEDULE_ID", a->schedule_id);
     env_set(e, "CHRONOS_SCHEDULED_AT", text);
+    if (a->last_completed_tick_ms > 0)
+        env_set(e, "CHRONOS_LAST_COMPLETED_TICK",
+                civil_print_ms(MIN(a->last_completed_tick_ms, LAUNCH_TIME_MS_MAX), text));
 }
 
 /* Sets the variable @name to the path under which the job sees @file in the exchange directory. */

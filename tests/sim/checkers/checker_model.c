@@ -534,6 +534,8 @@ static void compare_job(struct world *w, struct sim_node *n, uint64_t seq) {
         differs = checker_batch_difference(n, j, rec);
     if (j && !differs && !checker_same_checkpoint(n, j, rec))
         differs = "the checkpoint";
+    if (j && !differs)
+        differs = model_period_problem(w->checker.schedules, j, rec->last_completed_s);
     if (differs)
         sim_fail(w,
                  "node %u at %llu: %s of job %llu: state %d attempt %u token %llu worker %s, must "
@@ -679,6 +681,7 @@ static void compare_runs(struct world *w, struct sim_node *n) {
             continue;
         for (uint64_t i = 0; i < j->run->jobs && !w->failed; i++)
             compare_job(w, n, j->run->first + i);
+        checker_approvals(w, n, j->run);
     }
 }
 
@@ -713,6 +716,9 @@ void checker_model_final(struct world *w, struct sim_node *n) {
     compare_counts(w, n);
     compare_access(w, n);
     compare_all(w, n);
+    for (const struct jm_run *run = w->checker.model->jobs->runs; run; run = run->next)
+        if (run->state == 0)
+            checker_approvals(w, n, run);
 }
 
 /* R5 from the outside: what was answered is committed. */

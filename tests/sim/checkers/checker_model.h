@@ -132,6 +132,7 @@ struct checker_inputs {
     uint64_t token;
     const char *inputs, *failures, *step, *run_id, *item;
     uint32_t position;
+    int64_t last_completed_ms;
     size_t params_count;
     char *param_key, *param_value; /* of the first parameter */
 };
@@ -144,11 +145,17 @@ struct checker_inputs {
                               .run_id = (a)->run_id,                                               \
                               .item = (a)->item,                                                   \
                               .position = (a)->position,                                           \
+                              .last_completed_ms = (a)->last_completed_tick_ms,                    \
                               .params_count = (a)->n_params,                                       \
                               .param_key = (a)->n_params > 0 ? (a)->params[0]->key : NULL,         \
                               .param_value = (a)->n_params > 0 ? (a)->params[0]->value : NULL})
 
 void checker_inputs_received(struct world *w, uint64_t seq, const struct checker_inputs *a);
+
+/* ---- checker_approvals.c -------------------- */
+
+/* Compares the approvals of @run with the audit trail of @n, which is at the model's index. */
+void checker_approvals(struct world *w, struct sim_node *n, const struct jm_run *run);
 
 /* ---- checker_tasks.c -------------------- */
 

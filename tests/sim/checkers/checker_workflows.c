@@ -3,6 +3,7 @@
 #include "sim/checkers/checker_model.h"
 
 #include "lib/job/job_id.h"
+#include "sim/models/schedule_model.h"
 
 #include <inttypes.h>
 #include <string.h>
@@ -273,12 +274,16 @@ void checker_inputs_received(struct world *w, uint64_t seq, const struct checker
     const struct job_model *m = checker_model_at(w, w->checker.model->jobs->index);
     const struct jm_job *j = m && m->index >= a->token ? job_model_find(m, seq) : NULL;
     char run_id[JOB_ID_BYTES_MAX] = "";
+    const char *problem;
 
     if (!j || w->restored || m->level_4_index == 0 || j->created_index < m->level_4_index)
         return;
     if (j->batch || a->position != j->position ||
         (a->item[0] ? jm_text_hash(a->item) : 0) != j->item_hash)
         sim_fail(w, "job %" PRIu64 " is a batch, or receives the wrong item", seq);
+    problem = model_period_problem(w->checker.schedules, j, a->last_completed_ms / 1000);
+    if (problem)
+        sim_fail(w, "job %" PRIu64 " receives %s", seq, problem);
     j = j->item_of ? j->item_of : j; /* an item receives the inputs of its step */
     if (j->run)
         job_id_format(j->run->first, run_id);

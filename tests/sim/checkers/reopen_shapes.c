@@ -426,6 +426,15 @@ COMPARER(all_jobs, struct fsm) {
     return a->jobs.count == b->jobs.count;
 }
 
+COMPARER(all_approvals, struct fsm) {
+    const struct u64map_slot *x;
+
+    for (size_t pos = 0; (x = u64map_next(&a->approvals, &pos));)
+        if (x->value != fsm_job_find(a, x->key) || !u64map_get(&b->approvals, x->key))
+            return shape_differs_at(c, x->key);
+    return a->approvals.count == b->approvals.count;
+}
+
 /* ---- workers, nodes, tokens and notifiers ---------------------------------------------------- */
 
 /* Returns the length of a list of strings that ends with an empty name. */
@@ -796,7 +805,7 @@ SHAPE(fsm_shape,
     STRUCT(after, after_shape), BYTESMAP(unique, unique_key_shape), U64MAP(claims, claim_shape),
     BYTESMAP(queues, queue_shape), SAME(queues_kept_count),
     SAME(paused_tasks), SAME(paused_ready), CUSTOM(task_pauses, first_pause_end),
-    STRUCT(requirements, requirements_shape),
+    STRUCT(requirements, requirements_shape), CUSTOM(approvals, all_approvals),
     STRUCT(circuits, circuits_shape), STRUCT(key_rates, key_rates_shape),
     STRUCT(tokens, tokens_shape),
     STRUCT(logins, logins_shape), STRUCT(secrets, secrets_shape),

@@ -68,7 +68,7 @@ static struct sim_received read_event(struct slice object, const char *id, int e
             jm_circuit_key(jm_text_hash(text),
                            read_member(object, "limit_key", subject) ? jm_text_hash(subject) : 0);
         x.message.state_change = true;
-    } else if (read_member(object, "schedule", text)) {
+    } else if (event != FSM_NOTICE_APPROVAL && read_member(object, "schedule", text)) {
         const bool single_run = find(object, "\"single_run\": true") != NULL;
 
         x.message.subject = single_run ? MODEL_SINGLE_RUN(jm_text_hash(text)) : jm_text_hash(text);

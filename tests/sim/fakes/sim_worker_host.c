@@ -44,6 +44,9 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
         h->abilities = sim_format(wk->world, "for_each %s", h->abilities);
     if (strstr(h->abilities, "workflows") && wk->slot != 2)
         h->abilities = sim_format(wk->world, "params %s", h->abilities);
+    if (wk->tells_gone && wk->slot != 2)
+        h->abilities =
+            sim_format(wk->world, "last_tick%s%s", h->abilities[0] ? " " : "", h->abilities);
     if (sim_has(wk->world, SIM_REBOOTS) && wk->tells_gone)
         h->abilities =
             sim_format(wk->world, "%s%shost:h%u place:%" PRIu64 "-%" PRIu64, h->abilities,

@@ -200,6 +200,8 @@ static void step_clock(struct job_model *m, int64_t by_ms) {
             w->drain_until_ms += by_ms;
     jm_time_step(m, by_ms);
     jm_batches_step(m, by_ms);
+    if (m->schedules)
+        model_periods_step(m->schedules, by_ms);
 }
 
 /* Applies a command that is a list of items. */
@@ -253,6 +255,10 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
         break;
     case BODY(CLOSE_BATCH):
         answer(m, jm_batch_close(m, c->close_batch->job_seq));
+        break;
+    case BODY(DECIDE_APPROVAL):
+        answer(m, (struct jm_result){.code = jm_decide(m, c->decide_approval),
+                                     .seq = c->decide_approval->job_seq});
         break;
     case BODY(DRAIN):
         answer(m, drain(m, c->drain));
@@ -383,6 +389,7 @@ bool job_model_apply(struct job_model *m, uint64_t index,
             schedule_model_begin(m->schedules, c);
         command(m, c);
         propagate(m);
+        jm_approvals_open(m);
         if (m->schedules)
             model_stall_command_done(m->schedules, c->body_case == BODY(STEP_CLOCK));
         jm_forget_workers(m);

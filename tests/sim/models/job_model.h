@@ -13,12 +13,13 @@
 #include "base/bytes.h"
 #include "base/map.h"
 #include "core/fsm/fsm.h" /* numbers and codes; no code of it is called */
-#include "core/fsm/notify/notices.h"
+#include "sim/models/job_model_access.h"
+#include "sim/models/job_model_approvals.h"
 #include "sim/models/job_model_batches.h"
+#include "sim/models/job_model_notify.h"
 #include "sim/world.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
-#include "chronos/v1/notify.pb-c.h"
 #include "chronos/v1/schedule.pb-c.h"
 
 #define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
@@ -124,6 +125,8 @@ struct jm_spec {
     bool unique_waits;    /* it has UNIQUE_CONFLICT_WAIT */
     int64_t close_ms;     /* of a batch; otherwise 0 */
     uint64_t in_batch;
+    int64_t approval_ms; /* the timeout of an approval step; otherwise 0 */
+    unsigned approvers;  /* its notify_to, like jm_rule.to */
 };
 
 #define JM_SKIP(x) CHRONOS__V1__STEP_SKIP__STEP_SKIP_##x
@@ -165,99 +168,6 @@ struct jm_run {
     bool whole;   /* it was created at JM_WHOLE_RUN_LEVEL or later */
     size_t count; /* includes the reused steps */
     struct jm_step steps[];
-};
-
-#define JM_NOTIFIERS 2
-#define JM_EVENT(x) (1U << FSM_NOTICE_##x)
-
-/* A NotifyRule. A field that is 0 is inherited. */
-struct jm_rule {
-    unsigned to; /* one bit for each notifier, one for unknown names and one for "none" */
-    unsigned output_to;
-    bool exists;   /* only for the rule of a pattern */
-    unsigned when; /* JM_EVENT() bits; bit 0 is "none" */
-    uint32_t after;
-    int64_t remind_ms;
-};
-
-/* The workload's only queue pattern. It matches only the queue "default". */
-#define JM_DEFAULT_PATTERN "d*f*lt"
-
-/* The rules of a schedule, one for each of its queues. */
-#define JM_AUDIENCE_MAX 8
-struct jm_audience {
-    bool single_run; /* the events are about one run, and are not state changes */
-    struct jm_rule rules[JM_AUDIENCE_MAX];
-    size_t count;
-};
-
-struct jm_message {
-    uint64_t index; /* of the entry that caused it */
-    int event;
-    uint64_t subject;  /* the number of a job, or the hash of a schedule's name or of an alarm */
-    bool state_change; /* it must not be lost */
-};
-
-/* The events of one task in one queue that have not been reported yet. */
-struct jm_rollup {
-    uint64_t task_hash, queue_hash; /* task_hash is 0 if the slot is free */
-    int event, state;
-    uint64_t first_seq, count;
-    uint64_t last_index; /* of the newest event, or 0 below FSM_VERDICT_LEVEL */
-    int64_t since_ms;
-};
-
-/* The subject of a message about the job @seq and @more later ones. */
-#define JM_ROLLUP_SUBJECT(seq, more) ((seq) + ((uint64_t) (more) << 40))
-
-/* The state of one notifier name. Its messages outlive a deletion. */
-struct jm_notifier {
-    uint64_t created_index; /* 0 if it does not exist */
-    bool only_named, signs, off;
-    uint64_t url_key, secret_key, old_key; /* the data keys of its sealed values, or 0 */
-    uint64_t sealed_index;
-    uint64_t excused_index; /* state changes up to this entry may have been dropped */
-    int64_t created_ms;
-    uint64_t queued;        /* messages since its creation */
-    struct jm_message *due; /* owned; the messages that it must be sent */
-    size_t due_count, due_cap;
-    struct u64map permitted; /* by jm_message_key(); further messages that it may be sent */
-};
-
-#define JM_SECRETS 3
-#define JM_SECRET_QUEUES_BYTES 48
-
-struct jm_secret {
-    uint64_t version; /* 0 if it does not exist */
-    uint64_t key_id;
-    uint64_t value; /* a hash */
-    char queues[JM_SECRET_QUEUES_BYTES];
-};
-
-#define JM_JOIN_USES_MAX 3
-#define JM_HOSTS_MAX 8
-#define JM_HOST_TEXT_BYTES 32
-
-/* The certificate of a worker id. */
-struct jm_host {
-    char id[JM_HOST_TEXT_BYTES], queues[JM_HOST_TEXT_BYTES];
-    bool revoked;
-    unsigned revocations;
-    uint64_t changed_index;
-};
-
-struct jm_join_token {
-    uint64_t hash;
-    uint64_t index;
-    uint32_t kind, uses;
-    int64_t ends_ms; /* less the steps of the clock */
-    char queues[JM_HOST_TEXT_BYTES];
-    struct {
-        uint64_t key, node_id;
-        const struct jm_host *host; /* NULL unless a worker has joined at feature level 6 */
-        unsigned revocations;       /* of that host, at the time */
-    } joined[JM_JOIN_USES_MAX];
-    size_t joined_count;
 };
 
 /* The consecutive failures of one limit key. */
@@ -387,6 +297,7 @@ struct jm_job {
     const struct jm_job *item_of; /* the step of which it is an item, or NULL */
     uint64_t member_of, position, item_hash;
     char result[96];
+    struct jm_decision decision;
     struct jm_leaders *leaders; /* owned; NULL: it follows nobody */
     bool follows;               /* it waits for them, in no line */
     bool rule_met;              /* their outcomes allowed it to start */
@@ -485,32 +396,6 @@ struct jm_rules {
     int64_t ended_ms, failed_ms, runs_ms, last_runs, max_jobs, max_bytes, max_keys;
     int64_t unsure_ms;    /* ages count a day later; 0: always */
     uint64_t level_index; /* jobs up to here do not tell whether they have keys */
-};
-
-struct jm_token {
-    char id[16], name[16];
-    int role;
-    bool scoped, revoked;
-    int64_t ends_ms;     /* as if the clock had never been set; 0 = never */
-    uint64_t logged_out; /* bit N is the cookie that expires at time N */
-};
-
-#define JM_LOGIN_RULES 2
-#define JM_SESSIONS 5
-
-struct jm_login_rule {
-    int role; /* 0 if the rule does not exist */
-    bool no_tokens;
-    int64_t ttl_ms;
-    uint64_t index;
-};
-
-struct jm_session {
-    bool exists;
-    int person, rule, parent; /* parent is -1 for an original */
-    unsigned matched;         /* a bit for each rule */
-    uint64_t matched_index;
-    int64_t login_ms, ends_ms;
 };
 
 struct jm_key {
@@ -898,85 +783,20 @@ void jm_note_step(struct job_model *m);
 /* From this entry on @j is not there (job_model_run.c). */
 void jm_gone(struct job_model *m, struct jm_job *j);
 
-/* ---- job_model_access.c -------------------- */
+/* ---- schedule_model.c, for the model of jobs -------------------- */
 
-struct jm_result jm_set_access(struct job_model *m, const Chronos__Internal__V1__SetAccess *x);
-/* job_model_logins.c */
-struct jm_result jm_login_command(struct job_model *m, const Chronos__Internal__V1__LogCommand *c);
-const char *jm_logins_differ(const struct job_model *m, const struct fsm *f);
-/* What @f says otherwise, in words; NULL: nothing. */
-const char *job_model_access_differs(const struct job_model *m, const struct fsm *f);
-
-/* ---- job_model_joins.c -------------------- */
-
-struct jm_host *jm_host_find(struct job_model *m, const char *id);
-struct jm_result jm_join_command(struct job_model *m, const Chronos__Internal__V1__LogCommand *c);
-
-/* ---- job_model_secrets.c -------------------- */
-
-extern const char *const jm_secret_names[JM_SECRETS];
-
-/* Returns jm_wants.secrets for @s. */
-unsigned jm_secrets_of(const Chronos__V1__JobSpec *s);
-/* Returns true if a job of the queue may use all secrets in @used. */
-bool jm_secrets_allow(struct job_model *m, unsigned used, uint64_t queue_hash);
-/* Returns the id of the data key of @sealed, or 0 if it is empty. */
-uint64_t jm_key_id_of(ProtobufCBinaryData sealed);
-/* Returns true if @sealed is empty, or if its data key exists. */
-bool jm_can_store(const struct job_model *m, ProtobufCBinaryData sealed);
-struct jm_result jm_set_secret(struct job_model *m, const Chronos__Internal__V1__SetSecret *x);
-/* These return an enum fsm_code. */
-int jm_set_secret_key(struct job_model *m, const Chronos__Internal__V1__SetSecretKey *x);
-int jm_reseal(struct job_model *m, const Chronos__Internal__V1__ResealItem *x);
-/* Returns a description of the first difference between the model and @f, or NULL. */
-const char *job_model_secrets_differ(const struct job_model *m, const struct fsm *f);
-
-/* ---- job_model_notify.c -------------------- */
-
-extern const char *const jm_notifier_names[JM_NOTIFIERS];
-
-/* Returns the enum fsm_notice_event that @word names, or 0. */
-int jm_event_of(const char *word);
-uint64_t jm_message_key(uint64_t index, int event, uint64_t subject);
-/* @x may be NULL. */
-struct jm_rule jm_rule_of(const Chronos__V1__NotifyRule *x);
-struct jm_rule jm_rule_read(ProtobufCBinaryData encoded);
-/* Completes @own from the rules of the queue and the cluster, and from the defaults. */
-struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash);
-/* Returns true if @rule asks for failures and does not name "none" as its recipient. */
-bool jm_rule_reports_failures(const struct jm_rule *rule);
-/* Expects one message, for the first of the JM_EVENT() bits in @events that @rule asks for. */
-void jm_notify(struct job_model *m, const struct jm_rule *rule, unsigned events, uint64_t subject);
-/* Does the same for each rule of @a and its element of @events. No notifier gets an event twice. */
-void jm_notify_audience(struct job_model *m, const struct jm_audience *a, const unsigned *events,
-                        uint64_t subject);
-/* Returns true if @rule asks for @event and has a recipient. */
-bool jm_notify_wanted(const struct job_model *m, const struct jm_rule *rule, int event);
-/* Allows the current entry to cause messages for @event, if @rule asks for them. */
-void jm_notify_permit(struct job_model *m, const struct jm_rule *rule, int event, uint64_t subject);
-/* @j does not belong to a schedule. */
-/* Returns jm_job.rollup_hash for a submitted job with the encoded JobSpec @spec. */
-uint64_t jm_rollup_hash(const struct job_model *m, ProtobufCBinaryData spec);
-void jm_notify_job_ended(struct job_model *m, const struct jm_job *j);
-void jm_notify_output(struct job_model *m, const struct jm_job *j);
-/* Returns true if the schedule @seq exists, and has @reboot or, by @had_boot, once had it. It is in
- * schedule_model.c. */
+/* Returns true if the schedule @seq exists, and has @reboot or, by @had_boot, once had it. */
 bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq, bool had_boot);
-/* Starts the deferred boots that no pause holds back any more. It is in schedule_model.c. */
+/* Starts the deferred boots that no pause holds back any more. */
 void schedule_model_start_boots(struct schedule_model *m);
-/* Returns the time at which that is first possible, or INT64_MAX. It is in schedule_model.c. */
+/* Returns the time at which that is first possible, or INT64_MAX. */
 int64_t schedule_model_boots_due_ms(const struct schedule_model *m);
-/* These two are in schedule_model.c. The first decides the ticks of @reboot schedules for the
+/* The first decides the ticks of @reboot schedules for the
  * accepted registration @x. The second returns the rule of the schedule @seq and replaces
  * *io_subject with its subject, if that schedule exists. */
 void schedule_model_boot(struct schedule_model *m,
                          const Chronos__Internal__V1__RegisterWorkerItem *x);
 struct jm_rule schedule_model_rule(struct schedule_model *m, uint64_t seq, uint64_t *io_subject);
-int jm_set_notifier(struct job_model *m, const Chronos__Internal__V1__SetNotifier *x);
-void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleNotices *x);
-uint64_t jm_alarm_key(const char *name, const char *subject);
-int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem *x);
-void jm_free_notifiers(struct job_model *m);
 
 /* ---- job_model_checkpoints.c ---- */
 

@@ -46,7 +46,7 @@ static bool queue_has_room(const struct job_model *m, const struct jm_job *job, 
         return true;
     for (const struct jm_job *j = m->live; j; j = j->live_next)
         jobs += j->state == JM_STATE(PENDING) && j->queue_hash == queue_hash && !j->batch &&
-                !is_exempt(m, j, job);
+                j->spec.approval_ms == 0 && !is_exempt(m, j, job);
     return jobs <= q->max_pending;
 }
 

@@ -23,11 +23,12 @@ static unsigned number_of(const char *name) {
 
 int jm_event_of(const char *word) {
     static const char *const words[] = {
-        [FSM_NOTICE_BROKEN] = "broken", [FSM_NOTICE_FIXED] = "fixed",
-        [FSM_NOTICE_MISSED] = "missed", [FSM_NOTICE_LATE] = "late",
-        [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
-        [FSM_NOTICE_TEST] = "test",     [FSM_NOTICE_OUTPUT] = "output",
-        [FSM_NOTICE_ALARM] = "raised",  [FSM_NOTICE_ALARM_CLEARED] = "cleared"};
+        [FSM_NOTICE_BROKEN] = "broken",    [FSM_NOTICE_FIXED] = "fixed",
+        [FSM_NOTICE_MISSED] = "missed",    [FSM_NOTICE_LATE] = "late",
+        [FSM_NOTICE_LONG] = "long",        [FSM_NOTICE_FINISHED] = "finished",
+        [FSM_NOTICE_TEST] = "test",        [FSM_NOTICE_OUTPUT] = "output",
+        [FSM_NOTICE_ALARM] = "raised",     [FSM_NOTICE_ALARM_CLEARED] = "cleared",
+        [FSM_NOTICE_APPROVAL] = "approval"};
 
     for (int i = FSM_NOTICE_BROKEN; i < (int) ARRAY_LEN(words); i++)
         if (words[i] && strcmp(words[i], word) == 0)

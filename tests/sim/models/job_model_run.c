@@ -599,6 +599,8 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
     } else {
         j->result_hash = to == JM_STATE(COMPLETED) && x->result[0] ? jm_text_hash(x->result) : 0;
         (void) snprintf(j->result, sizeof(j->result), "%s", j->result_hash ? x->result : "");
+        if (to == JM_STATE(COMPLETED) && m->schedules)
+            model_period_job_completed(m->schedules, j, /* skipped= */ x->message[0] != '\0');
         j->checkpoint = to == JM_STATE(COMPLETED) ? 0 : j->checkpoint;
         j->bad_response = x->result_error[0] != '\0';
         j->command_skipped = is_skip(m, j, x);

@@ -77,6 +77,12 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
     spec.ignores_inputs = spec.wants.http && !s->http->send_inputs;
     if (s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH)
         spec.close_ms = or_default(s->batch->close_timeout_ms, 24LL * 3600 * 1000);
+    if (s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL) {
+        spec.approval_ms = or_default(s->approval->timeout_ms, 7LL * 24 * 3600 * 1000);
+        spec.approvers = jm_rule_of(&(Chronos__V1__NotifyRule){.to = s->approval->notify_to,
+                                                               .n_to = s->approval->n_notify_to})
+                             .to;
+    }
     if (job_id_parse(s->in_batch, &spec.in_batch) != 0)
         spec.in_batch = 0;
     if (s->retry)

@@ -17,7 +17,8 @@ static bool is_live(const struct jm_job *j) {
 }
 
 bool jm_is_held(const struct jm_job *j) {
-    return j->starts_ms != 0 || j->follows || j->awaits_overlap || j->awaits_key || j->batch;
+    return j->starts_ms != 0 || j->follows || j->awaits_overlap || j->awaits_key || j->batch ||
+           j->spec.approval_ms > 0;
 }
 
 /* Starts the timeouts of a job that now waits for a worker. */
@@ -217,7 +218,9 @@ static void happens(struct job_model *m, struct jm_job *j, int64_t task_wait_ms)
         end_attempt(m, j, task_wait_ms);
     } else if (j->ends_ms != 0 && j->ends_ms <= m->now_ms) {
         if (j->state == JM_STATE(PENDING)) {
-            j->failure_reason = REASON_IS(TOTAL_TIMEOUT);
+            m->stats[SIM_STAT_APPROVALS_EXPIRED] += j->spec.approval_ms > 0;
+            j->failure_reason =
+                j->spec.approval_ms > 0 ? REASON_IS(APPROVAL_TIMEOUT) : REASON_IS(TOTAL_TIMEOUT);
             jm_move(m, j, JM_STATE(FAILED), false);
             return;
         }

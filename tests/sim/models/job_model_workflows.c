@@ -141,6 +141,7 @@ struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
             return NULL;
     }
     m->stats[SIM_STAT_WORKFLOW_RUNS]++;
+    jm_approvals_count_run(m, run);
     m->stats[SIM_STAT_WORKFLOW_RUNS_WITH_PARAMS] += params_hash != 0;
     return run;
 }
@@ -215,7 +216,8 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
     for (size_t i = 0; i < g->count; i++) {
         const struct jm_job *j = job_of(m, old, g->steps[i].name);
 
-        if (!j || g->steps[i].after & dirty || strcmp(j->step->for_each, g->steps[i].for_each) != 0)
+        if (!j || g->steps[i].after & dirty ||
+            strcmp(j->step->for_each, g->steps[i].for_each) != 0 || jm_asks_anew(old, g, i))
             dirty |= BIT(i);
         /* A step that is repeated only because it did not complete keeps its completed items. */
         g->steps[i].previous = !j || dirty & BIT(i) || !j->batch ? 0

@@ -70,7 +70,8 @@ void model_backstop_line(struct schedule_model *m, struct model_schedule *s,
                      (model_is_missed(l->reason) && !l->by_host) ||
                      l->reason == TICK_REASON(NOT_FOLLOWED);
 
-    if (m->level >= JM_BACKSTOP_LEVEL && due && !model_is_manual(l->cause) && l->trigger == 0)
+    if (m->level >= JM_BACKSTOP_LEVEL && due && !model_is_manual(l->cause) && l->trigger == 0 &&
+        !model_awaits_approval(m, s))
         raise_to(m, s, s->backstop.certain + is_certain(m, s, l), s->backstop.possible + 1);
 }
 

@@ -32,7 +32,8 @@ void model_promise_line(const struct schedule_model *m, const struct model_sched
         l->start_by_ms = p->start_ms > 0 ? from_ms + p->start_ms + 1 : 0;
         l->finish_by_ms = p->finish_ms > 0 ? from_ms + p->finish_ms + 1 : 0;
     } else if (l->reason == TICK_REASON(WINDOW) || l->reason == TICK_REASON(MISSED) ||
-               l->reason == TICK_REASON(CAP) || l->reason == TICK_REASON(OVERLAP)) {
+               l->reason == TICK_REASON(CAP) ||
+               (l->reason == TICK_REASON(OVERLAP) && !l->awaited_approval)) {
         l->promises =
             (p->start_ms > 0 ? START_BROKEN : 0U) | (p->finish_ms > 0 ? FINISH_BROKEN : 0U);
     }
@@ -88,13 +89,14 @@ void checker_promises(struct schedule_model *m, struct sim_node *n, const struct
                         fsm_deadline(promises, (enum deadline_kind) i));
     if (!l->fired)
         ok = ok && (l->promises & ~promises) == 0 && (l->waited || l->promises == promises);
-    else if (l->start_by_ms > 0)
+    else if (l->start_by_ms > 0 && !(l->may_be_waived && start == DEADLINE_NONE))
         ok = ok && may_start(l, now_of(m), start);
     else
         ok = ok && start == DEADLINE_NONE;
     if (l->fired)
-        ok = ok &&
-             (l->finish_by_ms > 0 ? may_finish(l, now_of(m), finish) : finish == DEADLINE_NONE);
+        ok = ok && (l->finish_by_ms > 0 && !(l->may_be_waived && finish == DEADLINE_NONE)
+                        ? may_finish(l, now_of(m), finish)
+                        : finish == DEADLINE_NONE);
     l->seen = promises;
     if (promises & START_BROKEN)
         sim_count(m->world, SIM_STAT_PROMISES_BROKEN);

@@ -91,6 +91,8 @@ struct model_line { /* of the history */
     bool revised;        /* a manual retry completed this run, or caused it (schedule_retries.c) */
     bool by_host, quiet; /* as in RecordHostTicksItem */
     bool drained;        /* as in TickRecord */
+    bool awaited_approval; /* likewise */
+    bool may_be_waived; /* it was buffered behind an open approval, which can lift its deadlines */
     int64_t host_run;
     uint64_t replaces; /* while it is added: the ordinal of the line that it overwrites, or 0 */
     /* schedule_deadlines.c, less the steps of the clock; 0: none. */
@@ -113,7 +115,8 @@ struct model_wait {
     int cause;
     int64_t start_by_ms, finish_by_ms; /* as in its line, which may go before it runs */
     bool delayed;
-    bool keyed; /* retention keeps its run for a day */
+    bool keyed;         /* retention keeps its run for a day */
+    bool may_be_waived; /* as in its line */
 };
 
 struct model_pause {
@@ -282,9 +285,23 @@ struct model_schedule {
     bool recovery_due;  /* an open failure was closed while other runs were failing */
     struct model_stall stall;
     struct model_backstop backstop;
-    bool news; /* of these, not compared yet */
+    uint64_t completed; /* the first job of the last run that covered its period, or 0 */
+    int64_t doubtful_s; /* the newest tick with a job that completed without knowing its period */
+    bool news;          /* of these, not compared yet */
     uint64_t first_ordinal, next_ordinal;
     struct model_line lines[MODEL_LINES]; /* by ordinal */
+};
+
+/* The period that a run covers. A list of runs consists of the numbers of their first jobs. */
+struct model_period {
+    uint64_t known;      /* model_schedule.completed when the run was created */
+    uint64_t older;      /* the same when it was listed there */
+    uint64_t void_index; /* the entry that set the clock back to before its tick, or 0 */
+    int64_t at_least_s;  /* a lower bound on its last completed tick */
+    int64_t seen_s;      /* with is_seen: that tick, as a node has it */
+    bool is_full;        /* if the run completes, it has processed its whole period */
+    bool is_certain;     /* the state machine must then count it */
+    bool is_listed, is_seen;
 };
 
 struct model_job {
@@ -297,6 +314,7 @@ struct model_job {
     bool many, failed;
     bool on_each; /* created with --on each, at level 4 or later */
     unsigned not_completed;
+    struct model_period period; /* of the first job of a run that is no rerun */
 };
 
 struct schedule_model {
@@ -401,6 +419,20 @@ struct jm_result model_record_host_ticks(struct schedule_model *m,
 void model_host_end(struct schedule_model *m, struct model_schedule *s);
 bool model_host_may_be_silent(const struct schedule_model *m, const struct model_schedule *s);
 void checker_host_run_acknowledged(struct world *w, int64_t run);
+/* schedule_periods.c: the last completed tick. */
+/* Notes the new run of the tick @l, whose jobs are like @template and start with @first. */
+void model_period_begin(struct schedule_model *m, const struct model_schedule *s,
+                        const struct model_line *l, const struct jm_job *template, uint64_t first);
+/* Notes that a worker has completed @j, or has @skipped its command. */
+void model_period_job_completed(struct schedule_model *m, const struct jm_job *j, bool skipped);
+/* Notes that @j has completed its run, or the run that it repeats. */
+void model_period_completed(struct schedule_model *m, struct model_schedule *s,
+                            const struct jm_job *j);
+void model_periods_step(struct schedule_model *m, int64_t by_ms);
+/* Returns what is wrong with @last_s as the last completed tick of @j, or NULL. */
+const char *model_period_problem(struct schedule_model *m, const struct jm_job *j, int64_t last_s);
+/* Returns true if a run of @s has an open approval step, or one whose rule is already met. */
+bool model_awaits_approval(const struct schedule_model *m, const struct model_schedule *s);
 /* schedule_rerun.c */
 struct jm_result model_rerun(struct schedule_model *m,
                              const Chronos__Internal__V1__RerunWorkflow *x);

@@ -31,6 +31,10 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
         g.count = old->count;
         memcpy(g.steps, old->steps, old->count * sizeof(g.steps[0]));
     }
+    if (!jm_keeps_approvals(old, &g)) {
+        m->job_model->stats[SIM_STAT_RERUNS_AROUND_APPROVAL]++;
+        return FSM_REFUSED;
+    }
     if (!jm_rerun_plan(m->job_model, old, x->from, &g) || !jm_graph_has_secrets(m->job_model, &g))
         return FSM_REFUSED;
     model_touch(m, &s->pause);
@@ -42,7 +46,6 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
             ((struct model_job *) u64map_get(&m->jobs, run->first + i))->revision =
                 repeated->revision;
         count_rerun(m, x, old, run);
-        run->rerun_of = old->first;
         for (uint64_t i = 0; i < old->jobs; i++)
             model_close_failure(m, job_model_find(m->job_model, old->first + i),
                                 /* by_newer_job= */ true);

@@ -147,6 +147,8 @@ void model_retry_completed(struct schedule_model *m, struct model_schedule *s,
 
     model_touch(m, &s->pause);
     model_health_mended(m, s, run);
+    if (run->left == 0 && run->not_completed == 0)
+        model_period_completed(m, s, retry);
     model_health_retry(m, s, retry,
                        run->left == 0 && (model_is_recent(s, run->seq) ? was_last : !s->on_each));
     sim_trace(m->world, "entry %llu: %s tick %lld: job %llu completes job %llu",

@@ -128,7 +128,8 @@ static bool joins(const struct model_line *last, const struct model_line *l) {
            last->cause == l->cause && last->job_seq == l->job_seq &&
            last->generation == l->generation && last->last_tick_s < l->tick_s &&
            last->trigger == l->trigger && last->after == l->after && !l->apart &&
-           last->promises == l->promises && last->drained == l->drained && !last->alone;
+           last->promises == l->promises && last->drained == l->drained &&
+           last->awaited_approval == l->awaited_approval && !last->alone;
 }
 
 static uint64_t add_line(struct schedule_model *m, struct model_schedule *s, struct model_line l) {
@@ -221,12 +222,31 @@ static struct model_line line_of(int64_t tick_s, uint64_t trigger, int cause, in
                                .fired = reason < TICK_REASON(WINDOW)};
 }
 
+bool model_awaits_approval(const struct schedule_model *m, const struct model_schedule *s) {
+    for (size_t i = 0; i < s->open_count; i++) {
+        const struct jm_job *j = job_model_find(m->job_model, s->open[i]);
+
+        if (j->spec.approval_ms > 0 && j->state < S_RUNNING && !j->follows)
+            return true;
+    }
+    return false;
+}
+
+static void note_overlap(struct schedule_model *m, const struct model_schedule *s,
+                         struct model_line *l) {
+    if (l->reason != TICK_REASON(OVERLAP))
+        return;
+    l->job_seq = s->open[0];
+    l->awaited_approval = model_awaits_approval(m, s);
+    if (l->awaited_approval)
+        sim_count(m->world, SIM_STAT_TICKS_BEHIND_APPROVAL);
+}
+
 static void skip(struct schedule_model *m, struct model_schedule *s, int64_t tick_s, int cause,
                  int reason) {
     struct model_line l = line_of(tick_s, m->trigger, cause, reason);
 
-    if (reason == TICK_REASON(OVERLAP))
-        l.job_seq = s->open[0];
+    note_overlap(m, s, &l);
     (void) model_add_line(m, s, l);
 }
 
@@ -344,6 +364,7 @@ struct jm_run *model_start_rerun(struct schedule_model *m, struct model_schedule
 
     if (!run)
         return NULL;
+    run->rerun_of = old->seq;
     l.job_seq = run->first;
     s->fired++;
     s->deferred_boot_s = 0;
@@ -379,6 +400,8 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, s
         const struct jm_run *run =
             create_steps(m, s, l, &s->graph, params_hash, template.own_values);
 
+        if (run)
+            model_period_begin(m, s, l, &template, run->first);
         return run ? run->first : 0;
     }
     if (per_host && model_count_hosts(m, &template, &l->skipped_workers) == 0)
@@ -390,7 +413,9 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, s
     if (l->lost_workers > 0)
         sim_count(m->world, SIM_STAT_HOSTS_LOST);
     r = jm_create_all(m->job_model, &template, s->on_each ? &spec : NULL, NULL);
-    return open_run(m, s, l, r);
+    r.seq = open_run(m, s, l, r);
+    model_period_begin(m, s, l, &template, r.seq);
+    return r.seq;
 }
 
 /* J9: beside an open run only when the policy, or who asked, says so. */
@@ -460,8 +485,7 @@ static void drop_wait(struct schedule_model *m, struct model_schedule *s,
                       const struct model_wait *x, int reason) {
     struct model_line l = line_of(x->tick_s, x->trigger, x->cause, reason);
 
-    if (reason == TICK_REASON(OVERLAP))
-        l.job_seq = s->open[0];
+    note_overlap(m, s, &l);
     if (!model_is_manual(x->cause))
         model_ran_not(s, x->tick_s);
     complete_line(m, s, x->ordinal, l);
@@ -501,6 +525,7 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     l.start_by_ms = x.start_by_ms;
     l.finish_by_ms = x.finish_by_ms;
     l.delayed = x.delayed;
+    l.may_be_waived = x.may_be_waived;
     complete_line(m, s, x.ordinal, l);
 }
 
@@ -549,6 +574,8 @@ static void tell_end(struct schedule_model *m, struct model_schedule *s, const s
         line->news = true;
     /* From level 4 on, a job that a retry has completed in the meantime counts as completed. */
     completed = m->level >= JM_ADMISSION_LEVEL ? first->not_completed == 0 : first->bad == 0;
+    if (completed)
+        model_period_completed(m, s, job);
     model_follow_note(m, (struct model_news){.seq = j->schedule_seq,
                                              .revised = line && line->revised,
                                              .ends = true,
@@ -711,6 +738,8 @@ void model_job_moved(struct schedule_model *m, const struct jm_job *job, bool by
         model_promise_run(m, j, S_RUNNING);
     if (!s || job->state < S_COMPLETED)
         return;
+    if (job->spec.approval_ms > 0)
+        model_stall_excuse(s);
     if (job->own_values && job->state == S_FAILED) {
         sim_count(m->world, SIM_STAT_OWN_VALUES_FAILED);
         s->open_failures++;

@@ -157,12 +157,15 @@ void model_stall_command_done(struct schedule_model *m, bool clock_was_set) {
     for (struct model_schedule *s = m->first; s; s = s->next) {
         s->stall.scale_up_ms = m->job_model->scale_up_ms_max;
         if (clock_was_set || model_paused(m, s, m->now_ms) || has_limited_queue(m, s) ||
-            has_paused_task(m, s) || model_host_may_be_silent(m, s)) {
+            has_paused_task(m, s) || model_awaits_approval(m, s) ||
+            model_host_may_be_silent(m, s)) {
             model_stall_excuse(s);
             for (struct model_schedule *d = m->first; d; d = d->next)
                 if (d->before_count == 1 && d->before[0] == s->seq)
                     model_stall_excuse(d);
         }
+        for (size_t i = 0; i < s->waits_count; i++)
+            s->waits[i].may_be_waived |= model_awaits_approval(m, s);
         /* The stall of an @reboot entry can end while its run continues. */
         if (m->level >= JM_LOST_BOOT_LEVEL && s->is_entry && s->boot_worker != 0)
             model_stall_may_end(m, s);

@@ -573,6 +573,12 @@ void sim_trigger_with_values(struct sim_node *n) {
             trigger(n, s, /* with_values= */ true);
 }
 
+void sim_trigger_workflows(struct sim_node *n) {
+    for (const struct model_schedule *s = n->world->checker.schedules->first; s; s = s->next)
+        if (s->graph.count > 0 && s->graph.count <= 8 && s->open_count <= 16)
+            trigger(n, s, /* with_values= */ false);
+}
+
 /* Tries to create a schedule that runs on each worker, under the name that only renames use. */
 static void create_on_each(struct sim_node *n) {
     struct draft d = {

@@ -2,6 +2,8 @@
 #include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
+#include "lib/job/job_payload.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -30,6 +32,11 @@ bool sim_steps_fit(const Chronos__V1__ScheduleSpec *spec) {
            (spec->n_cron == 1 && strcmp(spec->cron[0], "@manual") == 0);
 }
 
+static void fan_out(Chronos__V1__Step *x, const Chronos__V1__Step *source) {
+    if (!job_payload_approval(x->job) && !job_payload_approval(source->job))
+        x->for_each = source->name;
+}
+
 void sim_steps_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
     struct world *w = n->world;
     struct rng *rng = &w->rng;
@@ -48,6 +55,8 @@ void sim_steps_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
 
         x->name = step_name(w, reverse ? spec->n_steps - 1 - i : i);
         x->job = sim_job_spec_draw(n, rng, SIM_JOB_OF_STEP, "step", 0);
+        if (sim_has(w, SIM_APPROVALS) && sim_level(n) >= JM_APPROVAL_LEVEL && rng_chance(rng, 300))
+            x->job = sim_approval_draw(w, x->job->queue);
         x->after = sim_alloc(w, i * sizeof(char *));
         for (size_t k = i; k-- > 0;)
             if (rng_chance(rng, edge_permille / (1 + (uint32_t) x->n_after)))
@@ -58,7 +67,7 @@ void sim_steps_draw(struct sim_node *n, Chronos__V1__ScheduleSpec *spec) {
             x->when != 0 && sim_level(n) >= JM_WHOLE_RUN_LEVEL && rng_chance(rng, 400);
         if (i > 0 && x->when == 0 && sim_has(w, SIM_FAN_OUT) && sim_level(n) >= JM_BATCH_LEVEL &&
             rng_chance(rng, 600))
-            x->for_each = spec->steps[rng_below(rng, i)]->name;
+            fan_out(x, spec->steps[rng_below(rng, i)]);
     }
     shuffle(rng, spec->steps, spec->n_steps);
     spec->job = NULL;

@@ -44,6 +44,7 @@ static const struct {
     [SIM_CRONTABS] = {300, NO_HISTORY},
     [SIM_CALENDARS] = {400, NO_HISTORY},
     [SIM_FAN_OUT] = {400, NO_HISTORY | NO_SCENARIO},
+    [SIM_APPROVALS] = {600, NO_HISTORY | NO_SCENARIO},
 };
 
 /* An actor is a client that repeatedly sends one kind of command to a random node. */
@@ -79,6 +80,8 @@ static const struct {
     {SIM_REPLACE, 6, 500, sim_ordered_submit, NULL},
     {SIM_QUEUE_LIMITS, 6, 2000, sim_key_rate_change, NULL},
     {SIM_TASKS, 7, 1500, sim_task_toggle, sim_tasks_resume},
+    {SIM_APPROVALS, 8, 400, sim_approvals_decide, sim_approvals_settle},
+    {SIM_APPROVALS, 8, 1000, sim_trigger_workflows, NULL},
 };
 
 /* The other scenarios are about the ticks that the cluster starts, or not about schedules. */

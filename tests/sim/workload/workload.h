@@ -42,6 +42,7 @@ enum sim_feature {
     SIM_CRONTABS, /* crontab entries: retired, revived, and started by their host */
     SIM_FAN_OUT,  /* batches with members, and steps with for_each */
     SIM_CALENDARS,
+    SIM_APPROVALS,
     SIM_FEATURES
 };
 
@@ -164,8 +165,14 @@ void sim_notifier_change(struct sim_node *n);        /* notifiers.c */
 void sim_alarms_flap(struct sim_node *n);            /* notifiers.c */
 void sim_notifiers_wake(struct sim_node *n);         /* notifiers.c */
 void sim_calendar_change(struct sim_node *n);        /* calendars.c */
+void sim_approvals_decide(struct sim_node *n);       /* approvals.c */
+void sim_approvals_settle(struct sim_node *n);       /* approvals.c */
+void sim_trigger_workflows(struct sim_node *n);      /* schedules.c */
 void sim_secret_change(struct sim_node *n);          /* secrets.c */
 void sim_workflow_runs_manage(struct sim_node *n);   /* workflows.c */
 void sim_workers_manage(struct sim_node *n);         /* workers.c */
 void sim_workers_undrain(struct sim_node *n);        /* workers.c */
 void sim_old_hosts_declare(struct sim_node *n);      /* workers.c */
+
+/* Returns the job of an approval step in @queue (approvals.c). */
+Chronos__V1__JobSpec *sim_approval_draw(struct world *w, char *queue);

@@ -89,6 +89,9 @@ static void write_details(const struct draft *d, struct buf_writer *b) {
         else
             BUF_WRITER_PRINT(b, "queue %s\ndetails: chronos job get %s\n", x->queue, id);
         write_line(b, "rerun", d->words.rerun);
+        if (x->event == (int32_t) FSM_NOTICE_APPROVAL)
+            BUF_WRITER_PRINT(b, "expires: %s\ndecide: chronos workflow approve|reject %s %s\n",
+                             civil_print(x->expires_ms / 1000, "Z", at), d->words.run_id, x->step);
     } else if (x->schedule[0]) {
         BUF_WRITER_PRINT(b, "details: chronos schedule get %s\n", x->schedule);
     } else if (x->circuit) {

@@ -35,7 +35,7 @@ static const char *event_word(const notice *x) {
         [FSM_NOTICE_LONG] = "long",     [FSM_NOTICE_FINISHED] = "finished",
         [FSM_NOTICE_TEST] = "test",     [FSM_NOTICE_STILL] = "broken",
         [FSM_NOTICE_ALARM] = "raised",  [FSM_NOTICE_ALARM_CLEARED] = "cleared",
-        [FSM_NOTICE_OUTPUT] = "output",
+        [FSM_NOTICE_OUTPUT] = "output", [FSM_NOTICE_APPROVAL] = "approval",
     };
 
     if (x->circuit)
@@ -81,9 +81,10 @@ static void put_job(struct buf_writer *b, const notice *x) {
     put_text(
         b, "failure_reason",
         word_of(&chronos__v1__failure_reason__descriptor, x->failure_reason, "FAILURE_REASON_"));
-    /* Unlike other numbers, the exit code is included even if it is 0. The job of a stall has
-     * not exited. */
-    if (x->job_seq > 0 && (x->stall == 0 || x->state != 0))
+    /* Unlike other numbers, the exit code is included even if it is 0. The job of a stall or of an
+     * approval has not exited. */
+    if (x->job_seq > 0 && (x->stall == 0 || x->state != 0) &&
+        x->event != (int32_t) FSM_NOTICE_APPROVAL)
         BUF_WRITER_PRINT(b, ", \"exit_code\": %" PRId32, x->exit_code);
     put_number(b, "term_signal", x->term_signal);
     put_text(b, "worker", x->worker);
@@ -93,6 +94,9 @@ static void put_step(struct buf_writer *b, const notice *x, const struct notice_
     put_text(b, "step", x->step);
     put_text(b, "run_id", w->run_id);
     put_text(b, "rerun_command", w->rerun);
+    if (x->event == (int32_t) FSM_NOTICE_APPROVAL)
+        put_text(b, "prompt", x->message);
+    put_instant(b, "expires", x->expires_ms / 1000);
 }
 
 static void put_schedule(struct buf_writer *b, const notice *x) {
@@ -151,6 +155,10 @@ static void put_member(const struct notice_origin *origin, const notice *x, stru
     put_text(b, "schedule", x->schedule);
     put_text(b, "job_id", id);
     put_alarm(b, x);
+    if (x->event == (int32_t) FSM_NOTICE_APPROVAL) {
+        put_text(b, "step", x->step);
+        put_text(b, "run_id", w.run_id);
+    }
     if (x->circuit)
         put_text(b, "queue", x->queue);
     put_text(b, "limit_key", x->limit_key);

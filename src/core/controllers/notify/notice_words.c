@@ -97,6 +97,8 @@ static const char *what_happened(const notice *x) {
         return x->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED
                    ? "printed output and failed"
                    : "printed output";
+    case FSM_NOTICE_APPROVAL:
+        return "is waiting for approval";
     case FSM_NOTICE_TEST:
         break;
     }
@@ -154,6 +156,10 @@ static const char *url_of(const char *base, const notice *x, struct arena *a) {
     if (len == 0)
         return "";
     len -= base[len - 1] == '/';
+    if (x->event == (int32_t) FSM_NOTICE_APPROVAL) {
+        job_id_format(x->run_first, id);
+        return arena_printf(a, "%.*s/#/runs/%s", len, base, id);
+    }
     if (x->schedule[0])
         return arena_printf(a, "%.*s/#/schedules/%s", len, base, x->schedule);
     if (x->circuit)

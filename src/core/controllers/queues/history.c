@@ -159,6 +159,7 @@ static enum history_counter counter_of(enum job_event event) {
     case JOB_EVENT_REPORT_CANCELLED:
     case JOB_EVENT_LOSE_CANCELLED:
     case JOB_EVENT_COMPLETE_BATCH:
+    case JOB_EVENT_APPROVE:
     case JOB_EVENT_COUNT:
         break;
     }

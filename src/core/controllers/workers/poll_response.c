@@ -170,6 +170,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
     set_retry(replica_fsm(p->replica), now, j->seq, &rec, a);
     a->schedule = text_of(arena, rec.schedule);
     a->tick_ms = rec.tick_s * 1000;
+    a->last_completed_tick_ms = rec.last_completed_s * 1000;
     a->traceparent = text_of(arena, rec.traceparent);
     a->tracestate = text_of(arena, rec.tracestate);
     a->step = text_of(arena, rec.step);

@@ -149,6 +149,7 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     a->traceparent = pack_binary(rec.traceparent);
     a->tracestate = pack_binary(rec.tracestate);
     a->tick_ms = rec.tick_s * 1000;
+    a->last_completed_tick_ms = rec.last_completed_s * 1000;
     a->schedule_generation = rec.schedule_generation;
     a->lost_after_ms = fsm_job_stop_after_ms(j, &rec);
     if (sealing_fill_assignment(s->replica, rec.queue, &s->arena, a) < 0 ||

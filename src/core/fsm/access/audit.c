@@ -115,6 +115,12 @@ static void of_rerun(const union record_item *i, struct object *ret) {
     ret->kind = "run";
 }
 
+static void of_decision(const union record_item *i, struct object *ret) {
+    set_job(ret, i->decide_approval.run);
+    ret->kind = "run";
+    ret->detail = text_cut(i->decide_approval.step, FSM_AUDIT_OBJECT_BYTES_MAX);
+}
+
 static void of_pause_work(const union record_item *i, struct object *ret) {
     ret->kind = "work";
     ret->detail = on_off(i->pause_work.on);
@@ -251,6 +257,7 @@ static void (*const objects[COMMAND_BODY_MAX + 1])(const union record_item *i,
     [BODY(PAUSE_SCHEDULE)] = of_pause_schedule,
     [BODY(RUN_SCHEDULE)] = of_run_schedule,
     [BODY(RERUN_WORKFLOW)] = of_rerun,
+    [BODY(DECIDE_APPROVAL)] = of_decision,
     [BODY(PAUSE_WORK)] = of_pause_work,
     [BODY(SET_FEATURE_LEVEL)] = of_feature_level,
     [BODY(SET_QUEUE)] = of_set_queue,

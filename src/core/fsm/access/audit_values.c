@@ -66,7 +66,7 @@ static void add_grant(struct list *l, struct slice encoded, int64_t ttl_ms) {
     add_bits(l, "role", 1U << t.role % 32, "viewer submitter operator admin worker");
     add(l, "queues", t.queues);
     add(l, "schedules", t.schedules);
-    add_bits(l, "allow", t.rights, "shell user env run work");
+    add_bits(l, "allow", t.rights, "shell user env run work approve");
     add_bits(l, "kind", t.kinds, "command task http container");
     add_number(l, "ttl_ms", ttl_ms);
 }
@@ -129,6 +129,11 @@ static void add_params(struct list *l, struct slice params) {
     }
 }
 
+static void add_decision(struct list *l, const struct item_decide_approval *s) {
+    add(l, "reason", s->reason);
+    add(l, "value", s->value);
+}
+
 int audit_values(Chronos__Internal__V1__LogCommand__BodyCase kind, const union record_item *i,
                  struct buf *out) {
     struct list l = {.out = out};
@@ -136,6 +141,8 @@ int audit_values(Chronos__Internal__V1__LogCommand__BodyCase kind, const union r
     buf_clear(out);
     if (kind == BODY(RUN_SCHEDULE))
         add_params(&l, i->run_schedule.params);
+    else if (kind == BODY(DECIDE_APPROVAL))
+        add_decision(&l, &i->decide_approval);
     else if (kind == BODY(SET_ACCESS))
         add_grant(&l, i->set_access.token, i->set_access.ttl_ms);
     else if (kind == BODY(SET_LOGIN_RULE))
@@ -156,5 +163,7 @@ uint64_t audit_created_job(const struct fsm *f, Chronos__Internal__V1__LogComman
         if (f->ticks[i].schedule_seq == res->schedule_seq && f->ticks[i].fired &&
             !f->ticks[i].waiting && f->ticks[i].ordinal >= res->first_ordinal)
             return f->ticks[i].job_seq;
-    return kind == BODY(SUBMIT_JOB) || kind == BODY(RERUN_WORKFLOW) ? res->job_seq : 0;
+    return kind == BODY(SUBMIT_JOB) || kind == BODY(RERUN_WORKFLOW) || kind == BODY(DECIDE_APPROVAL)
+               ? res->job_seq
+               : 0;
 }

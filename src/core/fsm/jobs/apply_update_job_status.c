@@ -5,6 +5,7 @@
  * attempt; repeated identical completion -> same OK": a worker repeats its report until a committed
  * entry acknowledges it, so a report for a job that this very attempt ended is OK again. */
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 
 #include <errno.h>
@@ -368,6 +369,8 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
         event = retries_judge(f, a, s->job_seq, s, &rec, event);
     res->code = FSM_OK;
     r = keep(f, a, s, event, refused, &rec);
+    if (r == 0 && event == JOB_EVENT_COMPLETE && rec.covers != 0)
+        r = completed_ticks_check_job(f, a, &rec, j->worker);
     if (r < 0)
         return r;
     j->losses = jobs_losses(&rec);

@@ -133,6 +133,8 @@ static int create_item(struct fsm *f, struct apply *a, const struct batch *b, st
                                   .schedule_generation = b->rec.schedule_generation,
                                   .schedule_revision = b->rec.schedule_revision,
                                   .tick_s = b->rec.tick_s,
+                                  .last_completed_s = b->rec.last_completed_s,
+                                  .covers = completed_ticks_coverage(f, &b->rec),
                                   .step = b->rec.step,
                                   .params = b->rec.params,
                                   .member_of = b->job->seq,

@@ -1,5 +1,5 @@
 /* Job timers: delayed starts, retry delays, queue timeouts, total timeouts, the time limits of
- * tasks and the work of batches.
+ * tasks, the timeouts of approvals and the work of batches.
  *
  * Each unfinished job has at most one entry in a heap, for its earliest timer. When that expires,
  * the job's record determines the action. The leader sleeps until the first timer expires and then
@@ -12,6 +12,7 @@
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/workers/workers_shared.h"
+#include "core/fsm/workflows/workflows_shared.h"
 
 #include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/batch_internal.h"
@@ -319,6 +320,8 @@ static int happen(struct fsm *f, struct apply *a, struct fsm_job *j, const struc
         return r;
     if (rec.attempt_until_ms != 0 && rec.attempt_until_ms <= now_ms)
         return end_attempt(f, a, j, &rec, e, s->task_wait_ms);
+    if (rec.approval.len > 0)
+        return approvals_expire(f, a, j, &rec, e);
     if (rec.end_by_ms > 0 && rec.end_by_ms <= now_ms)
         return end_all(f, a, j, &rec, e);
     if (rec.queue_until_ms != 0) {

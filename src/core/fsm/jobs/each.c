@@ -60,6 +60,7 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
         bool is_match = matches(f, w, &asks, spec);
 
         ret->matching += is_match;
+        ret->able += is_match || is_able(w, &asks, spec);
         if (is_match && !is_skipped(overlap, w))
             ret->jobs++;
         else if (open_on(overlap, w) > 0)

@@ -17,6 +17,7 @@
  *   +-----------------------------------------^
  *
  * A batch never runs. It goes from PENDING to COMPLETED by COMPLETE_BATCH, and fails by EXPIRE.
+ * An approval step likewise completes by APPROVE. Its rejection and its timeout are EXPIRE.
  * COMPLETED, FAILED and CANCELLED are absorbing: no event leaves them.
  * What it is not: it moves no job; jobs_transition (jobs_internal.h) is the only setter.
  * Pure. */
@@ -41,6 +42,7 @@ enum job_event {
     JOB_EVENT_FAIL_RETRY,       /* the worker reports a failure, and the job is tried again */
     JOB_EVENT_EXPIRE,           /* it has waited too long */
     JOB_EVENT_COMPLETE_BATCH,   /* all members of the batch have completed */
+    JOB_EVENT_APPROVE,          /* the approval step was approved */
     JOB_EVENT_COUNT
 };
 

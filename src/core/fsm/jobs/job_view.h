@@ -19,12 +19,13 @@ struct fsm_refusals {
 /* What a PENDING job waits for before any worker may have it. With one of these it is held: in no
  * line. */
 enum {
-    FSM_HOLD_TIME = 1,    /* an instant */
-    FSM_HOLD_AFTER = 2,   /* other jobs */
-    FSM_HOLD_OVERLAP = 4, /* other open runs of its schedule */
-    FSM_HOLD_RETRY = 8,   /* with FSM_HOLD_TIME: that instant is the time of a retry */
-    FSM_HOLD_BATCH = 16,  /* the job is a batch, and never runs itself */
-    FSM_HOLD_KEY = 32,    /* an older holder of its unique key */
+    FSM_HOLD_TIME = 1,      /* an instant */
+    FSM_HOLD_AFTER = 2,     /* other jobs */
+    FSM_HOLD_OVERLAP = 4,   /* other open runs of its schedule */
+    FSM_HOLD_RETRY = 8,     /* with FSM_HOLD_TIME: that instant is the time of a retry */
+    FSM_HOLD_BATCH = 16,    /* the job is a batch, and never runs itself */
+    FSM_HOLD_KEY = 32,      /* an older holder of its unique key */
+    FSM_HOLD_APPROVAL = 64, /* the job is an approval step, and never runs */
 };
 
 /* A job that has not ended. Ended jobs exist only as records. */

@@ -147,11 +147,12 @@ uint8_t jobs_holds(const struct record_job *rec) {
     unsigned overlap = rec->awaits_overlap ? FSM_HOLD_OVERLAP : 0;
     unsigned batch = rec->batch.len > 0 ? FSM_HOLD_BATCH : 0;
     unsigned key = rec->awaits_key ? FSM_HOLD_KEY : 0;
+    unsigned approval = rec->approval.len > 0 ? FSM_HOLD_APPROVAL : 0;
 
     if (time != 0 &&
         record_last_attempt(rec, 0).end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED)
         time |= FSM_HOLD_RETRY;
-    return (uint8_t) (time | after | overlap | batch | key);
+    return (uint8_t) (time | after | overlap | batch | key | approval);
 }
 
 int32_t fsm_wait_reason(const struct record_job *rec) {
@@ -300,7 +301,9 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         uint64_t seq = j->seq;
 
         j->worker = NULL; /* cancelled while pending: it never had one */
-        j->lane->queue->batches -= rec->batch.len > 0;
+        j->lane->queue->batches -= record_job_needs_no_worker(rec);
+        if (rec->approval.len > 0)
+            (void) u64map_del(&f->approvals, seq);
         job_drop(f, j);
         if (rec->member_of > 0)
             r = batch_member_ended(f, a, seq, rec);
@@ -365,7 +368,7 @@ int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *re
                                : rec->item_run > 0                 ? JOB_ROLE_ITEM
                                : rec->step.len > 0                 ? JOB_ROLE_STEP
                                                                    : JOB_ROLE_PLAIN;
-    int r = rec->batch.len > 0
+    int r = record_job_needs_no_worker(rec)
                 ? 0
                 : host_requirements_load(j, record_job_options(rec), role, &f->requirements_text);
 
@@ -373,7 +376,9 @@ int jobs_read_spec(struct fsm *f, struct fsm_job *j, const struct record_job *re
     if (r == 0)
         r = queues_enter(f, j, rec);
     if (r == 0)
-        j->lane->queue->batches += rec->batch.len > 0;
+        j->lane->queue->batches += record_job_needs_no_worker(rec);
+    if (r == 0 && rec->approval.len > 0)
+        r = u64map_put(&f->approvals, j->seq, j);
     if (r == 0)
         r = unique_take(f, j, rec);
     return r == 0 && rec->after.len > 0 ? after_keep_inputs(f, rec) : r;

@@ -156,6 +156,7 @@ struct each_workers {
 
 /* The effect that an overlap policy would have on a new run. */
 struct each_survey {
+    size_t able;                 /* workers that meet the requirements, even if lost or drained */
     size_t matching;             /* workers that accept work and meet the requirements */
     size_t jobs;                 /* those of them that get a job */
     struct each_workers skipped; /* workers, matching or not, that are busy and get no job */

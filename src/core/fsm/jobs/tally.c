@@ -8,7 +8,7 @@
  * the churn of label values in the monitoring system. */
 #define IDLE_MS (3600LL * 1000)
 
-STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_NOT_CLOSED < FSM_TALLY_REASONS,
+STATIC_ASSERT(CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_APPROVAL_TIMEOUT < FSM_TALLY_REASONS,
               "each reason has a counter");
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -149,7 +149,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     int64_t run_ms = (rec->finished_at_ms ? rec->finished_at_ms : a->now_ms) - rec->started_at_ms;
     int64_t now_ms = a->now_ms - f->clock_steps_ms, wait_ms = now_ms - tally_ready_ms(rec);
 
-    if (f->tally.observe && rec->batch.len == 0) /* only the members of a batch are work */
+    if (f->tally.observe && !record_job_needs_no_worker(rec))
         f->tally.observe(f->tally.observer,
                          &(struct fsm_transition){
                              .index = a->index,
@@ -189,6 +189,7 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     case JOB_EVENT_LOSE_CANCELLED:
     case JOB_EVENT_EXPIRE:
     case JOB_EVENT_COMPLETE_BATCH:
+    case JOB_EVENT_APPROVE:
     case JOB_EVENT_COUNT:
         break;
     }

@@ -107,9 +107,11 @@ int notice_find_group(struct fsm *f, const struct record_notifier *rec,
     uint64_t newest = 0;
 
     *ret_at = 0;
-    /* A member of a group loses its output, so that event is grouped only to avoid losing it. */
+    /* A member of a group loses its output and its link, so these events are grouped only to avoid
+     * losing them. */
     if (is_counted(x) || notices_waiting(rec) <= max / SIMILAR_DIVISOR ||
-        (x->event == (int32_t) FSM_NOTICE_OUTPUT && !crowded))
+        ((x->event == (int32_t) FSM_NOTICE_OUTPUT || x->event == (int32_t) FSM_NOTICE_APPROVAL) &&
+         !crowded))
         return 0;
     for (uint64_t at = rec->next - 1; at > rec->first && rec->next - at <= LOOK_BACK; at--) {
         uint8_t key[NOTICE_KEY_BYTES];
@@ -139,6 +141,7 @@ int notice_find_group(struct fsm *f, const struct record_notifier *rec,
 int notice_join_group(struct fsm *f, struct record_notice *group, const struct record_notice *x,
                       struct buf *members) {
     const struct slice none = {0};
+    const bool is_request = x->event == (int32_t) FSM_NOTICE_APPROVAL;
     const struct record_notice member = {.event = x->event,
                                          .at_ms = x->at_ms,
                                          .index = x->index,
@@ -149,6 +152,8 @@ int notice_join_group(struct fsm *f, struct record_notice *group, const struct r
                                          .count = x->count,
                                          .stall = x->stall,
                                          .job_seq = x->job_seq,
+                                         .step = is_request ? x->step : none,
+                                         .run_first = is_request ? x->run_first : 0,
                                          .job_name = text_cut(x->job_name, MEMBER_TEXT_BYTES_MAX),
                                          .state = x->state,
                                          .failure_reason = x->failure_reason,

@@ -5,6 +5,7 @@
 #include "core/fsm/jobs/jobs_shared.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
+#include "core/fsm/workflows/approval.h"
 
 #include <errno.h>
 
@@ -217,5 +218,33 @@ int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq, const struc
     r = schedule == 0 ? rollups_add(f, a, &x) : 0;
     if (r == 0)
         r = notices_queue_by_rule(f, a, &rule, &x);
+    return MIN(r, 0);
+}
+
+int notices_approval(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
+    const struct slice spec = wire_find(rec->spec, FIELD_JOB_SPEC_APPROVAL);
+    struct record_notice x = {.event = FSM_NOTICE_APPROVAL,
+                              .schedule = rec->schedule,
+                              .queue = rec->queue,
+                              .job_seq = seq,
+                              .step = rec->step,
+                              .run_first = rec->run_first,
+                              .tick_s = rec->tick_s,
+                              .last_tick_s = rec->tick_s,
+                              .message = fsm_approval_prompt(rec),
+                              .expires_ms = rec->end_by_ms + f->clock_steps_ms};
+    struct wire_reader names = wire_reader_of(spec);
+    struct notify_rule rule = {0};
+    int r = 0;
+
+    if (!f->notify.first)
+        return 0;
+    while (rule.to_count < FSM_NOTIFY_TO_MAX &&
+           wire_next_bytes(&names, FIELD_APPROVAL_NOTIFY_TO, &rule.to[rule.to_count]) == 0)
+        rule.to_count++;
+    if (rule.to_count == 0 &&
+        ((r = notices_rule(f, a, rec->queue, rec->schedule_rule, &rule)) < 0 || rule.when == 0))
+        return r;
+    r = notices_send(f, a, &rule, &x);
     return MIN(r, 0);
 }

@@ -51,6 +51,7 @@ enum fsm_notice_event {
     FSM_NOTICE_ALARM,
     FSM_NOTICE_ALARM_CLEARED,
     FSM_NOTICE_OUTPUT,
+    FSM_NOTICE_APPROVAL, /* a step has opened; no rule names this event */
 };
 
 /* The values of SetNotifier.action. */

@@ -29,6 +29,9 @@ int notices_job_ended(struct fsm *f, struct apply *a, uint64_t seq,
 /* Queues the output event for any finished job, if it has printed something. */
 int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq,
                        const struct record_job *rec) _must_check_;
+/* Queues the request for a decision on the approval step @rec, which has just opened. */
+int notices_approval(struct fsm *f, struct apply *a, uint64_t seq,
+                     const struct record_job *rec) _must_check_;
 /* Gets the effective rule for an event in @queue. @schedule_rule is the NotifyRule of the schedule
  * concerned, or empty. */
 int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slice schedule_rule,

@@ -12,7 +12,8 @@
  *
  * A cancelled run has no outcome for deadlines that had not expired yet. Ticks that were not meant
  * to run have no outcome at all. Manual runs are evaluated only for their duration. Editing a
- * schedule does not change the deadlines of ticks that are already stored. Thread: the loop. */
+ * schedule does not change the deadlines of ticks that are already stored. For runs with approval
+ * steps, see schedule_approval.c. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/store.h"
@@ -340,7 +341,7 @@ static int stay(_unused_ struct change *c, _unused_ struct run_deadlines *x) {
 unsigned deadlines_not_run(const struct fsm *f, const struct outcome *o) {
     struct record_schedule_spec w;
 
-    if (f->feature_level < LEVEL || schedules_by_hand(o->cause) ||
+    if (f->feature_level < LEVEL || schedules_by_hand(o->cause) || o->awaited_approval ||
         (o->reason != (int32_t) REASON(WINDOW) && o->reason != (int32_t) REASON(MISSED) &&
          o->reason != (int32_t) REASON(CAP) && o->reason != (int32_t) REASON(OVERLAP)))
         return 0;
@@ -454,6 +455,21 @@ int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job 
     return r;
 }
 
+static int extend_length(struct change *c, struct run_deadlines *x) {
+    if (c->job - x->first < x->jobs && x->long_ms > 0) {
+        x->long_ms += c->with.long_ms;
+        x->long_by_ms += x->long_by_ms != 0 ? c->with.long_ms : 0;
+        ASSERT(x->long_ms > 0);
+    }
+    return 1;
+}
+
+int deadlines_extend(struct fsm *f, struct apply *a, uint64_t job_seq, int64_t by_ms) {
+    struct change c = {.f = f, .a = a, .job = job_seq, .with.long_ms = by_ms};
+
+    return f->work->rec.promised.len > 0 ? change_all(&c, extend_length, NULL) : 0;
+}
+
 static int end_run(struct change *c, struct run_deadlines *x) {
     int r;
 
@@ -505,6 +521,10 @@ static int judge_due(struct change *c, struct run_deadlines *x) {
 
     if (next_of(x) > c->standing.now_ms)
         return 1;
+    if (x->first == 0 && schedule_awaits_approval(c->f)) {
+        x->start_by_ms = x->finish_by_ms = 0;
+        return 1;
+    }
     r = read_began(c->f, x, &c->standing.began_ms);
     if (r == 0)
         r = judge(c->f, c->a, x, &c->standing);

@@ -3,8 +3,9 @@
  *
  * schedule_stall.c looks for causes and accepts deliberate ones. This file counts only outcomes, so
  * no limit, breaker, cancellation or pause of something else can hide a schedule. The only due
- * ticks that it ignores are those that pass while a run takes its normal time. Skipped runs have
- * their own, longer limit. Thread: the loop. */
+ * ticks that it ignores are those that pass while a run takes its normal time, or waits for an
+ * approval, whose timeout is the limit. Skipped runs have their own, longer limit. Thread: the
+ * loop. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/jobs/batch_view.h"
@@ -69,13 +70,14 @@ int backstop_tick_decided(struct fsm *f, struct apply *a, const struct outcome *
     struct record_job oldest;
     int r;
 
-    if (!is_expected(f, a, o) || !stall_tick_was_due(o))
+    if (!is_expected(f, a, o) || !stall_tick_was_due(o) || schedule_awaits_approval(f))
         return 0;
     if (j && !(o->fired && j->seq == o->job_seq) && health_cancelled_runs(&w->rec) == 0) {
         r = jobs_load(f, a, j, &oldest, &e);
         if (r == 0)
             r = is_working(f, &oldest);
-        if (r < 0 || age_ms(f, a, oldest.created_at_ms, oldest.created_steps_ms) <
+        if (r < 0 || MIN(age_ms(f, a, oldest.created_at_ms, oldest.created_steps_ms),
+                         age_ms(f, a, w->rec.approval_closed_ms, 0)) <
                          stall_normal_run_ms(&w->rec, /* is_working= */ r > 0))
             return MIN(r, 0);
     }

@@ -55,6 +55,9 @@ uint64_t fsm_schedule_open_run_jobs(const Chronos__Internal__V1__ScheduleRecord 
                                     uint64_t first);
 /* Returns when a run of @rec last completed, or 0 if no success is known. */
 int64_t fsm_schedule_last_success_ms(const Chronos__Internal__V1__ScheduleRecord *rec);
+/* Returns the newest completed tick of @rec (completed_ticks.c), or 0 if there is none. */
+int64_t fsm_schedule_last_completed_s(const struct fsm *f,
+                                      const Chronos__Internal__V1__ScheduleRecord *rec);
 /* Returns the median duration of the completed runs, or 0 if too few have completed. */
 int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count);
 /* Returns the last non-blank line of @output, truncated to FSM_SCHEDULE_LINE_BYTES_MAX. The result

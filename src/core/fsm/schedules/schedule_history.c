@@ -105,6 +105,7 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .started_by = o->started_by,
         .host_run = o->host_run,
         .drained = o->drained,
+        .awaited_approval = o->awaited_approval,
         /* The cluster's own decision for a drained host has another cause. */
         .confirmed = f->feature_level >= FSM_RESTORE_LEVEL && o->by_host && o->cause == o->reason &&
                      may_have_run(f, o->tick_s, o->reason, o->cause),
@@ -124,7 +125,7 @@ static int extend(struct fsm *f, struct apply *a, const struct outcome *o, uint6
         rec.job_seq != o->job_seq || rec.generation != f->work->rec.generation ||
         rec.last_tick_s >= o->tick_s || o->apart || !slice_equal(rec.after, o->after) ||
         rec.promises != deadlines_not_run(f, o) || rec.alone || rec.trigger != o->trigger ||
-        rec.drained != o->drained)
+        rec.drained != o->drained || rec.awaited_approval != o->awaited_approval)
         return 1;
     if (f->feature_level >= FSM_RESTORE_LEVEL && !rec.confirmed && a->now_ms >= restored_ms(f) &&
         f->work->rec.follows.len == 0 && may_have_run(f, rec.tick_s, rec.reason, rec.cause))

@@ -200,6 +200,7 @@ struct outcome {
     bool by_host;            /* the schedule's host has decided it, or is drained */
     bool quiet;              /* as in RecordHostTicksItem */
     bool drained;            /* as in TickRecord */
+    bool awaited_approval;   /* as in TickRecord */
     int64_t host_run;        /* as in TickRecord */
     uint64_t replaces;       /* the ordinal of the line to overwrite, or 0 to add a line */
 };
@@ -380,6 +381,8 @@ int deadlines_open(struct fsm *f, struct apply *a, const struct outcome *o, uint
 int deadlines_dropped(struct fsm *f, struct apply *a, uint64_t ordinal) _must_check_;
 /* Evaluates the remaining deadlines of a finished run, and stores the outcomes in @end. */
 int deadlines_run_ended(struct fsm *f, struct apply *a, struct run_end *end) _must_check_;
+/* Adds @by_ms, which may be negative, to the duration that the run of the job @job_seq may take. */
+int deadlines_extend(struct fsm *f, struct apply *a, uint64_t job_seq, int64_t by_ms) _must_check_;
 bool deadlines_record_ok(const struct record_schedule *rec);
 /* Returns the DEADLINE_BROKEN bits of all unfinished runs in @packed. */
 unsigned deadlines_broken(struct slice packed);
@@ -408,6 +411,8 @@ int stall_tick_held_up(struct fsm *f, struct apply *a, const struct outcome *o,
 /* Notes that ticks of the @upstreams, a bit mask, were not shared by the other upstream schedules.
  */
 int stall_ticks_unshared(struct fsm *f, struct apply *a, uint32_t upstreams) _must_check_;
+/* Ends the expectation, and starts a new one if runs are still open or waiting. */
+void stall_restart(struct fsm *f, const struct apply *a);
 /* Checks the expectation if that is due, and sets the time of the next check. */
 int stall_review(struct fsm *f, struct apply *a) _must_check_;
 
@@ -433,6 +438,23 @@ bool backstop_expects_no_success(const struct record_schedule *rec);
 void backstop_run_completed(struct fsm *f, int64_t ended_ms);
 int backstop_run_skipped(struct fsm *f, struct apply *a, int64_t ended_ms) _must_check_;
 int backstop_run_cancelled(struct fsm *f, struct apply *a) _must_check_;
+
+/* ---- schedule_approval.c: runs of f->work that wait for a decision -------------------- */
+
+/* Returns true if an open run has an open approval step. */
+bool schedule_awaits_approval(const struct fsm *f);
+/* Handles the end of the job @rec if it is an approval step that had opened. */
+int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record_job *rec,
+                             uint64_t job_seq) _must_check_;
+
+/* ---- completed_ticks.c: the ticks of f->work whose periods are covered -------------------- */
+
+/* Sets last_completed_s and covers in @job, the template for the run of the tick @o. @plan is NULL
+ * unless the overlap policy applies to each worker. Returns 0 or a negative error. */
+int completed_ticks_begin(struct fsm *f, const struct outcome *o, const struct host_plan *plan,
+                          struct record_job *job) _must_check_;
+/* Records the tick of a run that its job, or the manual retry, @rec has completed. */
+int completed_ticks_add(struct fsm *f, const struct record_job *rec) _must_check_;
 
 /* ---- schedule_run.c: deciding the ticks of f->work -------------------- */
 

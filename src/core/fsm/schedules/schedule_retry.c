@@ -137,6 +137,8 @@ int schedules_again_ended(struct fsm *f, struct apply *a, const struct record_jo
         r = each_note_worker(f, rec);
     if (r == 0 && completed)
         r = health_retry_completed(f, a, rec, job_seq, &run_completed);
+    if (r == 0 && run_completed)
+        r = completed_ticks_add(f, rec);
     if (r == 0 && (run_completed || rec->state == (int32_t) S_FAILED))
         r = health_report_retry(f, a, rec, job_seq);
     if (r == 0 && rec->state == (int32_t) S_CANCELLED && rec->own_values &&

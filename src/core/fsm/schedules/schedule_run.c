@@ -49,14 +49,20 @@ static struct outcome outcome_of(int64_t tick_s, uint64_t trigger, int32_t cause
     };
 }
 
+/* Names the open run if that is the reason why the tick @o does not run. */
+static void note_overlap(const struct fsm *f, struct outcome *o) {
+    if (o->reason != (int32_t) REASON(OVERLAP))
+        return;
+    ASSERT(f->work->open_count > 0);
+    o->job_seq = f->work->open[0];
+    o->awaited_approval = schedule_awaits_approval(f);
+}
+
 static int skip(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause, int32_t reason) {
     struct outcome o = outcome_of(tick_s, f->work->trigger, cause, reason);
 
     ASSERT(!o.fired);
-    if (reason == (int32_t) REASON(OVERLAP)) {
-        ASSERT(f->work->open_count > 0);
-        o.job_seq = f->work->open[0];
-    }
+    note_overlap(f, &o);
     return history_add(f, a, &o, NULL);
 }
 
@@ -120,6 +126,9 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
         return 0;
     if (keyed)
         retention_note_key(f, a, &x.job);
+    r = completed_ticks_begin(f, o, plan, &x.job);
+    if (r < 0)
+        return r;
     r = w->rec.workflow ? workflow_create_run(f, a, &x, &res) : admission_create(f, a, &x, &res);
     if (r < 0 || res.code != FSM_OK)
         return r;
@@ -211,8 +220,7 @@ static int drop_wait(struct fsm *f, struct apply *a, const struct schedule_wait 
     int r = deadlines_dropped(f, a, wait->ordinal);
 
     ASSERT(!o.fired);
-    if (reason == (int32_t) REASON(OVERLAP))
-        o.job_seq = f->work->open[0];
+    note_overlap(f, &o);
     if (!schedules_by_hand(wait->cause))
         ran_remove(f->work, wait->tick_s);
     return r < 0 ? r : history_complete(f, a, wait->ordinal, &o);
@@ -515,6 +523,8 @@ static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec
 
     if (r == 0)
         r = each_note_worker(f, rec);
+    if (r == 0)
+        r = schedule_approval_closed(f, a, rec, job_seq);
     if (r < 0)
         return r;
     health_open_failure(f, rec);
@@ -526,6 +536,8 @@ static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec
     r = deadlines_run_ended(f, a, &end);
     if (r == 0)
         r = history_note_end(f, a, &end);
+    if (r == 0 && end.bad == 0)
+        r = completed_ticks_add(f, rec);
     if (r == 0)
         r = health_run_ended(f, a, rec, &end);
     return r < 0 ? r : follow_run_ended(f, a, rec, &end);

@@ -50,8 +50,7 @@ static void expect(struct fsm *f, const struct apply *a) {
         rec->expected_ms = rec->check_ms;
 }
 
-/* Ends the expectation, and starts a new one if runs are still open or waiting. */
-static void restart(struct fsm *f, const struct apply *a) {
+void stall_restart(struct fsm *f, const struct apply *a) {
     forget(&f->work->rec);
     if (f->work->open_count + f->work->waits_count > 0 || f->work->rec.alarm.len > 0)
         expect(f, a);
@@ -131,14 +130,14 @@ Chronos__V1__HealthReason stall_run_ended(struct fsm *f, const struct apply *a,
     if (!is_enabled(f))
         return stall;
     if (run->skipped) { /* an open run is no stall, because it may hold the lock deliberately */
-        restart(f, a);
+        stall_restart(f, a);
         return backstop_expects_no_success(&w->rec) ? HEALTH_REASON(NONE) : stall;
     }
     if (run->state == S_CANCELLED) {
         /* A run that a later tick replaces is no progress. An operator's cancellation is
          * deliberate. */
         if (w->open_count + w->waits_count == 0 && !w->replacing)
-            restart(f, a);
+            stall_restart(f, a);
         return stall;
     }
     /* These successes say nothing about the runs that are still open. */
@@ -149,13 +148,13 @@ Chronos__V1__HealthReason stall_run_ended(struct fsm *f, const struct apply *a,
         (stall != HEALTH_REASON(NONE) ? count_backlog(w) > BACKLOG_TICKS_RECOVERED
                                       : count_backlog(w) >= BACKLOG_TICKS))
         return stall;
-    restart(f, a);
+    stall_restart(f, a);
     return HEALTH_REASON(NONE);
 }
 
 /* Ends a stall for @reason, whose cause has disappeared without a run. */
 static int retract(struct fsm *f, struct apply *a, Chronos__V1__HealthReason reason) {
-    restart(f, a);
+    stall_restart(f, a);
     return f->work->rec.stall == (int32_t) reason ? set_stall(f, a, HEALTH_REASON(NONE)) : 0;
 }
 
@@ -420,7 +419,7 @@ static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__Hea
             r = j->holds == FSM_HOLD_BATCH ? check_items(f, c, j, ret) : check_job(f, c, j, ret);
     }
     if (*ret == HEALTH_REASON(NONE) && w->rec.expected_ticks >= TICKS_WITHOUT_PROGRESS &&
-        c->now_ms - w->rec.expected_ms >= allowed_ms(f, c))
+        c->now_ms - w->rec.expected_ms >= allowed_ms(f, c) && !schedule_awaits_approval(f))
         *ret =
             count_backlog(w) >= BACKLOG_TICKS ? HEALTH_REASON(WAITING) : HEALTH_REASON(NO_PROGRESS);
     return r;
@@ -472,7 +471,7 @@ static int check_expectation(struct fsm *f, struct apply *a) {
     c.grace_ms = (rec->expected_ticks > 1 ? GRACE_MS_MIN : GRACE_MS_MAX) + scale_up_ms(f);
     c.grace_ms = MAX(c.grace_ms, c.spec.start_within_ms);
     if (rec->host_silent || is_paused(f, a, rec->expected_ms) || is_rate_limited(f, a))
-        restart(f, a);
+        stall_restart(f, a);
     else if (rec->awaits_upstream)
         reason = check_upstream(f, &c);
     else if (c.now_ms - rec->expected_ms >= c.grace_ms)

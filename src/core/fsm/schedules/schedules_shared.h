@@ -29,6 +29,22 @@ int schedules_run_began(struct fsm *f, struct apply *a, const struct record_job 
 int schedules_close_failure(struct fsm *f, struct apply *a, const struct record_job *rec,
                             bool by_newer_job) _must_check_;
 
+/* ---- schedule_approval.c -------------------- */
+
+/* Handles the opening of the approval step @rec, and requests the decision. No schedule may be
+ * loaded. */
+int schedules_approval_opened(struct fsm *f, struct apply *a, const struct record_job *rec,
+                              uint64_t job_seq) _must_check_;
+
+/* ---- completed_ticks.c -------------------- */
+
+/* Returns the value of JobRecord.covers for a job that repeats @rec or is part of it. */
+uint32_t completed_ticks_coverage(const struct fsm *f, const struct record_job *rec);
+/* Keeps the run of @rec from counting if that job, which is about to complete on the worker @w, has
+ * not covered its period. No schedule may be loaded. */
+int completed_ticks_check_job(struct fsm *f, struct apply *a, const struct record_job *rec,
+                              const struct fsm_worker *w) _must_check_;
+
 /* ---- schedule_boot.c -------------------- */
 
 /* Starts the @reboot schedules of the worker whose registration @x has been accepted, if its host

@@ -19,7 +19,7 @@ STATIC_ASSERT(STEP_GRAPH_MAX <= UINT8_MAX, "a position is stored in one byte");
 
 /* ---- the definition -------------------------------------------------------------------------- */
 
-static bool add_step(struct workflow *w, const struct record_step *s) {
+static bool add_step(const struct fsm *f, struct workflow *w, const struct record_step *s) {
     struct record_job_spec job;
 
     if (!schedules_name_ok(s->name) || s->name.len > SCHEMA_STEP_NAME_BYTES_MAX || s->when < 0 ||
@@ -27,8 +27,12 @@ static bool add_step(struct workflow *w, const struct record_step *s) {
         record_decode(&record_shape_job_spec, s->job, &job, NULL) < 0 ||
         job.queue.len > FSM_QUEUE_BYTES_MAX || !step_graph_add(&w->graph, s->name))
         return false;
-    w->steps[w->graph.count - 1] = (struct workflow_step){
-        .job = s->job, .when = s->when, .run_if_cancelled = s->run_if_cancelled};
+    w->steps[w->graph.count - 1] =
+        (struct workflow_step){.job = s->job,
+                               .when = s->when,
+                               .run_if_cancelled = s->run_if_cancelled,
+                               .is_approval = job.approval.data && s->for_each.len == 0 &&
+                                              f->feature_level >= FSM_APPROVAL_LEVEL};
     return true;
 }
 
@@ -55,7 +59,7 @@ bool workflow_read(const struct fsm *f, struct slice spec, struct workflow *ret)
 
     *ret = (struct workflow){0};
     while ((r = record_next_step(&fields, &step, &raw)) == 0) {
-        if (!add_step(ret, &step))
+        if (!add_step(f, ret, &step))
             return false;
         encoded[ret->graph.count - 1] = raw;
         sources[ret->graph.count - 1] = step.for_each;
@@ -206,11 +210,13 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     for (size_t i = 0; i < count; i++)
         if (w->order[after[i]] + 1 == step->for_each)
             r = steps_for_each(f, &x->job, upstream[i], step->previous, step->from_start);
+    if (r == 0 && step->is_approval)
+        r = approvals_define(f, spec.approval, &x->job);
     if (r == 0)
         r = steps_admit(f, a, x, upstream, count, step->when, &res);
-    x->job.after_indirect = x->job.batch = (struct slice){0};
+    x->job.after_indirect = x->job.batch = x->job.approval = (struct slice){0};
     ASSERT(r < 0 || (res.code == FSM_OK && res.job_seq == seqs[n]));
-    return r;
+    return r == 0 && step->is_approval ? approvals_note_ready(f, a, fsm_job_find(f, seqs[n])) : r;
 }
 
 static int create_steps(struct fsm *f, struct apply *a, const struct workflow *w,

@@ -8,6 +8,9 @@
  * origin of the old one, from which a task can derive idempotency keys. It also inherits the
  * checkpoint, unless its task, its input, its upstream steps or the parameters have changed.
  *
+ * An approval is also stale if the current definition has changed the dependencies above it. That
+ * definition must not take a step out from behind an approval of the old run.
+ *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
@@ -50,6 +53,7 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
         (struct workflow_step){.job = rec.spec,
                                .when = step.when,
                                .run_if_cancelled = step.run_if_cancelled,
+                               .is_approval = rec.approval.len > 0,
                                .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
     old->seqs[i] = step.job_seq;
     w->steps[i].origin = record_job_origin(step.job_seq, &rec);
@@ -75,6 +79,8 @@ static int read_run(struct fsm *f, struct apply *a, const struct record_job *fir
         .params = first->params, .tick_s = first->tick_s, .trigger = first->trigger};
     ret->workflow.revision = first->schedule_revision;
     ret->workflow.own_values = first->own_values;
+    ret->workflow.last_completed_s = first->last_completed_s;
+    ret->workflow.covers = completed_ticks_coverage(f, first);
     if (r == 0)
         r = fsm_detach(f, &ret->params);
     fields = wire_reader_of(steps);
@@ -128,6 +134,49 @@ static bool same_upstream(const struct step_graph *g, size_t i, const struct ste
     return count == 0;
 }
 
+/* Returns true if @w has every approval step of @old, and if each of its steps that was downstream
+ * of one still depends on it in the same way. */
+static bool keeps_approvals(const struct workflow *old, const struct workflow *w) {
+    bool gates[STEP_GRAPH_MAX] = {0}; /* the step is an approval, or is downstream of one */
+
+    for (size_t i = 0; i < old->graph.count; i++) {
+        const size_t at = step_graph_find(&w->graph, old->graph.names[i]);
+        const bool exists = at < w->graph.count;
+
+        gates[i] = old->steps[i].is_approval;
+        if (gates[i] && !(exists && w->steps[at].is_approval))
+            return false;
+        for (size_t k = 0; k < i; k++) {
+            size_t gate;
+
+            if (!old->graph.after[i][k] || !gates[k])
+                continue;
+            gates[i] = true;
+            gate = step_graph_find(&w->graph, old->graph.names[k]);
+            if (exists && (gate == w->graph.count || !w->graph.after[at][gate] ||
+                           w->steps[at].when != old->steps[i].when))
+                return false;
+        }
+    }
+    return true;
+}
+
+/* Marks the approval steps of @w to which the decision of the run @old does not apply. */
+static void mark_new_approvals(const struct workflow *old, const struct workflow *w, bool *stale) {
+    bool rewired[STEP_GRAPH_MAX] = {0}; /* the step or an upstream step has other dependencies */
+
+    for (size_t n = 0; n < w->graph.count; n++) {
+        const size_t i = w->order[n], was = step_graph_find(&old->graph, w->graph.names[i]);
+
+        rewired[i] = was == old->graph.count || w->steps[i].when != old->steps[was].when ||
+                     !same_upstream(&w->graph, i, &old->graph, was);
+        for (size_t k = 0; k < w->graph.count; k++)
+            rewired[i] = rewired[i] || (w->graph.after[i][k] && rewired[k]);
+        if (w->steps[i].is_approval && (rewired[i] || !old->steps[was].is_approval))
+            stale[i] = true;
+    }
+}
+
 /* Decides which steps of @w are reused. Returns true if any step is stale. */
 static bool choose_steps(const struct old_run *old, struct workflow *w, bool *stale) {
     bool any = false;
@@ -171,10 +220,18 @@ static int plan(struct fsm *f, const struct item_rerun_workflow *s, const struct
         ret->revision = fsm_revision(f, w->rec.earlier_revisions);
     ret->rerun_of = s->run;
     ret->own_values = old->workflow.own_values;
+    ret->last_completed_s = old->workflow.last_completed_s;
+    ret->covers = old->workflow.covers;
     r = mark_requested(f, &ret->graph, s->from, stale, res);
     if (r < 0 || res->code != FSM_OK)
         return r;
-    if (!choose_steps(old, ret, stale))
+    if (s->current_definition)
+        mark_new_approvals(&old->workflow, ret, stale);
+    if (s->current_definition && !keeps_approvals(&old->workflow, ret))
+        refuse(res,
+               "the current definition lacks an approval step of the run, or has changed the "
+               "dependencies after it; rerun it with its own definition, or trigger a new run");
+    else if (!choose_steps(old, ret, stale))
         refuse(res,
                "no step has failed or was cancelled; to run a completed step again, name it "
                "in `from` (--from STEP)");

@@ -10,6 +10,7 @@ struct workflow_step {
     struct slice job; /* the encoded JobSpec */
     int32_t when;     /* Chronos__V1__DependencyRule */
     bool run_if_cancelled;
+    bool is_approval;
     uint64_t reused;   /* the completed job of an earlier run, or 0 if the step gets a new job */
     uint8_t for_each;  /* 1 + the position of the step that returns its items, or 0 */
     uint64_t previous; /* with for_each: as in BatchRecord */
@@ -24,8 +25,10 @@ struct workflow {
     struct workflow_step steps[STEP_GRAPH_MAX]; /* by position in the graph */
     uint8_t order[STEP_GRAPH_MAX];              /* the positions in dependency order */
     uint64_t rerun_of;
-    uint64_t revision; /* with rerun_of: the revision that the steps come from, or 0 */
-    bool own_values;   /* with rerun_of: as in that run */
+    uint64_t revision;        /* with rerun_of: the revision that the steps come from, or 0 */
+    bool own_values;          /* with rerun_of: as in that run */
+    int64_t last_completed_s; /* likewise */
+    uint32_t covers;          /* likewise */
 };
 
 /* Reads the steps of the encoded ScheduleSpec @spec. Returns false if it has none, or if they are
@@ -69,3 +72,17 @@ int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const
 /* Makes the new step @rec a batch with the items of the job @source. Returns 0 or -ENOMEM. */
 int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source, uint64_t previous,
                    bool from_start) _must_check_;
+
+/* ---- approval.c -------------------- */
+
+/* Makes the new step @rec an approval with the encoded chronos.v1.Approval @spec. Returns 0 or
+ * -ENOMEM. */
+int approvals_define(struct fsm *f, struct slice spec, struct record_job *rec) _must_check_;
+/* If @j is an approval step whose rule has just been met, queues it for approvals_open_ready().
+ * Returns 0 or -ENOMEM. */
+int approvals_note_ready(struct fsm *f, struct apply *a, const struct fsm_job *j) _must_check_;
+/* Opens those steps. Call it at the end of the command, when no schedule is loaded. */
+int approvals_open_ready(struct fsm *f, struct apply *a) _must_check_;
+/* Fails the approval step @j, whose timer has expired. */
+int approvals_expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
+                     struct overlay_entry *e) _must_check_;

@@ -146,15 +146,19 @@ static bool check_scope(struct api_call *call, const Chronos__V1__CreateTokenReq
         return api_fail(call, RPC_INVALID_ARGUMENT,
                         "schedules: a worker token can be limited to queues, but not to schedules");
     for (size_t i = 0; i < req->n_rights; i++) {
-        if (req->rights[i] != CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
+        const bool approves = req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE;
+
+        if (!approves && req->rights[i] != CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
             continue;
         if (is_worker)
             api_fail(call, RPC_INVALID_ARGUMENT,
-                     "rights: a worker token cannot have the right to run");
-        else if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_TEAMS_LEVEL)
+                     "rights: a worker token cannot have the right to %s",
+                     approves ? "approve" : "run");
+        else if (fsm_feature_level(replica_fsm(call->api->replica)) <
+                 (approves ? FSM_APPROVAL_LEVEL : FSM_TEAMS_LEVEL))
             api_fail_error(call, ERR_VERSION);
         else
-            break;
+            continue;
         return false;
     }
     /* An older node would ignore the limit. */
@@ -256,8 +260,8 @@ Chronos__V1__Token *access_view_of(const struct api *a, const struct fsm_token *
     if (t->expires_ms != 0)
         out->expires_at_ms = t->expires_ms + fsm_clock_steps_ms(replica_fsm(a->replica));
     out->rights =
-        arena_alloc(arena, (CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK + 1) * sizeof(*out->rights));
-    for (int i = 1; out->rights && i <= CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK; i++)
+        arena_alloc(arena, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE * sizeof(*out->rights));
+    for (int i = 1; out->rights && i <= CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE; i++)
         if (t->rights >> i & 1U)
             out->rights[out->n_rights++] = (Chronos__V1__ExtraRight) i;
     out->kinds =

@@ -189,6 +189,7 @@ static Chronos__V1__JobKind kind_of(const Chronos__V1__JobSpec *spec) {
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP:
         return CHRONOS__V1__JOB_KIND__JOB_KIND_HTTP;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL:
         return CHRONOS__V1__JOB_KIND__JOB_KIND_UNSPECIFIED;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND:
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:

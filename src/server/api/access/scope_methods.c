@@ -312,3 +312,20 @@ enum access_verdict scope_cancel_run(struct api_call *call, const ProtobufCMessa
 
     return v == ACCESS_YES ? check_own_run(call, text_of(request, "id"), /* whole= */ true) : v;
 }
+
+/* The handler checks the step, and the job that the request names may be out of scope. */
+enum access_verdict scope_approval(struct api_call *call, const ProtobufCMessage *request) {
+    return scope_none(call, request);
+}
+
+enum access_verdict scope_decision(struct api_call *call, const ProtobufCMessage *request) {
+    const struct fsm_token *t = access_token(call);
+
+    if (access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE))
+        return scope_approval(call, request);
+    api_fail(call, RPC_PERMISSION_DENIED,
+             "the token %s lacks the right \"approve\"; use a token or a login rule created with "
+             "--allow approve",
+             t->name);
+    return ACCESS_NO;
+}

@@ -40,6 +40,7 @@ struct flat_job {
     int32_t wait_reason;
     uint32_t omitted_inputs;
     int64_t duration_ms, tick_ms, unreachable_since_ms, starts_at_ms, ends_by_ms;
+    int64_t last_completed_tick_ms;
 };
 
 #define J(member, kind) WIRE_FIELD(flat_job, member, WIRE_KIND_##kind)
@@ -66,6 +67,7 @@ static const struct wire_desc job_fields[] = {
     [FIELD_JOB_SCHEDULE] = J(rec.schedule, BYTES),
     [FIELD_JOB_SCHEDULE_REVISION] = J(rec.schedule_revision, U64),
     [FIELD_JOB_TICK_MS] = J(tick_ms, I64),
+    [FIELD_JOB_LAST_COMPLETED_TICK_MS] = J(last_completed_tick_ms, I64),
     [FIELD_JOB_UNREACHABLE_SINCE_MS] = J(unreachable_since_ms, I64),
     [FIELD_JOB_STARTS_AT_MS] = J(starts_at_ms, I64),
     [FIELD_JOB_FAILURES] = J(rec.failures, U32),
@@ -247,6 +249,7 @@ int convert_job(uint64_t seq, const struct record_job *rec, struct convert_facts
                            .omitted_inputs = facts.omitted_inputs,
                            .duration_ms = duration_ms(rec),
                            .tick_ms = rec->tick_s * 1000,
+                           .last_completed_tick_ms = rec->last_completed_s * 1000,
                            .unreachable_since_ms = facts.silent_since_ms};
     uint8_t progress[sizeof(facts.progress->text) + 16], *end;
 

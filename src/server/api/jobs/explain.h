@@ -4,6 +4,7 @@
  * explain_job.c       jobs in each state
  * explain_wait.c      the reasons why a pending job has not started
  * explain_step.c      the steps of workflows
+ * explain_approval.c  open approval steps
  * explain_batch.c     batches and their members
  * explain_schedule.c  schedules
  *
@@ -108,6 +109,9 @@ void explain_suggest_rerun(struct explanation *x, uint64_t first);
 /* Adds the state of the run to which the job @seq, with the record @rec, belongs. */
 void explain_run_of(struct explanation *x, uint64_t seq,
                     const Chronos__Internal__V1__JobRecord *rec);
+
+/* States that the open approval step @rec waits for a decision, and suggests both. */
+void explain_approval(struct explanation *x, const Chronos__Internal__V1__JobRecord *rec);
 
 /* States what the unfinished batch @seq, whose upstream steps have finished, is waiting for. */
 void explain_batch_wait(struct explanation *x, uint64_t seq);

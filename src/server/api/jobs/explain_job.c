@@ -224,6 +224,8 @@ static void explain_finished(struct explanation *x, const Chronos__Internal__V1_
     else if (convert_skip_reason(rec)[0])
         explain_state(x, rec->command_skipped ? SITUATION(SKIPPED) : SITUATION(COMPLETED),
                       "was skipped because %s", convert_skip_reason(rec));
+    else if (rec->state == STATE(COMPLETED) && rec->approval)
+        explain_state(x, SITUATION(COMPLETED), "was approved by %s", rec->approval->decided_by);
     else if (rec->state == STATE(COMPLETED))
         explain_state(x, SITUATION(COMPLETED), "completed successfully");
     else if (rec->skipped != 0) /* the message is "skipped because ..." */
@@ -244,8 +246,9 @@ static void explain_finished(struct explanation *x, const Chronos__Internal__V1_
         explain_detail(x, "It finished at %s (%s, on worker %s)", at, attempt_of(x, rec),
                        rec->worker_id);
     else
-        explain_detail(x, "It finished at %s%s", at,
-                       rec->batch && rec->skipped == 0 ? "" : " without having started");
+        explain_detail(
+            x, "It finished at %s%s", at,
+            (rec->batch || rec->approval) && rec->skipped == 0 ? "" : " without having started");
 }
 
 /* Returns true if the failure message of @rec, or the end of its output, contains @text. */

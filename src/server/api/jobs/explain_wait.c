@@ -111,6 +111,8 @@ static bool state_holds(const struct waiting *w) {
     state_dependencies(w);
     if (w->job->holds == FSM_HOLD_BATCH)
         explain_batch_wait(w->x, w->job->seq);
+    if (w->job->holds == FSM_HOLD_APPROVAL)
+        explain_approval(w->x, rec);
     if ((w->job->holds & FSM_HOLD_TIME) && was_snoozed(rec))
         explain_state(w->x, SITUATION(DELAYED), "was snoozed until %s", until);
     else if (w->job->holds & FSM_HOLD_RETRY)

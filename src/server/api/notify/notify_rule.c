@@ -1,6 +1,7 @@
 #include "server/api/notify/notify_rule.h"
 
 #include "base/words.h"
+#include "lib/job/job_payload.h"
 #include "server/api/api_impl.h"
 #include "server/api/validate/validate_job.h"
 
@@ -94,4 +95,18 @@ int notify_rule_take(struct api_call *call, const Chronos__V1__NotifyRule *rule,
         return 0;
     api_fail(call, RPC_INVALID_ARGUMENT, "%s: is too long", field);
     return 1;
+}
+
+bool notify_rule_check_steps(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    for (size_t i = 0; i < spec->n_steps; i++) {
+        const Chronos__V1__JobSpec *job = spec->steps[i]->job;
+        char field[64];
+
+        (void) snprintf(field, sizeof(field), "spec.steps[%zu].job.approval", i);
+        if (job_payload_approval(job) &&
+            !all_exist(call, field, "notify_to", job->approval->notify_to,
+                       job->approval->n_notify_to))
+            return false;
+    }
+    return true;
 }

@@ -6,6 +6,7 @@
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/workers/progress.h"
 #include "core/fsm/record.h"
+#include "core/fsm/workflows/approval.h"
 #include "lib/schedule/health.h"
 #include "lib/schedule/host_permit.h"
 #include "server/api/access/access.h"
@@ -223,6 +224,7 @@ static bool state_open_workflow(struct explanation *x,
     struct api *a = x->call->api;
     struct record_job job;
     uint64_t holder;
+    bool awaits;
 
     if (rec->n_open_runs == 0 ||
         fsm_read_job_flat(replica_fsm(a->replica), rec->open_runs[0], &a->scratch, &job) != 0 ||
@@ -231,8 +233,10 @@ static bool state_open_workflow(struct explanation *x,
     holder = explain_run_holder(x, job.run_first);
     if (holder == 0)
         return false;
-    explain_state(x, SITUATION(RUNNING), "has an unfinished run, %s, which is at %s",
-                  explain_id(x, job.run_first), explain_step(x, holder));
+    awaits = fsm_approval_is_open(fsm_job_find(replica_fsm(a->replica), holder));
+    explain_state(x, awaits ? SITUATION(AWAITING_APPROVAL) : SITUATION(RUNNING),
+                  "has an unfinished run, %s, which is %s %s", explain_id(x, job.run_first),
+                  awaits ? "waiting for approval at" : "at", explain_step(x, holder));
     explain_held_by(x, holder);
     if (rec->open_runs[rec->n_open_runs - 1] >= job.run_first + job.run_jobs)
         explain_detail(x, "Later runs are also unfinished");
@@ -266,7 +270,8 @@ static const char *skip_reason(struct explanation *x, const Chronos__Internal__V
     if (redact_hides_upstream(x->call, t->after))
         return "of an upstream schedule that this token cannot see";
     if (t->reason == REASON(OVERLAP) && t->job_seq != 0)
-        return explain_text(x, "run %s had not finished", explain_id(x, t->job_seq));
+        return explain_text(x, "run %s %s", explain_id(x, t->job_seq),
+                            t->awaited_approval ? "was waiting for approval" : "had not finished");
     if (t->reason == REASON(NOT_FOLLOWED) && t->job_seq == 0)
         return explain_text(x, "%s did not run for that tick", t->after);
     if (t->reason == REASON(NOT_FOLLOWED))

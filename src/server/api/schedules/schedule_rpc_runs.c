@@ -184,6 +184,8 @@ int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__S
     out->broken_since_ms = fsm_failing_since_ms(rec->broken_since_ms, rec->open_failures_since_ms);
     out->missed = rec->missed;
     out->last_success_ms = fsm_schedule_last_success_ms(rec);
+    out->last_completed_tick_ms =
+        fsm_schedule_last_completed_s(replica_fsm(a->replica), rec) * 1000;
     out->usual_duration_ms = fsm_schedule_usual_ms(runs, n);
     if (view_late(a, rec, arena, out) < 0)
         return -ENOMEM;

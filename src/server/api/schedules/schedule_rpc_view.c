@@ -180,6 +180,7 @@ Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
     o->ordinal = ordinal;
     o->after = rec->after;
     o->drained = rec->drained;
+    o->awaited_approval = rec->awaited_approval;
     o->started_by = rec->started_by;
     o->dropped_by_pause = tick_was_dropped_by_pause(rec);
     if (!o->job_id || schedule_rpc_deadlines(rec->promises, arena, &o->promises) < 0 ||

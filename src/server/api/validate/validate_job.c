@@ -121,8 +121,8 @@ static int check_container(const Chronos__V1__JobSpec *s, struct errtext *reterr
     return 0;
 }
 
-/* A batch runs nothing, so any setting of a run would be ignored. */
-static int check_batch(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+/* Returns true if @s has no setting of a run. A job that runs nothing would ignore it. */
+static bool is_bare(const Chronos__V1__JobSpec *s) {
     Chronos__V1__JobSpec rest = *s;
 
     rest.name = rest.queue = NULL;
@@ -133,11 +133,25 @@ static int check_batch(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     rest.max_attempts *= rest.max_attempts != SCHEMA_JOB_SPEC_MAX_ATTEMPTS_DEFAULT;
     rest.output_limit_bytes *=
         rest.output_limit_bytes != SCHEMA_JOB_SPEC_OUTPUT_LIMIT_BYTES_DEFAULT;
-    if (chronos__v1__job_spec__get_packed_size(&rest) == 0)
+    return chronos__v1__job_spec__get_packed_size(&rest) == 0;
+}
+
+static int check_batch(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+    if (is_bare(s))
         return 0;
     return bad(reterr, "batch",
                "a batch can have only a name, a queue and labels; set the other fields on its "
                "members");
+}
+
+static int check_approval(const Chronos__V1__JobSpec *s, bool is_step, struct errtext *reterr) {
+    if (!is_step)
+        return bad(reterr, "approval", "can be set only in a step of a workflow");
+    if (is_bare(s))
+        return 0;
+    return bad(
+        reterr, "approval",
+        "an approval step runs nothing, so its job can have only a name, a queue and labels");
 }
 
 static int check_member(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
@@ -156,7 +170,7 @@ static int check_member(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     return other ? bad(reterr, other, "cannot be set for a member of a batch") : 0;
 }
 
-static int check_payload(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+static int check_payload(const Chronos__V1__JobSpec *s, bool is_step, struct errtext *reterr) {
     if (s->container)
         return check_container(s, reterr);
     switch (s->payload_case) {
@@ -172,6 +186,8 @@ static int check_payload(const Chronos__V1__JobSpec *s, struct errtext *reterr) 
         return check_http(s, reterr);
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH:
         return check_batch(s, reterr);
+    case CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL:
+        return check_approval(s, is_step, reterr);
     case CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET:
     case _CHRONOS__V1__JOB_SPEC__PAYLOAD__CASE_IS_INT_SIZE:
         break;
@@ -347,8 +363,8 @@ static int check_timing(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
 
 /* ---- the whole specification ----------------------------------------------------------------- */
 
-int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
-                 struct errtext *reterr) {
+static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *arena,
+                    size_t *ret_bytes, struct errtext *reterr) {
     size_t bytes;
 
     ASSERT(arena);
@@ -358,7 +374,7 @@ int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_by
         return VALIDATE_BAD;
     }
     if (field_rules_check(&rules_job_spec, &spec->base, "spec.", reterr) != 0 ||
-        check_payload(spec, reterr) != 0 || check_process(spec, reterr) != 0 ||
+        check_payload(spec, is_step, reterr) != 0 || check_process(spec, reterr) != 0 ||
         check_secrets(spec, reterr) != 0 || check_placement(spec, reterr) != 0 ||
         check_timing(spec, reterr) != 0 || check_conflict_rule(spec, reterr) != 0 ||
         check_member(spec, reterr) != 0)
@@ -373,6 +389,16 @@ int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_by
     }
     *ret_bytes = bytes;
     return 0;
+}
+
+int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
+                 struct errtext *reterr) {
+    return validate(spec, /* is_step= */ false, arena, ret_bytes, reterr);
+}
+
+int validate_job_of_step(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
+                         struct errtext *reterr) {
+    return validate(spec, /* is_step= */ true, arena, ret_bytes, reterr);
 }
 
 int validate_job_level(const Chronos__V1__JobSpec *spec, uint32_t level, struct errtext *reterr) {

@@ -28,6 +28,9 @@ size_t validate_job_place(const char *text);
  * -ENOMEM, or VALIDATE_BAD with "spec.field: problem"; @spec may then be partly changed. */
 int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
                  struct errtext *reterr) _must_check_;
+/* Does the same for the job of a workflow's step, which may be an approval. */
+int validate_job_of_step(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
+                         struct errtext *reterr) _must_check_;
 
 /* Returns VALIDATE_BAD if @spec needs a feature level above @level, and 0 otherwise. An older node
  * would ignore the fields that it does not know and run the job without them. */

@@ -2,6 +2,7 @@
 
 #include "server/api/validate/validate_params.h"
 #include "core/fsm/fsm.h"
+#include "lib/job/job_payload.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/secrets/masked.h"
 #include "lib/schedule/step_graph.h"
@@ -328,7 +329,8 @@ static int check_job(const Chronos__V1__ScheduleSpec *s, Chronos__V1__JobSpec *j
         errtext_set(reterr, "%s.%s: cannot be set in the job of a schedule", path, field);
         return VALIDATE_BAD;
     }
-    r = validate_job(job, arena, &bytes, &why);
+    r = s->n_steps > 0 ? validate_job_of_step(job, arena, &bytes, &why)
+                       : validate_job(job, arena, &bytes, &why);
     if (r == VALIDATE_BAD) /* "spec.shell: ..." or "spec: ..." of the job */
         errtext_set(reterr, "%s%.450s", path, why.s + strlen("spec"));
     if (r == 0)
@@ -337,6 +339,13 @@ static int check_job(const Chronos__V1__ScheduleSpec *s, Chronos__V1__JobSpec *j
 }
 
 /* ---- steps ----------------------------------------------------------------------------------- */
+
+static bool is_approval(const Chronos__V1__ScheduleSpec *s, const char *name) {
+    for (size_t i = 0; i < s->n_steps; i++)
+        if (strcmp(s->steps[i]->name, name) == 0 && job_payload_approval(s->steps[i]->job))
+            return true;
+    return false;
+}
 
 static int check_step(const Chronos__V1__ScheduleSpec *s, size_t i, struct arena *arena,
                       struct errtext *reterr) {
@@ -353,6 +362,11 @@ static int check_step(const Chronos__V1__ScheduleSpec *s, size_t i, struct arena
              step->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP &&
              !step->job->http->send_inputs)
         problem = "for_each: an HTTP job receives its item in the body, so it needs send_inputs";
+    else if (step->for_each[0] && is_approval(s, step->name))
+        problem = "for_each: cannot be set for an approval step, which has a single decision";
+    else if (step->for_each[0] && is_approval(s, step->for_each))
+        problem =
+            "for_each: the result of an approval step is not an array; add a step between them";
     else if (step->when != 0 && step->n_after == 0)
         problem = "when: requires after, the list of upstream steps";
     else if (step->run_if_cancelled && step->when == 0)

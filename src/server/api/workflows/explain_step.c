@@ -3,6 +3,7 @@
  * These functions only add to an explanation. If a record cannot be read, they omit that part. */
 #include "server/api/jobs/explain.h"
 
+#include "core/fsm/workflows/approval.h"
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
 #include "server/api/workflows/run_view.h"
@@ -35,12 +36,13 @@ const char *explain_step(struct explanation *x, uint64_t seq) {
 
 /* ---- unfinished runs ------------------------------------------------------------------------- */
 
-/* Returns an unfinished job of @run that waits for no other step, or 0 if there is none. A job that
- * cannot start is preferred to a running one, because it may need attention. If @below is not 0,
- * only that job and the jobs that it waits for, directly or indirectly, are considered. */
+/* Returns an unfinished job of @run that waits for no other step, or 0 if there is none. An open
+ * approval, or else a job that cannot start, is preferred, because it may need attention. If @below
+ * is not 0, only that job and the jobs that it waits for, directly or indirectly, are considered.
+ */
 static uint64_t find_holder(const struct fsm *f, const struct run_record *run, uint64_t below) {
     bool awaited[STEP_GRAPH_MAX] = {0};
-    uint64_t running = 0, waiting = 0;
+    uint64_t running = 0, waiting = 0, approval = 0;
 
     for (size_t i = run->count; i-- > 0;) {
         const Chronos__Internal__V1__RunStepRecord *step = run->steps[i];
@@ -53,11 +55,13 @@ static uint64_t find_holder(const struct fsm *f, const struct run_record *run, u
                 awaited[step->after.data[k]] = true;
         } else if (explain_is_running(j)) {
             running = j->seq;
+        } else if (fsm_approval_is_open(j)) {
+            approval = j->seq;
         } else {
             waiting = j->seq;
         }
     }
-    return waiting != 0 ? waiting : running;
+    return approval != 0 ? approval : waiting != 0 ? waiting : running;
 }
 
 uint64_t explain_run_holder(struct explanation *x, uint64_t first) {
@@ -80,8 +84,8 @@ void explain_held_by(struct explanation *x, uint64_t seq) {
     explain_unfinished(&own, j, rec);
     explain_detail(x, "%s %s %s", rec->step[0] ? "Step" : "Job",
                    rec->step[0] ? rec->step : own.subject, explain_predicate(&own));
-    if (own.response.n_actions > 0)
-        explain_add_action(x, own.actions[0]);
+    for (size_t i = 0; i < MIN(own.response.n_actions, rec->approval ? 2U : 1U); i++)
+        explain_add_action(x, own.actions[i]);
     explain_suggest(x, rec->step[0] ? "To check that step" : "To check the unfinished run",
                     ACTION(EXPLAIN_JOB), own.subject);
     x->out_of_memory = x->out_of_memory || own.out_of_memory;

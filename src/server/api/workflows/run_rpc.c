@@ -16,13 +16,6 @@
 #define LINEARIZABLE CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE
 #define RERUN_TRIES_MAX 16 /* limits retries if the schedule keeps changing */
 
-/* Stores the job that @id names in call->seq. Returns false if the call has failed. */
-static bool take_id(struct api_call *call, const char *id) {
-    if (strlen(id) < JOB_ID_BYTES_MAX && job_id_parse(id, &call->seq) == 0)
-        return true;
-    return api_fail(call, RPC_INVALID_ARGUMENT, "id: is not the id of a run or a job, such as j11");
-}
-
 /* Returns the run that created the job call->seq, or NULL if the call has failed. */
 static Chronos__V1__Run *read_run(struct api_call *call, struct run_record *ret) {
     Chronos__V1__Run *run = NULL;
@@ -92,7 +85,7 @@ void handle_get_run(struct api_call *call, void *request) {
 
     if ((req->id[0] != '\0') == (req->schedule[0] != '\0'))
         api_fail(call, RPC_INVALID_ARGUMENT, "id: set exactly one of id and schedule");
-    else if (req->id[0] == '\0' || take_id(call, req->id))
+    else if (req->id[0] == '\0' || run_view_take_id(call, req->id))
         api_read(call, req->consistency, request, get);
 }
 
@@ -269,7 +262,7 @@ static void rerun(struct api_call *call, void *request) {
 void handle_rerun_workflow(struct api_call *call, void *request) {
     const Chronos__V1__RerunWorkflowRequest *req = request;
 
-    if (take_id(call, req->id))
+    if (run_view_take_id(call, req->id))
         api_read(call, LINEARIZABLE, request, rerun);
 }
 
@@ -336,6 +329,6 @@ static void cancel(struct api_call *call, _unused_ void *request) {
 void handle_cancel_run(struct api_call *call, void *request) {
     const Chronos__V1__CancelRunRequest *req = request;
 
-    if (take_id(call, req->id))
+    if (run_view_take_id(call, req->id))
         api_read(call, LINEARIZABLE, NULL, cancel);
 }

@@ -1,5 +1,6 @@
 #include "server/api/workflows/run_view.h"
 
+#include "core/fsm/workflows/approval.h"
 #include "lib/secrets/masked.h"
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
@@ -45,6 +46,12 @@ int run_view_read(struct api *a, uint64_t seq, struct run_record *ret) {
     *ret = (struct run_record){
         .first = job.run_first, .job = job, .steps = steps->steps, .count = steps->n_steps};
     return 0;
+}
+
+bool run_view_take_id(struct api_call *call, const char *id) {
+    if (strlen(id) < JOB_ID_BYTES_MAX && job_id_parse(id, &call->seq) == 0)
+        return true;
+    return api_fail(call, RPC_INVALID_ARGUMENT, "id: is not the id of a run or a job, such as j11");
 }
 
 void run_view_fail(struct api_call *call, uint64_t seq, int r) {
@@ -136,9 +143,12 @@ static const char *finished_message(struct building *b, const struct record_job 
     struct slice detail = job->failure_message;
     const char *cause;
 
+    if (job->state == (int32_t) STATE(COMPLETED) && job->approval.len > 0)
+        return explain_text(&b->x, "approved by %s", text_of(b, fsm_approval_of(job).decided_by));
     if (job->state == (int32_t) STATE(COMPLETED))
         return "";
-    if (job->state != (int32_t) STATE(FAILED))
+    if (job->state != (int32_t) STATE(FAILED) ||
+        job->failure_reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_REJECTED)
         return detail.len > 0 ? explain_text(&b->x, "%.*s", (int) detail.len, detail.data) : "";
     cause = explain_failure(&b->x, (Chronos__V1__FailureReason) job->failure_reason, job->exit_code,
                             job->term_signal);
@@ -203,6 +213,9 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
         if (b->run->steps[i]->job_seq == fsm_batch_of(&job).for_each)
             out->for_each = b->run->steps[i]->name;
     if (job.batch.len > 0 && !(out->batch = convert_batch(&job, 0, b->arena)))
+        return -ENOMEM;
+    if (job.approval.len > 0 &&
+        !(out->approval = run_view_approval(b->x.call, step->job_seq, &job)))
         return -ENOMEM;
     if (!j)
         message =
@@ -277,6 +290,7 @@ static int build_run(struct building *b, Chronos__V1__Run *out) {
     out->id = id_of(b, run->first);
     out->schedule = text_of(b, run->job.schedule);
     out->tick_ms = run->job.tick_s * 1000;
+    out->last_completed_tick_ms = run->job.last_completed_s * 1000;
     out->schedule_revision = run->job.schedule_revision;
     out->reason = (Chronos__V1__TickReason) run->job.tick_reason;
     out->created_at_ms = run->job.created_at_ms;

@@ -29,5 +29,13 @@ int run_view_read(struct api *a, uint64_t seq, struct run_record *ret) _must_che
 int run_view_build(struct api_call *call, const struct run_record *run, bool with_results,
                    Chronos__V1__Run **ret) _must_check_;
 
+/* Builds the message for the approval step @seq in the scratch arena. Returns NULL if out of
+ * memory. */
+Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t seq,
+                                               const struct record_job *job);
+
+/* Stores the job that @id names in call->seq. Returns false if the call has failed. */
+bool run_view_take_id(struct api_call *call, const char *id) _must_check_;
+
 /* Fails @call with the nonzero result @r of these functions. @seq is the job in the request. */
 void run_view_fail(struct api_call *call, uint64_t seq, int r);

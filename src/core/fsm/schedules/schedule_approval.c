@@ -1,0 +1,50 @@
+/* Keeps a schedule healthy while one of its runs waits for an approval (ADR-0110).
+ *
+ * The wait is deliberate, and its own timeout bounds it. The ticks that pass in the meantime miss
+ * no deadline, and count neither toward a stall nor toward the backstop. The wait is not part of
+ * the run's duration for longer_than. The run's own finish deadline still applies, and so do the
+ * checks of its other steps. Thread: the loop. */
+#include "core/fsm/schedules/schedule_internal.h"
+
+#include "core/fsm/notify/notify_shared.h"
+#include "core/fsm/workflows/approval.h"
+
+bool schedule_awaits_approval(const struct fsm *f) {
+    for (size_t i = 0; f->approvals.count > 0 && i < f->work->open_count; i++)
+        if (fsm_approval_is_open(u64map_get(&f->approvals, f->work->open[i])))
+            return true;
+    return false;
+}
+
+int schedules_approval_opened(struct fsm *f, struct apply *a, const struct record_job *rec,
+                              uint64_t job_seq) {
+    struct fsm_schedule *s = u64map_get(&f->schedules, rec->schedule_seq);
+    struct record_job with_rule = *rec;
+    int r;
+
+    if (!s) /* the deleted schedule has left its rule in the record */
+        return notices_approval(f, a, job_seq, rec);
+    r = schedules_run_began(f, a, rec, job_seq);
+    if (r == 0)
+        r = schedule_load(f, a, s);
+    if (r == 0)
+        r = deadlines_extend(f, a, job_seq, fsm_approval_of(rec).timeout_ms);
+    if (r < 0)
+        return r;
+    (void) notices_copy_rule(f, &with_rule);
+    r = notices_approval(f, a, job_seq, &with_rule);
+    return r < 0 ? r : schedule_store(f, a, FSM_SCHEDULE_STATE);
+}
+
+int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record_job *rec,
+                             uint64_t job_seq) {
+    const int64_t now_ms = a->now_ms - f->clock_steps_ms;
+    int64_t unused_ms;
+
+    if (rec->approval.len == 0 || rec->began_ms == 0)
+        return 0;
+    unused_ms = fsm_approval_of(rec).timeout_ms - MAX(now_ms - rec->began_ms, (int64_t) 0);
+    f->work->rec.approval_closed_ms = now_ms;
+    stall_restart(f, a);
+    return deadlines_extend(f, a, job_seq, -unused_ms);
+}

@@ -1,0 +1,20 @@
+/* Reads the approval steps of workflows (ADR-0110). Thread: the loop. */
+#pragma once
+
+#include "core/fsm/fsm.h"
+#include "core/fsm/record.h"
+
+#define FSM_APPROVAL_NOT_OPEN                                                                      \
+    "the step is not open yet, because its upstream steps have not finished"
+
+/* Returns the state of the approval step @rec, which is all zero if the job is not one. */
+struct record_approval fsm_approval_of(const struct record_job *rec);
+/* Returns the prompt of the approval step @rec. It points into the record. */
+struct slice fsm_approval_prompt(const struct record_job *rec);
+/* Returns the unfinished approval steps, as a map from their numbers to struct fsm_job. */
+const struct u64map *fsm_approvals(const struct fsm *f);
+
+/* Returns true if @j, which may be NULL, is an approval step that waits for a decision. */
+static inline bool fsm_approval_is_open(const struct fsm_job *j) {
+    return j && j->holds == FSM_HOLD_APPROVAL;
+}

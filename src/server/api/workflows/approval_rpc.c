@@ -1,0 +1,354 @@
+/* ListApprovals, GetApproval, ApproveStep and RejectStep (ADR-0110).
+ *
+ * Only the approval step must be in the caller's scope, so that an approver needs no access to the
+ * other steps of the run. Thread: the event loop. */
+#include "server/api/workflows/run_view.h"
+
+#include "base/patterns.h"
+#include "core/controllers/workers/inputs.h"
+#include "core/fsm/workflows/approval.h"
+#include "server/api/access/access.h"
+#include "server/api/message_check.h"
+#include "server/api/page_token.h"
+#include "server/api/schedules/schedule_rpc.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
+
+#define APPROVAL(x) CHRONOS__V1__APPROVAL_STATE__APPROVAL_STATE_##x
+#define STATE(x) ((int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_##x)
+#define LINEARIZABLE CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE
+#define PAGE_BYTES_MAX ((size_t) 1024 * 1024)
+#define PAGE_READS_MAX 2000 /* limits the time of a call whose filter matches few steps */
+
+/* ---- the message ----------------------------------------------------------------------------- */
+
+static bool can_decide(const struct fsm_token *t, const struct record_job *job) {
+    return access_has_right(t, CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE) &&
+           access_sees_job(t, job) &&
+           (!t || t->schedules[0] == '\0' || patterns_have(t->schedules, job->schedule));
+}
+
+static Chronos__V1__ApprovalState state_of(const struct record_job *job) {
+    if (job->state == STATE(COMPLETED))
+        return APPROVAL(APPROVED);
+    if (job->state == STATE(CANCELLED))
+        return APPROVAL(CANCELLED);
+    if (job->state == STATE(FAILED))
+        return job->failure_reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_REJECTED
+                   ? APPROVAL(REJECTED)
+                   : APPROVAL(EXPIRED);
+    return job->began_ms != 0 ? APPROVAL(OPEN) : APPROVAL(NOT_OPEN);
+}
+
+Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t seq,
+                                               const struct record_job *job) {
+    const struct record_approval x = fsm_approval_of(job);
+    struct arena *arena = &call->api->scratch;
+    Chronos__V1__ApprovalStatus *out = arena_alloc(arena, sizeof(*out));
+    const Chronos__Internal__V1__RunParams *p = chronos__internal__v1__run_params__unpack(
+        arena_pb(arena), job->params.len, job->params.data);
+
+    if (!out || !p)
+        return NULL;
+    chronos__v1__approval_status__init(out);
+    out->state = state_of(job);
+    out->run_id = schedule_rpc_job_id(job->run_first, arena);
+    out->step = message_text(job->step, arena);
+    out->job_id = schedule_rpc_job_id(seq, arena);
+    out->schedule = message_text(job->schedule, arena);
+    out->queue = message_text(job->queue, arena);
+    out->tick_ms = job->tick_s * 1000;
+    out->prompt = message_text(fsm_approval_prompt(job), arena);
+    out->timeout_ms = x.timeout_ms;
+    out->opened_at_ms = job->started_at_ms;
+    if (out->state == APPROVAL(OPEN))
+        out->expires_at_ms = job->end_by_ms + fsm_clock_steps_ms(replica_fsm(call->api->replica));
+    if (out->state == APPROVAL(APPROVED) || out->state == APPROVAL(REJECTED))
+        out->decided_at_ms = job->finished_at_ms;
+    out->decided_by = message_text(x.decided_by, arena);
+    out->reason = message_text(x.reason, arena);
+    out->value = message_text(x.value, arena);
+    out->can_decide = can_decide(access_token(call), job);
+    out->started_by = message_text(job->submitted_by, arena);
+    /* protobuf-c gives the entries of all string maps the same layout. */
+    out->params = (Chronos__V1__ApprovalStatus__ParamsEntry **) (void *) p->params;
+    out->n_params = p->declared ? p->n_params : 0;
+    return out->run_id && out->step && out->job_id && out->schedule && out->queue && out->prompt &&
+                   out->decided_by && out->reason && out->value && out->started_by
+               ? out
+               : NULL;
+}
+
+/* ---- ListApprovals --------------------------------------------------------------------------- */
+
+static int compare_numbers(const void *a, const void *b) {
+    const uint64_t x = *(const uint64_t *) a, y = *(const uint64_t *) b;
+
+    return (x > y) - (x < y);
+}
+
+/* Returns the open approval steps from the job @first on, in ascending order, or NULL if out of
+ * memory. The caller frees the array. */
+static uint64_t *find_open(const struct fsm *f, uint64_t first, size_t *ret_count) {
+    const struct u64map *all = fsm_approvals(f);
+    uint64_t *seqs = malloc((all->count + 1) * sizeof(*seqs));
+    const struct u64map_slot *slot;
+
+    *ret_count = 0;
+    for (size_t pos = 0; seqs && (slot = u64map_next(all, &pos));)
+        if (slot->key >= first && fsm_approval_is_open(slot->value))
+            seqs[(*ret_count)++] = slot->key;
+    if (seqs)
+        qsort(seqs, *ret_count, sizeof(*seqs), compare_numbers);
+    return seqs;
+}
+
+/* Adds the step @seq to @resp if it matches. Returns 0 or a negative error. */
+static int add_to_page(struct api_call *call, uint64_t seq, const char *schedule,
+                       Chronos__V1__ListApprovalsResponse *resp, size_t *io_bytes) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+    Chronos__V1__ApprovalStatus *status;
+    struct record_job job;
+    const int r = fsm_read_job_flat(replica_fsm(call->api->replica), seq, &own, &job);
+
+    if (r != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    if (!access_sees_job(access_token(call), &job) ||
+        (schedule[0] != '\0' && !slice_is(job.schedule, schedule)))
+        return 0;
+    status = run_view_approval(call, seq, &job);
+    if (!status)
+        return -ENOMEM;
+    resp->approvals[resp->n_approvals++] = status;
+    *io_bytes += chronos__v1__approval_status__get_packed_size(status);
+    return 0;
+}
+
+static void list(struct api_call *call, void *request) {
+    const Chronos__V1__ListApprovalsRequest *req = request;
+    const uint64_t filter = XXH3_64bits(req->schedule, strlen(req->schedule));
+    Chronos__V1__ListApprovalsResponse resp = CHRONOS__V1__LIST_APPROVALS_RESPONSE__INIT;
+    struct page_token t = {.ascending = true, .filter_hash = filter, .first_index = call->index};
+    char next[PAGE_TOKEN_TEXT_BYTES];
+    _cleanup_(freep) uint64_t *seqs = NULL;
+    size_t count, i = 0, bytes = 0;
+    int r;
+
+    if (req->page_token[0] != '\0' &&
+        (page_token_parse(req->page_token, &t) != 0 || t.filter_hash != filter)) {
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "page_token: does not belong to this list; pass next_page_token unchanged, with "
+                 "the same filter");
+        return;
+    }
+    seqs = find_open(replica_fsm(call->api->replica), t.next_seq, &count);
+    resp.approvals = arena_alloc(&call->api->scratch, req->page_size * sizeof(*resp.approvals));
+    r = seqs && resp.approvals ? 0 : -ENOMEM;
+    for (; r == 0 && i < MIN(count, (size_t) PAGE_READS_MAX) && resp.n_approvals < req->page_size &&
+           bytes < PAGE_BYTES_MAX;
+         i++)
+        r = add_to_page(call, seqs[i], req->schedule, &resp, &bytes);
+    if (r < 0) {
+        api_fail_read(call, "an approval step", r);
+        return;
+    }
+    if (i < count) {
+        t.next_seq = seqs[i];
+        page_token_format(&t, next);
+        resp.next_page_token = next;
+    }
+    resp.index = call->index;
+    api_answer(call, &resp.base);
+}
+
+void handle_list_approvals(struct api_call *call, void *request) {
+    const Chronos__V1__ListApprovalsRequest *req = request;
+
+    api_read(call, req->consistency, request, list);
+}
+
+/* ---- finding a step -------------------------------------------------------------------------- */
+
+/* The steps of a run that the caller may see. */
+struct candidates {
+    size_t visible, named, approvals;
+    uint64_t seq; /* the last approval step among the named ones */
+};
+
+/* Examines the steps of @run. An empty @step names all of them. Returns 0 or a negative error. */
+static int find_candidates(struct api_call *call, const struct run_record *run, const char *step,
+                           struct candidates *ret) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+
+    for (size_t i = 0; i < run->count; i++) {
+        struct record_job job;
+        int r;
+
+        arena_clear(&own);
+        r = fsm_read_job_flat(replica_fsm(call->api->replica), run->steps[i]->job_seq, &own, &job);
+        if (r != 0)
+            return r < 0 ? r : ERR_CORRUPT;
+        if (!access_sees_job(access_token(call), &job))
+            continue;
+        ret->visible++;
+        if (step[0] != '\0' && strcmp(run->steps[i]->name, step) != 0)
+            continue;
+        ret->named++;
+        ret->approvals += job.approval.len > 0;
+        if (job.approval.len > 0)
+            ret->seq = run->steps[i]->job_seq;
+    }
+    return 0;
+}
+
+/* Stores the approval step @step of the run @id in call->seq. Returns false if the call has failed.
+ */
+static bool find_step(struct api_call *call, const char *id, const char *step) {
+    struct candidates c = {0};
+    struct run_record run;
+    int r;
+
+    if (!run_view_take_id(call, id))
+        return false;
+    r = run_view_read(call->api, call->seq, &run);
+    if (r == 0)
+        r = find_candidates(call, &run, step, &c);
+    if (r == 0 ? c.visible == 0
+               : r == RUN_VIEW_NOT_A_STEP &&
+                     !access_sees_number(call->api, access_token(call), call->seq))
+        r = FSM_READ_NOT_FOUND;
+    if (r != 0) {
+        run_view_fail(call, call->seq, r);
+        return false;
+    }
+    if (c.named == 0)
+        api_fail_missing(call, "step", "step", step);
+    else if (c.approvals == 0)
+        api_fail(call, RPC_INVALID_ARGUMENT, "step: %s; see \"chronos workflow approvals\"",
+                 step[0] != '\0' ? "is not an approval step" : "the run has no approval step");
+    else if (c.approvals > 1)
+        api_fail(call, RPC_INVALID_ARGUMENT,
+                 "step: the run has %zu approval steps, so name one of them", c.approvals);
+    call->seq = c.seq;
+    return c.approvals == 1;
+}
+
+/* Reads the step call->seq. Returns false if the call has failed. */
+static bool read_step(struct api_call *call, struct record_job *ret) {
+    const int r =
+        fsm_read_job_flat(replica_fsm(call->api->replica), call->seq, &call->api->scratch, ret);
+
+    if (r != 0)
+        run_view_fail(call, call->seq, r);
+    return r == 0;
+}
+
+/* ---- GetApproval ----------------------------------------------------------------------------- */
+
+static void get(struct api_call *call, void *request) {
+    const Chronos__V1__GetApprovalRequest *req = request;
+    Chronos__V1__ApprovalResponse resp = CHRONOS__V1__APPROVAL_RESPONSE__INIT;
+    struct record_job job;
+    struct inputs inputs;
+    int r = 0;
+
+    if (!find_step(call, req->id, req->step) || !read_step(call, &job))
+        return;
+    resp.approval = run_view_approval(call, call->seq, &job);
+    resp.index = call->index;
+    if (resp.approval && resp.approval->can_decide && job.began_ms != 0) {
+        job.fencing_token = UINT64_MAX; /* the step has no attempt that limits its inputs */
+        r = inputs_build(replica_fsm(call->api->replica), &job, &call->api->scratch, &inputs);
+        resp.inputs = inputs.json;
+        resp.upstream_failures = inputs.failures;
+    }
+    if (r < 0 || !resp.approval)
+        api_fail_read(call, "the step", r < 0 ? r : -ENOMEM);
+    else
+        api_answer(call, &resp.base);
+}
+
+void handle_get_approval(struct api_call *call, void *request) {
+    const Chronos__V1__GetApprovalRequest *req = request;
+
+    api_read(call, req->consistency, request, get);
+}
+
+/* ---- ApproveStep and RejectStep -------------------------------------------------------------- */
+
+static void on_decided(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result = api_result(call, res);
+    Chronos__V1__ApprovalResponse resp = CHRONOS__V1__APPROVAL_RESPONSE__INIT;
+    struct record_job job;
+
+    if (!result || !read_step(call, &job))
+        return;
+    if (result->code != FSM_OK && result->code != FSM_EXISTING) {
+        (void) !api_accepted(call, res);
+        return;
+    }
+    resp.approval = run_view_approval(call, call->seq, &job);
+    resp.index = res->index;
+    resp.existing = result->code == FSM_EXISTING;
+    if (resp.approval)
+        api_answer(call, &resp.base);
+    else
+        api_fail_memory(call);
+}
+
+/* Completes and proposes @body, whose step is the one that the request names. */
+static void decide(struct api_call *call, const char *id,
+                   Chronos__Internal__V1__DecideApproval *body) {
+    const Chronos__Internal__V1__LogCommand cmd =
+        LOG_COMMAND(DECIDE_APPROVAL, decide_approval, body);
+    struct record_job job;
+
+    if (!find_step(call, id, body->step) || !read_step(call, &job))
+        return;
+    body->job_seq = call->seq;
+    body->run = job.run_first;
+    body->step = message_text(job.step, &call->api->scratch);
+    if (!body->step)
+        api_fail_memory(call);
+    else if (!can_decide(access_token(call), &job))
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "id: the run's workflow is outside the scope of the token %s",
+                 access_token(call)->name);
+    /* The step could open before the command is applied, without the caller having seen why. */
+    else if (state_of(&job) == APPROVAL(NOT_OPEN))
+        api_fail(call, RPC_FAILED_PRECONDITION, FSM_APPROVAL_NOT_OPEN);
+    else
+        api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_decided);
+}
+
+static void approve(struct api_call *call, void *request) {
+    const Chronos__V1__ApproveStepRequest *req = request;
+    Chronos__Internal__V1__DecideApproval body = CHRONOS__INTERNAL__V1__DECIDE_APPROVAL__INIT;
+
+    body.step = req->step;
+    body.reason = req->reason;
+    if (strcmp(req->value, "null") != 0)
+        body.value = req->value;
+    decide(call, req->id, &body);
+}
+
+static void reject(struct api_call *call, void *request) {
+    const Chronos__V1__RejectStepRequest *req = request;
+    Chronos__Internal__V1__DecideApproval body = CHRONOS__INTERNAL__V1__DECIDE_APPROVAL__INIT;
+
+    body.step = req->step;
+    body.reason = req->reason;
+    body.reject = true;
+    decide(call, req->id, &body);
+}
+
+void handle_approve_step(struct api_call *call, void *request) {
+    api_read(call, LINEARIZABLE, request, approve);
+}
+
+void handle_reject_step(struct api_call *call, void *request) {
+    api_read(call, LINEARIZABLE, request, reject);
+}

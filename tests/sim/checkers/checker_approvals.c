@@ -1,0 +1,87 @@
+/* Checks that no step after an approval starts without exactly one matching audit record.
+ * Single-threaded. */
+#include "sim/checkers/checker_model.h"
+
+#include "lib/job/job_id.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <string.h>
+
+/* The audit records of the accepted decisions on one step. */
+struct trail {
+    unsigned count;
+    uint64_t approved_index; /* of the last one if it is an approval, and otherwise 0 */
+    uint64_t by;
+};
+
+/* Returns false if the trail is unreadable, or has lost records because of their age. */
+static bool read_trail(struct world *w, struct fsm *f, const struct jm_job *j, struct trail *ret) {
+    char run[JOB_ID_BYTES_MAX];
+    struct fsm_audit_cursor at;
+    uint64_t number = 1;
+    int rc = fsm_find_audit(f, 0, 0, &at);
+
+    if (rc < 0 || fsm_next_audit(f, &at, &number) < 0 || number != 1)
+        return false;
+    job_id_format(j->run->first, run);
+    rc = fsm_find_audit(f, 0, j->created_index, &at);
+    while (rc == 0 && (rc = fsm_next_audit(f, &at, &number)) == 0) {
+        Chronos__Internal__V1__AuditRecord *rec = NULL;
+
+        arena_clear(&w->arena);
+        rc = fsm_read_audit(f, number, &w->arena, &rec);
+        if (rc != 0 || rec->refused[0] || strcmp(rec->object, run) != 0 ||
+            strcmp(rec->detail, j->step->name) != 0)
+            continue;
+        ret->count++;
+        ret->approved_index = strcmp(rec->method, "ApproveStep") == 0 ? rec->index : 0;
+        ret->by = jm_text_hash(rec->name);
+    }
+    w->no_memory = w->no_memory || rc == -ENOMEM;
+    return rc >= 0;
+}
+
+/* Returns the entry at which @j or its items first could run, or 0 if there was none. */
+static uint64_t start_index(const struct jm_job *j) {
+    for (size_t i = 0; i < j->versions_count; i++)
+        if (j->versions[i].state == JM_STATE(RUNNING) ||
+            j->versions[i].state == JM_STATE(COMPLETED))
+            return j->versions[i].index;
+    return 0;
+}
+
+/* Checks the steps of @run that need step @i to have completed, directly or indirectly. */
+static void check_downstream(struct world *w, const struct jm_run *run, size_t i,
+                             const struct trail *t) {
+    uint32_t needed = 1U << i;
+
+    for (size_t k = i + 1; k < run->count; k++) {
+        const struct jm_job *j = job_model_find(w->checker.model->jobs, run->steps[k].seq);
+
+        if (run->steps[k].when != 0 || !(run->steps[k].after & needed) || j->run != run)
+            continue;
+        needed |= 1U << k;
+        if (start_index(j) == 0)
+            continue;
+        sim_count(w, SIM_STAT_STEPS_AFTER_APPROVAL);
+        if (t->count != 1 || t->approved_index == 0 || t->approved_index > start_index(j))
+            sim_fail(w, "step %" PRIu64 " has started, but its approval has %u audit records",
+                     j->seq, t->count);
+    }
+}
+
+void checker_approvals(struct world *w, struct sim_node *n, const struct jm_run *run) {
+    for (size_t i = 0; i < run->count && !w->failed; i++) {
+        const struct jm_job *j = job_model_find(w->checker.model->jobs, run->steps[i].seq);
+        struct trail t = {0};
+
+        if (j->spec.approval_ms == 0 || !read_trail(w, replica_fsm(n->replica), j, &t))
+            continue;
+        check_downstream(w, run, i, &t);
+        if (t.count != (j->decision.index != 0) || t.by != j->decision.by)
+            sim_fail(w,
+                     "the decision on step %" PRIu64 " has %u audit records, or the wrong caller",
+                     j->seq, t.count);
+    }
+}

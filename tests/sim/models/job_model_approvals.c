@@ -1,0 +1,150 @@
+/* Job model: approval steps. See job_model_approvals.h. */
+#include "sim/models/schedule_model.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define REASON_IS(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
+
+/* ---- opening and deciding -------------------------------------------------------------------- */
+
+bool jm_approval_is_open(const struct jm_job *j) {
+    return j->spec.approval_ms > 0 && j->ends_ms != 0;
+}
+
+static void request_decision(struct job_model *m, const struct jm_job *j) {
+    const struct model_schedule *s = schedule_model_find(m->schedules, j->schedule_seq);
+    struct jm_rule rule = jm_rule_for(m, s ? s->notify : j->schedule_rule, j->queue_hash);
+
+    if (j->spec.approvers != 0)
+        rule.to = j->spec.approvers;
+    else if (rule.when == 1) /* "none" */
+        return;
+    rule.when = JM_EVENT(APPROVAL);
+    jm_notify(m, &rule, JM_EVENT(APPROVAL), j->seq);
+    m->stats[SIM_STAT_APPROVALS_ANNOUNCED] += jm_notify_wanted(m, &rule, FSM_NOTICE_APPROVAL);
+}
+
+void jm_approvals_open(struct job_model *m) {
+    for (struct jm_job *j = m->live; j && m->stats[SIM_STAT_APPROVAL_RUNS] > 0; j = j->live_next) {
+        if (j->spec.approval_ms == 0 || j->follows || j->ends_ms != 0)
+            continue;
+        j->started_ms = m->now_ms;
+        j->ends_ms = m->now_ms + j->spec.approval_ms;
+        model_promise_run(m->schedules, u64map_get(&m->schedules->jobs, j->seq), JM_STATE(RUNNING));
+        request_decision(m, j);
+        m->stats[SIM_STAT_APPROVALS_OPENED]++;
+    }
+}
+
+int jm_decide(struct job_model *m, const Chronos__Internal__V1__DecideApproval *x) {
+    const Chronos__Internal__V1__Caller *caller = m->command->caller;
+    const struct jm_decision d = {.index = m->index,
+                                  .by = caller ? jm_text_hash(caller->name) : 0,
+                                  .value = jm_text_hash(x->value),
+                                  .reject = x->reject};
+    struct jm_job *j = u64map_get(&m->jobs, x->job_seq);
+
+    if (!j || j->removed || j->spec.approval_ms == 0 || j->run->first != x->run ||
+        strcmp(j->step->name, x->step) != 0)
+        return FSM_NOT_FOUND;
+    if (!caller)
+        return FSM_REFUSED;
+    if (j->decision.by == d.by && j->decision.value == d.value && j->decision.reject == d.reject) {
+        m->stats[SIM_STAT_DECISIONS_REPEATED]++;
+        return FSM_EXISTING;
+    }
+    if (!jm_approval_is_open(j) || j->ends_ms <= m->now_ms) {
+        m->stats[j->follows ? SIM_STAT_DECISIONS_EARLY : SIM_STAT_DECISIONS_LATE]++;
+        return FSM_REFUSED;
+    }
+    j->decision = d;
+    if (x->reject) {
+        j->failure_reason = REASON_IS(REJECTED);
+    } else {
+        (void) snprintf(j->result, sizeof(j->result),
+                        "{\"approver\":\"%s\",\"reason\":\"%s\",\"value\":%s}", caller->name,
+                        x->reason, x->value[0] ? x->value : "null");
+        j->result_hash = jm_text_hash(j->result);
+    }
+    m->stats[x->reject ? SIM_STAT_APPROVALS_REJECTED : SIM_STAT_APPROVALS_GIVEN]++;
+    m->stats[SIM_STAT_DECISIONS_ACROSS_TERMS] += j->updated_index < m->term_began;
+    jm_move(m, j, x->reject ? JM_STATE(FAILED) : JM_STATE(COMPLETED), false);
+    return FSM_OK;
+}
+
+void jm_approvals_count_run(struct job_model *m, const struct jm_run *run) {
+    bool asks = false;
+
+    for (const struct jm_step *x = run->steps; x < run->steps + run->count; x++) {
+        asks = asks || (x->spec.approval_ms > 0 && x->seq >= run->first);
+        m->stats[SIM_STAT_APPROVALS_REUSED] += x->spec.approval_ms > 0 && x->seq < run->first;
+    }
+    m->stats[SIM_STAT_APPROVAL_RUNS] += asks;
+}
+
+/* ---- reruns with the current definition ------------------------------------------------------ */
+
+static const struct jm_step *named(const struct jm_step *steps, size_t count, const char *name) {
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(steps[i].name, name) == 0)
+            return &steps[i];
+    return NULL;
+}
+
+/* Returns true if @x is an approval of @run, or is downstream of one. */
+static bool is_gated(const struct jm_run *run, const struct jm_step *x) {
+    const uint32_t before = jm_steps_before(run, x);
+
+    for (size_t i = 0; i < run->count; i++)
+        if (run->steps[i].spec.approval_ms > 0 && (before >> i & 1 || &run->steps[i] == x))
+            return true;
+    return false;
+}
+
+/* Returns true if the step @x of @g directly follows a step with @name. */
+static bool follows(const struct jm_graph *g, const struct jm_step *x, const char *name) {
+    const struct jm_step *upstream = named(g->steps, g->count, name);
+
+    return upstream && x->after >> (upstream - g->steps) & 1;
+}
+
+bool jm_keeps_approvals(const struct jm_run *old, const struct jm_graph *g) {
+    for (const struct jm_step *was = old->steps; was < old->steps + old->count; was++) {
+        const struct jm_step *now = named(g->steps, g->count, was->name);
+
+        if (was->spec.approval_ms > 0 && !(now && now->spec.approval_ms > 0))
+            return false;
+        for (size_t k = 0; now && k < old->count; k++)
+            if (was->after >> k & 1 && is_gated(old, &old->steps[k]) &&
+                (!follows(g, now, old->steps[k].name) || now->when != was->when))
+                return false;
+    }
+    return true;
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): the graph has no cycle */
+static bool is_rewired(const struct jm_run *old, const struct jm_graph *g, size_t i,
+                       uint32_t *visited) {
+    const struct jm_step *now = &g->steps[i], *was = named(old->steps, old->count, now->name);
+
+    *visited |= 1U << i;
+    if (!was || was->when != now->when ||
+        __builtin_popcount(was->after) != __builtin_popcount(now->after))
+        return true;
+    for (size_t k = 0; k < old->count; k++)
+        if (was->after >> k & 1 && !follows(g, now, old->steps[k].name))
+            return true;
+    for (size_t k = 0; k < i; k++)
+        if ((now->after & ~*visited) >> k & 1 && is_rewired(old, g, k, visited))
+            return true;
+    return false;
+}
+
+bool jm_asks_anew(const struct jm_run *old, const struct jm_graph *g, size_t i) {
+    uint32_t visited = 0;
+
+    return g->steps[i].spec.approval_ms > 0 &&
+           (is_rewired(old, g, i, &visited) ||
+            named(old->steps, old->count, g->steps[i].name)->spec.approval_ms == 0);
+}
