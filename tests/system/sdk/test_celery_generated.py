@@ -46,6 +46,7 @@ from tests.system.sdk.celery_generated import brokers, oracle, plan, run  # noqa
 
 RELEASE = os.environ.get("RELEASE")
 EDITION = int(os.environ.get("EDITION", 0))
+SEEDS = (1, 2, 4, 5, 9, 20, 35, 39, 56)  # Seed 2 has edition 1. The others find faults in release 0.7.0.
 REFERENCE_RUNS_MAX = 3
 # Each worker and client is a fork of an interpreter that has imported these modules.
 PRELOADED = ("celery.bin.celery", "celery.apps.worker", "celery.app.amqp", "celery.app.builtins", "celery.app.control",
@@ -117,4 +118,4 @@ if __name__ == "__main__":
         forks = {pool: stack.enter_context(contextlib.closing(fork_server.ForkServer(
             processes.start, first + PRELOADED, environment)))
             for pool, first in ((None, ()), ("gevent", ("celery_generated.green",)))}
-        generated.main(lambda rng: plan.generate(rng, EDITION), execute, range(1, 11), parallel=5)
+        generated.main(lambda rng: plan.generate(rng, EDITION), execute, SEEDS, parallel=len(SEEDS))

@@ -78,7 +78,9 @@ def work(task, kind, payload="", not_before=0):
     request = task.request
     if kind.endswith("-limit"):  # On a busy machine, the limit can pass before the task has written anything.
         time.sleep(3600)
-    note("start", request.id, {"retries": request.retries, "bytes": len(payload), "early": time.time() < not_before,
+    if time.time() < not_before:
+        note("early", request.id)
+    note("start", request.id, {"retries": request.retries, "bytes": len(payload),
                                "exchange": request.delivery_info["exchange"],
                                "key": request.delivery_info["routing_key"]})
     match kind:

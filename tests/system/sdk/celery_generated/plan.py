@@ -24,7 +24,7 @@ POOLS_OF = {"crash": {"prefork"}, "soft-limit": {"prefork"}, "hard-limit": {"pre
 QUESTIONS = ("ping", "stats", "registered", "active", "reserved", "scheduled", "revoked", "active_queues", "query_task",
              "conf", "report", "clock", "memsample", "memdump", "objgraph", "heartbeat", "enable_events",
              "disable_events")  # The command `election` crashes Celery 5.2 on Redis.
-BURST = 3
+BURST = 4
 
 
 class Undefined(Exception):
@@ -153,6 +153,8 @@ class State:
         require(kind != "reject" or ack != "early")
         require(kind not in POOLS_OF or self._free_consumer(route).pool in POOLS_OF[kind])
         require(kind not in POOLS_OF or "autoscale" not in self._free_consumer(route).flags)
+        # After this time limit, gevent leaves the message unacknowledged, whereas prefork rejects it.
+        require((kind, ack) != ("hard-limit", "strict") or self._free_consumer(route).pool == "prefork")
         tasks = [Task(name, kind, ack, queue, route not in QUEUES) for queue in self.route(route)]
         (self.future if kind == "future" else self.waiting).extend(tasks)
 
@@ -215,12 +217,15 @@ class State:
 
     def op_add_consumer(self, name, queue):
         worker, = self._obedient(name)
+        # A run cannot wait for a command without an effect, and gevent applies waiting commands in reverse order.
+        require(worker.pool != "gevent" or queue not in worker.queues)
         worker.has_new_queue |= queue not in worker.queues
         worker.queues.add(queue)
 
     def op_cancel_consumer(self, name, queue):
         worker, = self._obedient(name)
         require(not any(task.queue == queue for task in self.backlog(worker)) and worker.queues != {queue})
+        require(worker.pool != "gevent" or queue in worker.queues)
         worker.queues.discard(queue)
 
     def op_purge(self, queues):
@@ -228,6 +233,7 @@ class State:
         queues = QUEUES if queues == "all" else queues
         removed = [task for task in self.waiting if task.queue in queues]
         require(not any(self.consumers(task.queue) or task.is_revoked and task.is_returned for task in removed))
+        require(not any(task.kind == "eta" for task in removed))  # It may or may not be due.
         require(not any(task.is_revoked and task.queue in queues for task in self.future))
         self.waiting = [task for task in self.waiting if task.queue not in queues]
 

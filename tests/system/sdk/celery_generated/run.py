@@ -144,6 +144,8 @@ class Run:
                 return [name for name, count in expected.items() if counts[word, name] < count]
 
             self.wait(f"a task has no {word}", missing)
+        if early := [subject for word, subject, *_ in self.entries if word == "early"]:
+            raise Stall("a task starts before its ETA", str(early))  # On Redis, gevent's timer can cause this.
 
     def await_reply(self, kind, worker, command, is_expected):
         """Repeats a command until its reply is as expected. A worker misses commands while it connects."""
@@ -263,8 +265,9 @@ class Run:
         for number in range(plan.BURST):
             self.note("sent", name, self.call("send", f"{name}.{number}", "ok", "limited", NAMES[queue]))
         self.await_tasks(self.step.after)
-        if self.step.after.consumers(queue)[0].is_limited:  # A busy machine can only prolong this time.
-            self.note("rate limit kept", name, time.monotonic() - started > 0.9 * (plan.BURST - 1) / RATE)
+        if self.step.after.consumers(queue)[0].is_limited:
+            # Kombu's bucket can pass two tasks at once. A busy machine can only prolong this time.
+            self.note("rate limit kept", name, time.monotonic() - started > 0.9 * (plan.BURST - 2) / RATE)
 
     def op_release(self, name):
         self.open(task for task in self.step.before.running() if task.id == name)
