@@ -1,5 +1,6 @@
 """Background tasks and a client for the Chronos job scheduler."""
 from ._app import App, Task, TaskOptions
+from ._approvals import ApprovalInfo, ApprovalResult
 from ._batches import BatchProgress, Member
 from ._client import AsyncBatch, AsyncClient, AsyncJob, AsyncRun, Batch, Client, Job, Run
 from ._errors import (ApiError, BatchError, CheckpointError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
@@ -13,9 +14,9 @@ from ._validate import validate
 from ._version import __version__
 
 __all__ = [
-    "ApiError", "App", "AsyncBatch", "AsyncClient", "AsyncJob", "AsyncRun", "Batch", "BatchError", "BatchProgress",
-    "Checkpoint", "CheckpointError", "ChronosError", "Client", "Context", "Final", "Job", "JobCancelled", "JobFailed",
-    "JobInfo", "JobRequest", "Member", "Options", "Progress", "ResultUnusable", "Retry", "RetryAfter", "Run", "RunInfo",
-    "ScheduleChanges", "Snooze", "Step", "StepInfo", "Stopped", "Task", "TaskOptions", "Unavailable", "UpstreamFailure",
-    "WaitTimeout", "__version__", "context", "shared", "validate",
+    "ApiError", "App", "ApprovalInfo", "ApprovalResult", "AsyncBatch", "AsyncClient", "AsyncJob", "AsyncRun", "Batch",
+    "BatchError", "BatchProgress", "Checkpoint", "CheckpointError", "ChronosError", "Client", "Context", "Final", "Job",
+    "JobCancelled", "JobFailed", "JobInfo", "JobRequest", "Member", "Options", "Progress", "ResultUnusable", "Retry",
+    "RetryAfter", "Run", "RunInfo", "ScheduleChanges", "Snooze", "Step", "StepInfo", "Stopped", "Task", "TaskOptions",
+    "Unavailable", "UpstreamFailure", "WaitTimeout", "__version__", "context", "shared", "validate",
 ]

@@ -312,7 +312,8 @@ class App:
         self.tasks: dict[str, Task[Any, Any, Any]] = {}
         self._schedules: dict[str, dict[str, Any]] = {}
         self._schedule_names: dict[str, str] = {}  # The name with which each schedule was declared.
-        self._namespace = Namespace(name if namespaced else "", self._has_task, plain_names, "" if namespaced else name)
+        self._namespace = Namespace(name if namespaced else "", self._has_task, plain_names, "" if namespaced else name,
+                                    self._queue)
         self._convert, self._strict = convert or strict, strict
         self._results = ResultTypes(self._prefix)
         self._warn_once = WarnOnce()  # The client's own is not used, because a test can replace the client.

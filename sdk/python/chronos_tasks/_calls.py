@@ -18,6 +18,7 @@ from datetime import date
 from typing import Any, NamedTuple, TypeVar, Union
 
 from ._advice import warn_of_day_fields
+from ._approvals import ApprovalInfo, parse_approval
 from ._errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
                       Unavailable, WaitTimeout)
 from ._handler import current
@@ -631,6 +632,17 @@ class Calls:
     def rerun(self, run_id: str, current: bool, steps: Sequence[str], ignore_overlap: bool) -> Call[RunInfo]:
         return self.run("RerunWorkflow", run_id, math.inf, current_definition=current, ignore_overlap=ignore_overlap,
                         **{"from": strings(steps)})
+
+    def approvals(self, schedule: str, token: str) -> Call[tuple[list[ApprovalInfo], str]]:
+        page = yield from self._send("POST", "/v1/ListApprovals", to_json({"schedule": schedule, "page_token": token}))
+        return list(map(parse_approval, page["approvals"])), page["next_page_token"]
+
+    def decide(self, method: str, run_id: str, step: str, reason: str, value: object = None) -> Call[ApprovalInfo]:
+        request: dict[str, object] = {"id": run_id, "step": step, "reason": reason}
+        if value is not None:
+            request["value"] = value
+        body = to_json(request, "the value of an approval must be plain JSON")
+        return parse_approval((yield from self._send("POST", f"/v1/{method}", body))["approval"])
 
     def wait_for_run(self, run_id: str, timeout: float | None) -> Call[RunInfo]:
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)

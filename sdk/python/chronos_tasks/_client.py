@@ -9,6 +9,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from . import _batches
 from ._advice import warn_of_plain_filter
+from ._approvals import ApprovalInfo
 from ._batches import BatchProgress, Member
 from ._calls import STORED_JSON_ERRORS, Call, Calls, LocalStep, Params, TraceHook, list_filter, result_of
 from ._credentials import Path
@@ -174,6 +175,15 @@ class Client:
         """Returns a handle for the id of a workflow's run, without contacting the cluster."""
         return Run(self, run_id)
 
+    def approvals(self, schedule: str = "") -> Iterator[ApprovalInfo]:
+        """Yields the open approvals in the token's scope, or only those of one workflow, oldest first."""
+        token = ""
+        while True:
+            page, token = self._run(self._calls.approvals(self._namespace.resolve(schedule), token))
+            yield from page
+            if not token:
+                return
+
     def close(self) -> None:
         """Closes the idle connections. The client remains usable."""
         self._transport.close()
@@ -305,6 +315,18 @@ class Run:
     def cancel(self) -> RunInfo:
         """Cancels all unfinished steps, except those with run_if_cancelled."""
         return self._client._run(self._client._calls.run("CancelRun", self.id))
+
+    def approve(self, step: str = "", *, value: object = None, reason: str = "") -> ApprovalInfo:
+        """Completes an open approval step. Later steps receive the approver, the reason and the JSON `value`.
+
+        `step` may be omitted if the run has one approval step. The same caller can safely repeat the call. Raises
+        ApiError (FAILED_PRECONDITION) if the step is not open yet, has expired, was cancelled or has another decision.
+        """
+        return self._client._run(self._client._calls.decide("ApproveStep", self.id, step, reason, value))
+
+    def reject(self, step: str = "", *, reason: str = "") -> ApprovalInfo:
+        """Fails an open approval step. The rules of approve() apply."""
+        return self._client._run(self._client._calls.decide("RejectStep", self.id, step, reason))
 
 
 class AsyncClient:
@@ -442,6 +464,16 @@ class AsyncClient:
         """See Client.run."""
         return AsyncRun(self, run_id)
 
+    async def approvals(self, schedule: str = "") -> AsyncIterator[ApprovalInfo]:
+        """See Client.approvals."""
+        token = ""
+        while True:
+            page, token = await self._run(self._calls.approvals(self._namespace.resolve(schedule), token))
+            for approval in page:
+                yield approval
+            if not token:
+                return
+
     async def close(self) -> None:
         """See Client.close."""
         await self._transport.close()
@@ -561,3 +593,11 @@ class AsyncRun:
     async def cancel(self) -> RunInfo:
         """See Run.cancel."""
         return await self._client._run(self._client._calls.run("CancelRun", self.id))
+
+    async def approve(self, step: str = "", *, value: object = None, reason: str = "") -> ApprovalInfo:
+        """See Run.approve."""
+        return await self._client._run(self._client._calls.decide("ApproveStep", self.id, step, reason, value))
+
+    async def reject(self, step: str = "", *, reason: str = "") -> ApprovalInfo:
+        """See Run.reject."""
+        return await self._client._run(self._client._calls.decide("RejectStep", self.id, step, reason))

@@ -12,12 +12,12 @@ import traceback
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
 from dataclasses import dataclass
-from datetime import date, datetime, timezone
+from datetime import date, datetime
 from typing import Any, TypeVar, Union, cast, overload
 
 from ._checkpoint import ENDED, checked_name
 from ._errors import CheckpointError, ChronosError, InvalidStage
-from ._jobs import Duration, to_ms
+from ._jobs import Duration, optional_time, to_ms
 from ._stages import Conversion, Conversions, Stages, Store
 
 OUTPUT_BYTES = 32 << 10  # The limit of the log, and also that of the traceback.
@@ -206,8 +206,15 @@ class Context:
     @property
     def tick(self) -> datetime | None:
         """The scheduled time, if a schedule created the job."""
-        ms = self._assignment.get("tick_ms")
-        return datetime.fromtimestamp(ms / 1000, timezone.utc) if ms else None
+        return optional_time(self._assignment.get("tick_ms"))
+
+    @property
+    def last_completed_tick(self) -> datetime | None:
+        """The newest earlier tick of the schedule whose run has completed, if there is one.
+
+        It is the same for all attempts and steps of a run. An incremental job processes the time from here to `tick`.
+        """
+        return optional_time(self._assignment.get("last_completed_tick_ms"))
 
     @property
     def input(self) -> Any:

@@ -336,6 +336,19 @@ class JobRequest(Generic[R]):
             "send_inputs": send_inputs, **({"no_result": True} if no_result else {}),  # Older nodes reject it.
         }}, options)
 
+    @staticmethod
+    def approval(prompt: str = "", *, timeout: Duration | None = None, notify_to: str | Sequence[str] = (),
+                 queue: str | None = None, labels: Mapping[str, str] | None = None) -> JobRequest[Any]:
+        """Describes a wait for Run.approve() or Run.reject(). It is valid only as the job of a Step.
+
+        The step fails after `timeout`, which is 7 days by default and 30 days at most. `notify_to` names notifiers.
+        The queue determines which tokens may decide. In an app, it defaults to the app's queue.
+        """
+        if timeout is not None and to_ms(timeout) <= 0:  # The API would treat 0 as the default.
+            raise ValueError("the timeout of an approval must be positive; omit it for the default of 7 days")
+        approval = {"prompt": prompt, "timeout_ms": to_ms(timeout or 0), "notify_to": strings(notify_to)}
+        return JobRequest({"approval": approval, **({"queue": queue} if queue else {}), "labels": dict(labels or {})})
+
 
 def _request(payload: dict[str, Any], options: Options) -> JobRequest[Any]:
     spec, fields = convert(options)
@@ -458,7 +471,7 @@ class JobInfo:
     @property
     def starts_at(self) -> datetime | None:
         """The start time of a scheduled job, or the time of the next retry."""
-        return _time(self.raw["starts_at_ms"]) if self.raw.get("starts_at_ms") else None
+        return optional_time(self.raw.get("starts_at_ms"))
 
 
 def parse_job(job: dict[str, Any]) -> JobInfo:
@@ -472,8 +485,13 @@ def parse_job(job: dict[str, Any]) -> JobInfo:
         output=base64.b64decode(job.get("output_tail", "")).decode(errors="replace"),
         progress=Progress(progress["done_milli"] / 1000, progress["text"]) if progress else None,
         created_at=_time(job["created_at_ms"]),
-        finished_at=_time(job["finished_at_ms"]) if job["finished_at_ms"] else None, raw=job)
+        finished_at=optional_time(job["finished_at_ms"]), raw=job)
 
 
 def _time(ms: int) -> datetime:
     return datetime.fromtimestamp(ms / 1000, timezone.utc)
+
+
+def optional_time(ms: int | None) -> datetime | None:
+    """Converts a timestamp of the API, where 0 means that there is none."""
+    return _time(ms) if ms else None

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Literal
 
+from ._approvals import ApprovalInfo, parse_approval
 from ._jobs import JobInfo, JobRequest, State
 
 
@@ -47,6 +48,11 @@ class RunInfo:
     @property
     def finished(self) -> bool:
         return self.state not in ("pending", "running")
+
+    @property
+    def approvals(self) -> dict[str, ApprovalInfo]:
+        """The approval steps in any state, by name."""
+        return {s["name"]: parse_approval(s["approval"]) for s in self.raw.get("steps", ()) if s.get("approval")}
 
 
 def _state(item: dict[str, Any]) -> Any:

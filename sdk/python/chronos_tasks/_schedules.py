@@ -41,6 +41,7 @@ class Namespace:
     has_task: Callable[[str], bool] = field(default=lambda _: False)  # It takes a name without the app's prefix.
     plain_names: bool = False  # If true, a schedule without an owner can be the app's from before it was namespaced.
     previous: str = ""  # The name of an app that is not namespaced. It may have been before a rollback.
+    queue: str = ""  # The app's default queue.
 
     def resolve(self, name: str) -> str:
         """Returns the name in the cluster. "APP:NAME" is in another namespace, and ":NAME" is in none."""
@@ -184,10 +185,13 @@ def _job_spec(job: JobRequest[Any]) -> dict[str, Any]:
     return dict(snapshot(job.spec))
 
 
-def _step_fields(step: Step) -> dict[str, Any]:
+def _step_fields(step: Step, queue: str) -> dict[str, Any]:
     if not isinstance(step, Step):
         raise TypeError(f"expected a Step, but got {type(step).__name__}; use Step(name, task.request(...))")
-    fields = {"name": step.name, "job": _job_spec(step.job), "after": strings(step.after),
+    job = _job_spec(step.job)
+    if "approval" in job and queue:  # The queue determines who may decide.
+        job.setdefault("queue", queue)
+    fields = {"name": step.name, "job": job, "after": strings(step.after),
               "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
     newer = {"run_if_cancelled": step.run_if_cancelled, "for_each": step.for_each}  # Older nodes reject these fields.
     return {**fields, **{name: value for name, value in newer.items() if value}}
@@ -196,8 +200,8 @@ def _step_fields(step: Step) -> dict[str, Any]:
 def schedule_spec(namespace: Namespace, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step],
                   time_zone: str, overlap: str, extra: Mapping[str, Any] | None) -> dict[str, Any]:
     """Returns the ScheduleSpec of the HTTP API."""
-    work: dict[str, Any] = (
-        {"steps": list(map(_step_fields, job))} if isinstance(job, Sequence) else {"job": _job_spec(job)})
+    work: dict[str, Any] = ({"steps": [_step_fields(step, namespace.queue) for step in job]}
+                            if isinstance(job, Sequence) else {"job": _job_spec(job)})
     spec = {"name": namespace.resolve(name), "cron": strings(cron), **work, "time_zone": time_zone,
             "overlap": f"OVERLAP_POLICY_{overlap.upper()}", **(extra or {})}
     namespace.check_target(name, spec)

@@ -6,7 +6,7 @@ import contextvars
 import functools
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from datetime import date
+from datetime import date, datetime
 from typing import Any, NamedTuple, TypeVar, cast
 
 from ._app import App, Task
@@ -63,6 +63,12 @@ def _param_type(value: object) -> str:
     return next((name for kind, name in kinds if isinstance(value, kind)), "string")
 
 
+def _timestamp(name: str, time: datetime | None) -> int:
+    if time and time.utcoffset() is None:
+        raise ValueError(f"{name} needs a time zone, as in datetime.now(timezone.utc)")
+    return round(time.timestamp() * 1000) if time else 0
+
+
 @contextlib.contextmanager
 def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int = 0,
              progress: list[Progress] | None = None, inputs: Mapping[str, Any] | None = None,
@@ -70,7 +76,8 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
              upstream_failures: Sequence[UpstreamFailure] = (), item: object = _NO_ITEM, position: int = 0,
              results: Sequence[object] | None = None, checkpoint: Checkpoint | None = None,
              saves: list[Checkpoint] | None = None, interrupt_after: str = "",
-             draining: bool = False) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
+             draining: bool = False, tick: datetime | None = None,
+             last_completed_tick: datetime | None = None) -> Iterator[tuple[Task[Any, Any, Any], Context]]:
     """Sets the context of an attempt, and yields the task and the context."""
     if isinstance(request, Task):
         raise TypeError(f"expected a request, but got the task {request.name}; pass task.request(...)")
@@ -79,7 +86,9 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
         "inputs": {key: _given(app, value) for key, value in dict(inputs or {}).items()},
         "input_tasks": {}, "params": {name: param_text(value) for name, value in params.items()},
         "param_types": {name: _param_type(value) for name, value in params.items()},
-        "step": step, "run_id": run_id, "position": position, "upstream_failures": list(map(vars, upstream_failures))}
+        "step": step, "run_id": run_id, "position": position, "upstream_failures": list(map(vars, upstream_failures)),
+        "tick_ms": _timestamp("tick", tick),
+        "last_completed_tick_ms": _timestamp("last_completed_tick", last_completed_tick)}
     if item is not _NO_ITEM:
         text = to_json(encode(item) if app._convert else item)
         fields.update(item=json.loads(text), member_of="test-step", step=step or "test")
@@ -137,7 +146,8 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
         params: Params | None = None, step: str = "", run_id: str = "",
         upstream_failures: Sequence[UpstreamFailure] = (), item: object = _NO_ITEM, position: int = 0,
         results: Sequence[object] | None = None, checkpoint: Checkpoint | None = None,
-        saves: list[Checkpoint] | None = None, interrupt_after: str = "", draining: bool = False) -> R:
+        saves: list[Checkpoint] | None = None, interrupt_after: str = "", draining: bool = False,
+        tick: datetime | None = None, last_completed_tick: datetime | None = None) -> R:
     """Runs one attempt of a task in this thread, and returns its result.
 
     As on a worker, the middleware runs, and the input and the result pass through JSON. The handler's exceptions
@@ -149,7 +159,7 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
     `interrupt_after`, or with `draining` before the next stage, it is stopped, and this function raises Interrupted.
     """
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
-                  position, results, checkpoint, saves, interrupt_after, draining) as call:
+                  position, results, checkpoint, saves, interrupt_after, draining, tick, last_completed_tick) as call:
         task, context = call
         result = _execute(app, task, context)
         return cast(R, task.parse_result(json.loads(result)))
@@ -160,10 +170,11 @@ async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failu
                     params: Params | None = None, step: str = "", run_id: str = "",
                     upstream_failures: Sequence[UpstreamFailure] = (), item: object = _NO_ITEM, position: int = 0,
                     results: Sequence[object] | None = None, checkpoint: Checkpoint | None = None,
-                    saves: list[Checkpoint] | None = None, interrupt_after: str = "", draining: bool = False) -> R:
+                    saves: list[Checkpoint] | None = None, interrupt_after: str = "", draining: bool = False,
+                    tick: datetime | None = None, last_completed_tick: datetime | None = None) -> R:
     """Does the same as run() on the running event loop."""
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
-                  position, results, checkpoint, saves, interrupt_after, draining) as call:
+                  position, results, checkpoint, saves, interrupt_after, draining, tick, last_completed_tick) as call:
         return cast(R, call[0].parse_result(json.loads(await execute_async(*call))))
 
 

@@ -239,9 +239,9 @@ export class App {
     this.client = new Client({ ...Object.fromEntries(CLIENT_OPTIONS.map((key) => [key, options[key]])), strict: rules.strict });
     if (namespaced) {
       this.client.schemas.prefix = `${name}:`;
-      this.client.namespace = new Namespace(name, (task) => this.registry.tasks.has(`${name}:${task}`), plainNames);
+      this.client.namespace = new Namespace(name, (task) => this.registry.tasks.has(`${name}:${task}`), plainNames, '', jobDefaults.queue ?? name);
     } else {
-      this.client.namespace = new Namespace('', undefined, false, name);
+      this.client.namespace = new Namespace('', undefined, false, name, jobDefaults.queue);
     }
     this.registry = new Registry(name, rules, this.client.schemas, this.client);
   }

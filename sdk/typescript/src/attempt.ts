@@ -69,6 +69,7 @@ class AttemptContext implements TaskContext {
   readonly labels: Record<string, string>;
   readonly schedule: string;
   readonly tickMs: number;
+  readonly lastCompletedTickMs: number | undefined;
   readonly input: unknown;
   readonly inputs: Record<string, unknown>;
   readonly upstreamFailures: Context['upstreamFailures'];
@@ -94,6 +95,7 @@ class AttemptContext implements TaskContext {
     this.labels = assignment.labels ?? {};
     this.schedule = assignment.schedule ?? '';
     this.tickMs = assignment.tick_ms ?? 0;
+    this.lastCompletedTickMs = assignment.last_completed_tick_ms === 0 ? undefined : assignment.last_completed_tick_ms;
     this.input = assignment.input ?? null;
     this.inputs = assignment.inputs ?? {};
     this.upstreamFailures = camelCase(assignment.upstream_failures ?? []) as Context['upstreamFailures'];

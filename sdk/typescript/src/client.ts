@@ -5,12 +5,12 @@ import { Connection, type Interceptor, LAST_RESPONSE_MS } from './connection';
 import { Encoder } from './encoder';
 import { ChronosError, hasCode, WaitTimeout } from './errors';
 import { Job, type ResumeOptions, retryRequest, type WaitOptions } from './job';
-import { camelCase, decode, query } from './json';
+import { camelCase, decode, encode, query } from './json';
 import type { Middleware } from './middleware';
 import { Namespace, type Work } from './namespace';
 import { wireForm, type WithDates } from './options';
 import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from './request';
-import { Run, runOfJob } from './run';
+import { type ApprovalInfo, type ApproveOptions, Run, runOfJob } from './run';
 import { type Params, ScheduleCalls, type ScheduleOptions, type TriggerOptions } from './schedule-calls';
 import type * as api from './schema';
 import type { Job as JobInfo } from './schema';
@@ -21,6 +21,7 @@ import { accepted, bulkKey, type Submitted, submittedOf } from './submitter';
 import { callKey, repeatable } from './switch';
 import { TaskSchemas } from './task-schemas';
 import { resolveSettings, type Settings, Transient } from './transport';
+import { checkExact } from './values';
 import { awaited, deadlineOf, isFinished, jobPath, type RawJob, resultOf, Waits } from './waits';
 
 /** The limit of `CancelJobListRequest.jobIds`. */
@@ -292,6 +293,25 @@ export class Client {
   /** Returns a handle for an existing run of a workflow. It sends no request. */
   run(id: string): Run {
     return new Run(this, id);
+  }
+
+  /** Iterates over the open approvals in the token's scope, or only those of one workflow, oldest first. */
+  async *approvals(filter: { schedule?: string | undefined } = {}): AsyncGenerator<ApprovalInfo, void, undefined> {
+    checkOptions('a list of approvals', filter, ['schedule']);
+    const schedule = this.namespace.resolve(filter.schedule ?? '');
+    let pageToken = '';
+    do {
+      const page = await this.json<{ approvals: ApprovalInfo[]; nextPageToken: string }>('POST', '/v1/ListApprovals', { schedule, pageToken });
+      yield* page.approvals;
+      pageToken = page.nextPageToken;
+    } while (pageToken);
+  }
+
+  /** @internal */
+  async decide(method: 'ApproveStep' | 'RejectStep', request: ApproveOptions & { id: string; step: string }): Promise<ApprovalInfo> {
+    encode(request.value, 'the value of the approval');
+    if (request.value !== undefined) checkExact(request.value, 'the value of the approval', 'convert it');
+    return (await this.json<{ approval: ApprovalInfo }>('POST', `/v1/${method}`, request)).approval;
   }
 
   /** @internal */

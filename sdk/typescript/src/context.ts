@@ -2,7 +2,7 @@
 import type { Schema } from './conversion';
 import type { UpstreamFailure } from './schema';
 
-/** Information about the running attempt. Programs build such objects in their tests, so new members belong in `TaskContext`. */
+/** Information about the running attempt. Programs build such objects in their tests, so a new member must be optional, or belong to `TaskContext`. */
 export interface Context {
   /** The job's id, which is the same in each attempt. */
   readonly jobId: string;
@@ -29,6 +29,11 @@ export interface Context {
   readonly schedule: string;
   /** The timestamp of the schedule's tick, or 0 for a submitted job. */
   readonly tickMs: number;
+  /**
+   * The timestamp of the newest earlier tick of the schedule whose run has completed, or undefined if there is none. It is the
+   * same for all attempts and steps of a run. An incremental job processes the time from here to `tickMs`.
+   */
+  readonly lastCompletedTickMs?: number | undefined;
   /** The job's input as plain JSON, before a schema has converted it. */
   readonly input: unknown;
   /**

@@ -22,7 +22,7 @@ export type { Hook, Middleware } from './middleware';
 export { useOpenTelemetry } from './opentelemetry';
 export type { FailureHook, SuccessHook } from './registry';
 export type { JobOptions, JobRequest, RetryOptions, Step, SubmitOptions, TraceContext } from './request';
-export type { RerunOptions, Run } from './run';
+export type { ApprovalInfo, ApprovalResult, ApproveOptions, RejectOptions, RerunOptions, Run } from './run';
 export type { ScheduleOptions, TriggerOptions } from './schedule-calls';
 export type { ScheduleChanges } from './schedules';
 export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';

@@ -30,13 +30,14 @@ export class Namespace {
   /**
    * `app` is empty unless the app is namespaced. `hasTask` takes a name without the app's prefix. With `plainNames`, a
    * schedule without an owner can be the app's from before it was namespaced. `previous` is the name of an app that is
-   * not namespaced, but may have been before a rollback.
+   * not namespaced, but may have been before a rollback. `queue` is the app's default queue.
    */
   constructor(
     readonly app = '',
     readonly hasTask: (name: string) => boolean = () => false,
     readonly plainNames = false,
     private readonly previous = '',
+    readonly queue = '',
   ) {}
 
   /** Returns a schedule's name in the cluster. "APP:NAME" is in another namespace, and ":NAME" is in none. */

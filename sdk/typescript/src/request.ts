@@ -46,7 +46,10 @@ declare const resultType: unique symbol;
 /** A job to submit. It needs one payload, such as `task`, `command`, `shell` or `http`. */
 export type JobRequest<Result = unknown> = SubmitOptions & { readonly [resultType]?: Result };
 
-/** One job of a workflow. It starts when the steps named in `after` have finished as `when` requires. */
+/**
+ * One job of a workflow. It starts when the steps named in `after` have finished as `when` requires. A job with `approval`
+ * waits for `Run.approve` or `Run.reject`. In an app, its queue defaults to the app's queue.
+ */
 export type Step = Omit<api.Input<api.Step>, 'name' | 'job'> & { name: string; job: JobOptions };
 
 const INPUT_BYTES_MAX = 256 * 1024;
@@ -113,9 +116,12 @@ export function isEncodable(job: JobRequest): boolean {
   }
 }
 
-export function stepOf(step: Step): Step {
-  if (!(step.job as unknown)) throw invalid('each step must have a name and a job');
-  return { ...step, job: specOf(step.job) };
+/** `queue` is the default for an approval, whose queue determines who may decide. */
+export function stepOf(step: Step, queue: string): Step {
+  if (!(step.job as unknown)) throw invalid(`each step must have a name and a job${'approval' in step ? '; write job: { approval: ... }' : ''}`);
+  // The API would treat 0 as the default.
+  if (step.job.approval?.timeoutMs === 0) throw invalid('the timeout of an approval must be positive; omit it for the default of 7 days');
+  return { ...step, job: specOf(step.job.approval && queue ? { ...step.job, queue: step.job.queue ?? queue } : step.job) };
 }
 
 export function isSteps(job: JobOptions | readonly Step[]): job is readonly Step[] {

@@ -147,6 +147,7 @@ export const CONFLICTS: readonly { when: readonly Condition[]; error: string }[]
     {"when": [["set", "batch"], ["is_not", "killGraceMs", 10000], ["set", "killGraceMs"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "outputLimitBytes", 1048576], ["set", "outputLimitBytes"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "maxAttempts", 3], ["set", "maxAttempts"]], "error": "{}: cannot be set for a batch; set it on the members"},
+    {"when": [["set", "approval"]], "error": "approval: can be set only in a step of a workflow"},
     {"when": [["set", "task"], ["set", "secrets", "secretFiles", "env", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "memoryBytes", "cpuMilli", "tasks", "host", "runOn"]], "error": "{}: cannot be set for a task, which runs inside an application"},
     {"when": [["set", "http"], ["set", "secrets", "secretFiles", "env", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "memoryBytes", "cpuMilli", "tasks"]], "error": "{}: cannot be set for an HTTP job, which starts no process"},
     {"when": [["set", "container"], ["set", "likeCron", "leaveRunning", "mailTo", "noop", "task", "http", "batch"]], "error": "{}: cannot be combined with container"},

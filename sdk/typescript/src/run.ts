@@ -1,14 +1,37 @@
 // The handle for one run of a workflow.
 import type { WaitOptions } from './job';
 import type * as api from './schema';
+import { checkOptions } from './settings';
 
 /** Selects the steps and the definition of a rerun. */
 export type RerunOptions = Omit<api.Input<api.RerunWorkflowRequest>, 'id'>;
+
+/** The state of an approval step at one moment. */
+export type ApprovalInfo = Required<api.ApprovalStatus>;
+
+export interface RejectOptions {
+  /** The audit trail records this text, and later steps receive it. */
+  reason?: string | undefined;
+}
+
+export interface ApproveOptions extends RejectOptions {
+  /** Later steps receive this value, which must be plain JSON. */
+  value?: unknown;
+}
+
+/** The result of an approved step. The steps after it find it in `context.inputs`, under the step's name. */
+export interface ApprovalResult<Value = unknown> {
+  approver: string;
+  reason: string;
+  /** This is null if the approver gave no value. */
+  value: Value | null;
+}
 
 /** The methods of the client that a run's handle calls. */
 interface RunCalls {
   runCall(method: 'GetRun' | 'RerunWorkflow' | 'CancelRun', request: { id: string }): Promise<api.Run>;
   waitForRun(id: string, options?: WaitOptions): Promise<api.Run>;
+  decide(method: 'ApproveStep' | 'RejectStep', request: ApproveOptions & { id: string; step: string }): Promise<ApprovalInfo>;
 }
 
 /** A reference to a run of a workflow. */
@@ -41,6 +64,21 @@ export class Run {
   /** Cancels all unfinished steps, except those with `runIfCancelled`. */
   cancel(): Promise<api.Run> {
     return this.#client.runCall('CancelRun', { id: this.id });
+  }
+
+  /**
+   * Completes an open approval step. `step` may be omitted if the run has one approval step. The same caller can safely repeat
+   * the call. Throws FAILED_PRECONDITION if the step is not open yet, has expired, was cancelled or has another decision.
+   */
+  async approve(step = '', options: ApproveOptions = {}): Promise<ApprovalInfo> {
+    checkOptions('an approval', options, ['value', 'reason']);
+    return this.#client.decide('ApproveStep', { ...options, id: this.id, step });
+  }
+
+  /** Fails an open approval step. The rules of `approve` apply. */
+  async reject(step = '', options: RejectOptions = {}): Promise<ApprovalInfo> {
+    checkOptions('a rejection', options, ['reason']);
+    return this.#client.decide('RejectStep', { ...options, id: this.id, step });
   }
 }
 

@@ -55,9 +55,9 @@ export class ScheduleCalls {
 
   /** Returns the definition of a schedule. Throws if the input of one of its tasks would not arrive. */
   async specOf(...[name, cron, job, options]: Definition): Promise<Work> {
-    const steps = isSteps(job) ? job.map(stepOf).map((step) => ({ ...step, job: snapshot(step.job) })) : undefined;
-    const only = isSteps(job) ? undefined : snapshot(specOf(job));
     const { namespace } = this.client;
+    const steps = isSteps(job) ? job.map((step) => stepOf(step, namespace.queue)).map((step) => ({ ...step, job: snapshot(step.job) })) : undefined;
+    const only = isSteps(job) ? undefined : snapshot(specOf(job));
     namespace.checkTarget(name, { steps, job: only });
     warnOfDayFields(namespace.resolve(name), cron, options);
     const after = Array.isArray(options?.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;

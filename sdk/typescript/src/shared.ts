@@ -32,6 +32,7 @@ export interface Assignment {
   failures?: number;
   schedule?: string;
   tick_ms?: number;
+  last_completed_tick_ms?: number;
   traceparent?: string;
   tracestate?: string;
   inputs?: Record<string, unknown> | null;

@@ -134,6 +134,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     queue: job.queue ?? 'default',
     schedule: '',
     tickMs: 0,
+    lastCompletedTickMs: undefined,
     upstreamFailures: [],
     params: Object.fromEntries(Object.entries(fields.typedParams ?? {}).map(([name, value]) => [name, String(value ?? '')])),
     typedParams: {},

@@ -55,10 +55,10 @@ function lossOf(value: unknown, path: string[] = ['value']): string | undefined 
 }
 
 /** Throws INVALID_ARGUMENT unless a value without a schema arrives equal. `encode` must have accepted the value. */
-export function checkExact(value: unknown, what: string): void {
+export function checkExact(value: unknown, what: string, remedy = 'convert it, or declare a schema'): void {
   const loss = lossOf(value);
   if (!loss) return;
-  throw new ChronosError('INVALID_ARGUMENT', `${what} has ${loss}, which JSON changes; convert it, or declare a schema`);
+  throw new ChronosError('INVALID_ARGUMENT', `${what} has ${loss}, which JSON changes; ${remedy}`);
 }
 
 /** Returns the schema's output, or undefined if the schema rejects the value or throws. */

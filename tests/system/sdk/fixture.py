@@ -97,6 +97,11 @@ def step():
 
 
 @handler
+def ticks():
+    return [time and round(time.timestamp() * 1000) for time in (sdk.context().last_completed_tick, sdk.context().tick)]
+
+
+@handler
 def failures():
     return [[item.name, item.job_id, item.state, item.failure_reason or "", item.last_line]
             for item in sdk.context().upstream_failures]
@@ -275,6 +280,9 @@ def extra():
 
 
 def request(job):
+    if (approval := job.get("approval")) is not None:
+        return sdk.JobRequest.approval(approval.get("prompt", ""), queue=job["queue"],
+                                       timeout=approval["timeout_ms"] / 1000 if approval else None)
     names = "queue", "idempotency_key", "traceparent", "tracestate", "after", "after_run", "when", "limit_key"
     if "replace" in job:
         job = {**job, "unique": job["replace"], "unique_conflict": "replace"}
@@ -305,6 +313,22 @@ async def perform_on_run(run, op, fields):
     return {"state": info.state, "params": info.params, "jobs": {name: s.job_id for name, s in info.steps.items()},
             "results": {name: s.result for name, s in info.steps.items()},
             "skipped": [name for name, s in info.steps.items() if s.skipped]}
+
+
+def describe_approval(info):
+    left = info.expires_at and (info.expires_at - info.opened_at) // timedelta(milliseconds=1)
+    names = "run_id", "step", "state", "prompt", "decided_by", "reason", "value"
+    return {"timeout_ms": left, **{name: getattr(info, name) for name in names}}
+
+
+async def perform_on_approval(client, op, fields):
+    if op == "approvals":
+        return list(map(describe_approval, await value_of(client.approvals(fields["schedule"]))))
+    run = client.run(fields.pop("id"))
+    if op == "approvals_of_run":
+        return list(map(describe_approval, (await value_of(run.info())).approvals.values()))
+    call = run.approve(value={1}) if op == "approve_unserializable" else getattr(run, op)(**fields)
+    return describe_approval(await value_of(call))
 
 
 async def submit_each(client, jobs):
@@ -343,6 +367,8 @@ async def perform(client, op, queue="", **fields):
         return await perform_on_batch(client, op, fields)
     if op == "sync":
         return synchronize(fields["app"], fields["schedules"])
+    if op.startswith(("approv", "reject")):
+        return await perform_on_approval(client, op, fields)
     if op.endswith("run"):
         return await perform_on_run(client.run(fields["id"]), op, fields)
     if op == "workflow":

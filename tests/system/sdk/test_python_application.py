@@ -25,7 +25,7 @@ cluster = Cluster(1, workers=False)
 directory = pathlib.Path(temporary_directory())
 os.environ.update(CHRONOS_ADDRESS=cluster.addresses, CHRONOS_TOKEN="", JOURNAL=str(directory / "journal"))
 
-from chronos_tasks import App, ChronosError, Client, Final, JobRequest, Retry, context, testing  # noqa: E402
+from chronos_tasks import App, ChronosError, Client, Final, JobRequest, Retry, Step, context, testing  # noqa: E402
 from chronos_tasks import _calls, _eager, _execute  # noqa: E402
 from tests.system.sdk.application_tasks import app, fail, fail_async, hold, parameters, today, whoami  # noqa: E402
 
@@ -83,7 +83,7 @@ def test_namespaces(c: checks.Checks) -> None:
 def error_of(function: Any, *arguments: object) -> str:
     try:
         function(*arguments)
-    except (ChronosError, Final, ValueError) as error:
+    except (ChronosError, Final, RuntimeError, ValueError) as error:
         return str(error)
     return ""
 
@@ -319,7 +319,46 @@ def test_synchronization(c: checks.Checks) -> None:
                 (changes.deleted, any("another program" in text for text in warnings())), ([deleted], is_suspicious))
 
 
+def test_approvals(c: checks.Checks) -> None:
+    """The conformance suite covers the decisions."""
+    for name, options, queue in (("gate1", {"edition": 2}, "gate1"), ("gate2", {}, "default"),
+                                 ("gate3", {"edition": 2, "defaults": {"queue": "team", "retry": 3}}, "team")):
+        owner = App(name=name, **options)
+        owner.schedule(f"{name}-flow", "@manual", [Step("own", JobRequest.approval()),
+                                                   Step("other", JobRequest.approval(queue="legal"))])
+        owner.sync_schedules()
+        run = owner.client.trigger(f"{name}-flow")
+        c.equal(f"{name}: an approval is in the app's queue by default",
+                [item.raw["queue"] for item in owner.client.approvals(f"{name}-flow")], [queue, "legal"])
+        c.equal(f"{name}: the stored definition is the declared one", owner.sync_schedules(dry_run=True).updated, [])
+    c.check("an ambiguous step is not guessed", "step" in error_of(run.approve))
+    c.check("a timeout of 0 does not select the default",
+            "positive" in error_of(lambda: JobRequest.approval(timeout=0)))
+    for helper in (testing.capture, testing.eager):
+        with helper(owner):
+            for call in (run.approve, run.reject, lambda: list(owner.client.approvals()),
+                         lambda: owner.client.trigger("gate3-flow")):
+                c.check(f"{helper.__name__}() declines", f"inside {helper.__name__}()" in error_of(call))
+            c.check(f"{helper.__name__}() rejects an approval outside a workflow",
+                    "step" in error_of(lambda: owner.client.submit(JobRequest.approval())))
+    c.equal("the helpers have decided nothing", {item.state for item in run.info().approvals.values()}, {"open"})
+
+
+def test_ticks_in_helpers(c: checks.Checks) -> None:
+    owner, since, until = App(), datetime(2026, 1, 1, tzinfo=timezone.utc), datetime(2026, 1, 2, tzinfo=timezone.utc)
+    seen = []
+    task = owner.task("period")(lambda: seen.append((context().last_completed_tick, context().tick)))
+    testing.run(owner, task.request(), last_completed_tick=since, tick=until)
+    asyncio.run(testing.run_async(owner, task.request(), last_completed_tick=since, tick=until))
+    testing.run(owner, task.request())
+    with testing.eager(owner):
+        task.submit()
+    c.equal("a test sets the ticks, which are otherwise absent", seen, [(since, until)] * 2 + [(None, None)] * 2)
+    c.check("a tick needs a time zone", "last_completed_tick needs a time zone" in error_of(
+        lambda: testing.run(owner, task.request(), last_completed_tick=datetime(2026, 1, 1))))
+
+
 checks.run(test_namespaces, test_failures, test_parameters, test_repeated_batches, test_upstream_results,
            test_switch_to_namespace, test_queue_concurrency, test_synchronization, test_nested_options,
-           test_options_without_cluster,
+           test_options_without_cluster, test_approvals, test_ticks_in_helpers,
            on_failure=lambda: print((directory / "log").read_text(errors="replace")[-3000:]))

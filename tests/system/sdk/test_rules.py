@@ -21,7 +21,8 @@ from tests.system.lib.task_worker import post
 Json = dict[str, Any]
 SEED, COMBINATIONS, SELECTORS = 60, 800, 500
 PAYLOADS: list[Json] = [{"task": {"name": "t"}}, {"shell": "true"}, {"command": {"argv": ["true"]}}, {"noop": {}},
-                        {"http": {"url": "http://127.0.0.1/"}}, {"batch": {}}, {"container": {"image": "busybox"}}]
+                        {"http": {"url": "http://127.0.0.1/"}}, {"batch": {}}, {"container": {"image": "busybox"}},
+                        {"approval": {}}]
 # These values are valid for their fields, so that their combinations reach the rules between fields.
 VALID: dict[str, list[Any]] = {
     "env": [{"A": "1"}], "secrets": [{"A": "db"}, {"B": "db"}], "secret_files": [{"A": "db"}, {"B": "db"}],

@@ -340,3 +340,38 @@ test('eager() runs jobs with their retries, hooks and dependencies', async () =>
   await assert.rejects(eager(app, () => forever.submit()), /nests at most 100 jobs/);
   assert.equal(await run(app, app.task('last', { retry: 1 }, (_, context) => context.isLastAttempt).request(), { failures: 1 }), true);
 });
+
+// The conformance suite covers the decisions.
+withApp("an approval is in the app's queue, and no test helper decides it", async ({ queue }) => {
+  const steps = [{ name: 'own', job: { approval: {} } }, { name: 'other', job: { approval: {}, queue: 'legal' } }];
+  const cases = [[{ edition: 2 }, `${queue}-0`], [{}, 'default'], [{ edition: 2, defaults: { queue, retry: 3 } }, queue]];
+  for (const [i, [options, expected]] of cases.entries()) {
+    const app = new App({ name: `${queue}-${i}`, ...options });
+    const schedule = `flow-${queue}`;
+    app.schedule(schedule, '@manual', steps);
+    await app.syncSchedules();
+    assert.deepEqual((await app.syncSchedules({ dryRun: true })).updated, []);
+    const started = await app.client.trigger(schedule);
+    for (const helper of [capture, eager]) {
+      const calls = [() => started.approve('own'), () => started.reject('own'), () => app.client.approvals().next(), () => app.client.trigger(schedule)];
+      for (const call of calls) await assert.rejects(helper(app, call), new RegExp(`not possible during ${helper.name}`));
+      await assert.rejects(helper(app, () => app.client.submit({ approval: {} })), { code: 'INVALID_ARGUMENT', message: /step/ });
+    }
+    const queues = [];
+    for await (const approval of app.client.approvals({ schedule })) queues.push(approval.queue);
+    assert.deepEqual(queues, [expected, 'legal']);
+    await assert.rejects(started.approve(), { code: 'INVALID_ARGUMENT' });
+    await assert.rejects(started.reject('own', { value: 1 }), /value is not an option/);
+  }
+  const { client } = new App();
+  await assert.rejects(client.schedule(queue, '@manual', [{ name: 'a', job: { approval: { timeoutMs: 0 } } }]), /must be positive/);
+  await assert.rejects(client.schedule(queue, '@manual', [{ name: 'a', approval: {} }]), /write job: \{ approval/);
+});
+
+test('a test sets the last completed tick, which is otherwise absent', async () => {
+  const app = new App();
+  const period = app.task('period', (_, { lastCompletedTickMs = 'none', tickMs }) => [lastCompletedTickMs, tickMs]);
+  assert.deepEqual(await run(app, period.request(), { lastCompletedTickMs: 1000, tickMs: 2000 }), [1000, 2000]);
+  assert.deepEqual(await run(app, period.request()), ['none', 0]);
+  await eager(app, async () => assert.deepEqual(await period.call(), ['none', 0]));
+});

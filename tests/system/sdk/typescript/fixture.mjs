@@ -32,6 +32,7 @@ async function worker(config) {
     context: (_, { jobId, attempt, fencingToken, queue, task, schedule, traceparent, tracestate }) => (
       { job_id: jobId, attempt, fencing_token: fencingToken, queue, task, schedule, traceparent, tracestate }),
     step: (_, { inputs, params, step, runId }) => ({ inputs, params, step, run_id: runId }),
+    ticks: (_, { lastCompletedTickMs, tickMs }) => [lastCompletedTickMs ?? null, tickMs || null],
     failures: (_, { upstreamFailures }) => upstreamFailures.map((x) => [x.name, x.jobId,
       x.state.replace('JOB_STATE_', '').toLowerCase(),
       x.failureReason.replace(/FAILURE_REASON_(UNSPECIFIED)?/, '').toLowerCase(), x.lastLine]),
@@ -107,6 +108,7 @@ async function worker(config) {
 }
 
 function request(job) {
+  if (job.approval) return { approval: { prompt: job.approval.prompt, timeoutMs: job.approval.timeout_ms }, queue: job.queue };
   return {
     task: { name: job.task, input: job.input },
     queue: job.queue,
@@ -148,6 +150,13 @@ function describeRun({ state, params, steps }) {
     jobs: Object.fromEntries(steps.map(({ name, jobId }) => [name, jobId])),
     results: Object.fromEntries(steps.map(({ name, result }) => [name, result ?? null])),
     skipped: steps.filter(({ skipped }) => skipped !== 'STEP_SKIP_NONE').map(({ name }) => name),
+  };
+}
+
+function describeApproval({ runId, step, state, prompt, openedAtMs, expiresAtMs, decidedBy, reason, value }) {
+  return {
+    run_id: runId, step, state: state.replace('APPROVAL_STATE_', '').toLowerCase(), prompt,
+    timeout_ms: expiresAtMs ? expiresAtMs - openedAtMs : null, decided_by: decidedBy, reason, value: value ?? null,
   };
 }
 
@@ -197,6 +206,11 @@ async function serve() {
     get_run: async ({ id }) => describeRun(await client.run(id).info()),
     wait_run: async ({ id, timeout_ms }) => describeRun(await client.run(id).wait({ timeoutMs: timeout_ms })),
     rerun: async ({ id, from }) => (await client.run(id).rerun({ from })).id,
+    approvals: async ({ schedule }) => (await arrayOf(client.approvals({ schedule }))).map(describeApproval),
+    approvals_of_run: async ({ id }) => (await client.run(id).info()).steps.flatMap(({ approval }) => approval ?? []).map(describeApproval),
+    approve: async ({ id, step, ...options }) => describeApproval(await client.run(id).approve(step, options)),
+    approve_unserializable: ({ id }) => client.run(id).approve('', { value: new Set([1]) }),
+    reject: async ({ id, step, ...options }) => describeApproval(await client.run(id).reject(step, options)),
     cancel_run: async ({ id }) => void (await client.run(id).cancel()),
   };
   for await (const line of createInterface({ input: process.stdin })) {

@@ -28,6 +28,11 @@ def query_first(job):
 
 
 @app.task
+def period():
+    return [tick and tick.timestamp() for tick in (context().last_completed_tick, context().tick)]
+
+
+@app.task
 def session():
     """Returns the process ids of the handler and of its PostgreSQL session."""
     with connection.cursor() as cursor:
