@@ -7,7 +7,7 @@ import { gzipAsync } from '@gfx/zopfli';
 import { build, buildSync } from 'esbuild';
 import { minify } from 'terser';
 
-const LIMIT = 110 * 1024;
+const LIMIT = 116 * 1024;
 const here = dirname(fileURLToPath(import.meta.url));
 const out = process.argv[2];
 if (!out) throw new Error('usage: node build.js DIRECTORY');

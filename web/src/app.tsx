@@ -1,7 +1,7 @@
 /* The frame around all pages, and which page an address is. */
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import { ApiError, caller, learnCaller, logout, needsLogin } from './api/api';
+import { ApiError, caller, learnCaller, logout, needsLogin, supports } from './api/api';
 import { Banner } from './diagnosis/alarms';
 import { Cluster } from './admin/cluster';
 import { EditSchedule, SubmitJob } from './editor/editor';
@@ -14,6 +14,7 @@ import { Overview } from './overview/overview';
 import { Calendars } from './schedules/calendars';
 import { Queues } from './queues/queues';
 import { route } from './ui/route';
+import { ApprovalsPage } from './workflows/approvals';
 import { RunPage } from './workflows/run';
 import { SchedulePage } from './schedules/schedule';
 import { Schedules } from './schedules/schedules';
@@ -29,6 +30,7 @@ const pages = [
   ['overview', 'Overview'],
   ['schedules', 'Schedules', '', 'new', 'runs', 'calendars'],
   ['timeline', 'Timeline'],
+  ['approvals', 'Approvals'],
   ['jobs', 'Jobs', 'submit', 'failures', 'retries'],
   ['queues', 'Queues'],
   ['cluster', 'Cluster'],
@@ -55,6 +57,7 @@ function Page() {
   if (kind === '' || kind === 'schedules') return <Schedules />;
   if (kind === 'jobs') return <Jobs />;
   if (kind === 'failures' || kind === 'retries') return <Failures key={kind} isRetrying={kind === 'retries'} />;
+  if (kind === 'approvals') return <ApprovalsPage />;
   if (kind === 'timeline') return <Timeline />;
   if (kind === 'queues') return <Queues key={name} name={name ?? ''} />;
   if (kind === 'cluster' && name === 'queues') return <Queues name="" />; // its address in release 0.4.0
@@ -149,11 +152,13 @@ function App() {
         </a>
         {!needsLogin.value && (
           <nav aria-label="Pages">
-            {pages.map(([path = '', title, ...others]) => (
-              <a key={path} href={`#/${path}`} aria-current={[path, ...others].includes(kind) ? 'page' : undefined}>
-                {title}
-              </a>
-            ))}
+            {pages
+              .filter(([path]) => path !== 'approvals' || supports('approvals'))
+              .map(([path = '', title, ...others]) => (
+                <a key={path} href={`#/${path}`} aria-current={[path, ...others].includes(kind) ? 'page' : undefined}>
+                  {title}
+                </a>
+              ))}
           </nav>
         )}
       </header>

@@ -60,8 +60,7 @@ export async function chronos(...args) {
 export const address = () => `http://${process.env.CHRONOS_ADDRESS.split(',')[0]}`;
 
 /* Calls a method of the JSON API, and throws if it fails. */
-export async function api(method, request = {}) {
-  const token = process.env.CHRONOS_TOKEN;
+export async function api(method, request = {}, token = process.env.CHRONOS_TOKEN) {
   const headers = { 'content-type': 'application/json', ...(token && { authorization: `Bearer ${token}` }) };
   const response = await fetch(`${address()}/v1/${method}`, { method: 'POST', headers, body: JSON.stringify(request) });
   if (!response.ok) throw new Error(`${method}: ${await response.text()}`);

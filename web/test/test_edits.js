@@ -13,7 +13,7 @@ const read = (path) => readFileSync(new URL(path, import.meta.url), 'utf8');
 const types = read('../generated/types.ts');
 const oneof = /^message JobSpec \{[^]*?oneof payload \{([^]*?)\n {2}\}/m.exec(read('../../proto/chronos/v1/job.proto'))[1];
 const allPayloads = [...oneof.matchAll(/^ +\w+ (\w+) = \d+;/gm)].map(([, name]) => name);
-// A batch can be neither copied nor scheduled.
+// A batch can be neither copied nor scheduled, and an approval can only be a step.
 const payloads = allPayloads.filter((name) => name !== 'batch');
 const submitOnly = [...read('../../proto/chronos/v1/job.proto').matchAll(/@submit_only[^]*?^ +[^/ ].* (\w+) = \d+;/gm)].map(
   (m) => m[1],
@@ -55,7 +55,7 @@ async function requestOf(method, responses, act) {
 
 async function jobs() {
   assert.ok(payloads.includes('task') && submitOnly.includes('unique'));
-  for (const payload of payloads) {
+  for (const payload of payloads.filter((name) => name !== 'approval')) {
     const spec = generate('JobSpec', { payload });
     const request = await requestOf('SubmitJob', { GetJob: { job: { spec } } }, async () => {
       await open(`submit?copy=${payload}`);

@@ -1,4 +1,4 @@
-/* JSON values of users: the input, item, result and checkpoint of a job. JavaScript would round a 64-bit id and turn 1.0 into 1, so
+/* JSON values of users: the input, item, result and checkpoint of a job, and the inputs and value of an approval. JavaScript would round a 64-bit id and turn 1.0 into 1, so
  * such numbers keep their source text. Browsers without JSON.rawJSON round them. */
 const { rawJSON } = JSON as { rawJSON?: (text: string) => object };
 
@@ -7,11 +7,13 @@ export const parseExact = (text: string): unknown =>
     rawJSON && context && typeof value === 'number' && context.source !== String(value) ? rawJSON(context.source) : value,
   );
 
+const USER_VALUE = /"(inputs?|result|item|checkpoint|value)": ?(?!null)/;
+
 function copyUserValues(to: unknown, from: unknown): void {
   if (typeof to !== 'object' || !to) return;
   const [plain, exact] = [to, from] as [Record<string, unknown>, Record<string, unknown>];
   for (const key of Object.keys(plain)) {
-    if (key === 'input' || key === 'result' || key === 'item' || key === 'checkpoint') plain[key] = exact[key];
+    if (USER_VALUE.test(`"${key}":`)) plain[key] = exact[key];
     else copyUserValues(plain[key], exact[key]);
   }
 }
@@ -19,7 +21,7 @@ function copyUserValues(to: unknown, from: unknown): void {
 /* Parses a response of the API. Its own numbers are ordinary numbers. */
 export function parseResponse(text: string): unknown {
   const body: unknown = JSON.parse(text);
-  if (/"(input|result|item|checkpoint)": ?(?!null)/.test(text)) copyUserValues(body, parseExact(text));
+  if (USER_VALUE.test(text)) copyUserValues(body, parseExact(text));
   return body;
 }
 

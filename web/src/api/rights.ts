@@ -19,7 +19,7 @@ export function allowsKind(kind: string): boolean {
 
 /* Returns true if the token may run this kind of job. */
 export const mayRun = (job: JobSpec): boolean =>
-  Boolean(job.batch) || allowsKind(job.task ? 'task' : job.http ? 'http' : job.container ? 'container' : 'command');
+  Boolean(job.batch ?? job.approval) || allowsKind(job.task ? 'task' : job.http ? 'http' : job.container ? 'container' : 'command');
 
 const usesSecrets = ({ secrets, secret_files, http }: JobSpec): boolean =>
   Object.keys({ ...secrets, ...secret_files, ...http?.secret_headers }).length > 0 || Boolean(http?.sign_with);

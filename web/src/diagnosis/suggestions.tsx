@@ -31,11 +31,14 @@ interface Handler {
   act?: (id: string, showRerun: (run?: Run) => void, queue: string) => Promise<unknown>;
   effect?: string; // if set, the user must confirm this effect
   isDanger?: boolean;
+  label?: string; // replaces the label of the action
 }
 
 const jobOf = async (job_id: string) => (await call('GetJob', { job_id })).job;
 const showJob: Handler = { method: 'GetJob', href: objectLink };
 const showSchedule: Handler = { method: 'GetSchedule', href: objectLink };
+/* A decision needs the upstream results, which the run's page shows. */
+const review: Handler = { method: 'GetApproval', href: objectLink, label: 'Review approval' };
 const editQueue: Handler = { method: 'SetQueue', href: ({ id }) => `#/queues?edit=${encodeURIComponent(id)}` };
 
 const handlers: Partial<Record<ActionKind, Handler>> = {
@@ -57,6 +60,8 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
   ACTION_KIND_CLOSE_BATCH: { method: 'CloseBatch', act: closeBatch },
   ACTION_KIND_REOPEN_BATCH: { method: 'RetryJobs', act: reopenBatch },
   ACTION_KIND_SHOW_RUN: { method: 'GetRun', href: objectLink },
+  ACTION_KIND_APPROVE_STEP: review,
+  ACTION_KIND_REJECT_STEP: review,
   ACTION_KIND_RERUN_WORKFLOW: {
     method: 'RerunWorkflow',
     act: async (id, showRerun) => {
@@ -131,9 +136,8 @@ const noTarget: ObjectRef = { kind: '', id: '', attempt: 0, queue: '' };
 
 function Control({ action, reload }: { action: SuggestedAction; reload: () => void }) {
   const [rerun, showRerun] = useState<Run>();
-  const { href, act, effect, isDanger = false } = handlers[action.kind] ?? {};
+  const { href, act, effect, isDanger = false, label = actionKindLabels[action.kind] } = handlers[action.kind] ?? {};
   const target = action.target ?? noTarget;
-  const label = actionKindLabels[action.kind];
   if (href)
     return (
       <a class="button" href={href(target)} title={plain(action.text)}>

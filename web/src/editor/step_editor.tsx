@@ -1,10 +1,10 @@
 /* The part of the schedule form that chooses between one job and steps, and edits the steps. */
 import { useLayoutEffect, useState } from 'preact/hooks';
 import { addStep, idsIn, nameOf, partOf, removeStep, sourceOf, stepIds, toSingleJob, toWorkflow } from './definition';
-import { idOf, ofOwnJob, ofStep, type Texts } from '../forms/fields';
+import { idOf, ofStep, ofStepJob, type Texts } from '../forms/fields';
 import { type FormState, Inputs, newJob, Problem, Sections } from '../forms/form';
 import { StepGraph } from '../workflows/step_graph';
-import { ask, State } from '../ui/ui';
+import { ask, State, tell } from '../ui/ui';
 import { countText, plain, ruleText, upstreamOf } from '../ui/words';
 import { supports } from '../api/api';
 
@@ -93,6 +93,10 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
   }, [rejected]);
 
   const makeSingle = async (kept: string): Promise<void> => {
+    if (texts[`${kept}/job.payload`] === 'approval') {
+      tell('An approval is possible only in a workflow. Select the step whose job you want to keep.', { isError: true });
+      return;
+    }
     const text = `The schedule keeps the job of step ${nameOf(texts, kept)}, and loses ${countText(ids.length - 1, 'other step')}.`;
     if (ids.length === 1 || (await ask({ title: 'Switch to one job?', text, label: 'Remove steps', isDanger: true })))
       edit((old) => toSingleJob(old, kept));
@@ -179,13 +183,13 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
           </div>
         </div>
         <Problem text={form.errors['']} />
-        <Inputs fields={ofStep.filter((f) => !ofOwnJob.includes(f))} form={form} />
+        <Inputs fields={ofStep.filter((f) => !ofStepJob.includes(f))} form={form} />
         <After texts={texts} id={id} form={form} />
         <div class="fields">
           <ForEach texts={texts} id={id} form={form} />
         </div>
         {/* A step cannot run on each worker. The field remains while it has a value, so that the node's error can appear at it. */}
-        <Sections fields={ofOwnJob.filter((f) => f.key !== 'run_on' || form.texts[idOf(f)])} form={form} />
+        <Sections fields={ofStepJob.filter((f) => f.key !== 'run_on' || form.texts[idOf(f)])} form={form} />
       </section>
     </>
   );

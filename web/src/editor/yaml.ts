@@ -12,8 +12,10 @@ import {
   listText,
   mapOf,
   mapText,
+  ofApproval,
   ofOwnJob,
   ofStep,
+  ofStepJob,
   ofWorkflow,
   ownPayloads,
   paramsOf,
@@ -71,7 +73,7 @@ export function toYaml(texts: Texts): string {
   const steps = stepIds(texts).map((id) => {
     const [part, after] = [partOf(texts, id), afterOf(texts, id)];
     const own = keysOf(
-      ofStep.filter((f) => !ofOwnJob.includes(f)),
+      ofStep.filter((f) => !ofStepJob.includes(f)),
       part,
     );
     return {
@@ -79,7 +81,7 @@ export function toYaml(texts: Texts): string {
       after: after.length > 0 ? after : undefined,
       for_each: sourceOf(texts, id),
       ...own,
-      job: keysOf(ofOwnJob, part),
+      ...(part['job.payload'] === 'approval' ? { approval: keysOf(ofApproval, part) } : { job: keysOf(ofOwnJob, part) }),
     };
   });
   const schedule = { ...keysOf(ofWorkflow, texts), ...(steps.length > 0 ? { steps } : { job: keysOf(ofOwnJob, texts) }) };
@@ -147,14 +149,23 @@ function textsOfJob(job: unknown, typed: unknown): Texts {
   return { 'job.payload': kinds[0] ?? '', ...textsOfKeys(ofOwnJob, keys, 'job.') };
 }
 
+function textsOfApproval(approval: unknown): Texts {
+  const keys = mapping(approval, 'approval');
+  const unknown = Object.keys(keys).find((key) => !key.startsWith('x-') && !ofApproval.some((f) => f.key === key));
+  if (unknown !== undefined) throw new Error(`approval.${unknown}: unknown key.`);
+  return { 'job.payload': 'approval', ...textsOfKeys(ofApproval, keys, 'job.') };
+}
+
 function textsOfSteps(steps: unknown, typed: unknown): Texts {
   if (!Array.isArray(steps) || steps.length === 0) throw new Error('steps: expected a list with at least one step.');
   return stepTexts(
     steps.map((step, i) => {
       const where = `steps[${String(i)}]`;
-      const { job, after, for_each, ...own } = mapping(step, where);
+      const { job, approval, after, for_each, ...own } = mapping(step, where);
       try {
-        const texts = { ...textsOfKeys(ofStep, own), ...textsOfJob(job, (typed as Mapping[])[i]?.['job']) };
+        if (approval !== undefined && job !== undefined) throw new Error('approval: specify only one of job and approval.');
+        const work = approval === undefined ? textsOfJob(job, (typed as Mapping[])[i]?.['job']) : textsOfApproval(approval);
+        const texts = { ...textsOfKeys(ofStep, own), ...work };
         return { texts, after: listOf(stepAfter, textOf(stepAfter, after ?? null)), source: textOf(stepForEach, for_each ?? null) };
       } catch (e) {
         throw new Error(`${where}.${messageOf(e)}`);

@@ -1,7 +1,7 @@
 /* Converts between API messages and the text that a user types. The fields are generated from the schemas, and the text has the
  * syntax of schedule files (docs/reference/schedule-file.md). A form holds only text, and its edits are applied to
  * the original message. */
-import { jobFields, payloads, scheduleFields } from '../../generated/forms';
+import { jobFields as allJobFields, payloads, scheduleFields } from '../../generated/forms';
 import { ApiError, featureLevel, messageOf, problemText } from '../api/api';
 import { jsonText, parseExact } from '../api/json';
 import type { Param } from '../api/types';
@@ -37,23 +37,30 @@ const name: Field = {
   kind: 'TEXT',
   help: 'A unique name of letters, digits, ".", "_" and "-".',
 };
-const payload: Field = {
+const payloadsExcept = (...excluded: string[]): string[] => Object.keys(payloads).filter((p) => !excluded.includes(p));
+const payloadOf = (choices: string[]): Field => ({
   ...base,
   key: 'payload',
   path: ['job'],
   kind: 'PAYLOAD',
   help: '',
-  choices: Object.fromEntries(Object.keys(payloads).map((p) => [p, p])),
-};
+  choices: Object.fromEntries(choices.map((p) => [p, p])),
+});
 
-/* A batch can only be submitted. */
-export const ownPayloads = Object.keys(payloads).filter((p) => p !== 'batch');
-export const ofJob = [payload, ...jobFields];
-/* The fields of the job of a schedule or step. */
-export const ofOwnJob = [
-  { ...payload, choices: Object.fromEntries(ownPayloads.map((p) => [p, p])) },
-  ...jobFields.filter((f) => !f.submitOnly),
-];
+/* A batch can only be submitted, and an approval can only be a step. */
+export const ownPayloads = payloadsExcept('batch', 'approval');
+const jobFields = allJobFields.filter((f) => f.payload !== 'approval');
+const ownFields = jobFields.filter((f) => !f.submitOnly);
+export const ofJob = [payloadOf(payloadsExcept('approval')), ...jobFields];
+/* The fields of the job of a schedule. */
+export const ofOwnJob = [payloadOf(ownPayloads), ...ownFields];
+/* In a schedule file, these keys are inside the mapping "approval". */
+const approvalFields = allJobFields
+  .filter((f) => f.payload === 'approval')
+  .map((f) => ({ ...f, key: (f.path.at(-1) ?? '').replace(/_ms$/, '') }));
+const ofJobWithoutRun = ['payload', 'name', 'queue', 'labels'];
+export const ofApproval = [...approvalFields, ...ownFields.filter((f) => ofJobWithoutRun.includes(f.key))];
+export const ofStepJob = [payloadOf(payloadsExcept('batch')), ...approvalFields, ...ownFields];
 const params: Field = {
   ...base,
   key: 'params',
@@ -83,7 +90,7 @@ export const ofStep: Field[] = [
     level: 5,
     help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.',
   },
-  ...ofOwnJob,
+  ...ofStepJob,
 ];
 export const stepAfter: Field = { ...base, key: 'after', path: ['after'], kind: 'TEXTS', help: '', label: 'After steps' };
 export const stepForEach: Field = {
@@ -137,6 +144,7 @@ const labels: Texts = {
   'job.env_file': 'Environment file',
   'job.working_dir': 'Directory',
   'job.run_timeout': 'Timeout',
+  'job.timeout': 'Expires after',
   'job.retry': 'Retries',
   'job.cpus': 'CPUs',
   'job.after': 'Run after jobs',
@@ -154,13 +162,14 @@ export const labelOf = (f: Field): string => f.label ?? labels[idOf(f)] ?? capit
 export function applies(f: Field, texts: Texts): boolean {
   if (f.level > featureLevel.value && !texts[idOf(f)]) return false;
   if (f.payload) return f.payload === texts['job.payload'];
-  if (texts['job.payload'] === 'batch') return Boolean(texts[idOf(f)]) || ['payload', 'name', 'queue', 'labels'].includes(f.key);
+  if (['batch', 'approval'].includes(texts['job.payload'] ?? ''))
+    return Boolean(texts[idOf(f)]) || f.path[0] !== 'job' || ofJobWithoutRun.includes(f.key);
   return Boolean(texts[idOf(f)]) || !f.notFor.includes(texts['job.payload'] ?? '');
 }
 
 /* Returns true for a text of a payload that may have several lines, and whose white space matters. */
 export const isVerbatim = (f: Field): boolean =>
-  f.payload === 'http' ? f.key === 'http_body' : !['', 'batch'].includes(f.payload) && f.key !== 'task';
+  f.payload === 'http' ? f.key === 'http_body' : !['', 'batch', 'approval'].includes(f.payload) && f.key !== 'task';
 export const isList = (f: Field): boolean => f.kind === 'TEXTS' || f.kind === 'NUMBERS';
 
 /* ---- single values ------------------------------------------------------------------------------ */

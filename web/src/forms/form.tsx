@@ -2,7 +2,7 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useState } from 'preact/hooks';
 import { jobFields, payloads } from '../../generated/forms';
-import { featureLevel, hasRight, may, messageOf } from '../api/api';
+import { featureLevel, hasRight, may, messageOf, supports } from '../api/api';
 import { allowsKind } from '../api/rights';
 import { Message } from '../ui/message';
 import {
@@ -55,6 +55,7 @@ const syntax: Texts = {
 /* Returns true if the token and the feature level allow a job type. */
 function isAvailable(payload: string): boolean {
   if (payload === 'batch') return may('CloseBatch');
+  if (payload === 'approval') return supports('approvals');
   if (jobFields.some((f) => f.key === payload && f.level > featureLevel.value)) return false;
   if (payload === 'task' || payload === 'http') return allowsKind(payload);
   return (allowsKind('command') || allowsKind('container')) && (payload !== 'shell' || hasRight('EXTRA_RIGHT_SHELL'));
@@ -152,7 +153,7 @@ function Input({ f, form }: { f: Field; form: FormState }) {
             </option>
           ))}
         </select>
-      ) : isList(f) || f.kind === 'MAP' || f.kind === 'PARAMS' || isVerbatim(f) || f.key === 'description' ? (
+      ) : isList(f) || f.kind === 'MAP' || f.kind === 'PARAMS' || f.kind === 'JSON' || isVerbatim(f) || f.key === 'description' ? (
         <textarea {...typed} rows={Math.min(12, Math.max(isVerbatim(f) ? 2 : 1, text.split('\n').length))} />
       ) : (
         <input {...typed} autocomplete="off" list={suggested.length > 0 ? `${id}-list` : undefined} />
@@ -322,10 +323,12 @@ export function MessageDialog(props: {
   title: string;
   label: string;
   fields: Field[];
+  isDanger?: boolean;
   groups?: [title: string, fields: Field[]][];
   original: object;
   save: (message: object) => Promise<void>;
   onClose: () => void;
+  children?: ComponentChildren; // shown before the fields
 }) {
   const [original] = useState(props.original);
   const [texts, setTexts] = useState(() => textsOf(props.fields, original));
@@ -350,7 +353,8 @@ export function MessageDialog(props: {
     },
   };
   return (
-    <FormDialog title={props.title} label={props.label} submit={submit} onClose={props.onClose}>
+    <FormDialog title={props.title} label={props.label} isDanger={props.isDanger} submit={submit} onClose={props.onClose}>
+      {props.children}
       <Inputs fields={props.fields.filter((f) => !props.groups?.some(([, own]) => own.includes(f)))} form={form} />
       {props.groups?.map(
         ([title, own]) =>

@@ -35,6 +35,7 @@ import {
   resultText,
 } from '../ui/words';
 import { mayCancel, mayCopy, mayEdit, mayRetry, mayTrigger, useSchedule } from '../api/rights';
+import { ApprovalOfJob } from '../workflows/approval';
 import { Message } from '../ui/message';
 
 const REFRESH_MS = 2000;
@@ -152,11 +153,12 @@ function Details({ job }: { job: Job }) {
           ),
         ],
         ['Tick', job.tick_ms > 0 && <Time ms={job.tick_ms} exact />],
+        ['Last completed tick', job.last_completed_tick_ms > 0 && <Time ms={job.last_completed_tick_ms} exact />],
         ['Revision', job.schedule_revision > 0 && String(job.schedule_revision)],
         ['Name', job.spec.name],
         task
           ? ['Task', <a href={`#/jobs?task=${encodeURIComponent(task.name)}`}>{task.name}</a>]
-          : ['Command', !job.spec.batch && <code class="lines">{plain(commandText(job.spec), false)}</code>],
+          : ['Command', !job.spec.batch && !job.spec.approval && <code class="lines">{plain(commandText(job.spec), false)}</code>],
         ['Close by', isOpenBatch(job) && <Time ms={job.batch?.close_by_ms ?? 0} exact />],
         ['Mounts', job.spec.container?.mounts.join(', ')],
         ['Network', job.spec.container?.no_network && 'none'],
@@ -173,7 +175,7 @@ function Details({ job }: { job: Job }) {
             .map(([k, v]) => `${k}=${v}`)
             .join(', '),
         ],
-        ['Time limit', job.spec.batch ? '' : limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
+        ['Time limit', (job.spec.batch ?? job.spec.approval) ? '' : limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
         [
           'Labels',
           Object.entries(job.spec.labels)
@@ -264,6 +266,7 @@ export function JobOutput({
   reload: () => void;
 }) {
   if (job.batch) return <Members job={job} batch={job.batch} />;
+  if (job.spec.approval) return <ApprovalOfJob job={job} reload={reload} />;
   const [input, message] = splitInput(job);
   return (
     <>
@@ -412,7 +415,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
         </button>
       )}
       {celeryId(job) && mayCopy(job.spec) && <Act label="Copy" act={rejectCopy} />}
-      {!job.spec.batch && !celeryId(job) && mayCopy(job.spec) && (
+      {!job.spec.batch && !job.spec.approval && !celeryId(job) && mayCopy(job.spec) && (
         <a class="button" href={`${link('submit')}?copy=${encodeURIComponent(job.id)}`}>
           Copy
         </a>

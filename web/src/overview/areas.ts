@@ -1,6 +1,6 @@
 /* Assigns the causes of the node's verdict to the parts of the cluster. Only those causes determine the state of a part. */
 import { healthReasonLabels } from '../../generated/labels';
-import type { Alarm, ClusterStatus, HealthReason, Queue, Schedule, Severity, VerdictCause } from '../api/types';
+import type { Alarm, ApprovalStatus, ClusterStatus, HealthReason, Queue, Schedule, Severity, VerdictCause } from '../api/types';
 import { alarmsOf } from '../diagnosis/alarms';
 import type { Groups } from '../jobs/failures';
 import type { Found } from '../ui/list';
@@ -12,6 +12,7 @@ export interface Work {
   queues: Queue[];
   failed: Groups;
   retrying: Groups;
+  approvals: Found<ApprovalStatus>;
 }
 
 export interface Area {
@@ -76,7 +77,9 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
   const workers = s.workers.filter((w) => w.state === 'live' || w.state === 'draining');
   const reachable = s.nodes.filter((n) => n.is_alive).length;
   return [
-    area('schedule', 'Schedules', '#/schedules', schedules),
+    area('schedule', 'Schedules', '#/schedules', schedules, [
+      note(work?.approvals.items.length, 'open approval', work?.approvals.next ? ' or more' : ''),
+    ]),
     area(
       'task',
       'Tasks and jobs',

@@ -3,17 +3,18 @@ import type { ComponentChildren } from 'preact';
 import { type Area, areasOf, toneOf, type Work } from './areas';
 import { call, may, supports } from '../api/api';
 import { useLoad } from '../api/load';
-import type { ClusterStatus, Schedule } from '../api/types';
+import type { ApprovalStatus, ClusterStatus, Schedule } from '../api/types';
 import { AlarmItems, alarmsOf } from '../diagnosis/alarms';
 import { countOf, loadQueues, unfinished } from '../jobs/counts';
 import { type Groups, loadGroups, membersLink, RETRYING, runRetries } from '../jobs/failures';
 import { Charts, numberText } from '../queues/charts';
 import { listUnwell, useScheduleCount, Why } from '../schedules/schedules';
 import { scan } from '../ui/list';
-import { link } from '../ui/route';
+import { link, stepLink } from '../ui/route';
 import { loadStatus } from '../ui/status';
 import { Act, Command, Heading, Shape, Shown, State, Time, Trouble } from '../ui/ui';
 import { countText, now, plain, scheduleState, shorten, type Tone } from '../ui/words';
+import { listApprovals } from '../workflows/approvals';
 
 const REFRESH_MS = 5000;
 const ROWS = 5;
@@ -28,14 +29,15 @@ async function loadUpcoming(): Promise<Schedule[]> {
 
 async function loadWork(): Promise<Work> {
   const none: Groups = { groups: [], total: 0, isComplete: false, isExact: true };
-  const [unwell, upcoming, queues, failed, retrying] = await Promise.all([
+  const [unwell, upcoming, queues, failed, retrying, approvals] = await Promise.all([
     listUnwell(),
     loadUpcoming(),
     loadQueues(),
     supports('failureGroups') ? loadGroups({}) : none,
     supports('waitReasons') ? loadGroups({ state: RETRYING }) : none,
+    supports('approvals') ? listApprovals(ROWS) : { items: [], next: '' },
   ]);
-  return { unwell, upcoming, queues, failed, retrying };
+  return { unwell, upcoming, queues, failed, retrying, approvals };
 }
 
 /* Describes the node's verdict, which `chronos check` also reports. The notes affect only the wording. */
@@ -124,6 +126,23 @@ const upcomingRow = ({ spec, in_words, next_run_ms }: Schedule) => (
       <span class="quiet words">{plain(shorten(spec.description || in_words, 100))}</span>
     </div>
     {next_run_ms <= now.value ? 'now' : <Time ms={next_run_ms} />}
+  </li>
+);
+
+const approvalRow = ({ job_id, run_id, schedule, step, prompt, expires_at_ms }: ApprovalStatus) => (
+  <li key={job_id}>
+    <div>
+      <a href={stepLink(run_id, step)}>
+        {schedule} / {step}
+      </a>
+      <span class="quiet words">
+        Run {run_id}
+        {prompt && `: ${plain(shorten(prompt, 160))}`}
+      </span>
+    </div>
+    <span>
+      expires <Time ms={expires_at_ms} />
+    </span>
   </li>
 );
 
@@ -253,6 +272,15 @@ export function Overview() {
           <>
             <Areas areas={areas ?? []} />
             <Problems s={s} unwell={work?.unwell.items ?? []} reload={reload} />
+            {work && work.approvals.items.length > 0 && (
+              <Panel
+                title="Awaiting approval"
+                href="#/approvals"
+                more={work.approvals.next ? 'Show more' : 'All approvals'}
+                empty=""
+                rows={work.approvals.items.map(approvalRow)}
+              />
+            )}
             {loaded.error && <Trouble error={loaded.error} retry={loaded.reload} />}
             {work &&
               schedules !== undefined &&

@@ -6,7 +6,18 @@ import { AuditTable, readAudit } from '../admin/admin';
 import { call, may, messageOf } from '../api/api';
 import { barOfTick, BarPlot, Legend, runLink, tickLink } from '../ui/bars';
 import { ScheduleProblem } from '../diagnosis/failure';
-import { type Field, idOf, labelOf, mapOf, ofOwnJob, ofSchedule, ofWorkflow, shownText, textsOf } from '../forms/fields';
+import {
+  type Field,
+  idOf,
+  labelOf,
+  mapOf,
+  ofApproval,
+  ofOwnJob,
+  ofSchedule,
+  ofWorkflow,
+  shownText,
+  textsOf,
+} from '../forms/fields';
 import { Checkbox, FormDialog } from '../forms/form';
 import { Dependencies, useDependents } from './graph';
 import { HOUR_MS, Pager, usePages } from '../ui/list';
@@ -372,7 +383,7 @@ export function Instants({ title, instants, timeZone }: { title: string; instant
 }
 
 const concealed = ['job.env', 'job.http_headers'];
-const alwaysShown = ['time_zone', 'job.run_timeout', 'job.queue', 'overlap', 'missed'];
+const alwaysShown = ['time_zone', 'job.timeout', 'job.run_timeout', 'job.queue', 'overlap', 'missed'];
 const shownElsewhere = [
   'name',
   'description',
@@ -382,6 +393,7 @@ const shownElsewhere = [
   'job.command',
   'job.task',
   'job.input',
+  'job.prompt',
   'job.host',
   'job.user',
   'notify_to',
@@ -401,10 +413,13 @@ function settingRows(fields: Field[], message: object): [string, JSX.Element][] 
   ]);
 }
 
-const placeRows = (job: JobSpec): [string, string | false][] => [
-  [job.task ? 'Runs on' : 'Host', placeText(job)],
-  ['User', !job.task && (job.user || "the worker's default")],
-];
+const placeRows = (job: JobSpec): [string, string | false][] =>
+  job.approval
+    ? []
+    : [
+        [job.task ? 'Runs on' : 'Host', placeText(job)],
+        ['User', !job.task && (job.user || "the worker's default")],
+      ];
 
 const commandBlock = (job: JobSpec) => (
   <code class="block" tabIndex={0}>
@@ -442,7 +457,7 @@ function Definition({ s }: { s: Schedule }) {
                   ['Run when', ruleText(step.when)],
                   ['Run if cancelled', step.run_if_cancelled && 'yes'],
                   ...placeRows(step.job),
-                  ...settingRows(ofOwnJob, step),
+                  ...settingRows(step.job.approval ? ofApproval : ofOwnJob, step),
                 ]}
               />
             </details>

@@ -70,6 +70,12 @@ export function placeText(job: JobSpec): string {
 
 /* Describes where the job or the steps of a schedule may run. */
 export function placesText(spec: ScheduleSpec): string {
-  const places = [...new Set(jobsOf(spec).map(placeText))];
-  return places.length > 3 ? 'several hosts' : places.sort().join(', ');
+  const places = [
+    ...new Set(
+      jobsOf(spec)
+        .filter((job) => !job.approval)
+        .map(placeText),
+    ),
+  ];
+  return places.length > 3 ? 'several hosts' : places.sort().join(', ') || 'no host';
 }

@@ -9,6 +9,7 @@ import {
 } from '../../generated/labels';
 import { jsonText } from '../api/json';
 import type {
+  ApprovalState,
   BatchProgress,
   HealthReason,
   Job,
@@ -171,6 +172,19 @@ export const labelOf = <Value extends string>(labels: Partial<Record<Value, stri
   labels[value] ?? otherwise;
 
 export const jobState = (s: JobState): [string, Tone] => [jobStateLabels[s], jobTones[s]];
+
+const approvalStates: Record<ApprovalState, [string, Tone]> = {
+  APPROVAL_STATE_UNSPECIFIED: ['Waiting', 'quiet'],
+  APPROVAL_STATE_NOT_OPEN: ['Waiting', 'quiet'],
+  APPROVAL_STATE_OPEN: ['Awaiting approval', 'warn'],
+  APPROVAL_STATE_APPROVED: ['Approved', 'ok'],
+  APPROVAL_STATE_REJECTED: ['Rejected', 'bad'],
+  APPROVAL_STATE_EXPIRED: ['Expired', 'bad'],
+  APPROVAL_STATE_CANCELLED: ['Cancelled', 'off'],
+};
+
+export const approvalState = (s: ApprovalState): [string, Tone] => approvalStates[s];
+const awaitsApproval = (j: Job): boolean => Boolean(j.spec.approval) && j.state === 'JOB_STATE_PENDING' && j.started_at_ms > 0;
 /* A job on an unreachable worker is not known to be running. */
 export const liveState = (j: Job): [string, Tone] =>
   j.unreachable_since_ms > 0
@@ -179,7 +193,9 @@ export const liveState = (j: Job): [string, Tone] =>
       ? ['Snoozed', 'quiet']
       : j.skipped || j.skip_reason || j.replaced_by
         ? [j.replaced_by ? 'Replaced' : 'Skipped', 'quiet']
-        : (batchState(j) ?? waitState(j.wait_reason) ?? jobState(j.state));
+        : awaitsApproval(j)
+          ? approvalState('APPROVAL_STATE_OPEN')
+          : (batchState(j) ?? waitState(j.wait_reason) ?? jobState(j.state));
 /* Returns the state of a pending job. A node before release 0.6.0 reports no reason. */
 export function waitState(reason: WaitReason = 'WAIT_REASON_UNSPECIFIED'): [string, Tone] | undefined {
   if (reason === 'WAIT_REASON_UNSPECIFIED') return undefined;
@@ -228,6 +244,7 @@ export function commandText(spec: JobSpec): string {
   if (spec.container) return `[${spec.container.image}] ${spec.shell ?? joinWords(spec.command?.argv ?? [])}`.trimEnd();
   if (spec.shell !== undefined) return spec.shell;
   if (spec.batch) return '(batch)';
+  if (spec.approval) return `(approval) ${spec.approval.prompt}`.trimEnd();
   if (spec.task) return `task ${spec.task.name} ${jsonText(spec.task.input)}`.trim();
   if (spec.http) return `${spec.http.method || (spec.http.body || spec.http.send_inputs ? 'POST' : 'GET')} ${spec.http.url}`;
   return spec.command ? joinWords(spec.command.argv) : '(noop)';
@@ -364,6 +381,7 @@ function tickReasonText(t: TickOutcome): string {
     if (isUnreported(t.run)) return 'assigned, but no result was received';
     return waited > ON_TIME_MS ? `waited ${elapsedText(waited)} to start` : 'on time';
   }
+  if (t.awaited_approval) return 'the previous run was waiting for approval';
   if (t.drained) return 'its worker was drained';
   if (t.dropped_by_pause) return `${reason}, not postponed because of a pause`;
   if (!t.after) return reason;

@@ -1,13 +1,16 @@
-/* A run of a workflow: its graph, and the output of the selected step. */
+/* A run of a workflow: its approvals, its graph, its timeline, and the output of the selected step. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { stepSkipLabels } from '../../generated/labels';
-import { ApiError, call, may } from '../api/api';
+import { ApiError, call, may, supports } from '../api/api';
 import { JobOutput, StateLine } from '../jobs/job';
 import { useLoad } from '../api/load';
 import { RerunDialog } from '../forms/rerun';
 import { changeQuery, link, param, stepLink } from '../ui/route';
 import { type Node, StepGraph } from './step_graph';
-import type { Run, RunStep, Schedule } from '../api/types';
+import { Approvals } from './approval';
+import { approvalsOfRun } from './approvals';
+import { RunTimeline } from './run_timeline';
+import { stepState } from './step_state';
+import type { ApprovalStatus, Run, RunStep, Schedule } from '../api/types';
 import { Act, ask, Facts, Heading, Shown, State, tell, Time } from '../ui/ui';
 import { paramValues, Variables } from '../ui/variables';
 import {
@@ -23,7 +26,6 @@ import {
   oneLine,
   plain,
   ruleText,
-  type Tone,
   upstreamOf,
 } from '../ui/words';
 import { mayCancel, mayTrigger, useSchedule } from '../api/rights';
@@ -32,19 +34,7 @@ import { Message } from '../ui/message';
 const REFRESH_MS = 1000;
 const IDLE_REFRESH_MS = 10000;
 
-/* Returns true if a step upstream of @step, direct or not, is unfinished. The steps of a run are in dependency order. */
-function hasOpenUpstream(step: RunStep, run: Run): boolean {
-  const upstream = new Set(step.after);
-  for (const s of [...run.steps].reverse()) if (upstream.has(s.name)) s.after.forEach((name) => upstream.add(name));
-  return run.steps.some((s) => upstream.has(s.name) && !hasEnded(s.state));
-}
-
-export function stepState(step: RunStep, run: Run): [string, Tone] {
-  if (step.reused) return ['Reused', 'ok'];
-  if (step.skipped !== 'STEP_SKIP_NONE') return [stepSkipLabels[step.skipped], 'quiet'];
-  const isBlocked = step.attempt === 0 && hasOpenUpstream(step, run);
-  return step.state === 'JOB_STATE_PENDING' && isBlocked ? ['Waiting', 'quiet'] : (batchState(step) ?? jobState(step.state));
-}
+const awaitsDecision = (step: RunStep): boolean => step.approval?.state === 'APPROVAL_STATE_OPEN';
 
 function nodesOf(run: Run): Node[] {
   return run.steps.map((step) => {
@@ -58,7 +48,8 @@ function nodesOf(run: Run): Node[] {
       style: step.reused ? 'reused' : step.skipped === 'STEP_SKIP_NONE' ? state[1] : 'skipped',
       detail: (
         <>
-          <State state={state} /> {countsText(step.batch) || (step.started_at_ms > 0 && elapsedText(step.duration_ms))}
+          <State state={state} />{' '}
+          {countsText(step.batch) || (step.started_at_ms > 0 && !awaitsDecision(step) && elapsedText(step.duration_ms))}
         </>
       ),
     };
@@ -66,6 +57,7 @@ function nodesOf(run: Run): Node[] {
 }
 
 function RunState({ run }: { run: Run }) {
+  const awaited = run.steps.filter(awaitsDecision).map((s) => s.name);
   const [failed, ...more] = run.steps.filter((s) => s.state === 'JOB_STATE_FAILED');
   return (
     <p class="state-line">
@@ -73,6 +65,7 @@ function RunState({ run }: { run: Run }) {
         <State state={jobState(run.state)} />
         {failed && (run.state === 'JOB_STATE_FAILED' ? ` in step ${failed.name}` : `, but step ${failed.name} failed`)}
         {more.length > 0 && `, and ${countText(more.length, 'other step')} failed`}
+        {awaited.length > 0 && `, waiting for the approval of ${awaited.join(', ')}`}
       </span>
       <span class="quiet">
         {run.steps.filter((s) => s.state === 'JOB_STATE_COMPLETED').length} of {countText(run.steps.length, 'step')} completed
@@ -190,7 +183,9 @@ function StepPanel({ step }: { step: RunStep }) {
             <code class="block" tabIndex={0}>
               {plain(commandText(job.spec), false)}
             </code>
-            {!job.skipped && <JobOutput job={job} attempt={chosen || job.attempt} choose={choose} reload={loaded.reload} />}
+            {!job.skipped && !step.approval && (
+              <JobOutput job={job} attempt={chosen || job.attempt} choose={choose} reload={loaded.reload} />
+            )}
           </>
         )}
       </Shown>
@@ -249,6 +244,8 @@ function selectedStep({ steps }: Run): RunStep | undefined {
     steps.find((s) => s.name === param('step')) ??
     first('JOB_STATE_FAILED') ??
     first('JOB_STATE_RUNNING') ??
+    // The page already shows an open approval, so the approver needs the output of the step before it.
+    steps.find((s) => steps.some((x) => awaitsDecision(x) && x.after.includes(s.name))) ??
     steps.find(batchState) ??
     first('JOB_STATE_PENDING') ??
     first('JOB_STATE_CANCELLED') ??
@@ -256,14 +253,19 @@ function selectedStep({ steps }: Run): RunStep | undefined {
   );
 }
 
-async function loadRun(id: string): Promise<Run> {
+/* An approver's scope may contain only the approval steps of a run. The result then has no run. */
+async function loadRun(id: string, known: string[]): Promise<{ run?: Run; approvals: ApprovalStatus[] }> {
   try {
-    return (await call('GetRun', { id })).run;
+    const { run } = await call('GetRun', { id });
+    return { run, approvals: run.steps.flatMap((s) => (s.approval?.opened_at_ms ? [s.approval] : [])) };
   } catch (e) {
     // A workflow's recent runs can date from the time when it had a single job.
     if (e instanceof ApiError && e.status === 409 && !(await call('GetJob', { job_id: id })).job.step)
       location.replace(link('jobs', id));
-    throw e;
+    const isHidden = e instanceof ApiError && (e.status === 403 || e.status === 404) && supports('approvals');
+    const approvals = isHidden ? await approvalsOfRun(id, known) : [];
+    if (approvals.length === 0) throw e;
+    return { approvals };
   }
 }
 
@@ -271,69 +273,86 @@ async function loadRun(id: string): Promise<Run> {
 export function RunPage({ id }: { id: string }) {
   const [isOver, setOver] = useState(false);
   const panel = useRef<HTMLElement>(null);
+  const known = useRef([param('step')]);
   const loaded = useLoad(
     id,
     async () => {
-      const found = await loadRun(id);
-      setOver(hasEnded(found.state));
+      const found = await loadRun(id, known.current);
+      known.current = found.approvals.map((a) => a.step);
+      setOver(!found.run || hasEnded(found.run.state));
       return found;
     },
     isOver ? IDLE_REFRESH_MS : REFRESH_MS,
   );
-  const step = loaded.data && selectedStep(loaded.data);
+  const run = loaded.data?.run;
+  const step = run && selectedStep(run);
   const select = (name: string): void => {
     changeQuery({ step: name });
     // If the panel is below the graph and out of sight, the click would seem to have no effect.
     const hidden = (panel.current?.getBoundingClientRect().top ?? 0) + 240 - innerHeight;
     if (hidden > 0) scrollBy(0, hidden);
   };
-  const schedule = loaded.data?.schedule;
+  const selectFromBelow = (name: string): void => {
+    changeQuery({ step: name });
+    panel.current?.scrollIntoView();
+  };
+  const schedule = (run ?? loaded.data?.approvals[0])?.schedule;
   return (
     <>
       <nav class="path" aria-label="Breadcrumb">
         <a href={schedule ? link('schedules', schedule) : '#/schedules'}>{schedule ?? 'Schedules'}</a>
         <span aria-hidden="true"> / </span>
-        {plain(loaded.data?.id ?? id)}
+        {plain(run?.id ?? id)}
       </nav>
       <Heading title={schedule ? `Run of ${schedule}` : `Run ${id}`}>
-        {loaded.data && step && <Buttons run={loaded.data} step={step.name} reload={loaded.reload} />}
+        {run && step && <Buttons run={run} step={step.name} reload={loaded.reload} />}
       </Heading>
       <Shown of={loaded}>
-        {(run) => (
-          <>
-            <RunState run={run} />
-            {run.rerun_of && (
-              <p class="why">
-                This is a rerun of <a href={link('runs', run.rerun_of)}>{run.rerun_of}</a>.
-              </p>
-            )}
-            {run.rerun_as && (
-              <p class="why">
-                This run was rerun as <a href={link('runs', run.rerun_as)}>{run.rerun_as}</a>.
-              </p>
-            )}
-            <Facts
-              isWide
-              rows={[
-                ['Tick', <Time ms={run.tick_ms} exact />],
-                ['Revision', run.schedule_revision > 0 && String(run.schedule_revision)],
-                ['Started', run.started_at_ms > 0 && <Time ms={run.started_at_ms} exact />],
-                ['Started by', run.started_by],
-                [
-                  'Parameters',
-                  run.params_declared
-                    ? paramValues(run.params)
-                    : Object.keys(run.params).length > 0 && <Variables of={run.params} label="Parameters" />,
-                ],
-              ]}
-            />
-            <StepGraph nodes={nodesOf(run)} selected={step?.name} select={select}>
-              <section class="panel" ref={panel} aria-label="Selected step">
-                {step && <StepPanel key={step.job_id} step={step} />}
-              </section>
-            </StepGraph>
-          </>
-        )}
+        {({ run, approvals }) =>
+          !run ? (
+            <>
+              <Approvals of={approvals} reload={loaded.reload} />
+              <p class="quiet">The other steps of this run are outside your scope.</p>
+            </>
+          ) : (
+            <>
+              <RunState run={run} />
+              {run.rerun_of && (
+                <p class="why">
+                  This is a rerun of <a href={link('runs', run.rerun_of)}>{run.rerun_of}</a>.
+                </p>
+              )}
+              {run.rerun_as && (
+                <p class="why">
+                  This run was rerun as <a href={link('runs', run.rerun_as)}>{run.rerun_as}</a>.
+                </p>
+              )}
+              <Facts
+                isWide
+                rows={[
+                  ['Tick', <Time ms={run.tick_ms} exact />],
+                  ['Last completed tick', run.last_completed_tick_ms > 0 && <Time ms={run.last_completed_tick_ms} exact />],
+                  ['Revision', run.schedule_revision > 0 && String(run.schedule_revision)],
+                  ['Started', run.started_at_ms > 0 && <Time ms={run.started_at_ms} exact />],
+                  ['Started by', run.started_by],
+                  [
+                    'Parameters',
+                    run.params_declared
+                      ? paramValues(run.params)
+                      : Object.keys(run.params).length > 0 && <Variables of={run.params} label="Parameters" />,
+                  ],
+                ]}
+              />
+              <Approvals of={approvals} run={run.id} reload={loaded.reload} />
+              <StepGraph nodes={nodesOf(run)} selected={step?.name} select={select}>
+                <section class="panel" ref={panel} aria-label="Selected step">
+                  {step && <StepPanel key={step.job_id} step={step} />}
+                </section>
+              </StepGraph>
+              <RunTimeline run={run} select={selectFromBelow} />
+            </>
+          )
+        }
       </Shown>
     </>
   );

@@ -4,7 +4,7 @@ import { call } from '../api/api';
 import { scan } from '../ui/list';
 import { useLoad } from '../api/load';
 import { link, stepLink } from '../ui/route';
-import { stepState } from './run';
+import { stepState } from './step_state';
 import type { Run, Schedule } from '../api/types';
 import { Shape, Shown, State, Time } from '../ui/ui';
 import { countsText, elapsedText, jobState, resultText, timeText } from '../ui/words';
