@@ -122,6 +122,15 @@ def open_run(w):
     return name, w.client.schedule("TriggerSchedule", name=name).outcome.run_id
 
 
+def open_approval(w):
+    """Starts a run of a new workflow that waits for an approval. Returns the run."""
+    name = w.name("s")
+    step = rpc.schedule_pb.Step(name="a", job={"approval": {}})
+    w.client.schedule("CreateSchedule", response="ScheduleResponse",
+                      spec=rpc.schedule_pb.ScheduleSpec(name=name, cron=["@manual"], steps=[step]))
+    return w.client.schedule("TriggerSchedule", name=name).outcome.run_id
+
+
 def cancelled_run(w):
     name, run_id = open_run(w)
     w.client.cancel(run_id)
@@ -329,6 +338,10 @@ ROWS = [
     Row("workflow rerun", "RerunWorkflow", cancelled_run, lambda w, x: [x[1]], lambda w, x: w.ticks(x[0]) - 1),
     Row("workflow cancel", "CancelRun", open_run, lambda w, x: [x[1]],
         lambda w, x: int(w.client.get(x[1]).state == rpc.CANCELLED)),
+    Row("workflow approve", "ApproveStep", open_approval, lambda w, x: [x],
+        lambda w, x: int(w.client.get(x).state == rpc.COMPLETED)),
+    Row("workflow reject", "RejectStep", open_approval, lambda w, x: [x],
+        lambda w, x: int(w.client.get(x).state == rpc.FAILED)),
     Row("queue set", "SetQueue", lambda w: w.name("q"), lambda w, x: [x, "--max-running", "7"],
         lambda w, x: int(w.client.queue(x).settings.max_running == 7)),
     Row("queue pause", "PauseQueue", lambda w: w.name("q"), lambda w, x: [x],
@@ -395,7 +408,7 @@ OTHERS = {
     "schedule preview", "schedule describe", "schedule history", "schedule missed",
     "schedule revisions", "schedule diff",
     "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
-    "workflow get", "workflow list", "workflow follow", "job members", "job wait",
+    "workflow get", "workflow list", "workflow follow", "workflow approvals", "job members", "job wait",
     "job reopen",  # the same call as "job retry"
     "backup verify", "backup inspect", "audit", "status", "worker list", "auth status",
     "worker drain", "worker undrain",  # the same call as "cluster drain" and "cluster undrain"

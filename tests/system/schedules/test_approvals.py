@@ -280,9 +280,11 @@ def test_no_false_alarm(c: Checks) -> None:
     w.must("notify", "create", "ops", "--webhook", receiver.url + "/ops")
     w.define("often", gate("", notify_to="none"), PUBLISH, cron="@every 1s", start_within="1s", longer_than="2s",
              notify_when=["failed", "missed", "late", "long"])
+    w.must("schedule", "create", "later", "--after", "often", "--", "true")
     run = wait_for(w.open_runs, 10)[0]
     wait_for(lambda: int(w.read("schedule", "get", "often").get("skipped", 0)) >= 12, 30, 0.5)
-    c.equal("the schedule is healthy", w.read("schedule", "get", "often")["health"]["status"], "HEALTH_STATUS_OK")
+    for name in "often", "later":
+        c.equal(f"{name} is healthy", w.read("schedule", "get", name)["health"]["status"], "HEALTH_STATUS_OK")
     c.equal("check finds nothing", w.attempt("check")[0], 0)
     why = w.must("why", "often")
     c.check("why explains the wait and the skipped ticks", "is waiting for approval at step gate" in why

@@ -264,6 +264,23 @@ def test_claims(c: Checks, w: World) -> None:
     c.check("and explains omitted groups", "too many" in w.log_in({"_claim_names": {"groups": "src1"}})[1]["detail"])
 
 
+def test_approvals(c: Checks, w: World) -> None:
+    w.rule("finance", "groups=finance", more=("--allow", "approve", "--queue", "finance"))
+    w.rule("readers", "groups=readers")
+    w.must("schedule", "apply", "-", stdin=b'schedules: [{name: pay, cron: "@manual", '
+           b"steps: [{name: gate, approval: {queue: finance}}]}]")
+    run = w.must("schedule", "trigger", "pay").split()[0]
+    for group, status in ("readers", 403), ("finance", 200):
+        token = w.log_in({"sub": group, "email": f"{group}@pay.test", "groups": [group]}, {"sub": group})[1]["token"]
+        got, body = post(w.live()[0], f"runs/{run}/approve", token=token)
+        c.equal(f"an approval by a member of {group}", got, status)
+    approver = body["approval"]["decided_by"]
+    c.check("the step and the audit trail name the user",
+            "finance@pay.test" in approver and "ApproveStep" in w.must("audit", "--by", approver, "--json"), approver)
+    for rule in "finance", "readers":
+        w.must("login-rule", "delete", rule)
+
+
 def test_code_flow(c: Checks, w: World) -> None:
     ops = {"groups": "ops"}
     cases: list[tuple[Json, Json, str]] = [
@@ -528,7 +545,7 @@ def test_outages(c: Checks, w: World) -> None:
 def main() -> None:
     world = World()
     checks.run(*checks.bind(world, test_settings, test_fips_without_provider, test_dangerous_rules, test_claims,
-                            test_code_flow, test_ci, test_sessions, test_switching, test_no_tokens,
+                            test_approvals, test_code_flow, test_ci, test_sessions, test_switching, test_no_tokens,
                             test_issuer_settings, test_audit_limit, test_restore, test_outages),
                on_failure=world.print_logs)
 

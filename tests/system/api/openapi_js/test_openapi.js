@@ -113,6 +113,15 @@ async function workflows() {
   await call("RerunWorkflow", 409, { path });
   for (const id of ["GetRun", "GetLastRun", "ListRuns", "CancelRun", "RerunWorkflow"]) await call(id, 200, { path });
   await call("DeleteSchedule", 200, { path, query: "?cancel_open_runs=true" });
+  const spec = { name: "flow", cron: ["@manual"], steps: [{ name: "gate", job: { approval: { prompt: "Go?" } } }] };
+  await call("CreateSchedule", 200, { body: { spec } });
+  path.step = "gate";
+  for (const verb of ["Approve", "Reject"]) {
+    path.id = (await call("TriggerSchedule", 200, { path, body: {} })).outcome.run_id;
+    for (const id of ["ListApprovals", "GetApproval", `${verb}Step`, `${verb}Run`]) await call(id, 200, { path });
+  }
+  await call("ApproveStep", 409, { path });
+  await call("DeleteSchedule", 200, { path });
 }
 
 async function tasks() {

@@ -280,6 +280,60 @@ static void test_batch(void **state) {
     assert_true(nth_memory_loop(read_text_result, NULL) > 1);
 }
 
+/* Applies @commands, which approve two steps. Returns 0 or the first error. */
+static int run_approvals(void *commands) {
+    _cleanup_(fsm_freep) struct fsm *f = NULL;
+    struct bytes *const *c = commands;
+    struct kv *kv = NULL;
+    int r = kv_mem_new(0, &kv);
+
+    if (r == 0)
+        r = fsm_open(kv, NULL, &f, NULL);
+    for (size_t i = 0; r == 0 && c[i]; i++) {
+        const struct fsm_output *out;
+
+        r = fsm_apply(f, i + 1, 1, bytes_slice(c[i]), &out, NULL);
+    }
+    assert_true(r != 0 || fsm_jobs_count(f, S(COMPLETED)) == 2);
+    f = fsm_free(f);
+    if (kv)
+        kv->ops->close(kv);
+    return r;
+}
+
+static struct bytes *cmd_decide(uint64_t seq, bool reject) {
+    Chronos__Internal__V1__DecideApproval d = CHRONOS__INTERNAL__V1__DECIDE_APPROVAL__INIT;
+
+    d.job_seq = seq;
+    d.run = seq - (seq + 1) % 2;
+    d.step = pb_text(seq % 2 ? "a" : "b");
+    d.reject = reject;
+    return cmd_asked(COMMAND(DECIDE_APPROVAL, d, 2000), "ann", "192.0.2.1:1", "ApproveStep", 2000);
+}
+
+/* Goal: the same holds for approvals that are given, rejected too late, and rejected. */
+static void test_approvals(void **state) {
+    const struct put_args flow = {
+        .name = "flow", .steps = "a b<a", .job = "\xa2\x02\x03\x12\x01?" /* approval */};
+    const int64_t tick_s = 1;
+    struct bytes *commands[] = {
+        cmd_set_feature_level(FSM_APPROVAL_LEVEL, 1000),
+        cmd_put_schedule(&flow, 1000),
+        cmd_run_schedule("flow", R_(BACKFILL), &tick_s, 1, false, NULL, NULL, 2000),
+        cmd_decide(1, false),
+        cmd_decide(1, true),
+        cmd_decide(2, false),
+        cmd_run_schedule("flow", R_(BACKFILL), &tick_s, 1, false, NULL, NULL, 2000),
+        cmd_decide(3, true),
+        NULL,
+    };
+
+    (void) state;
+    assert_true(nth_memory_loop(run_approvals, commands) > 1);
+    for (size_t i = 0; commands[i]; i++)
+        (void) bytes_unref(commands[i]);
+}
+
 static int count_job(void *ctx, struct slice key, struct slice value) {
     (void) key;
     (void) value;
@@ -330,7 +384,8 @@ static void test_unfinished_set(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_allocation), cmocka_unit_test(test_isolation),
-        cmocka_unit_test(test_batch), cmocka_unit_test(test_unfinished_set)};
+        cmocka_unit_test(test_batch), cmocka_unit_test(test_approvals),
+        cmocka_unit_test(test_unfinished_set)};
 
     return cmocka_run_group_tests_name("fsm_oom", tests, NULL, NULL);
 }

@@ -37,7 +37,7 @@ static void test_roles_are_safe(void **state) {
         }
         assert_int_equal(m->right == API_ANYBODY, is_join || is_of(m, "Health"));
         if (m->access == STATUS_WRITE && !is_join)
-            assert_true(m->right > API_VIEWER);
+            assert_true(m->right > API_VIEWER || m->scope == scope_decision); /* a separate right */
         /* These give access to all data: tokens, backups and the membership. */
         if ((is_of(m, "AccessService") && strcmp(m->name, "GetCaller") != 0) ||
             strstr(m->name, "Backup") || strstr(m->name, "Node") || strstr(m->name, "Token"))

@@ -53,6 +53,8 @@ static int submit(struct slice in, struct arena *arena) {
     if (rc == 0)
         rc = validate_job(req->spec, arena, &item.spec_bytes, NULL);
     if (rc == 0)
+        rc = validate_job_of_step(req->spec, arena, &item.spec_bytes, NULL);
+    if (rc == 0)
         rc = validate_job_level(req->spec, FSM_FEATURE_LEVEL_MAX, NULL);
     item.spec = req->spec;
     item.key = req->idempotency_key;

@@ -30,6 +30,7 @@ static void test_every_pair(void **state) {
         {S(RUNNING), JOB_EVENT_FAIL_RETRY, S(PENDING)},
         {S(PENDING), JOB_EVENT_EXPIRE, S(FAILED)},
         {S(PENDING), JOB_EVENT_COMPLETE_BATCH, S(COMPLETED)},
+        {S(PENDING), JOB_EVENT_APPROVE, S(COMPLETED)},
     };
     size_t found = 0;
 

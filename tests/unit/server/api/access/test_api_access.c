@@ -33,6 +33,8 @@ static bool may(const struct api_method *m, int role) {
 
     if (m->right == API_ANYBODY)
         return true;
+    if (strcmp(m->name, "ApproveStep") == 0 || strcmp(m->name, "RejectStep") == 0)
+        return role == FSM_ROLE_ADMIN; /* the other tokens lack the right "approve" */
     return (role == FSM_ROLE_WORKER) == (m->right == API_WORKER) && role >= lowest[m->right];
 }
 

@@ -62,6 +62,7 @@ static void fill(Chronos__Internal__V1__JobRecord *rec) {
     rec->replaced_by = 34;
     rec->dismissed = rec->rerun = true;
     rec->extra_retries = 1;
+    rec->last_completed_s = 5;
     first.attempt = 1;
     first.worker_id = mutable("w0");
     first.end = CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_REFUSED;
@@ -133,9 +134,10 @@ static void test_record_to_job(void **state) {
     assert_non_null(resp);
     assert_int_equal(resp->index, 500);
     j = resp->job;
-    assert_int_equal(j->base.descriptor->n_fields, 56); /* a new one needs its row */
+    assert_int_equal(j->base.descriptor->n_fields, 57); /* a new one needs its row */
     assert_string_equal(j->checkpoint->value, "12");
     assert_string_equal(j->blocked_by, "j19");
+    assert_int_equal(j->last_completed_tick_ms, 5000);
     assert_int_equal(j->omitted_inputs, 2);
     assert_int_equal(j->extra_retries, 1);
     assert_int_equal(j->base.n_unknown_fields, 0);

@@ -1,0 +1,30 @@
+"""Bugs in approval steps, and in the last completed tick of a run."""
+
+APPROVAL = "src/core/fsm/workflows/approval.c"
+TICKS = "src/core/fsm/schedules/completed_ticks.c"
+RERUN = "src/core/fsm/workflows/workflow_rerun.c"
+ANSWER = "code|transition|event"
+
+
+def caught(says: str) -> dict[str, object]:
+    return {"says": says, "sim": ["--scenario", "workload"]}
+
+
+MUTANTS = [
+    ("approvals-decided-before-opening", APPROVAL,
+     "    if (!fsm_approval_is_open(j))\n        return refuse(res, FSM_APPROVAL_NOT_OPEN);\n    if (rec.end_by_ms <=",
+     "    if (fsm_approval_is_open(j) && rec.end_by_ms <=", caught(ANSWER)),
+    ("approvals-repeat-of-another-caller", APPROVAL, " && slice_equal(x.decided_by, a->who)", "", caught(ANSWER)),
+    ("approvals-audit-lacks-the-step", "src/core/fsm/access/audit.c",
+     "    [BODY(DECIDE_APPROVAL)] = of_decision,\n", "", caught("audit records")),
+    ("approvals-rerun-omits-the-step", RERUN,
+     "s->current_definition && !keeps_approvals(&old->workflow, ret)", "false", caught(ANSWER)),
+    ("periods-parameters-count", TICKS, " || !slice_equal(schedule_params(w), w->rec.params)", "", caught("a gap")),
+    ("periods-failures-count", "src/core/fsm/schedules/schedule_run.c",
+     "r == 0 && end.bad == 0)\n        r = completed_ticks_add", "r == 0)\n        r = completed_ticks_add", caught("a gap")),
+    ("periods-older-worker-counts", "src/core/fsm/jobs/apply_update_job_status.c",
+     "event == JOB_EVENT_COMPLETE && rec.covers != 0", "false", caught("a gap")),
+    ("periods-backfill-gets-a-later-tick", TICKS, "    drop_after(&t, o->tick_s - 1);\n", "", caught("a gap")),
+    ("periods-rerun-gets-no-tick", RERUN,
+     "    ret->last_completed_s = old->workflow.last_completed_s;\n", "", caught("last completed tick")),
+]
