@@ -90,9 +90,7 @@ class Timeline:
         self.phase_of = [number for number, (_, length) in enumerate(groups) for _ in range(length)]
         self.connected = [CONTACT <= self.always(self.at(i, -CONNECT_S), i) for i in range(len(self.moments))]
         self.steps = [i for i, m in enumerate(self.moments) if m.event.startswith("step")]
-        copies = [(i, m) for i, m in enumerate(self.moments) if m.event in ("snapshot", "rolled back")]
-        self.rollbacks_across_boots = [i for (_, copy), (i, m) in zip(copies, copies[1:])
-                                       if m.event == "rolled back" and m.boot != copy.boot]
+        self.rollbacks = [i for i, m in enumerate(self.moments) if m.event == "rolled back"]
         self.due = collections.defaultdict(list)  # The moments at which the clock has reached each minute.
         for i in range(1, len(self.moments)):
             before, now = (int(m.wall) // 60 * 60 for m in self.moments[i - 1:i + 1])
@@ -122,7 +120,7 @@ class Timeline:
         """Returns true if the worker is connected, or has been able to reach the node ever since it started."""
         first = self.at(i, -CONNECT_S)
         # On a copy of its data directory, a worker "takes over the id once the old one has missed its lease".
-        if any(first <= k <= i for k in self.rollbacks_across_boots):
+        if any(first <= k <= i for k in self.rollbacks):
             return False
         return self.connected[i] or ({"link", "node"} <= self.always(first, i) and any(
             self.moments[k].event == "start worker" and "worker" in self.always(k, i) for k in range(first, i + 1)))
@@ -198,10 +196,20 @@ class Oracle(Timeline):
         backups = [max(k for k in range(i) if self.moments[k].event == "backup") for i in restores]
         return any(not any(self.connected[(earlier.ended or s.moment) + 1:backup]) for backup in backups)
 
+    def has_overtaken(self, earlier: Start, s: Start) -> bool:
+        """Returns true if a connected host has started a waiting @reboot entry although its trigger `s` was waiting.
+
+        "The triggered run counts as the entry's run for this boot. A waiting entry therefore does not start a second
+        time."
+        """
+        trigger = next(t for t, starts in self.triggered_starts if any(x is s for x in starts))
+        return (earlier.attempt > 0 and id(earlier) not in self.manual and trigger.moment < earlier.moment and
+                self.can_ask(earlier.moment) and not self.may_need_cluster(s.entry, earlier.moment, earlier.moment))
+
     def may_follow(self, earlier, s):
         """Returns true if the manual permits this second start for the same minute or boot."""
         if id(s) in self.manual:
-            return True
+            return not self.has_overtaken(earlier, s)
         if self.is_retry(s):
             # After a restore of the cluster, "a retry of any entry" can run again.
             return (earlier.exit_code != 0 and earlier.attempt == 1) or (
@@ -216,9 +224,9 @@ class Oracle(Timeline):
                 id(earlier) in self.manual and earlier.exit_code is None and self.is_forgotten(earlier, s) and
                 earlier.ended is not None and earlier.ended <= s.moment)
         # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."
-        # "A cron daemon that starts after the step" runs all of them again.
-        return (s.entry != "fixed" or s.attempt == 0) and any(
-            earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
+        # "A cron daemon that starts after the step" runs all of them again. A new machine continues such a daemon.
+        is_new = s.attempt == 0 or self.happened("replaced", earlier.moment, s.moment)
+        return (s.entry != "fixed" or is_new) and any(earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
 
     def once(self):
         for starts in self.starts.values():
@@ -260,7 +268,9 @@ class Oracle(Timeline):
                 # The cluster also starts a line that "was restored between the boot and the host's first contact".
                 if self.may_need_cluster(s.entry, first, s.moment):
                     served = next((i for i in range(served, s.moment) if self.can_ask(i)), s.moment)
-                if f"line {s.entry}" not in self.ever(first, served):
+                # A triggered run "counts as its run for this boot", so once() decides whether it may be repeated.
+                is_triggered = id(self.starts[s.entry, self.moments[s.moment].boot][0]) in self.manual
+                if f"line {s.entry}" not in self.ever(first, served) and not is_triggered:
                     yield "an @reboot line ran that was added after the boot", self.describe(s)
             elif not self.is_retry(s):
                 # "A change in the very instant of a tick can count as before or after it."
@@ -317,16 +327,22 @@ class Oracle(Timeline):
         contact = next((i for i in range(served, self.at(due, 60 - CONNECT_S)) if CONTACT <= self.moments[i].facts), 0)
         if is_open or not contact or (last := self.at(contact, CONNECT_S + START_S)) is None:
             return False
-        # "The cluster starts an entry only after its host has reported the line."
+        # The tick can be missed if "the line is new, and the host has not reported it to the cluster yet".
         reported = next((i for i in range(due, 0, -1) if self.connected[i]), 0)
-        if f"line {entry}" not in self.always(reported, due):
+        if not self.version(entry, due) <= self.always(reported, due):
             return False
         # "A restored cluster starts no tick that was due before its leader was elected, until a worker has joined it".
         return (CONTACT <= self.always(contact, last) and self.is_unhindered(entry, first, last) and
                 not self.happened("restored", min(reported, due), last))
 
+    def given_up(self, entry: str, first: int, last: int) -> int | None:
+        """Returns the moment of a `cron disable` that has listed the entry, "because cron will not start" it."""
+        return next((i for i, output in self.record.disables
+                     if first <= i < last and f"entry {entry} waits to start" in output), None)
+
     def could_boot(self, entry, first, last):
         """Returns true if the @reboot entry has had the opportunity to start between these moments."""
+        last = self.given_up(entry, first, last) or last
         for i in range(first, last):
             # If the cluster starts the entry, it "starts within a minute after a stop".
             needs_cluster = self.may_need_cluster(entry, first, i)
@@ -355,7 +371,11 @@ class Oracle(Timeline):
         if reported and s.entry in TIMED and \
                 self.moments[reported].wall > (self.moments[s.ended].wall // period + 1) * period + 60:
             return False
-        return (reported and any(seen.is_final for seen in self.record.inspections) and
+        final = next((seen for seen in self.record.inspections if seen.is_final), None)
+        # A host that has crashed can be assigned the retry. "After a reboot", such attempts "are lost immediately".
+        if final and self.happened("power lost", s.moment, last) and (s.tick, "LOST") in final.history.get(s.entry, []):
+            return False
+        return (reported and final and
                 all(f"retry {s.entry}" in facts for facts in self.known[self.at(s.moment, -CONNECT_S):reported]) and
                 f"line {s.entry} {s.version}" in self.always(s.moment, last) and
                 "cron" not in self.ever(s.moment, last) and self.was_collected(s) and
@@ -418,7 +438,8 @@ class Oracle(Timeline):
             seconds = self.times[s.ended] - self.times[s.terminated]
             if self.record.edition == 2 and not s.cleaned:
                 yield "a cleanup was killed", f"{self.describe(s)}, and was killed {seconds:.0f} s after SIGTERM"
-            elif self.record.edition == 1 and s.cleaned and self.was_drained(s):
+            elif self.record.edition == 1 and s.cleaned and self.was_drained(s) and \
+                    "worker" in self.moments[s.terminated].facts:  # Otherwise a shutdown has sent the signal.
                 yield f"a cleanup had more than {OLD_GRACE_S} seconds in edition 1", self.describe(s)
 
     def honest(self):
@@ -450,7 +471,7 @@ class Oracle(Timeline):
             since = max(self.at(seen.moment, -BOOT_ALARM_S), first)
             may_be_silent = self.may_lose_boot(entry, first, seen.moment) and not (
                 since > first and self.is_unhindered(entry, since, seen.moment) and
-                "worker" in self.always(since, seen.moment))
+                "worker" in self.always(since, seen.moment)) or self.given_up(entry, first, seen.moment)
             if code == 0 and not may_be_silent and f"line {entry}" in self.always(first, seen.moment) and \
                     not any(s.moment <= seen.moment for s in self.starts.get((entry, number), [])):
                 yield "check is OK although an @reboot entry has not run", entry

@@ -353,6 +353,7 @@ class World:
             if code == 0:
                 break
             self.follow_restore(output)
+            self.follow_lost_trigger(output)
         self.perform("inspect")
         self.record.inspections[-1].is_final = True
 
@@ -378,6 +379,15 @@ class World:
         restored = max(m.wall for m in self.record.moments if m.event == "restored")
         runs = [run for run in self.history(failing[1]) if run[0] <= restored] if failing else []
         if runs and (runs[0][0], "LOST") in runs:  # No later boot has replaced the run.
+            self.end_boot_failures()
+
+    def follow_lost_trigger(self, problem: str) -> None:
+        """Ends the failure of an @reboot entry whose trigger was assigned to a host that had crashed."""
+        failing = re.search(rf"schedule ({'|'.join(AT_BOOT)}): .*: worker lost", problem)
+        started = {(s.job_id, s.tick) for s in self.record.starts}
+        ticks = {int(self.record.moments[t.moment].wall): t for t in self.record.triggers}
+        if failing and any(outcome == "LOST" and tick in ticks and (ticks[tick].job_id, tick) not in started
+                           for tick, outcome in self.history(failing[1])):
             self.end_boot_failures()
 
     @operation
