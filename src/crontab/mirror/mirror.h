@@ -121,6 +121,8 @@ enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e);
 bool mirror_is_listed(struct mirror *x, const struct import_entry *e, enum host_boot_state state);
 /* Returns the packed table of the paired entries, and updates the rest of x->cache. */
 struct slice mirror_table(struct mirror *x);
+/* Like mirror_table(), while a cron daemon runs. The table is empty, and its cron_ran_ms is -1. */
+struct slice mirror_table_for_cron(struct mirror *x);
 
 /* ---- mirror_loop.c -------------------- */
 

@@ -233,7 +233,7 @@ static void publish(struct loop *l) {
             cron_daemon_mark_booted();
     } else if (mirror_init(&x, l->dir, &why) == 0) {
         mirror_unpack_cache(&x, &l->cache);
-        x.cache.cron_ran_ms = -1;
+        table = mirror_table_for_cron(&x);
         l->cache_is_unsaved |= mirror_pack_cache(&x, &l->cache);
     }
     for (size_t at = 0, len; at == 0 || at < table.len; at += MAX(len, (size_t) 1)) {

@@ -250,3 +250,10 @@ struct slice mirror_table(struct mirror *x) {
     note_changes(x, &table);
     return pack(&table.base, &x->m.arena);
 }
+
+struct slice mirror_table_for_cron(struct mirror *x) {
+    Chronos__Internal__V1__HostTable table = CHRONOS__INTERNAL__V1__HOST_TABLE__INIT;
+
+    table.cron_ran_ms = x->cache.cron_ran_ms = -1;
+    return pack(&table.base, &x->m.arena);
+}

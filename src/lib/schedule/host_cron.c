@@ -311,7 +311,8 @@ static void wake(struct host_cron *h, struct wall now) {
         next = e->next;
         e->state_is_due = e->state_is_due || !is_regular;
         e->awaited_wakes = host_boot_is_awaited(h, e, now) ? e->awaited_wakes + 1 : 0;
-        if (e->line || ++e->idle_wakes <= IDLE_WAKES_MAX)
+        /* While a cron daemon runs, the table is empty although the lines may still exist. */
+        if (e->line || ++e->idle_wakes <= IDLE_WAKES_MAX || h->cron_ran_ms < 0)
             continue;
         host_boot_drop(h, e);
         if (e->first && !e->schedule[0] && h->accepts_reports &&

@@ -67,7 +67,7 @@ struct host_cron {
 
     enum host_table_state table_state;
     struct mono usable_at; /* when the wait for the cluster ends; 0 until it has begun */
-    int64_t cron_ran_ms;   /* as in the table */
+    int64_t cron_ran_ms;   /* as in the table; -1 while a daemon runs */
 
     struct host_claim claim; /* its items are owned */
     size_t items_capacity;

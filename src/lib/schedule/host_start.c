@@ -10,6 +10,7 @@
 #define REPEATS_MAX 20
 #define ID_SHIFT_MS 500
 #define LEAVING_MS 3000 /* the mirror then no longer permits a line that has left the table */
+#define TRIGGER_MS 2000 /* for the cluster to assign a job after a timed pause has ended */
 
 /* A schedule that catches up missed ticks by its own policy has asked for late starts. */
 static bool skips_missed(const struct host_entry *e) {
@@ -97,7 +98,11 @@ bool host_start_tick(struct host_cron *h, struct host_entry *e, int64_t tick_s, 
     return false;
 }
 
+/* A trigger that has waited for the same stop replaces the start, so it must arrive first. It
+ * precedes the table that ends a stop, but a timed pause ends by the host's own clock. */
 void host_start_boots(struct host_cron *h, struct wall now) {
+    const struct wall earlier = {now.ms - TRIGGER_MS};
+
     for (size_t i = 0; i < h->claim.items_count; i++) {
         struct host_boot_item *b = &h->claim.items[i];
         struct host_entry *e = u64map_get(&h->by_key, b->key);
@@ -105,7 +110,7 @@ void host_start_boots(struct host_cron *h, struct wall now) {
         Chronos__V1__CronRun run;
 
         if (b->state != BOOT_OWED || !e || !e->line ||
-            host_entry_permit(h, e, /* tick_s= */ 0, now) != HOST_PERMITTED)
+            host_entry_permit(h, e, /* tick_s= */ 0, earlier) != HOST_PERMITTED)
             continue;
         /* A host without a hardware clock can boot at the time 0, which is not a valid tick. */
         run = take_tick(h, e, MAX(h->o.booted_s, (int64_t) 1), OUTCOME(BOOTED), now);
@@ -176,9 +181,9 @@ static enum host_cron_verdict compare_ticks(const struct host_cron *h, const cha
 }
 
 /* The mirror lets the old version of an entry run for a moment, because its schedule may not be
- * updated yet. That is meant only for a tick that the host has not slept through. Returns the
- * verdict for any other start of the schedule @name, whose line is @current. @tick_s is 0 unless it
- * is a tick. */
+ * updated yet. That is meant only for an edited line, and a tick that the host has not slept
+ * through. Returns the verdict for any other start of the schedule @name, whose line is @current.
+ * @tick_s is 0 unless it is a tick. */
 static enum host_cron_verdict compare_lines(const struct host_cron *h, const char *name,
                                             const struct host_entry *current, int64_t tick_s,
                                             struct wall now) {
@@ -187,7 +192,7 @@ static enum host_cron_verdict compare_lines(const struct host_cron *h, const cha
             continue;
         if (tick_s == 0 && llabs(now.ms - e->left_ms) <= LEAVING_MS)
             return HOST_CRON_WAIT;
-        if (tick_s > e->left_after_s && tick_s * 1000 <= e->left_ms &&
+        if (tick_s > e->left_after_s && tick_s * 1000 <= e->left_ms + (current ? 0 : LEAVING_MS) &&
             (!current || skips_missed(current)))
             return HOST_CRON_WITHDRAW;
     }

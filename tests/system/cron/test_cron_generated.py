@@ -59,6 +59,12 @@ FIXED = [
     "add daemon; wait 15; trigger daemon; wait 6; begin worker drain; wait 25; end worker drain; wait 40; inspect",
     # The job of a removed line waits for a worker that is stopped during `cron disable`.
     "begin queue limit; until -10; kill worker; remove fixed; disable; wait 6; start worker; wait 6",
+    # A line is removed just before a tick, and the cluster does not learn of that in time.
+    "begin queue limit; wait 6; partition; until -2; remove plain; until 5; heal; wait 6",
+    # Another cron daemon runs for minutes while an @reboot entry waits.
+    "begin queue pause; wait 6; crash; boot; wait 6; start cron; until 0; until 0; until 5; stop cron; end queue pause",
+    # An @reboot entry and its trigger wait for the same timed pause.
+    "add daemon; begin_for 30 queue pause; wait 2; crash; boot; wait 6; trigger daemon; wait 30",
 ]
 
 

@@ -135,7 +135,7 @@ void host_worker_publish(void) {
     if (!hw.cron_runs && hw.cron_ran_ms == FOREVER)
         hw.cron_ran_ms = host_wall().ms;
     table = copy(&hw.disk.schedules->base);
-    table->cron_ran_ms = hw.cron_runs ? 0 : hw.cron_ran_ms;
+    table->cron_ran_ms = hw.cron_runs ? -1 : hw.cron_ran_ms;
     table->n_entries = 0;
     for (int e = 0; e < ENTRIES && !hw.cron_runs; e++) {
         table->entries[e]->key += (uint64_t) hw.lines[e].version * ENTRIES;

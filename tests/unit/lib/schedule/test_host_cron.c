@@ -476,6 +476,8 @@ static void test_entry_with_its_own_pause_is_quiet(_unused_ void **state) {
     assert_true(host_cron_is_behind(x.cron));
     assert_int_equal(x.starts, 0);
     pass(30);
+    assert_int_equal(x.starts, 0); /* the pause has just ended, and a trigger may be on its way */
+    pass(2);
     assert_int_equal(x.starts, 1);
 }
 
