@@ -125,6 +125,11 @@ class Timeline:
         return self.connected[i] or ({"link", "node"} <= self.always(first, i) and any(
             self.moments[k].event == "start worker" and "worker" in self.always(k, i) for k in range(first, i + 1)))
 
+    def has_lease(self, i: int) -> bool:
+        """Returns true if the cluster can consider the worker alive. "A new leader restarts these timers." """
+        first = self.at(i, -LEASE_S)
+        return "worker" in self.ever(first, i) or "node" not in self.always(first, i)
+
     def _knowledge(self):
         """Returns, for each moment, the facts that the host must know, and those that it may still believe.
 
@@ -206,13 +211,16 @@ class Oracle(Timeline):
         return (earlier.attempt > 0 and id(earlier) not in self.manual and trigger.moment < earlier.moment and
                 self.can_ask(earlier.moment) and not self.may_need_cluster(s.entry, earlier.moment, earlier.moment))
 
-    def may_follow(self, earlier, s):
-        """Returns true if the manual permits this second start for the same minute or boot."""
+    def may_follow(self, before, s):
+        """Returns true if the manual permits this start after the others for the same minute or boot."""
+        earlier = before[-1]
         if id(s) in self.manual:
             return not self.has_overtaken(earlier, s)
         if self.is_retry(s):
+            # If the clock has repeated the minute, each of its runs has a retry.
+            failures = sum(x.attempt == 1 and x.exit_code != 0 for x in before)
             # After a restore of the cluster, "a retry of any entry" can run again.
-            return (earlier.exit_code != 0 and earlier.attempt == 1) or (
+            return failures > sum(x.attempt > 1 for x in before) or (
                 earlier.attempt > 1 and self.is_forgotten(earlier, s))
         # An entry that the cluster starts "can run again after the cluster is restored from a backup".
         if self.happened("restored", earlier.moment, s.moment) and self.may_need_cluster(s.entry, s.moment, s.moment):
@@ -230,8 +238,8 @@ class Oracle(Timeline):
 
     def once(self):
         for starts in self.starts.values():
-            for earlier, s in zip(starts, starts[1:]):
-                if not self.may_follow(earlier, s):
+            for count, (earlier, s) in enumerate(zip(starts, starts[1:]), 1):
+                if not self.may_follow(starts[:count], s):
                     who = "cron and Chronos" if (earlier.attempt == 0) != (s.attempt == 0) else "one daemon"
                     yield f"{who} repeated a {'boot' if s.entry in AT_BOOT else 'minute'}", self.describe(s)
 
@@ -316,6 +324,9 @@ class Oracle(Timeline):
             return False
         if not self.may_need_cluster(entry, self.at(due, -60), last):
             return True
+        # The job can be assigned to the worker of the previous boot. Such attempts "are lost immediately".
+        if self.happened("power lost", awake, due) and self.may_be_assigned(due, served):
+            return False
         # With the overlap policy "skip", an earlier run counts "while it waits for a retry or for its host".
         previous = self.at(due, -60 - EFFECT_S)
         is_open = f"overlap {entry}" in self.ever(previous, due) and (
@@ -329,7 +340,8 @@ class Oracle(Timeline):
             return False
         # The tick can be missed if "the line is new, and the host has not reported it to the cluster yet".
         reported = next((i for i in range(due, 0, -1) if self.connected[i]), 0)
-        if not self.version(entry, due) <= self.always(reported, due):
+        # That includes an edited line, and one whose schedule the host has ended because cron ran.
+        if not self.version(entry, due) <= self.always(reported, due) or "cron" in self.ever(reported, due):
             return False
         # "A restored cluster starts no tick that was due before its leader was elected, until a worker has joined it".
         return (CONTACT <= self.always(contact, last) and self.is_unhindered(entry, first, last) and
@@ -407,10 +419,7 @@ class Oracle(Timeline):
 
         When that worker restarts, "assigned jobs that had not started start now".
         """
-        def has_lease(i: int) -> bool:  # "A new leader restarts these timers."
-            return "worker" in self.ever(self.at(i, -LEASE_S), i) or "node" not in self.always(self.at(i, -LEASE_S), i)
-
-        return any("worker" not in self.moments[i].facts and not JOB_STOPS & self.settled(i) and has_lease(i)
+        return any("worker" not in self.moments[i].facts and not JOB_STOPS & self.settled(i) and self.has_lease(i)
                    for i in range(first, last))
 
     def triggered(self) -> Iterator[tuple[str, str]]:

@@ -376,9 +376,12 @@ class World:
             self.perform(f"trigger {waiting[1]}")
         # If a job was running at the time of the backup, "the attempt is lost when the worker connects without it".
         failing = re.search(rf"schedule ({'|'.join(AT_BOOT)}): .*: worker lost", problem)
-        restored = max(m.wall for m in self.record.moments if m.event == "restored")
-        runs = [run for run in self.history(failing[1]) if run[0] <= restored] if failing else []
-        if runs and (runs[0][0], "LOST") in runs:  # No later boot has replaced the run.
+        restored = max(i for i, event in enumerate(events) if event == "restored")
+        later = {s.tick for s in self.record.starts if s.moment > restored} - {
+            s.tick for s in self.record.starts if s.moment <= restored}
+        runs = [run for run in self.history(failing[1])
+                if run[0] <= self.record.moments[restored].wall and run[0] not in later] if failing else []
+        if runs and (runs[0][0], "LOST") in runs:  # The host had not started the entry again.
             self.end_boot_failures()
 
     def follow_lost_trigger(self, problem: str) -> None:
