@@ -65,6 +65,8 @@ FIXED = [
     "begin queue pause; wait 6; crash; boot; wait 6; start cron; until 0; until 0; until 5; stop cron; end queue pause",
     # An @reboot entry and its trigger wait for the same timed pause.
     "add daemon; begin_for 30 queue pause; wait 2; crash; boot; wait 6; trigger daemon; wait 30",
+    # The backup has a daemon of the previous boot, whose schedule had ended because another cron daemon ran.
+    "add daemon; crash; boot; wait 6; start cron; wait 25; backup; stop cron; shutdown; boot; wait 15; restore",
 ]
 
 

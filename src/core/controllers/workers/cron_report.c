@@ -341,16 +341,19 @@ static bool take_state(struct conversion *c, const Chronos__V1__CronEntryState *
 /* Returns true if @j is a run of an @reboot entry that its host has started again since. @run is
  * the host's id for @j. The later run can be part of the current report. */
 static bool is_restarted(const struct conversion *c, const struct fsm_job *j, int64_t run) {
-    const struct fsm_schedule *s = fsm_schedule_by_seq(c->from->fsm, j->schedule_seq);
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
+    struct record_job rec;
     bool found = false;
 
-    if (!s || s->boot_worker == 0)
+    /* The schedule cannot decide this, because it has no boot_worker while its line is absent. */
+    if (j->schedule_seq == 0 || fsm_read_job_flat(c->from->fsm, j->seq, &arena, &rec) != 0 ||
+        rec.tick_reason != (int32_t) REASON(BOOT))
         return false;
     for (const struct fsm_job *x = c->from->worker->first_job; x; x = x->worker_next)
-        found = found || (x->by_host && x->schedule_seq == s->seq && x->seq > j->seq);
+        found = found || (x->by_host && x->schedule_seq == j->schedule_seq && x->seq > j->seq);
     for (size_t i = 0; i < c->out->body.n_items; i++)
-        found = found ||
-                (c->out->body.items[i]->schedule_seq == s->seq && c->out->body.items[i]->run > run);
+        found = found || (c->out->body.items[i]->schedule_seq == j->schedule_seq &&
+                          c->out->body.items[i]->run > run);
     return found;
 }
 
