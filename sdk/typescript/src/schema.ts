@@ -271,6 +271,8 @@ export interface JobSpec {
   when: DependencyRule;
   /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have `unique`, RUN_ON_EACH, `after` or `afterRun`. Limits: at most 64 bytes. It cannot be set in the job of a schedule. It requires feature level 5. */
   inBatch: string;
+  /** If the job completes or is cancelled, it is removed after this many milliseconds, unless the cluster's Retention removes it earlier. QueueSettings.removeAfterMs overrides this field. Limits: 0 or 1,000 (1 second) to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 8. */
+  keepMs?: number;
 }
 
 /** EarlierAttempt is the record of an attempt that did not finish its job. */

@@ -15,6 +15,7 @@ const struct controller *const controllers_all[] = {
     &polls_controller,
     &progress_controller,
     &live_output_controller,
+    &broadcasts_controller,
     &logs_controller,
     &backups_controller,
     &indexing_controller,

@@ -23,6 +23,7 @@ extern const struct controller sessions_controller;
 extern const struct controller polls_controller;
 extern const struct controller progress_controller;
 extern const struct controller live_output_controller;
+extern const struct controller broadcasts_controller;
 extern const struct controller logs_controller;
 extern const struct controller retention_controller;
 extern const struct controller keys_full_controller;

@@ -40,6 +40,7 @@
 #define FSM_BROKER_LEVEL 7      /* the features that Celery's workers need (ADR-0106) */
 #define FSM_KEEP_PAUSE_LEVEL 8  /* a timed pause can leave a longer pause in force */
 #define FSM_LOST_BOOT_LEVEL 8   /* the @reboot entries of a lost host are cancelled, not failed */
+#define FSM_JOB_KEEP_LEVEL 8    /* a job can shorten its own retention */
 #define FSM_CHECKPOINT_LEVEL 8  /* tasks can save checkpoints */
 #define FSM_APPROVAL_LEVEL 8    /* a step can wait for an approval */
 #define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */

@@ -92,6 +92,7 @@ struct retention {
     uint64_t removed;
     uint64_t removed_seq;
     bool has_replaced;
+    int64_t shortest_keep_ms;
 };
 
 /* The idempotency keys of one kind (jobs/keys.c). */

@@ -53,7 +53,7 @@ struct jm_limits {
 
 /* What it says of when things happen to a job; 0 = nothing. */
 struct jm_times {
-    int64_t queue_ms, total_ms, at_ms, delay_ms, max_delay_ms;
+    int64_t queue_ms, total_ms, at_ms, delay_ms, max_delay_ms, keep_ms;
     unsigned tries; /* in all; 0 = it is not tried again */
     int64_t wait_ms, longest_ms, factor_milli, jitter_milli;
     uint64_t final[4]; /* bits of exit codes */

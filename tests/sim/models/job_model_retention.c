@@ -152,6 +152,9 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
         return true;
     if (q && is_too_large(m, j, q->counted_index, q->bytes_max))
         return true;
+    if (j->state != (int) JM_STATE(FAILED) && !(q && q->stay_ms != 0) &&
+        is_old(m, j, j->spec.times.keep_ms))
+        return true;
     return is_too_many(m) || is_old(m, j, q && q->stay_ms != 0 ? q->stay_ms : stay_ms);
 }
 

@@ -66,7 +66,8 @@ static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
                   .total_ms = s->total_timeout_ms,
                   .at_ms = s->run_at_ms,
                   .delay_ms = s->delay_ms,
-                  .max_delay_ms = s->max_delay_ms},
+                  .max_delay_ms = s->max_delay_ms,
+                  .keep_ms = s->keep_ms},
         .place = {.head_start_ms = s->head_start_ms, .key_hash = key_hash_of(s)},
     };
 

@@ -156,6 +156,10 @@ static void draw_head_start(struct draft *d) {
     d->spec.head_start_ms = between(d, -1000, 3000);
 }
 
+static void draw_keep(struct draft *d) {
+    d->spec.keep_ms = between(d, SCHEMA_JOB_SPEC_KEEP_MS_MIN, 2000);
+}
+
 static void draw_unique(struct draft *d) {
     d->spec.unique = sim_new(d->world, &chronos__v1__unique__descriptor);
     d->spec.unique->key = sim_format(d->world, "u%d", (int) between(d, 0, 3));
@@ -385,6 +389,7 @@ static const struct {
     {SIM_TIMING, SUBMITS, 120, draw_run_at},
     {SIM_QUEUE_LIMITS, NOT_BULK, 660, draw_limit_key},
     {SIM_QUEUE_LIMITS, NOT_BULK, 150, draw_head_start},
+    {SIM_RETENTION, SUBMITS, 200, draw_keep},
     {SIM_BATCHES, SIM_JOB_IN_BATCH, 600, draw_unique},
     {SIM_DEPENDENCIES, SUBMITS, 400, draw_dependencies},
     {SIM_DEPENDENCIES, SUBMITS, 250, draw_failure_handler},

@@ -432,6 +432,7 @@ OTHERS = {
 NO_ROW = {
     "SubmitJobs",  # test_batch
     "CreateToken",  # test_secret
+    "SendBroadcast",  # it stores nothing, and its readers must expect repetitions
     "FinishSignOn", "ExchangeIdToken", "CopySession",  # a session whose secret was lost expires unused
     "SwitchSession", "EndSession",  # they need authentication: test_sign_on.py
     "TestNotifier", "ChangeNotifierSecret", "RotateSecretKey",  # as their commands

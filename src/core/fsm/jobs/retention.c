@@ -81,6 +81,29 @@ static uint64_t weight_of(const struct record_job *rec) {
            rec->checkpoint_bytes;
 }
 
+/* Returns JobSpec.keep_ms if it applies to the finished job @rec, or else 0. */
+static int64_t own_keep_ms(const struct fsm *f, const struct record_job *rec) {
+    struct record_job_spec spec;
+
+    if (f->feature_level < FSM_JOB_KEEP_LEVEL || rec->state == (int32_t) S_FAILED ||
+        wire_bytes_below(rec->spec, FIELD_JOB_SPEC_KEEP_MS) == rec->spec.len ||
+        record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) != 0)
+        return 0;
+    return MAX(spec.keep_ms, (int64_t) 0);
+}
+
+/* Returns the shorter of two ages. An age that is not positive means no limit. */
+static int64_t shorter_age_ms(int64_t a_ms, int64_t b_ms) {
+    return b_ms > 0 && (a_ms <= 0 || b_ms < a_ms) ? b_ms : a_ms;
+}
+
+static void note_own_keep(struct fsm *f, const struct record_job *rec) {
+    const int64_t ms = shorter_age_ms(f->retention.shortest_keep_ms, own_keep_ms(f, rec));
+
+    f->output.retention_changed |= ms != f->retention.shortest_keep_ms;
+    f->retention.shortest_keep_ms = ms;
+}
+
 int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
                        struct record_job *rec) {
     struct record_schedule s;
@@ -92,6 +115,7 @@ int retention_note_end(struct fsm *f, struct apply *a, const struct fsm_job *j,
     rec->bytes = weight_of(rec);
     rec->ended_steps_ms = f->clock_steps_ms;
     f->retention.bytes += rec->bytes;
+    note_own_keep(f, rec);
     if (rec->schedule_seq == 0)
         return queues_ended(f, a, j->lane->queue, rec);
     r = schedules_peek(f, rec->schedule_seq, &s);
@@ -147,6 +171,7 @@ int64_t retention_shortest_stay_ms(const struct fsm *f) {
     int64_t ms = f->shortest_stay_ms;
 
     ms = MIN(ms, f->retention.has_replaced ? FSM_REPLACED_KEEP_MS : NEVER);
+    ms = MIN(ms, f->retention.shortest_keep_ms > 0 ? f->retention.shortest_keep_ms : NEVER);
     ms = MIN(ms, t->ended_ms > 0 ? t->ended_ms : NEVER);
     ms = MIN(ms, t->failed_ms > 0 ? t->failed_ms : NEVER);
     return MIN(ms, t->runs_ms > 0 ? t->runs_ms : NEVER);
@@ -240,6 +265,7 @@ static struct standing among_ended(const struct fsm *f, const struct record_job 
     struct standing x = {.age_ms =
                              rec->state == (int32_t) S_FAILED ? all->failed_ms : all->ended_ms};
 
+    x.age_ms = shorter_age_ms(x.age_ms, own_keep_ms(f, rec));
     if (!q || !q->kept)
         return x;
     if (q->limits.remove_after_ms != 0)

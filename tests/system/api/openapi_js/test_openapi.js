@@ -87,7 +87,7 @@ async function jobs() {
   for (const id of ["CloseBatch", "ListMembers"]) await call(id, 200, { path: batch });
   for (const id of ["CancelJobList", "CancelJobs", "CancelMatchingJobs", "DismissJobs", "ListJobs"]) await call(id, 200);
   for (const id of ["SetQueue", "PauseQueue", "GetQueue", "ListQueues", "ResumeQueue"]) await call(id, 200, { path: { name: "mail" } });
-  for (const id of ["PauseTask", "ResumeTask"]) await call(id, 200, { path: { name: "mail" } });
+  for (const id of ["PauseTask", "ResumeTask", "SendBroadcast", "ReadBroadcasts"]) await call(id, 200, { path: { name: "mail" } });
 }
 
 async function schedules() {

@@ -568,6 +568,7 @@ static size_t pack_job(const struct job_args *job, uint8_t out[SPEC_BYTES_MAX]) 
     spec.delay_ms = job->delay_ms;
     spec.max_delay_ms = job->max_delay_ms;
     spec.head_start_ms = job->head_start_ms;
+    spec.keep_ms = job->keep_ms;
     spec.queue_timeout_ms = job->queue_timeout_ms;
     spec.run_timeout_ms = job->run_timeout_ms;
     spec.total_timeout_ms = job->total_timeout_ms;

@@ -52,7 +52,7 @@ struct job_args {
     uint32_t max_attempts;
     bool retry;  /* the job has the default retry policy */
     bool scoped; /* the token of fixture.caller has a scope */
-    int64_t run_at_ms, delay_ms, max_delay_ms, head_start_ms;
+    int64_t run_at_ms, delay_ms, max_delay_ms, head_start_ms, keep_ms;
     int64_t queue_timeout_ms, run_timeout_ms, total_timeout_ms, kill_grace_ms, lost_after_ms;
 };
 

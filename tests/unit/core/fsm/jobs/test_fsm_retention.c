@@ -100,6 +100,39 @@ static void test_default(void **state) {
     steps_end(&x);
 }
 
+/* JobSpec.keep_ms shortens the cluster's rule, except for a failure. A queue's rule overrides it.
+ */
+static void test_keep_of_job(void **state) {
+    const struct {
+        const char *queue;
+        enum ending how;
+        int64_t keep_ms, stay_ms;
+    } cases[] = {{"a", SUCCESS, HOUR_MS, HOUR_MS},
+                 {"a", SUCCESS, 8 * DAY_MS, 7 * DAY_MS},
+                 {"a", FAILURE, 1000, 30 * DAY_MS},
+                 {"set", SUCCESS, HOUR_MS, 2 * HOUR_MS}};
+    struct fixture x;
+
+    (void) state;
+    steps_begin(&x);
+    fixture_form_cluster(&x, FSM_JOB_KEEP_LEVEL);
+    fixture_set_level(&x, FSM_JOB_KEEP_LEVEL);
+    assert_int_equal(fixture_do(&x, cmd_keep("set", 2 * HOUR_MS, 0, 0, x.now_ms)), FSM_OK);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        const uint64_t seq =
+            fixture_add_job(&x, JOB(.queue = cases[i].queue, .keep_ms = cases[i].keep_ms));
+        int64_t ended_ms;
+
+        (void) steps_run_to_end(&x, seq, cases[i].how);
+        ended_ms = x.now_ms;
+        fixture_check_reopen(&x);
+        assert_int_equal(fsm_retention_earliest_ms(x.f), ended_ms + HOUR_MS);
+        live_until(&x, ended_ms + cases[i].stay_ms - 2);
+        check_stay(&x, seq, ended_ms, cases[i].stay_ms);
+    }
+    steps_end(&x);
+}
+
 /* A cluster that an older release formed keeps everything until it is told otherwise; then what it
  * has from before goes, too. */
 static void test_older_cluster(void **state) {
@@ -542,14 +575,15 @@ static void test_forget(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_default),   cmocka_unit_test(test_older_cluster),
-        cmocka_unit_test(test_keys),      cmocka_unit_test(test_clock),
-        cmocka_unit_test(test_silence),   cmocka_unit_test(test_last_runs),
-        cmocka_unit_test(test_bounds),    cmocka_unit_test(test_not_ended),
-        cmocka_unit_test(test_bad_rules), cmocka_unit_test(test_followed),
-        cmocka_unit_test(test_look),      cmocka_unit_test(test_forget),
-        cmocka_unit_test(test_own_runs),  cmocka_unit_test(test_queue),
-        cmocka_unit_test(test_retried),   cmocka_unit_test(test_second_key),
+        cmocka_unit_test(test_default),     cmocka_unit_test(test_older_cluster),
+        cmocka_unit_test(test_keys),        cmocka_unit_test(test_clock),
+        cmocka_unit_test(test_silence),     cmocka_unit_test(test_last_runs),
+        cmocka_unit_test(test_bounds),      cmocka_unit_test(test_not_ended),
+        cmocka_unit_test(test_bad_rules),   cmocka_unit_test(test_followed),
+        cmocka_unit_test(test_look),        cmocka_unit_test(test_forget),
+        cmocka_unit_test(test_own_runs),    cmocka_unit_test(test_queue),
+        cmocka_unit_test(test_retried),     cmocka_unit_test(test_second_key),
+        cmocka_unit_test(test_keep_of_job),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
