@@ -6,22 +6,63 @@ Celery supports quorum queues from 5.5 on, which Debian 12 lacks, so all program
     micromamba create -y -p build/brokers -c conda-forge celery redis-py redis-server rabbitmq-server
     tools/celery_brokers.py build/release/chronos build/brokers
 
+The comparisons are:
+
+    brokers    the rates of running and sending on the three brokers; only this one needs RabbitMQ
+    fsync      the rate of sending, compared with Redis with `appendfsync always`
+    monitor    the rate of running on Chronos with a monitor, and without one, compared with a worker without events
+
 docs/benchmarks.md describes the method."""
 import argparse
 import collections
 import functools
 import os
 import pathlib
+from collections.abc import Iterator
 
 import peers
 
-MODES = "early", "late"
+
+def measure(options: argparse.Namespace, runs: list[tuple[str, str]]) -> Iterator[list[peers.Figures]]:
+    """Yields the figures of each round, for each pair of a broker's URL and a mode of celery_load.py."""
+    return peers.in_turns(options.rounds, [
+        functools.partial(peers.load, options.prefix / "bin/python", peers.TASKS / "celery_load.py", url, mode,
+                          options.processes, options.tasks) for url, mode in runs])
+
+
+def compare_brokers(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
+    with peers.Servers(options) as redis, peers.Servers(options) as rabbitmq:
+        urls = (chronos, f"redis://{peers.start_redis(redis, 'everysec')}",
+                f"amqp://{peers.start_rabbitmq(rabbitmq, f'{options.prefix}/lib/rabbitmq/sbin')}")
+        for mode in "early", "late":
+            for ours, *others in measure(options, [(url, mode) for url in urls]):
+                for peer, target, theirs in zip(("Redis", "RabbitMQ"), (0.8, 1.0), others):
+                    for what, key in (f"Run, {mode} acknowledgement", "run_per_s"), ("Send", "send_per_s"):
+                        yield peers.Sample(what, peer, None if what == "Send" else target, {"per_s": ours[key]},
+                                           {"per_s": theirs[key]})
+
+
+def compare_fsync(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
+    with peers.Servers(options) as redis:
+        urls = chronos, f"redis://{peers.start_redis(redis, 'always')}"
+        for figures in measure(options, [(url, "send") for url in urls]):
+            yield peers.Sample("Send", "Redis, always", None, *({"per_s": side["send_per_s"]} for side in figures))
+
+
+def compare_monitor(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
+    for plain, *others in measure(options, [(chronos, mode) for mode in ("early", "unmonitored", "monitored")]):
+        for what, target, ours in zip(("Run, without a monitor", "Run, with a monitor"), (None, 0.85), others):
+            yield peers.Sample(what, "no events", target, {"per_s": ours["run_per_s"]}, {"per_s": plain["run_per_s"]})
+
+
+COMPARISONS = {"brokers": compare_brokers, "fsync": compare_fsync, "monitor": compare_monitor}
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
     parser.add_argument("prefix", type=lambda path: pathlib.Path(path).resolve(), help="the conda environment")
+    parser.add_argument("--only", action="append", choices=COMPARISONS, help="run only these comparisons")
     parser.add_argument("--rounds", type=int, default=3, help="the number of rounds")
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
@@ -29,18 +70,11 @@ def main() -> None:
     options = parser.parse_args(namespace=argparse.Namespace(follower=False))
     os.environ["PATH"] = f"{options.prefix}/bin:{os.environ['PATH']}"
     samples = collections.defaultdict(list)
-    with peers.Servers(options) as chronos, peers.Servers(options) as redis, peers.Servers(options) as rabbitmq:
-        urls = (f"chronos_tasks.celery.Transport+http://{peers.start_chronos(chronos, options)}",
-                f"redis://{peers.start_redis(redis, 'everysec')}",
-                f"amqp://{peers.start_rabbitmq(rabbitmq, f'{options.prefix}/lib/rabbitmq/sbin')}")
-        for mode in MODES:
-            for ours, *others in peers.in_turns(options.rounds, [
-                    functools.partial(peers.load, options.prefix / "bin/python", peers.TASKS / "celery_load.py", url,
-                                      mode, options.processes, options.tasks) for url in urls]):
-                for peer, target, theirs in zip(("Redis", "RabbitMQ"), (0.8, 1.0), others):
-                    for what, key in (f"Run, {mode} acknowledgement", "run_per_s"), ("Send", "send_per_s"):
-                        samples[what, peer].append(peers.Sample(what, peer, None if what == "Send" else target,
-                                                                {"per_s": ours[key]}, {"per_s": theirs[key]}))
+    for name in options.only or COMPARISONS:
+        with peers.Servers(options) as servers:
+            url = f"chronos_tasks.celery.Transport+http://{peers.start_chronos(servers, options)}?edition=2"
+            for sample in COMPARISONS[name](options, url):
+                samples[sample.what, sample.peer].append(sample)
     peers.print_table([peers.summarize(samples[key]) for key in sorted(samples)])
 
 
