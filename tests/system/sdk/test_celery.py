@@ -7,7 +7,9 @@ that do are in test_celery_faults.py.
 import datetime
 import os
 import random
+import shlex
 import signal
+import subprocess
 import time
 import unittest.mock
 
@@ -18,18 +20,30 @@ from kombu.exceptions import OperationalError
 
 from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import Cluster
-from tests.system.sdk.celery_world import PREFIX, SECONDS, World, raised, sdk, value
+from tests.system.sdk.celery_world import PREFIX, PYTHON, SECONDS, World, raised, sdk, stop, value
 
 EXIT_CODES = 0, 1  # After an unrecoverable error, Celery 5.2 exits with 0, and later versions with 1.
 
 
+def test_guide(c, w):
+    text, address = manual.section("docs/guide/celery.md", "A first task"), w.cluster.addresses
+    (directory := w.directory / "guide").mkdir()
+    (directory / "shop.py").write_text(manual.blocks(text, "python")[0].replace("127.0.0.1:7400", address))
+    (start,), (send, listing) = (map(shlex.split, block.splitlines()) for block in manual.blocks(text, "sh"))
+    env = w.command()[1]
+    worker = processes.start([PYTHON, "-m", *start], env=env, cwd=directory, stdout=subprocess.DEVNULL)
+    checks.wait_for(lambda: processes.run([PYTHON, *send[1:]], SECONDS, env=env, cwd=directory)[0] == 0, SECONDS)
+    job = checks.wait_for(lambda: list(w.client.jobs(queue="celery", states=["completed"])), SECONDS, 0.1)[0]
+    c.check("the guide's command lists the job", job.id in w.cluster.must(*listing[1:]))
+    c.equal("which has the name, arguments and result that the guide states",
+            (job.task, job.raw["spec"]["task"]["input"]["args"], w.client.job(job.id).info().raw["result"]),
+            ("shop.add", "(2, 3)", "5"))
+    stop(worker)
+
+
 def test_tasks(c, w):
     t = w.tasks
-    settings = {}
-    exec(manual.blocks(manual.section("docs/guide/celery.md", "Setting it up"), "python")[0], settings)
-    url = settings["broker_url"].replace("127.0.0.1:7400", f"localhost:{w.cluster.nodes[0].port}")
-    c.require("the guide's URL has the default address", url != settings["broker_url"], url)
-    w.worker = w.start("main", "-c", "2", APP_BROKER=f"{url}?{w.options}")
+    w.worker = w.start("main", "-c", "2", APP_BROKER=w.url().replace("127.0.0.1", "localhost"))
     result = t.add.delay(2, 3)
     c.equal("a task returns its result", value(result), 5)
     job = w.job(result)
@@ -430,7 +444,7 @@ if __name__ == "__main__":
     time.tzset()
     # With these times, a stall of the machine cannot make the cluster lose a worker.
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
-    checks.run(*checks.bind(world, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
+    checks.run(*checks.bind(world, test_guide, test_tasks, test_failures, test_unregistered_task, test_manual_retry,
                             test_eta_and_revoke, test_queue_operations, test_full_queue, test_repeated_deferral,
                             test_cluster_pause, test_revoke_race, test_consumer_restart, test_new_worker,
                             test_mingle_errors, test_mingle_timeout, test_warm_shutdown, test_shutdown_without_backend,

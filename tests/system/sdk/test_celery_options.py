@@ -49,6 +49,21 @@ def test_editions(c, w):
         c.check(f"{option} is rejected", isinstance(error, ImproperlyConfigured) and remedy in str(error), error)
 
 
+def test_keep(c, w):
+    kept, removed = (app_with(w, f"{PATIENT}&{options}") for options in ("edition=1", "edition=2&keep=1"))
+    results = [kept.send_task("add", (1, 1)), removed.send_task("fail", (1,)), w.tasks.add.delay(1, 1),
+               removed.send_task("add", (1, 1))]
+    c.equal("edition 2 keeps a job for a day", [w.jobs(r)[0].raw["spec"]["keep_ms"] for r in results],
+            [0, 1000, 86400_000, 1000])
+    worker = w.start("keep", "-P", "solo")
+    checks.wait_for(lambda: not w.jobs(results[-1]), SECONDS, 0.2)
+    c.equal("keep removes a completed job, but no failed one", [w.job(result).state for result in results[:-1]],
+            ["completed", "failed", "completed"])
+    w.app.control.ping(timeout=SECONDS)
+    c.equal("a command stays for an hour", next(w.client.jobs(queue="celery.pidbox")).raw["spec"]["keep_ms"], 3600_000)
+    stop(worker)
+
+
 def test_purge(c, w):
     for edition in 1, 2:
         queue = f"shared{edition}"
@@ -205,6 +220,6 @@ def test_use_ssl(c):
 if __name__ == "__main__":
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
                   f"edition=2&{PATIENT}")
-    checks.run(*checks.bind(world, test_editions, test_purge, test_topics, test_subscriber, test_growing_pool,
-                            test_gevent_start, test_large_application, test_patched_resolver),
+    checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_topics, test_subscriber,
+                            test_growing_pool, test_gevent_start, test_large_application, test_patched_resolver),
                test_outage, test_use_ssl, on_failure=world.print_logs)

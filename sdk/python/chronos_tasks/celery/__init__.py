@@ -23,9 +23,8 @@ from kombu.transport import virtual
 
 from .._calls import _new_key
 from .._errors import ChronosError
-from . import _backlog, _control, _deferred, _options, _routing, _worker
+from . import _backlog, _control, _deferred, _events, _options, _routing, _worker
 from ._broker import TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
-from ._options import warn_once
 from ._session import Inbox
 
 __all__ = ["Transport"]
@@ -89,10 +88,8 @@ class Channel(virtual.Channel):
 
     def basic_publish(self, message: Message, exchange: str, routing_key: str, **_: Any) -> None:
         is_task = bool(message["headers"].get("task"))
-        if not is_task and any(exchange == app.conf.event_exchange for app in self.connection.apps()):
-            if not routing_key.startswith("worker."):  # Every worker sends heartbeats by default.
-                warn_once("", "events", "Chronos discards Celery's events; use its dashboard instead")
-            return
+        if not is_task and self.connection.carries_events(exchange):
+            return _events.send(self.connection.broker, exchange, routing_key, message)
         keys, deferred = message["properties"].setdefault(KEYS, ({}, set()))
         body = message["body"]
         encoded, encoding = (body, None) if isinstance(body, str) else self.encode_body(body, "base64")
@@ -131,7 +128,12 @@ class Channel(virtual.Channel):
 
     def basic_consume(self, queue: str, no_ack: bool, callback: Callable[[Any], None], consumer_tag: str,
                       **kwargs: Any) -> None:
-        if queue not in _control.awaited:
+        bindings = [binding for binding in self.state.queue_bindings(queue)
+                    if self.connection.carries_events(binding.exchange)]
+        if bindings:
+            self.connection.monitors[queue] = _events.Monitor(self.connection.broker, bindings[0].exchange,
+                                                              [binding.routing_key for binding in bindings])
+        elif queue not in _control.awaited:
             worker = _worker.attach(self.connection.broker)
             if not queue.endswith(_control.SUFFIX):
                 _routing.warn_of_bindings(self, worker.app, queue)
@@ -140,7 +142,9 @@ class Channel(virtual.Channel):
 
     def basic_cancel(self, consumer_tag: str) -> None:
         queue = self._tag_to_queue.get(consumer_tag)
-        if queue and _worker.current and queue not in _control.awaited:
+        if queue in self.connection.monitors:
+            del self.connection.monitors[queue]
+        elif queue and _worker.current and queue not in _control.awaited:
             _worker.current.unsubscribe(queue)
         super().basic_cancel(consumer_tag)
 
@@ -174,6 +178,8 @@ class Transport(virtual.Transport):
         self.broker: Broker = broker_of(self._url, self._token, _options.files_of(client.ssl, self._url))
         self._inboxes: dict[int, Inbox] = {}
         self._hub: Any = None
+        self.monitors: dict[str, _events.Monitor] = {}  # The key is the queue that a receiver of events has declared.
+        self._event_exchanges: set[str] = set()
 
     def as_uri(self, uri: str, include_password: bool = False, mask: str = "**") -> str:
         shown = self._token and (urllib.parse.quote(self._token, safe="") if include_password else mask)
@@ -183,6 +189,11 @@ class Transport(virtual.Transport):
         """Returns the applications that use this broker. In most threads, celery.current_app is not one of them."""
         return [app for app in list(_get_active_apps())
                 if app.configured and TOKEN.sub("", str(app.conf.broker_write_url)) == URL_PREFIX + self._url]
+
+    def carries_events(self, exchange: str) -> bool:
+        if exchange not in self._event_exchanges:
+            self._event_exchanges.update(app.conf.event_exchange for app in list(_get_active_apps()) if app.configured)
+        return exchange in self._event_exchanges
 
     def establish_connection(self) -> Any:
         self.broker.check()
@@ -202,11 +213,24 @@ class Transport(virtual.Transport):
             reply = _control.next_reply(self.broker, queue, time.monotonic() + (timeout or math.inf))
             reply["properties"]["delivery_tag"] = ""
             self._callbacks[queue](reply)
+        elif self.monitors:
+            self._receive_event(time.monotonic() + (math.inf if timeout is None else timeout))
         elif ready := select.select(list(self._inboxes), [], [], timeout)[0]:
             for descriptor in ready:
                 self._inboxes[descriptor].run()
         else:
             raise socket.timeout()
+
+    def _receive_event(self, deadline: float) -> None:
+        while True:
+            for queue, monitor in list(self.monitors.items()):
+                if message := monitor.next():
+                    self.monitors[queue] = self.monitors.pop(queue)  # The other monitors come first next time.
+                    self._callbacks[queue](message)
+                    return
+            if (now := time.monotonic()) >= deadline:
+                raise socket.timeout()
+            time.sleep(min(_events.READ_INTERVAL, deadline - now))
 
 
 # In this step, a starting worker copies the revoked ids from the other workers. Celery skips it for an unknown driver.

@@ -24,6 +24,7 @@ from . import _options
 Message = dict[str, Any]
 
 LEVEL = 7
+KEEP_LEVEL = 8  # JobSpec.keep_ms needs this feature level.
 ID_LABEL = "celery.id"
 QUEUE_LABEL = "celery.queue"  # A purge selects jobs by this label.
 REVOKED_HEADER = "chronos_revoked"  # The worker that receives a message with this header discards it as revoked.
@@ -60,6 +61,7 @@ class Broker:
         options, tls = _options.parse(query or ""), _options.tls_context(tls_files)
         self.timeout, self._send_timeout = int(options["timeout"]), _options.seconds(options["send_timeout"])
         self.lost_after_ms = 1000 * _options.seconds(options["lost_after"])
+        self._keep_ms = 1000 * _options.seconds(options["keep"])
         self.kills_worker = options["kill_worker"] == "true"
         self.has_amqp_topics = options["topics"] == "amqp"
         self.priority_sign = -1 if options["first_priority"] == "lowest" else 1
@@ -79,7 +81,7 @@ class Broker:
                 self._send(self._probes, "ListQueues", 0, {"page_size": 1})
             else:
                 self.call("ListQueues", page_size=1)
-            if self._level >= LEVEL:
+            if self._level >= (KEEP_LEVEL if self._keep_ms else LEVEL):
                 return
             status = self.call("GetClusterStatus")
         except ApiError as error:
@@ -94,6 +96,14 @@ class Broker:
                 raise Disconnected(f"{cause}, and is about to raise it")
             raise ImproperlyConfigured(f"{cause}; upgrade all nodes, and run `chronos cluster finalize` if the upgrade "
                                        "is held")
+
+    def retention(self, limit_ms: float = math.inf) -> dict[str, Any]:
+        """Returns the fields of a JobSpec for the option keep. The cluster must have been checked."""
+        if self._keep_ms and self._level < KEEP_LEVEL:
+            _options.warn_once("", "keep", f"the option keep needs feature level {KEEP_LEVEL}, so the cluster's "
+                               "retention applies; upgrade all nodes, and run `chronos cluster finalize` if the "
+                               "upgrade is held")
+        return {"keep_ms": min(self._keep_ms, limit_ms)} if self._keep_ms and self._level >= KEEP_LEVEL else {}
 
     def call(self, method: str, wait_ms: int = 0, **request: object) -> dict[str, Any]:
         """Calls an API method that is safe to repeat. Raises Rejected or Disconnected."""
@@ -185,6 +195,6 @@ def task_spec(broker: Broker, queue: str, message: Message) -> dict[str, Any]:
     eta = eta_of(message)
     return {"task": {"name": task_name(headers["task"]), "input": value}, "queue": safe_name(queue),
             "labels": {ID_LABEL: safe_name(str(headers["id"])), QUEUE_LABEL: safe_name(queue)},
-            "run_timeout_ms": -1, "max_attempts": MAX_ATTEMPTS,
+            "run_timeout_ms": -1, "max_attempts": MAX_ATTEMPTS, **broker.retention(),
             "lost_after_ms": broker.lost_after_ms, "run_at_ms": int(eta * 1000) + 1 if eta > 0 else 0,
             "head_start_ms": broker.priority_sign * priority * PRIORITY_STEP_MS}

@@ -28,6 +28,7 @@ NODE_LABEL = "celery.node"
 REPLY_LABEL = "celery.reply_to"
 SUFFIX = ".pidbox"  # The names of Kombu's exchanges and queues for commands and replies end with this.
 WAIT_MS = 50
+KEEP_MS = 3600 * 1000  # With the option keep, a command is kept for at most this long. Monitors send many.
 SWEEP_INTERVAL = 1.0  # A worker looks for waiting commands at this interval in seconds.
 
 
@@ -77,7 +78,7 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
                     replies.jobs.append(broker.submit({
                         "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
                         "queue": safe_name(exchange), "require": _selector(worker["id"]),
-                        "max_attempts": MAX_ATTEMPTS}))
+                        "max_attempts": MAX_ATTEMPTS, **broker.retention(KEEP_MS)}))
     except Disconnected as error:
         if not replies.is_hello:
             raise
@@ -148,7 +149,7 @@ def submit_reply(broker: Broker, queue: str, job_id: str, reply: dict[str, Any] 
     try:
         if reply:
             spec = {"task": {"name": TASK, "input": reply}, "queue": queue, "labels": {REPLY_LABEL: job_id},
-                    "require": _selector("none")}
+                    "require": _selector("none"), **broker.retention(KEEP_MS)}
             broker.call("CancelJob", job_id=broker.submit(spec))
     except (ApiError, Disconnected) as error:
         log.warning("cannot reply to the command in job %s: %s", job_id, error)

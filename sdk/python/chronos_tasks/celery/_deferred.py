@@ -31,7 +31,7 @@ def submit(broker: Broker, control_queue: str, spec: dict[str, Any], key: str, d
     # Because of this key, only the oldest message for a queue is tried.
     unique = {"key": safe_name(f"{control_queue}.{spec['queue']}"), "on_conflict": "UNIQUE_CONFLICT_WAIT"}
     broker.submit({"task": {**spec["task"], "name": TASK}, "queue": control_queue, "max_attempts": MAX_ATTEMPTS,
-                   "labels": spec["labels"], "unique": unique}, key)
+                   "labels": spec["labels"], "unique": unique, **broker.retention()}, key)
 
 
 async def move(broker: Broker, session: Session, attempt: Attempt) -> None:

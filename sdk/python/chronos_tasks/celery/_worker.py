@@ -15,7 +15,7 @@ from celery.exceptions import ImproperlyConfigured
 from kombu.utils.compat import detect_environment
 
 from .._calls import log
-from . import _control, _deferred
+from . import _control, _deferred, _events
 from ._broker import Broker, Message, pack, safe_name
 from ._session import Attempt, Inbox, Session
 from ._tasks import Receiver, Tasks, message_of
@@ -41,8 +41,6 @@ def _check(controller: Any, kills_itself: bool) -> None:
     if ignored := sorted({*(app.conf.broker_transport_options or ()), *arguments} - HONORED_OPTIONS):
         log.warning("Chronos ignores these entries of broker_transport_options and queue_arguments: %s; remove them, "
                     "and separate applications by their queues", ", ".join(ignored))
-    if controller.task_events:
-        log.warning("Chronos discards Celery's events; use its dashboard instead of a monitor such as Flower")
     if kills_itself and any(task.acks_late for task in app.tasks.values()):
         log.warning("this pool cannot stop one task, so the worker kills itself if it is cut off from the cluster for "
                     "lost_after while a task with acks_late runs; to avoid that, add edition=2 to broker_url")
@@ -59,6 +57,9 @@ class Worker:
         self.app = controller.app
         self.tasks = Tasks(broker, self._consumer)
         _check(controller, broker.kills_worker and not self.tasks.can_kill)
+        if controller.task_events:
+            _events.check(broker, self.app.conf.event_exchange)
+        self._grouping = _events.Grouping(self._consumer)
         self._command_queue = safe_name(self._consumer.app.control.mailbox.exchange.name)
         self._claims: dict[str, int] = {}  # The commands that this worker is taking during a pause.
         self._commands: Session = Session(
@@ -75,6 +76,7 @@ class Worker:
         original()
         self.tasks.leave()
         self._commands.leave()
+        _events.finish()
 
     def subscribe(self, queue: str, receiver: Receiver) -> Inbox:
         """Starts to consume a queue. Returns the inbox that the caller's loop must run."""
@@ -86,6 +88,8 @@ class Worker:
         self.tasks.session.check(safe_name(queue))
         self.tasks.receivers[safe_name(queue)] = receiver
         self.tasks.offer()
+        if self.tasks.can_kill:  # Other pools create events in their threads, which must not use Celery's timer.
+            self._grouping.start()
         return self.tasks.session.inbox
 
     def unsubscribe(self, queue: str) -> None:
@@ -95,6 +99,8 @@ class Worker:
         elif self.tasks.receivers.pop(safe_name(queue), None):
             self.tasks.offer()
             self.tasks.release(safe_name(queue))
+            if self.tasks.can_kill and not self.tasks.receivers:
+                self._grouping.stop()
 
     def _route(self, attempt: Attempt) -> None:
         if attempt.assignment["task"] == _deferred.TASK:
@@ -137,8 +143,8 @@ def attach(broker: Broker) -> Worker:
     """Returns the worker of this process. Raises ImproperlyConfigured if there is none."""
     global current
     if not (_controller and _controller.consumer):
-        raise ImproperlyConfigured("only a Celery worker can consume from Chronos, so rpc:// results and monitors of "
-                                   "events do not work; use another result backend, and the dashboard of Chronos")
+        raise ImproperlyConfigured("only a Celery worker or a monitor of events can consume from Chronos, so rpc:// "
+                                   "results do not work; use another result backend")
     with _attaching:
         current = current or Worker(broker, _controller)
     return current
