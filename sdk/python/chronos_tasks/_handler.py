@@ -30,7 +30,7 @@ _PARAM_TYPES: dict[str, Callable[[str], Any]] = {"integer": int, "boolean": "tru
 # The JSON result of a completed attempt, or else the fields of an AttemptReport, with "output" as text.
 Ending = Union[bytes, dict[str, Any]]
 # The ending of a handler that has returned its job between two stages.
-RETURNED = {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "message": "its worker is shutting down"}
+RETURNED = {"outcome": "ATTEMPT_OUTCOME_SNOOZED", "message": "its worker is draining"}
 
 T = TypeVar("T")
 _creating_stages = threading.Lock()
@@ -298,7 +298,7 @@ class Context:
 
     @property
     def draining(self) -> bool:
-        """True if the worker is shutting down. The handler can then save, and return its job with `raise Snooze(0)`."""
+        """True during a shutdown or drain. The handler can then save, and return its job with `raise Snooze(0)`."""
         return bool(self._store and self._store.is_draining())
 
     @property

@@ -456,6 +456,8 @@ class Session:
         self._cursor, self._level = response["cursor"], response.get("level", 0)
         if self._level >= LEVEL:  # The level never falls, but a node that lags behind can report an older one.
             self.pool.status[CAN_SAVE] = True
+        # An operator's drain only affects what the handlers see. The worker keeps polling, and the drain can end.
+        self.pool.status[DRAINING] = self._drain_at is not None or response.get("drained", False)
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
         self._lease = response["lease_ms"] / 1000
         self._confirmed = sent

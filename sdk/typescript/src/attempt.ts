@@ -26,7 +26,7 @@ export interface Link {
   post(event: AttemptEvent): void;
   /** Delivers the pending requests to stop, without waiting for the event loop. */
   readStops(): void;
-  /** Returns true if the worker is shutting down. */
+  /** Returns true if the worker is shutting down, or if an operator has drained it. */
   isDraining(): boolean;
   /** Returns true if this process is running a job that must not start twice. */
   runsAtMostOnce?(): boolean;

@@ -64,7 +64,7 @@ const STOP_FIELDS: Record<StopCause, string> = {
   shutdown: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
   lost: '"outcome":"ATTEMPT_OUTCOME_RELEASED"',
 };
-const RETURNED_FIELDS = '"outcome":"ATTEMPT_OUTCOME_SNOOZED","message":"its worker is shutting down"';
+const RETURNED_FIELDS = '"outcome":"ATTEMPT_OUTCOME_SNOOZED","message":"its worker is draining"';
 
 function assignmentOf(held: Held): Assignment {
   return (held.assignment ??= { ...(JSON.parse(held.text) as Assignment), input: null, inputs: null, checkpoint: null });

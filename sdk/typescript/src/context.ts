@@ -91,7 +91,7 @@ export interface StageOptions<Given, Result = Given> {
 export interface TaskContext extends Context {
   /** The value of the last acknowledged `save` in this or an earlier attempt, as plain JSON, or null. */
   readonly saved: unknown;
-  /** This becomes true when the worker starts to shut down. The handler can then save, and return its job with `throw new Snooze(0)`. */
+  /** This is true during a shutdown or drain of the worker. The handler can then save, and return its job with `throw new Snooze(0)`. */
   readonly draining: boolean;
   /**
    * Stores a JSON value for later attempts, and waits until it is on the disks of a majority of the nodes. The value and the

@@ -28,8 +28,8 @@ export type ToProcess =
   | { type: 'success'; assignment: Assignment; result: string }
   | { type: 'stop'; cause: StopCause }
   | { type: 'saved'; reply: SaveReply }
-  /** The worker is shutting down. */
-  | { type: 'drain' }
+  /** The value of `Link.isDraining` has changed. */
+  | { type: 'drain'; isDraining: boolean }
   | { type: 'exit' };
 
 export interface Finished {

@@ -131,6 +131,8 @@ class Poller {
   private pauseCheckedAt = 0;
   private warnedOfDeadlock = false;
   private drainEnd: number | undefined;
+  /** This is true during an operator's drain, which only affects what the handlers see. */
+  private isDrained = false;
   /** The worker last had a job, or no contact with the cluster, at this time. */
   private activeAt = performance.now();
   private reportedIdle = false;
@@ -454,7 +456,7 @@ class Poller {
   }
 
   private accept(text: string, sentAt: number, slots: number): void {
-    const { assignments, kill = [], ...response } = readResponse(text);
+    const { assignments, kill = [], drained = false, ...response } = readResponse(text);
     const now = performance.now();
     if (typeof response.cursor !== 'string') throw new Error('the response has no cursor');
     // The first poll only returns a cursor. The second one registers the worker.
@@ -470,6 +472,7 @@ class Poller {
     this.leaseMs = response.lease_ms ?? this.leaseMs;
     this.level = response.level ?? 0;
     this.hasCheckpoints ||= this.level >= CHECKPOINT_LEVEL;
+    if (drained !== this.isDrained) this.post({ type: 'drained', isDrained: (this.isDrained = drained) });
 
     if (assignments.length > 0) {
       this.activeAt = now;

@@ -51,6 +51,8 @@ export interface Member {
   jobs: number;
   /** This is true if the process understands the message "drain". */
   knowsDrain?: boolean;
+  /** This is the value in the last such message. */
+  isDraining?: boolean;
   /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
   timer: NodeJS.Timeout;
   /** If the pool has killed a process that was starting, this is the reason. */
@@ -114,7 +116,7 @@ export class Pool implements Runner {
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
     this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0 });
-    if (member.knowsDrain && this.host.isDraining()) this.send(member, { type: 'drain' });
+    this.sendDrain(member);
     this.send(member, { type: 'run', serial, assignment });
   }
 
@@ -132,8 +134,15 @@ export class Pool implements Runner {
     this.send(member, { type: 'saved', reply });
   }
 
-  drain(): void {
-    for (const member of this.members) if (member.knowsDrain && member.job) this.send(member, { type: 'drain' });
+  announceDrain(): void {
+    for (const member of this.members) if (member.job) this.sendDrain(member);
+  }
+
+  private sendDrain(member: Member): void {
+    const isDraining = this.host.isDraining();
+    if (!member.knowsDrain || isDraining === (member.isDraining ?? false)) return;
+    member.isDraining = isDraining;
+    this.send(member, { type: 'drain', isDraining });
   }
 
   abandon(serial: number, cause: StopCause): void {

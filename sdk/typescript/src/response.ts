@@ -19,6 +19,7 @@ export interface PollResponse {
   heartbeat_interval_ms?: number;
   lease_ms?: number;
   no_prefetch?: boolean;
+  drained?: boolean;
   level?: number;
 }
 

@@ -27,8 +27,8 @@ export interface Runner {
   stop(serial: number, cause: StopCause): void;
   /** Passes the response to a save to its attempt, unless that has ended. */
   receiveSaveReply(reply: SaveReply): void;
-  /** Informs the handlers in other processes that `Link.isDraining` has become true. */
-  drain?(): void;
+  /** Informs the handlers in other processes that `Link.isDraining` may have changed. */
+  announceDrain?(): void;
   /** Ends the programs of a handler that did not stop within its grace period, and frees its slot. */
   abandon(serial: number, cause: StopCause): void;
   /** Calls the success hooks of a job whose result, a JSON text, the cluster has stored. */

@@ -67,7 +67,7 @@ export async function serve(registry: Registry): Promise<never> {
     } else if (message.type === 'saved') {
       attempt?.receiveSaveReply(message.reply);
     } else if (message.type === 'drain') {
-      isDraining = true;
+      isDraining = message.isDraining;
     } else if (message.type === 'run') {
       const started = (attempt = new AttemptType(message.serial, message.assignment, link));
       send({ type: 'started' });

@@ -61,7 +61,9 @@ export class Session {
   readonly #deliveries: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   #lifelines: Lifelines | undefined;
   #failure: Error | undefined;
-  #isDraining = false;
+  #isStopping = false;
+  /** This is true during an operator's drain. */
+  #isDrained = false;
   /** The poller receives these saves when the current promise callbacks have run, or before any other message. */
   readonly #saves: SaveEvent[] = [];
   #starting = false;
@@ -141,8 +143,8 @@ export class Session {
   /** Starts to stop the session, like `Worker.stop`. */
   drain(timeoutMs = this.#drainTimeoutMs): void {
     this.#post({ type: 'drain', timeoutMs });
-    this.#isDraining = true;
-    this.#runner.drain?.();
+    this.#isStopping = true;
+    this.#runner.announceDrain?.();
   }
 
   /** Stops the session without releasing any job. */
@@ -155,7 +157,7 @@ export class Session {
       isIsolated: false,
       capturesLogs,
       readStops,
-      isDraining: () => this.#isDraining,
+      isDraining: () => this.#isStopping || this.#isDrained,
       runsAtMostOnce: () => this.#runner.runsAtMostOnce === true,
       post: this.#post.bind(this),
       log: this.log.bind(this),
@@ -213,6 +215,9 @@ export class Session {
       void attempt.reportFailure(this.#registry, attempt.signal.reason, outcomeOfError(new Stopped('timeout')));
     } else if (message.type === 'stored') {
       this.#runner.reportSuccess(this.#parse(message.assignment), message.result);
+    } else if (message.type === 'drained') {
+      this.#isDrained = message.isDrained;
+      this.#runner.announceDrain?.();
     } else if (message.type === 'cursor') {
       this.#lifelines = new Lifelines(this.#transport, message.cursor, this.#post.bind(this, { type: 'lifeline' }));
     } else if (message.type === 'left') {

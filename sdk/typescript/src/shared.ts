@@ -128,6 +128,8 @@ export type ToMain =
   /** The cluster has stored the result of a task that has success hooks. Both fields are JSON text. */
   | { type: 'stored'; assignment: string; result: string }
   | { type: 'ping' }
+  /** An operator's drain of the worker has started or ended. */
+  | { type: 'drained'; isDrained: boolean }
   /** The worker has received its first cursor, and needs lifelines. */
   | { type: 'cursor'; cursor: string }
   /** The cluster has removed the worker, and no longer has any attempt on it. */

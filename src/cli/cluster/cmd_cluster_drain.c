@@ -135,10 +135,11 @@ static const char *what_lasts(const Chronos__V1__SetDrainRequest *req,
     return NULL;
 }
 
-/* Name once more, shortly before they are ended, what still runs. */
+/* Reports the running jobs once more, shortly before they are stopped. The tasks of a polling
+ * worker are reported at the timeout. */
 static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest *req,
                      bool *warned) {
-    int64_t before = MIN((int64_t) LAST_WORD_MS, req->timeout_ms / 2);
+    int64_t before = jobs->is_polling ? 0 : MIN((int64_t) LAST_WORD_MS, req->timeout_ms / 2);
     int r;
 
     if (*warned || cli_now_ms() < jobs->until_ms - before)
@@ -367,7 +368,9 @@ const struct arg_command cmd_worker_drain = {
     .name = "drain",
     .summary = "stop assigning jobs to a worker",
     .positional = "WORKER",
-    .details = DRAIN_DETAILS,
+    .details = DRAIN_DETAILS
+    "\n\nThe tasks of an SDK or Celery worker are never stopped. A task with stages is\n"
+    "requeued before its next stage, and --wait waits for the others.",
     .examples =
         "  chronos worker drain gpu-7 --timeout 5m --wait\n"
         "  chronos worker drain gpu-7\n"

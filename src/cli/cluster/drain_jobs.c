@@ -23,7 +23,9 @@ struct drain_job {
     bool once;       /* max_attempts is 1, so it cannot be requeued */
     bool at_boot;    /* it is the run of an @reboot entry */
     bool running;    /* it was running at the last drain_jobs_look() */
-    bool alone;      /* finished without being stopped; set by drain_jobs_settle */
+    bool late;       /* it was running on a polling worker after the timeout */
+    bool alone;      /* its attempt ended without being stopped; set by drain_jobs_settle */
+    bool in_time;    /* it also finished the job, and before the timeout */
     char outcome[256];
 };
 
@@ -74,6 +76,7 @@ static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
                      ? job->started_at_ms + job->spec->run_timeout_ms
                      : INT64_MAX;
     j->running = true;
+    d->has_tasks = d->has_tasks || cli_job_is_task(job->spec);
 }
 
 static int look_at_worker(struct drain_jobs *d, const char *worker) {
@@ -92,6 +95,18 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
         for (size_t i = 0; i < res->n_jobs; i++)
             note(d, res->jobs[i]);
     return pages.exit_code;
+}
+
+/* Sets d->is_polling for @worker. A polling worker is the only kind that belongs to no node. */
+static int look_at_protocol(struct drain_jobs *d, const char *worker) {
+    Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
+    const int r = cli_call(d->client, "drain", &ask.base, &s);
+
+    for (size_t i = 0; r == 0 && i < s->n_workers; i++)
+        if (strcmp(s->workers[i]->id, worker) == 0)
+            d->is_polling = s->workers[i]->node_id == 0;
+    return r;
 }
 
 /* Returns the only node whose drain can apply to @w. */
@@ -139,8 +154,10 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
 
     for (struct drain_job *j = d->first; j; j = j->next)
         j->running = false;
-    if (req->node_id == 0)
-        return look_at_worker(d, req->worker_id);
+    if (req->node_id == 0) {
+        r = look_at_worker(d, req->worker_id);
+        return r == 0 && d->has_tasks && !d->is_polling ? look_at_protocol(d, req->worker_id) : r;
+    }
     /* The status identifies the unaffected workers only after the drain is applied. The wait is
      * bounded, because another client can end the drain. */
     for (unsigned tries = 1;; tries++) {
@@ -163,6 +180,24 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
 
 /* ---- warnings ------------------------------------------------------------------------------- */
 
+static void warn_of_tasks(struct drain_jobs *d, bool has_expired) {
+    size_t n = 0;
+
+    for (struct drain_job *j = d->first; j; j = j->next) {
+        n += j->running;
+        j->late = j->running && has_expired;
+    }
+    if (n > 0 && has_expired)
+        fprintf(stderr, "The drain timeout has expired. Still waiting for %zu task%s.\n", n,
+                n == 1 ? "" : "s");
+    else if (n > 0)
+        fprintf(
+            stderr,
+            "Waiting for %zu task%s. The drain does not stop tasks, even at its timeout, but a "
+            "task\nwith stages is requeued before its next stage, unless --max-attempts is 1.\n",
+            n, n == 1 ? "" : "s");
+}
+
 void drain_jobs_warn(struct drain_jobs *d, bool last) {
     static const struct table_column columns[] = {{"JOB", TABLE_LEFT, false},
                                                   {"WORKER", TABLE_LEFT, true},
@@ -172,6 +207,10 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
     _cleanup_(table_done) struct table t = TABLE_OF(columns, /* spare= */ NULL);
     size_t n = 0;
 
+    if (d->is_polling) {
+        warn_of_tasks(d, last);
+        return;
+    }
     for (const struct drain_job *j = d->first; j; j = j->next) {
         if (!j->running || j->ends_ms <= d->until_ms)
             continue;
@@ -196,31 +235,51 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
 
 /* ---- outcomes ------------------------------------------------------------------------------- */
 
-static void judge(struct drain_job *j, const Chronos__V1__Job *now) {
+/* Returns why the attempt of @j has left its polling worker without finishing the job. Sets
+ * j->alone unless the attempt was lost. */
+static const char *judge_task(struct drain_job *j, const Chronos__V1__Job *now) {
+    Chronos__V1__AttemptEnd end = CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_UNSPECIFIED;
+
+    for (size_t i = 0; i < now->n_earlier_attempts; i++)
+        if (now->earlier_attempts[i]->fencing_token == j->token)
+            end = now->earlier_attempts[i]->end;
+    j->alone = end != CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST;
+    return !j->alone                                             ? "lost with its worker"
+           : end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED ? "its attempt failed"
+                                                                 : "requeued by its worker";
+}
+
+static void judge(const struct drain_jobs *d, struct drain_job *j, const Chronos__V1__Job *now) {
+    const char *cause = "stopped by the drain";
     char result[128];
     bool same = now->fencing_token == j->token;
+    bool is_requeued = !same || now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING;
     bool lost = now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST ||
                 now->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
     bool cancelled = j->at_boot && now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED &&
                      !now->cancel_requested && !now->skip_reason[0];
 
     j->alone = same && job_state_is_terminal(now->state) && !lost && !cancelled;
+    j->in_time = j->alone && !j->late;
+    if (d->is_polling && is_requeued)
+        cause = judge_task(j, now);
+    else if (d->is_polling)
+        cause = "interrupted on its worker";
     (void) cli_job_result_text(now, result, sizeof(result));
-    if (j->alone)
-        (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s", job_state_label(now->state),
-                        result[0] ? ": " : "", result);
+    if (j->alone && !is_requeued)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "%s%s%s%s", job_state_label(now->state),
+                        j->late ? " after the drain timeout" : "", result[0] ? ": " : "", result);
     else if (same && cancelled)
         (void) snprintf(j->outcome, sizeof(j->outcome), "cancelled: %s", now->failure_message);
-    else if (same && lost)
-        (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; failed: %s",
+    else if (!is_requeued && lost)
+        (void) snprintf(j->outcome, sizeof(j->outcome), "%s; failed: %s", cause,
                         now->failure_message[0] ? now->failure_message : "--max-attempts is 1");
     else if (same && now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING)
         (void) snprintf(j->outcome, sizeof(j->outcome), "still running on %s", now->worker_id);
     else if (now->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING)
-        (void) snprintf(j->outcome, sizeof(j->outcome),
-                        "stopped by the drain; waiting for a worker");
+        (void) snprintf(j->outcome, sizeof(j->outcome), "%s; waiting for a worker", cause);
     else
-        (void) snprintf(j->outcome, sizeof(j->outcome), "stopped by the drain; restarted on %s: %s",
+        (void) snprintf(j->outcome, sizeof(j->outcome), "%s; restarted on %s: %s", cause,
                         now->worker_id, job_state_label(now->state));
 }
 
@@ -233,7 +292,7 @@ int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) {
 
         if (r != 0)
             return r;
-        judge(j, res->job);
+        judge(d, j, res->job);
         alone = alone && j->alone;
     }
     *ret_alone = alone;
@@ -241,15 +300,15 @@ int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) {
 }
 
 void drain_jobs_print(const struct drain_jobs *d) {
-    size_t alone = 0;
+    size_t in_time = 0;
 
     for (const struct drain_job *j = d->first; j; j = j->next) {
-        alone += j->alone;
-        if (!j->alone)
+        in_time += j->in_time;
+        if (!j->in_time)
             printf("%s %s\n", j->id, j->outcome);
     }
     if (d->count > 0)
-        printf("%zu of %zu jobs finished before the drain timeout.\n", alone, d->count);
+        printf("%zu of %zu jobs finished before the drain timeout.\n", in_time, d->count);
 }
 
 void drain_jobs_json(const struct drain_jobs *d, struct buf *list) {

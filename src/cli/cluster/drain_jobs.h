@@ -14,6 +14,8 @@ struct drain_jobs {
     size_t count;
     int64_t until_ms; /* when the remaining attempts are stopped */
     bool has_started; /* the cluster has accepted the drain */
+    bool has_tasks;
+    bool is_polling; /* the worker polls for tasks, so the drain stops none of them */
 };
 
 /* Returns true if the drain @req, which has started, applies to the worker @w of the status @s. */
@@ -28,12 +30,14 @@ void drain_jobs_done(struct drain_jobs *d);
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) _must_check_;
 /* Lists on standard error the running jobs that the drain may have to stop, because their own time
  * limit does not expire before the drain timeout. If @last is true, the message is worded as a
- * final warning. */
+ * final warning. For a polling worker, it explains that its tasks continue, and @last means that
+ * the timeout has expired. */
 void drain_jobs_warn(struct drain_jobs *d, bool last);
 /* Fetches the outcome of each job. Sets *ret_alone to true if all jobs finished without being
  * stopped by the drain. Returns 0 or the exit code. */
 int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) _must_check_;
-/* Prints a line for each job that the drain stopped, and the number of the other jobs. */
+/* Prints a line for each job that did not finish before the timeout, and the number of the others.
+ */
 void drain_jobs_print(const struct drain_jobs *d);
 /* Returns the jobs and their outcomes as a JSON array that the caller owns. */
 void drain_jobs_json(const struct drain_jobs *d, struct buf *list);

@@ -125,7 +125,7 @@ def test_drain(c: Checks, w: Cluster) -> None:
             worker.poll(draining=True, no_wait=True)
             worker.request["draining"] = True
             save(worker, a, 1, number)
-            worker.report([a], "SNOOZED", message="its worker is shutting down")
+            worker.report([a], "SNOOZED", message="its worker is draining")
     c.equal("the job has kept its unique key", submit(w, "drain", queue="single", unique={"key": "drain"}), job_id)
     with worker_of(w, "drain") as worker:
         worker.finish("RELEASED")

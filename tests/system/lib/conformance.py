@@ -287,6 +287,41 @@ def drain(c, s):
             ([1], rpc.PENDING, [pb.ATTEMPT_END_RELEASED]))
 
 
+def operator_drain(c, s):
+    worker = s.worker()
+    job_id = s.gated("staged")
+    s.await_journal("first", job_id)
+    worker_id = s.get(job_id).worker_id
+    s.world.cli("worker", "drain", worker_id, "--timeout", "1ms")
+    s.await_journal("draining", job_id)
+    s.world.cli("worker", "undrain", worker_id)
+    s.await_journal("undrained", job_id)
+    s.open_gate(job_id, 1)
+    c.equal("a handler sees a drain start and end, and then continues", s.result(job_id), [1, 1])
+
+    job_id = s.gated("staged")
+    s.await_journal("first", job_id)
+    s.world.cli("worker", "drain", worker_id, "--timeout", "1ms")
+    s.await_journal("draining", job_id)
+    s.open_gate(job_id, 1)
+    wait_for(lambda: s.get(job_id).state != rpc.RUNNING, WAIT_S)
+    c.equal("the stage outlasts the drain's timeout, and the job is then returned",
+            (s.get(job_id).state, ends(s.get(job_id))), (rpc.PENDING, [pb.ATTEMPT_END_SNOOZED]))
+    s.world.cli("worker", "undrain", worker_id)
+    c.equal("after the drain, the same worker resumes it",
+            (s.result(job_id), s.get(job_id).worker_id, worker.poll()), ([1, 2], worker_id, None))
+
+    job_id = s.gated("staged")
+    s.await_journal("first", job_id)
+    worker.terminate()
+    s.await_journal("draining", job_id)
+    for command in "drain", "undrain":
+        s.world.cli("worker", command, worker_id)
+    s.open_gate(job_id, 1)
+    c.equal("an undrain does not undo a shutdown", (exit_code(worker), s.attempts(job_id, "undrained"),
+                                                    ends(s.get(job_id))), (0, [], [pb.ATTEMPT_END_SNOOZED]))
+
+
 def long_job_among_short_ones(c, s):
     jobs = s.sums(700)
     ids = s.client.call("submit_many", jobs=jobs[:600])
@@ -507,7 +542,7 @@ def outage(c, s):
 
 SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, replacements,
              time_limits, cpu_bound, worker_killed, worker_frozen, worker_partitioned, relay_closed,
-             lost_responses, rolling_deploy, drain, exit_when_idle, long_job_among_short_ones,
+             lost_responses, rolling_deploy, drain, operator_drain, exit_when_idle, long_job_among_short_ones,
              schedules, workflows, *conformance_isolation.SCENARIOS, *conformance_application.SCENARIOS, tokens,
              token_rotation, transport, tls, *conformance_batches.SCENARIOS, *conformance_approvals.SCENARIOS,
              node_frozen, leader_killed, outage)

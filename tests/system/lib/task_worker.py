@@ -27,6 +27,7 @@ class TaskWorker:
         self.request = {"tasks": tasks, **description}
         self.received = []
         self.id = ""
+        self.drained = False
 
     def __enter__(self):
         self.poll(no_wait=True)
@@ -49,6 +50,7 @@ class TaskWorker:
             raise checks.Abort(f"poll: {response}")
         self.request["cursor"] = response["cursor"]
         self.id = response["worker_id"]
+        self.drained = response.get("drained", False)
         self.received += response["assignments"]
 
     def send(self, **body: Any) -> list[dict[str, Any]]:

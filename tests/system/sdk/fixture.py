@@ -130,6 +130,42 @@ def hold(path):
     return hold_async(path) if ASYNC else wait_for_gate(path)
 
 
+def gate_is_closed(path, seen):
+    if sdk.context().draining != seen[-1]:
+        seen.append(not seen[-1])
+        journal("draining" if seen[-1] else "undrained")
+    return not released(path)
+
+
+def first_stage(path):
+    seen = [False]
+    journal("first")
+    while gate_is_closed(path, seen):
+        time.sleep(0.01)
+    return sdk.context().attempt
+
+
+async def first_stage_async(path):
+    seen = [False]
+    journal("first")
+    while gate_is_closed(path, seen):
+        await asyncio.sleep(0.01)
+    return sdk.context().attempt
+
+
+async def staged_async(path):
+    current = sdk.context()
+    return [await current.stage_async("first", lambda: first_stage_async(path)),
+            await current.stage_async("second", lambda: current.attempt)]
+
+
+@handler
+def staged(path):
+    current = sdk.context()
+    return staged_async(path) if ASYNC else [current.stage("first", lambda: first_stage(path)),
+                                             current.stage("second", lambda: current.attempt)]
+
+
 @handler
 def spin(path):
     while True:

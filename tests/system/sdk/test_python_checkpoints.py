@@ -224,7 +224,7 @@ def test_drain(c):
         c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
                 [(job.info().state, job.info().raw["failures"], w.noted(job),
                   job.info().raw["earlier_attempts"][0]["message"]) for job in (plain, catching)],
-                [("pending", 0, ["waiting"], "its worker is shutting down")] * 2)
+                [("pending", 0, ["waiting"], "its worker is draining")] * 2)
         c.equal(f"{w.name}: that handler can no longer save", catching.info().checkpoint.value, None)
         c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (once.info().result, w.noted(once)),
                 (1, ["waiting", "second"]))

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #define ID_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
+#define DRAINED_SUFFIX ":drained"
 
 static uint64_t cluster_of(const struct replica *r) {
     return get_le32(replica_cluster_id(r));
@@ -50,7 +51,8 @@ static bool parse(const struct replica *r, const char *text, struct poll_cursor 
         ret->token = 1;
         ret->seq = 0;
     }
-    return *text == '\0' && ret->incarnation != 0 && ret->token != 0;
+    ret->drained = strcmp(text, DRAINED_SUFFIX) == 0;
+    return (*text == '\0' || ret->drained) && ret->incarnation != 0 && ret->token != 0;
 }
 
 /* Returns true if another process has the id in @c. Ids are visible to every viewer, so a made-up
@@ -72,8 +74,10 @@ int poll_cursor_read(const struct replica *r, const char *text, struct poll_curs
 
 void poll_cursor_format(const struct replica *r, const struct poll_cursor *c,
                         char out[POLL_CURSOR_BYTES_MAX]) {
-    (void) snprintf(out, POLL_CURSOR_BYTES_MAX, "%s:%" PRIx64 ":%" PRIx64 ":%" PRIx64 ":%" PRIx64,
-                    c->worker_id, c->incarnation, cluster_of(r), c->token, c->seq);
+    (void) snprintf(out, POLL_CURSOR_BYTES_MAX,
+                    "%s:%" PRIx64 ":%" PRIx64 ":%" PRIx64 ":%" PRIx64 "%s", c->worker_id,
+                    c->incarnation, cluster_of(r), c->token, c->seq,
+                    c->drained ? DRAINED_SUFFIX : "");
 }
 
 bool poll_cursor_misses(const struct poll_cursor *c, const struct fsm_job *j) {

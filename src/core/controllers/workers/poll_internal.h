@@ -9,13 +9,15 @@
 
 #define POLL_CURSOR_BYTES_MAX 160
 
-/* The text form is WORKER_ID:INCARNATION:CLUSTER:TOKEN:SEQ, with hexadecimal numbers. */
+/* The text form is WORKER_ID:INCARNATION:CLUSTER:TOKEN:SEQ, with hexadecimal numbers, and with the
+ * suffix ":drained" if that field is set. */
 struct poll_cursor {
     char worker_id[FSM_WORKER_ID_BYTES_MAX + 1];
     uint64_t incarnation; /* random, and never shown to other clients */
     /* The position: the fencing token and job number of the first possible assignment that the
      * worker has not received. */
     uint64_t token, seq;
+    bool drained; /* the worker has been notified of an operator's drain */
 };
 
 /* An attempt that the worker has listed as running. */
@@ -70,10 +72,12 @@ bool poll_cursor_misses(const struct poll_cursor *c, const struct fsm_job *j);
 /* Returns how old the confirmation of a lease may be. Within this time, a busy worker's polls need
  * no round trip to the leader of their own. Responses subtract it from the lease. */
 uint64_t poll_slack_ns(const struct replica *r);
-/* Adds the assignments and kills of @w since the cursor to the response. If there are any, it
- * advances the cursor and sets p->collected. It may propose a command. If an assignment is late, it
- * only registers the worker again, and must be called again afterwards. Returns 0 or a negative
- * error. */
+/* Returns true if a drain of @w has started or ended since the cursor of @p. */
+bool poll_misses_drain(const struct poll *p, const struct fsm_worker *w);
+/* Adds the assignments and kills of @w since the cursor to the response. If there are any, or if a
+ * drain has started or ended, it advances the cursor and sets p->collected. It may propose a
+ * command. If an assignment is late, it only registers the worker again, and must be called again
+ * afterwards. Returns 0 or a negative error. */
 int poll_collect(struct poll *p, const struct fsm_worker *w) _must_check_;
 
 /* ---- poll_request.c ---- */

@@ -268,6 +268,15 @@ static bool is_stale(const struct poll *p, const struct fsm_worker *w,
            (!j || j->worker != w || j->fencing_token != a->ref.fencing_token);
 }
 
+/* A node of an older release would reject the cursor of a drained worker. A node that lags behind
+ * the cursor must not undo what the worker has learned from another node. */
+bool poll_misses_drain(const struct poll *p, const struct fsm_worker *w) {
+    const struct fsm *f = replica_fsm(p->replica);
+
+    return w->draining != p->cursor.drained && fsm_applied_index(f) + 1 >= p->cursor.token &&
+           (!w->draining || fsm_feature_level(f) >= FSM_CHECKPOINT_LEVEL);
+}
+
 int poll_collect(struct poll *p, const struct fsm_worker *w) {
     uint64_t applied = fsm_applied_index(replica_fsm(p->replica));
     size_t missed = 0, kills = 0;
@@ -298,7 +307,9 @@ int poll_collect(struct poll *p, const struct fsm_worker *w) {
     for (size_t i = 0; r == 0 && kills > 0 && i < p->running_count; i++)
         if (is_stale(p, w, &p->running[i]))
             r = add_kill(p, &p->running[i].ref, /* cancelled= */ false, /* now= */ true);
-    p->collected = missed + p->response.n_kill > 0;
+    if (poll_misses_drain(p, w))
+        next.drained = w->draining;
+    p->collected = missed + p->response.n_kill > 0 || next.drained != p->cursor.drained;
     if (p->collected)
         p->cursor = next;
     return r;

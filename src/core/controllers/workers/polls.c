@@ -144,6 +144,7 @@ static void respond(struct poll *p) {
     poll_cursor_format(p->replica, &p->cursor, cursor);
     p->response.cursor = cursor;
     p->response.worker_id = p->cursor.worker_id;
+    p->response.drained = p->cursor.drained;
     p->response.heartbeat_interval_ms = (uint32_t) (o->worker_heartbeat_ns / NS_PER_MS);
     p->response.lease_ms =
         (uint32_t) ((o->worker_lease_ns - poll_slack_ns(p->replica)) / NS_PER_MS);
@@ -364,6 +365,20 @@ static void wake_all(struct replica *r) {
     }
 }
 
+/* Wakes the polls of the workers whose drain has started or ended. */
+static void wake_drained(struct replica *r) {
+    struct order_node *next;
+
+    for (struct order_node *n = polls_of(r)->by_time.first; n; n = next) {
+        struct poll *p = POLL_OF(n);
+        const struct fsm_worker *w = p->poller ? registered_worker(p) : NULL;
+
+        next = order_next(n);
+        if (w && poll_misses_drain(p, w))
+            make_due(p);
+    }
+}
+
 static void on_applied(struct replica *r, const struct fsm_output *out) {
     const char *last = "";
 
@@ -371,6 +386,8 @@ static void on_applied(struct replica *r, const struct fsm_output *out) {
         return;
     if (out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SET_HOST)
         wake_all(r);
+    if (out->kind == CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DRAIN)
+        wake_drained(r);
     for (size_t i = 0; i < out->events_count; i++) {
         const struct fsm_event *e = &out->events[i];
         const struct poller *x;

@@ -109,14 +109,20 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
     const char *outcome = is_boot_run(x, rec)      ? "is stopped, and its entry starts again later"
                           : rec->max_attempts == 1 ? "is stopped and fails"
                                                    : "restarts elsewhere";
+    const bool has_timeout = w->draining && w->poll_hash == 0; /* a polling worker ignores it */
     int64_t left_ms = MAX(w->drain_until_ms - replica_wall(r).ms, (int64_t) 0);
 
     if (w->lost)
         return;
-    if (w->draining && left_ms == 0)
+    if (w->draining && !has_timeout && !leases_draining(r, w))
+        explain_detail(x, "Its worker is draining. The drain does not stop the task%s",
+                       rec->max_attempts == 1
+                           ? ""
+                           : ", but a task with stages is requeued before its next stage");
+    else if (has_timeout && left_ms == 0)
         explain_detail(x, "Its worker is draining, and the drain timeout has expired. The job %s",
                        outcome);
-    else if (w->draining)
+    else if (has_timeout)
         explain_detail(x, "Its worker is draining. If the job is still running in %s, it %s",
                        explain_duration(x, left_ms / 1000 * 1000), outcome);
     else if (leases_draining(r, w))

@@ -101,7 +101,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
         const { state, failures, checkpoint, earlierAttempts } = await job.info();
         const { end, message } = earlierAttempts.at(-1);
         assert.deepEqual([state, failures, namesOf(checkpoint), checkpoint.value, end, message],
-          ['JOB_STATE_PENDING', 0, ['a'], 'early', 'ATTEMPT_END_SNOOZED', 'its worker is shutting down']);
+          ['JOB_STATE_PENDING', 0, ['a'], 'early', 'ATTEMPT_END_SNOOZED', 'its worker is draining']);
       }
       const second = launch();
       for (const job of jobs) assert.equal((await job.wait()).state, 'JOB_STATE_COMPLETED');

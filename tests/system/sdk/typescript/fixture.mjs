@@ -46,6 +46,16 @@ async function worker(config) {
       }
       return context.attempt;
     },
+    async staged({ path }, context) {
+      const first = await context.stage('first', async () => {
+        journal('first', context);
+        for (let seen = false; ; await sleep(10)) {
+          if (context.draining !== seen) journal((seen = !seen) ? 'draining' : 'undrained', context);
+          if (existsSync(`${path}.${context.attempt}`)) return context.attempt;
+        }
+      });
+      return [first, await context.stage('second', () => context.attempt)];
+    },
     spin({ path }, { attempt }) {
       while (!existsSync(`${path}.${attempt}`));
       return attempt;
