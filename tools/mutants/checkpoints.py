@@ -2,7 +2,7 @@
 
 CHECKPOINT = "src/core/fsm/jobs/checkpoint.c"
 UPDATE = "src/core/fsm/jobs/apply_update_job_status.c"
-CONTENT = "the checkpoint of job|does not receive the newest checkpoint"
+CONTENT = "the checkpoint of job|does not receive the newest checkpoint|resumes with other inputs"
 
 
 def caught(says: str) -> dict[str, object]:
@@ -19,6 +19,10 @@ MUTANTS = [
      "stored.fencing_token == s->fencing_token && ", "", caught(CONTENT)),
     ("checkpoints-retry-ignores-from-start", "src/core/fsm/jobs/retry_job.c",
      " && !s->from_start", "", caught(CONTENT)),
+    ("checkpoints-retry-ignores-other-upstream-jobs", "src/core/fsm/jobs/retry_job.c",
+     "        rec->resumes = 0;", "        rec->resumes += 0;", caught(CONTENT)),
+    ("checkpoints-assignment-ignores-late-upstream-job", CHECKPOINT,
+     "up.updated_index > index", "up.updated_index > index && index == 0", caught(CONTENT)),
     ("checkpoints-outlive-their-jobs", "src/core/fsm/jobs/apply_remove_jobs.c",
      "j->rec.checkpoint_bytes > 0", "false", caught("c.checkpoints == 0")),
     ("checkpoints-later-save-is-only-acknowledged", "src/core/controllers/workers/reports.c",

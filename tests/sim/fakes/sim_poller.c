@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define OUTCOME(x) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_##x
@@ -104,12 +105,44 @@ static void forget(struct sim_poller *p, struct sim_task *t) {
     *t = p->tasks[--p->tasks_count];
 }
 
+/* Returns a hash of the JSON @text that does not depend on the order of its members. It is 0 for an
+ * empty array or object. */
+static uint64_t hash_members(const char *text) {
+    uint64_t sum = 0;
+
+    for (size_t len; *(text += strspn(text, "{}[],")); text += len)
+        sum += job_model_hash(text, len = strcspn(text, "{}[],"));
+    return sum;
+}
+
+static uint64_t hash_inputs(const Chronos__V1__TaskAssignment *a) {
+    uint64_t facts[] = {jm_text_hash(a->task),
+                        jm_text_hash(a->input),
+                        jm_text_hash(a->item),
+                        hash_members(a->inputs),
+                        hash_members(a->upstream_failures),
+                        0};
+
+    for (size_t i = 0; i < a->n_params; i++)
+        facts[ARRAY_LEN(facts) - 1] +=
+            jm_text_hash(a->params[i]->key) ^ 3 * jm_text_hash(a->params[i]->value);
+    return job_model_hash(facts, sizeof(facts));
+}
+
+/* J99: a saved value starts with the hash of its attempt's inputs, so this needs no model. */
+static void check_same_inputs(struct world *w, const struct sim_task *t,
+                              const Chronos__V1__Checkpoint *c) {
+    if (c && c->value[0] && strtoull(c->value + 1, NULL, 10) != t->inputs_hash)
+        sim_fail(w, "attempt %u of task %" PRIu64 " resumes with other inputs", t->attempt, t->seq);
+}
+
 static void start(struct sim_poller *p, const Chronos__V1__TaskAssignment *a) {
     struct world *w = p->world;
     struct sim_task t = {.token = a->attempt->fencing_token,
                          .attempt = a->attempt->attempt,
                          .ends_at = w->now_ns + sim_worker_draw_duration_ns(w),
                          .limit_at = UINT64_MAX,
+                         .inputs_hash = hash_inputs(a),
                          .lost_after_ms = a->lost_after_ms,
                          .obeys_stop = !has_fault(p, 300),
                          .delayed =
@@ -119,6 +152,7 @@ static void start(struct sim_poller *p, const Chronos__V1__TaskAssignment *a) {
     if (job_id_parse(a->attempt->job_id, &t.seq) != 0)
         sim_fail(w, "worker %s got an invalid job id", p->id);
     checker_task_started(w, p->id, t.seq, a);
+    check_same_inputs(w, &t, a->checkpoint);
     if (contact_deadline(p, &t) > w->now_ns && !t.delayed)
         checker_task_alone(w, p->id, t.seq, t.token);
     if (a->run_timeout_ms >= 0)
@@ -427,8 +461,8 @@ static Chronos__V1__AttemptReport *save_of(struct sim_poller *p, struct sim_task
         (uint32_t) t->saves; /* the node only echoes it, so it identifies the save */
     if (rng_chance(&w->rng, 50))
         return r;
-    c->value = sim_format(w, "[%" PRIu64 ",%" PRIu64 "%s", t->token, t->saves,
-                          rng_chance(&w->rng, 50) ? "" : "]");
+    c->value = sim_format(w, "[%" PRIu64 ",%" PRIu64 ",%" PRIu64 "%s", t->inputs_hash, t->token,
+                          t->saves, rng_chance(&w->rng, 50) ? "" : "]");
     c->stages = sim_alloc(w, sizeof(void *));
     c->stages[0] = sim_new(w, &chronos__v1__stage__descriptor);
     c->stages[0]->name = sim_text("load");

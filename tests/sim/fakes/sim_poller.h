@@ -23,7 +23,8 @@ struct sim_task {
     bool obeys_stop, told_to_stop;
     bool delayed;   /* the response was in transit for longer than the cluster allows for */
     uint64_t saves; /* the number of its newest save */
-    int outcome;    /* AttemptOutcome; 0 while the handler runs */
+    uint64_t inputs_hash;
+    int outcome; /* AttemptOutcome; 0 while the handler runs */
 };
 
 /* The end of a lifeline, as one node has seen it. */

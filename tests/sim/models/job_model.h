@@ -140,7 +140,6 @@ struct jm_step {
     char for_each[8];  /* the name of the step that returns its items, or "" */
     uint64_t previous; /* the job whose completed items it reuses */
     uint64_t resumes;  /* the job whose checkpoint it may inherit, or 0 */
-    bool from_start;   /* its upstream steps or parameters have changed, so it inherits none */
     struct jm_spec spec;
     uint32_t max_attempts;
     uint64_t queue_hash;
@@ -274,6 +273,7 @@ struct jm_job {
     uint32_t host_attempt;   /* the attempt that its host has started, or 0 */
     int64_t host_run;        /* CronRun.id of that attempt */
     uint64_t checkpoint;     /* a hash of the encoded checkpoint; 0 if it has none */
+    uint64_t saved_token;    /* the attempt that saved it, which may belong to an earlier job */
     uint32_t saved_attempt;  /* the last attempt that has saved */
     uint64_t save_number;    /* the greatest number that this attempt has saved */
     uint64_t retry_of, retried_as;
@@ -809,9 +809,12 @@ static inline int jm_save_outcome(uint64_t number) {
 /* Applies the save @x of the running attempt of @j. */
 void jm_save(struct job_model *m, struct jm_job *j,
              const Chronos__Internal__V1__UpdateJobStatus *x);
-/* Returns the checkpoint with which a manual retry of @old starts. */
-uint64_t jm_retry_checkpoint(struct job_model *m, const struct jm_job *old, bool from_start);
-/* Returns the checkpoint with which a step or item with @spec starts if a rerun repeats @old, which
- * may be NULL, only because it did not complete. */
-uint64_t jm_rerun_checkpoint(struct job_model *m, const struct jm_job *old,
-                             const struct jm_spec *spec);
+/* Gives the checkpoint of @old to its manual retry @j, unless it starts over. @upstream may be
+ * NULL.
+ */
+void jm_retry_checkpoint(struct job_model *m, struct jm_job *j, const struct jm_leaders *upstream,
+                         const struct jm_job *old, bool from_start);
+/* Likewise for the step or item @j, with which a rerun repeats @old. That may be NULL. */
+void jm_rerun_checkpoint(struct job_model *m, struct jm_job *j, const struct jm_job *old);
+/* Deletes the checkpoint of @j, which is being assigned, if its inputs have changed. */
+void jm_review_checkpoint(struct job_model *m, struct jm_job *j);

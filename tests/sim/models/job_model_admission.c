@@ -293,7 +293,7 @@ static struct jm_result create_retry(struct job_model *m, struct jm_job *old,
             model_retry_prepare(m->schedules, &template, x->ignore_overlap);
     }
     jm_batch_enter(m, &template);
-    template.checkpoint = jm_retry_checkpoint(m, old, x->from_start);
+    jm_retry_checkpoint(m, &template, &leaders, old, x->from_start);
     if (template.batch)
         template.batch->from_start = x->from_start;
     j = jm_create(m, &template, &leaders);

@@ -293,11 +293,11 @@ static uint64_t create_member(struct job_model *m, const struct jm_job *j, size_
         job.generation = j->generation;
         job.spec.wants.item = job.spec.wants.step;
         job.spec.wants.step = false;
-        job.checkpoint = jm_rerun_checkpoint(m, j->step->from_start ? NULL : old, &job.spec);
+        jm_rerun_checkpoint(m, &job, old);
         m->stats[SIM_STAT_ITEMS_CREATED]++;
     } else {
         job.retry_of = old->seq;
-        job.checkpoint = jm_retry_checkpoint(m, old, j->batch->from_start);
+        jm_retry_checkpoint(m, &job, NULL, old, j->batch->from_start);
         job.scoped = old->scoped;
         job.start_waived = old->start_waived;
     }

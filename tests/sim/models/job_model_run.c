@@ -339,6 +339,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     m->stats[SIM_STAT_OFFERS_VOID] -= x->newest > 0;
     m->stats[SIM_STAT_PLACED] += j->spec.wants.require[0] || j->spec.wants.host[0];
     m->stats[SIM_STAT_EPHEMERAL_SPENT] += w->limited && --w->jobs_left == 0;
+    jm_review_checkpoint(m, j);
     j->attempt++;
     j->start_recorded = false;
     j->token = m->index;

@@ -130,7 +130,7 @@ struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
         job.step = x;
         job.spec = x->spec;
         job.spec.wants.params = jm_params_declared(params_hash) && !x->spec.wants.task[0];
-        job.checkpoint = jm_rerun_checkpoint(m, job_model_find(m, x->resumes), &x->spec);
+        jm_rerun_checkpoint(m, &job, job_model_find(m, x->resumes));
         job.max_attempts = x->max_attempts;
         job.queue_hash = x->queue_hash;
         job.same_run = run->jobs++ > 0;
@@ -223,8 +223,8 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
         g->steps[i].previous = !j || dirty & BIT(i) || !j->batch ? 0
                                : j->batch->closed                ? j->seq
                                                                  : j->batch->previous;
-        g->steps[i].from_start = j && has_other_inputs(m, old, g, &g->steps[i]);
-        g->steps[i].resumes = j && !(dirty & BIT(i)) && !g->steps[i].from_start ? j->seq : 0;
+        g->steps[i].resumes =
+            j && !(dirty & BIT(i)) && !has_other_inputs(m, old, g, &g->steps[i]) ? j->seq : 0;
         if (j && jm_step_is_bad(j))
             dirty |= BIT(i);
         g->steps[i].seq = j && !(dirty & BIT(i)) && j->state == JM_STATE(COMPLETED) ? j->seq : 0;

@@ -59,3 +59,37 @@ void sim_batch_submit(struct sim_node *n) {
     command.caller = sim_caller(n, "", rng_chance(&w->rng, 500));
     sim_propose(n, &command, keyed ? REPLICA_RETRY_SAFE : 0U);
 }
+
+/* Submits a task with two upstream jobs. The failure of the first one starts it, and the second one
+ * finishes later, so its inputs can change between two attempts. */
+void sim_failure_handler_submit(struct sim_node *n) {
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
+    Chronos__Internal__V1__SubmitJobItem *items[3];
+    struct world *w = n->world;
+    char *after[] = {sim_text("#0"), sim_text("#1")};
+
+    if (!sim_has(w, SIM_DEPENDENCIES) || !sim_has(w, SIM_TIMING) || !sim_has(w, SIM_BATCHES))
+        return;
+    for (size_t i = 0; i < ARRAY_LEN(items); i++) {
+        Chronos__V1__JobSpec *spec = sim_job_spec_draw(n, &w->rng, SIM_JOB_IN_BULK, "handled", i);
+
+        spec->payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+        spec->task = sim_new(w, &chronos__v1__task__descriptor);
+        spec->task->name = sim_text(i < ARRAY_LEN(after) ? "unknown" : "add");
+        spec->queue_timeout_ms = i == 0 ? 1 : i == 1 ? (int64_t) rng_range(&w->rng, 50, 600) : 0;
+        spec->delay_ms = spec->total_timeout_ms = 0;
+        spec->max_attempts = 3;
+        if (i == ARRAY_LEN(after)) {
+            spec->after = after;
+            spec->n_after = ARRAY_LEN(after);
+            spec->when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED;
+        }
+        items[i] = sim_job_item(w, spec);
+    }
+    body.items = items;
+    body.n_items = ARRAY_LEN(items);
+    command.body_case = SIM_BODY(SUBMIT_JOB);
+    command.submit_job = &body;
+    sim_propose(n, &command, 0);
+}

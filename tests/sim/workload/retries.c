@@ -26,6 +26,26 @@ static bool can_be_retried(const struct jm_job *j) {
            (j->state == JM_STATE(FAILED) || j->state == JM_STATE(CANCELLED));
 }
 
+/* Chooses the newest dependent job that can be retried and has a checkpoint, and some of its failed
+ * upstream jobs. Returns how many. */
+static size_t choose_with_upstream(struct world *w, struct wanted ret[ITEMS_MAX]) {
+    const struct job_model *m = w->checker.model->jobs;
+
+    for (uint64_t seq = m->next_seq - 1; seq > 0 && m->next_seq - seq <= FAR_WINDOW; seq--) {
+        const struct jm_job *j = job_model_find(m, seq);
+        size_t count = 0;
+
+        if (!can_be_retried(j) || j->checkpoint == 0 || !j->leaders || j->run)
+            continue;
+        ret[count++] = (struct wanted){.seq = seq};
+        for (size_t i = 0; i < j->leaders->count && count < ITEMS_MAX; i++)
+            if (can_be_retried(job_model_find(m, j->leaders->seqs[i])) && rng_chance(&w->rng, 700))
+                ret[count++] = (struct wanted){.seq = j->leaders->seqs[i]};
+        return count;
+    }
+    return 0;
+}
+
 /* Chooses mostly jobs that can be retried, and occasionally any number. Returns how many. */
 static size_t choose(struct world *w, struct wanted ret[ITEMS_MAX]) {
     const struct job_model *m = w->checker.model->jobs;
@@ -64,7 +84,8 @@ void sim_jobs_retry(struct sim_node *n) {
     Chronos__Internal__V1__SubmitJobItem *items[ITEMS_MAX];
     struct world *w = n->world;
     struct wanted all[ITEMS_MAX];
-    size_t chosen = choose(w, all);
+    const size_t dependent = choose_with_upstream(w, all);
+    const size_t chosen = dependent > 0 && rng_chance(&w->rng, 500) ? dependent : choose(w, all);
     bool ignore_overlap = rng_chance(&w->rng, 200), skip_dependents = rng_chance(&w->rng, 250);
     const bool from_start = sim_level(n) >= FSM_CHECKPOINT_LEVEL && rng_chance(&w->rng, 300);
 

@@ -80,6 +80,7 @@ static const struct {
     {SIM_REPLACE, 6, 500, sim_ordered_submit, NULL},
     {SIM_QUEUE_LIMITS, 6, 2000, sim_key_rate_change, NULL},
     {SIM_TASKS, 7, 1500, sim_task_toggle, sim_tasks_resume},
+    {SIM_TASKS, 8, 600, sim_failure_handler_submit, NULL},
     {SIM_APPROVALS, 8, 400, sim_approvals_decide, sim_approvals_settle},
     {SIM_APPROVALS, 8, 1000, sim_trigger_workflows, NULL},
 };

@@ -145,6 +145,7 @@ void sim_jobs_dismiss(struct sim_node *n);           /* retries.c */
 void sim_jobs_run_now(struct sim_node *n);           /* retries.c */
 void sim_trigger_with_values(struct sim_node *n);    /* schedules.c */
 void sim_trigger_without_a_host(struct sim_node *n); /* schedules.c */
+void sim_failure_handler_submit(struct sim_node *n); /* batches.c */
 void sim_fan_out(struct sim_node *n);                /* fan_out.c */
 void sim_jobs_retry(struct sim_node *n);             /* retries.c */
 void sim_replacements_submit(struct sim_node *n);    /* replacements.c */

@@ -5,13 +5,16 @@ Goal: saves, their errors and every way to run a job again behave as docs/refere
 acknowledged save survives the loss of its worker, a failover, a restart and a restore.
 Method: the test is the worker of a real cluster, and uses the CLI as an operator would.
 """
+import concurrent.futures
 import json
+import pathlib
 import shutil
+import subprocess
 from typing import Any
 
-from tests.system.lib import checks
+from tests.system.lib import checks, processes
 from tests.system.lib.checks import Checks
-from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.cluster import BIN, Cluster, cli
 from tests.system.lib.task_worker import TaskWorker, post
 
 Json = dict[str, Any]
@@ -133,6 +136,46 @@ def test_drain(c: Checks, w: Cluster) -> None:
     c.equal("a forced stop fails it, and keeps the checkpoint", (job["state"], value_of(job)), ("JOB_STATE_FAILED", 3))
 
 
+def test_operator_drain(c: Checks) -> None:
+    w = Cluster(1, flags=("--worker.lease", "150s", "--worker.heartbeat_interval", "50s"), workers=False)
+    returned, late = submit(w, "drained"), submit(w, "drained", max_attempts=1)
+    with worker_of(w, "drained", slots=2) as worker, concurrent.futures.ThreadPoolExecutor() as threads:
+        taken = {a["attempt"]["job_id"]: a for a in (worker.take(), worker.take())}
+        w.must("cluster", "drain", "1")
+        worker.poll(no_wait=True)
+        c.equal("the drain of a node does not apply to a polling worker", worker.drained, False)
+        w.must("cluster", "undrain", "1")
+
+        poll = threads.submit(worker.poll)
+        errors = pathlib.Path(w.directory, "drain.log")
+        with errors.open("w", encoding="utf-8") as log:
+            command = processes.start([BIN, "worker", "drain", worker.id, "--timeout", "100ms", "--wait"],
+                                      env={"CHRONOS_ADDRESS": w.addresses}, stdout=subprocess.PIPE, stderr=log,
+                                      text=True)
+        poll.result(25)
+        c.equal("a drain ends a waiting poll", worker.drained, True)
+        checks.wait_for(lambda: "timeout has expired" in errors.read_text(encoding="utf-8"), 25)
+        c.equal("why describes each task", [(
+            "The drain does not stop the task" in text, "requeued before its next stage" in text)
+            for text in (" ".join(w.cli("why", job_id)[1].split()) for job_id in (returned, late))],
+            [(True, True), (True, False)])
+        worker.report([taken[returned]], "SNOOZED")
+        worker.report([taken[late]], "COMPLETED")
+        c.equal("later responses repeat the drain", worker.drained, True)
+        c.equal("the command reports each task, and succeeds",
+                (sorted(command.communicate(timeout=60)[0].splitlines()[1:]), command.returncode),
+                (["0 of 2 jobs finished before the drain timeout.",
+                  f"{returned} requeued by its worker; waiting for a worker",
+                  f"{late} Completed after the drain timeout"], 0))
+        text = errors.read_text(encoding="utf-8")
+        c.check("it announces no stop", "does not stop tasks" in text and "be stopped" not in text, text)
+
+        w.must("job", "cancel", returned)
+        w.must("worker", "undrain", worker.id)
+        threads.submit(worker.poll).result(25)
+        c.equal("a poll does not wait if the drain has ended since its cursor", worker.drained, False)
+
+
 def test_retries(c: Checks, w: Cluster) -> None:
     first = submit(w, "retries")
     with worker_of(w, "retries") as worker:
@@ -165,6 +208,93 @@ def test_batch(c: Checks, w: Cluster) -> None:
             w.cli("job", "wait", batch)
             batch = w.must("job", "reopen", batch, *flags).split()[-1]
             c.equal(f"the member of a batch that is reopened with {flags}", fail_after(worker, 3), expected)
+
+
+def retry(w: Cluster, job_id: str) -> str:
+    return w.must("job", "retry", job_id).split()[-1]
+
+
+def test_upstream_retry(c: Checks, w: Cluster) -> None:
+    upstream = submit(w, "up", queue="inputs")
+    job_id = submit(w, "down", queue="inputs", after=[upstream], when="DEPENDENCY_RULE_ALL_DONE",
+                    retry={"times": 1, "delay_ms": 1})
+    with worker_of(w, "up") as up, worker_of(w, "down") as down:
+        up.finish("FAILED")
+        first = down.take()
+        save(down, first, 1, 1)
+        retry(w, upstream)
+        up.finish("FAILED")
+        down.report([first], "FAILED")
+        second = down.finish("FAILED")
+        c.equal("an automatic retry keeps its upstream job, and resumes",
+                (second["upstream_failures"], value_of(second)), (first["upstream_failures"], 1))
+        job_id = retry(w, job_id)
+        c.equal("a manual retry after that of its upstream job starts over", fail_after(down, 2), None)
+        down.finish("FAILED")
+        retry(w, job_id)
+        c.equal("with the same upstream job, it resumes", fail_after(down, 3), 2)
+        down.finish("FAILED")
+        w.must("job", "retry", "--failed", "--queue", "inputs")
+        up.finish("COMPLETED", result=7)
+        last = down.finish("COMPLETED")
+        c.equal("a filter that retries both starts it over", (list(last["inputs"].values()), value_of(last)),
+                ([7], None))
+
+
+def test_callback(c: Checks, w: Cluster) -> None:
+    batch = w.must("job", "submit", "--batch").strip()
+    submit(w, "part", in_batch=batch)
+    callback = submit(w, "callback", after=[batch], when="DEPENDENCY_RULE_ALL_DONE")
+    w.must("job", "close", batch)
+    with worker_of(w, "part") as part, worker_of(w, "callback") as worker:
+        part.finish("FAILED")
+        fail_after(worker, 1)
+        callback = retry(w, callback)
+        c.equal("a callback resumes", fail_after(worker, 2), 1)
+        w.must("job", "reopen", batch)
+        part.finish("COMPLETED")
+        retry(w, callback)
+        c.equal("unless its batch was reopened", fail_after(worker, 3), None)
+
+
+def test_late_upstream(c: Checks, w: Cluster) -> None:
+    upstream = [submit(w, "early"), submit(w, "late"), submit(w, "late")]
+    job_id = submit(w, "handler", after=upstream, when="DEPENDENCY_RULE_ANY_FAILED", retry={"times": 3, "delay_ms": 1})
+    with worker_of(w, "early") as early, worker_of(w, "late") as late, worker_of(w, "handler") as worker:
+        early.finish("FAILED")
+        fail_after(worker, 1)
+        second = worker.take()
+        c.equal("a failure handler resumes while its other upstream jobs are unfinished", value_of(second), 1)
+        late.finish("COMPLETED")
+        save(worker, second, 1, 2)
+        worker.report([second], "FAILED")
+        c.equal("it starts over when one has finished, even before its last save", fail_after(worker, 3), None)
+        c.equal("and then resumes again", fail_after(worker, 4), 3)
+        late.finish("FAILED")
+        retry(w, job_id)
+        c.equal("so does its manual retry", value_of(worker.finish("COMPLETED")), None)
+
+
+def test_changed_rerun(c: Checks, w: Cluster) -> None:
+    def define(method: str, when: str) -> None:
+        call(w, method, spec={"name": "needed", "cron": ["@manual"], "steps": [
+            {"name": "first", "job": {"task": {"name": "needed"}}},
+            {"name": "second", "job": {"task": {"name": "needed"}}, "after": ["first"],
+             "when": f"DEPENDENCY_RULE_{when}"},
+            {"name": "last", "job": {"task": {"name": "needed"}}, "after": ["second"],
+             "when": "DEPENDENCY_RULE_ALL_DONE"}]})
+
+    define("CreateSchedule", "ANY_FAILED")
+    w.must("schedule", "trigger", "needed")
+    with worker_of(w, "needed") as worker:
+        worker.finish("COMPLETED")
+        fail_after(worker, 1)
+        w.must("workflow", "rerun", "needed")
+        c.equal("a step resumes if its upstream step is skipped again", fail_after(worker, 2), 1)
+        define("UpdateSchedule", "ALL_DONE")
+        w.must("workflow", "rerun", "needed", "--current")
+        worker.finish("COMPLETED")
+        c.equal("it starts over if that step runs", fail_after(worker, 3), None)
 
 
 def test_workflow(c: Checks, w: Cluster) -> None:
@@ -271,8 +401,9 @@ def test_held_level(c: Checks) -> None:
 
 def main() -> None:
     w = Cluster(flags=FLAGS, workers=False)
-    checks.run(*checks.bind(w, test_saves, test_errors, test_drain, test_retries, test_batch, test_workflow,
-                            test_faults, test_scopes), test_restore, test_held_level, on_failure=w.print_logs)
+    checks.run(*checks.bind(w, test_saves, test_errors, test_drain, test_retries, test_batch, test_upstream_retry,
+                            test_callback, test_late_upstream, test_changed_rerun, test_workflow, test_faults,
+                            test_scopes), test_operator_drain, test_restore, test_held_level, on_failure=w.print_logs)
 
 
 if __name__ == "__main__":

@@ -117,6 +117,8 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
         r = fsm_slot_use_add(&w->scheduled, j->schedule_seq);
     if (r == 0)
         r = jobs_load(f, a, j, &rec, &e);
+    if (r == 0 && rec.checkpoint_bytes > 0)
+        r = checkpoint_review(f, seq, &rec);
     if (r < 0)
         return r;
     ASSERT(a->index > rec.fencing_token);

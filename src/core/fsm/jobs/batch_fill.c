@@ -105,20 +105,28 @@ int batch_start_step(struct fsm *f, struct apply *a, struct batch *b) {
     return r < 0 ? r : schedules_run_began(f, a, &b->rec, b->job->seq);
 }
 
-/* Lets the new job @rec resume from the checkpoint of the job @seq, whose record is @old. */
-static int resume_item(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *old,
-                       struct record_job *rec) {
+/* Lets the new item @rec of the step @b resume from the checkpoint of the job @seq, whose record is
+ * @old, if both have the same inputs. That job can be several reruns old. */
+static int resume_item(struct fsm *f, struct apply *a, const struct batch *b, uint64_t seq,
+                       const struct record_job *old, struct record_job *rec) {
     struct slice spec = old->spec;
+    struct record_job old_step;
     int r = 0;
 
-    if (old->checkpoint_bytes == 0)
+    if (old->checkpoint_bytes == 0 || !slice_equal(old->params, rec->params))
         return 0;
     if (old->input_bytes > 0)
         r = large_input_read(f, seq, &f->arena, &spec);
     a->created_bytes += old->input_bytes;
-    if (r == 0 && checkpoint_applies(spec, rec->spec))
-        rec->resumes = seq;
-    return r;
+    if (r < 0 || !checkpoint_applies(spec, rec->spec))
+        return r;
+    r = jobs_read_ended(f, a, old->member_of, &old_step);
+    if (r != 0)
+        return MIN(r, 0);
+    a->created_bytes += old_step.spec.len;
+    r = checkpoint_same_upstream(old_step.after, b->rec.after);
+    rec->resumes = r > 0 ? seq : 0;
+    return MIN(r, 0);
 }
 
 /* Creates the job for the item @position of the step @b, whose whole spec is @spec. @slot has the
@@ -150,8 +158,7 @@ static int create_item(struct fsm *f, struct apply *a, const struct batch *b, st
         return r;
     if (slot->seq > 0)
         x.job.retry_origin = r == 0 ? record_job_origin(slot->seq, &rec) : slot->seq;
-    r = slot->seq > 0 && r == 0 && !b->state.from_start ? resume_item(f, a, slot->seq, &rec, &x.job)
-                                                        : 0;
+    r = slot->seq > 0 && r == 0 ? resume_item(f, a, b, slot->seq, &rec, &x.job) : 0;
     if (r < 0)
         return r;
     if (items->source.batch == 0)

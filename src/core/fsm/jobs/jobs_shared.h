@@ -256,3 +256,8 @@ int checkpoint_drop(struct fsm *f, uint64_t seq) _must_check_;
 /* Returns true if a job with @spec may resume from a checkpoint of a job with @old_spec. Both must
  * include their inputs. */
 bool checkpoint_applies(struct slice old_spec, struct slice spec);
+/* Returns 1 if two values of JobRecord.after name the same jobs, 0 if not, or ERR_CORRUPT. */
+int checkpoint_same_upstream(struct slice old_after, struct slice after) _must_check_;
+/* Deletes the checkpoint of the job @seq, which has one and is about to be assigned, if its inputs
+ * have changed since the save. The caller writes @rec. */
+int checkpoint_review(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_;

@@ -102,6 +102,16 @@ static struct record_job retry_of(const struct fsm *f, const struct apply *a,
     return rec;
 }
 
+/* Keeps the retry @rec of @old from resuming if it depends on other jobs, which are in @after. */
+static int review_resume(struct fsm *f, const struct record_job *old,
+                         const struct after_request *after, struct record_job *rec) {
+    int r = after_begin(f, after, rec);
+
+    if (r == 0 && (r = checkpoint_same_upstream(old->after, rec->after)) == 0)
+        rec->resumes = 0;
+    return MIN(r, 0);
+}
+
 static int admit(struct fsm *f, struct apply *a, const struct item_submit *s,
                  const struct record_job *old, struct fsm_result *res) {
     struct after_request after = {0};
@@ -116,6 +126,8 @@ static int admit(struct fsm *f, struct apply *a, const struct item_submit *s,
     if (schedule)
         return schedules_admit_retry(f, a, schedule, &x, s->ignore_overlap, res);
     r = after_retry(f, a, old, &after, res);
+    if (r == 0 && res->code == FSM_OK && x.job.resumes > 0)
+        r = review_resume(f, old, &after, &x.job);
     return r < 0 || res->code != FSM_OK ? r : admission_create(f, a, &x, res);
 }
 

@@ -30,12 +30,8 @@ int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const
     return admission_create(f, a, &step, res);
 }
 
-int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source, uint64_t previous,
-                   bool from_start) {
-    const struct record_batch b = {.for_each = source,
-                                   .previous = previous,
-                                   .from_start =
-                                       from_start && f->feature_level >= FSM_CHECKPOINT_LEVEL};
+int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source, uint64_t previous) {
+    const struct record_batch b = {.for_each = source, .previous = previous};
     uint8_t encoded[BATCH_RECORD_BYTES_MAX];
 
     rec->batch = batch_encode(&b, encoded);

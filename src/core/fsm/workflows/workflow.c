@@ -209,7 +209,7 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     a->created_bytes += STEP_BYTES + x->job.params.len;
     for (size_t i = 0; i < count; i++)
         if (w->order[after[i]] + 1 == step->for_each)
-            r = steps_for_each(f, &x->job, upstream[i], step->previous, step->from_start);
+            r = steps_for_each(f, &x->job, upstream[i], step->previous);
     if (r == 0 && step->is_approval)
         r = approvals_define(f, spec.approval, &x->job);
     if (r == 0)

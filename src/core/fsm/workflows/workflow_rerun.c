@@ -190,11 +190,9 @@ static bool choose_steps(const struct old_run *old, struct workflow *w, bool *st
             stale[i] = stale[i] || (w->graph.after[i][k] && stale[k]);
         w->steps[i].previous = stale[i] ? 0 : old->workflow.steps[was].previous;
         w->steps[i].origin = stale[i] ? 0 : old->workflow.steps[was].origin;
-        w->steps[i].from_start =
-            !stale[i] &&
-            (old->params_changed || !same_upstream(&w->graph, i, &old->workflow.graph, was));
         w->steps[i].resumes =
-            !stale[i] && !w->steps[i].from_start &&
+            !stale[i] && !old->params_changed &&
+                    same_upstream(&w->graph, i, &old->workflow.graph, was) &&
                     checkpoint_applies(old->workflow.steps[was].job, w->steps[i].job)
                 ? old->workflow.steps[was].resumes
                 : 0;

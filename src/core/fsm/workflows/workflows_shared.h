@@ -16,7 +16,6 @@ struct workflow_step {
     uint64_t previous; /* with for_each: as in BatchRecord */
     uint64_t origin;   /* JobRecord.retry_origin of the new job */
     uint64_t resumes;  /* the job whose checkpoint the new job inherits, or 0 */
-    bool from_start;   /* with previous: as in BatchRecord */
 };
 
 /* The steps of a run that is about to be created. All slices are borrowed. */
@@ -70,8 +69,8 @@ int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t cou
 int steps_admit(struct fsm *f, struct apply *a, const struct admission *x, const uint64_t *upstream,
                 size_t count, int32_t when, struct fsm_result *res) _must_check_;
 /* Makes the new step @rec a batch with the items of the job @source. Returns 0 or -ENOMEM. */
-int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source, uint64_t previous,
-                   bool from_start) _must_check_;
+int steps_for_each(struct fsm *f, struct record_job *rec, uint64_t source,
+                   uint64_t previous) _must_check_;
 
 /* ---- approval.c -------------------- */
 

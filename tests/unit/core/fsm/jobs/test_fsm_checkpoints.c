@@ -1,9 +1,11 @@
-/* Goal: a checkpoint is fenced and numbered, is inherited by a retry, and is deleted with its job.
- * Method: commands are applied to a state machine with one polling worker and one task, which may
+/* Goal: a checkpoint is fenced and numbered, is inherited by a retry with the same inputs, and is
+ * deleted with its job.
+ * Method: commands are applied to a state machine with one polling worker and tasks that may
  * start only once. The invariants include that each checkpoint belongs to a job. */
 #include "unit/core/fsm/fsm_fixture.h"
 
 #include "core/fsm/record.h"
+#include "lib/job/job_id.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -142,6 +144,59 @@ static void test_retry_resumes_unless_from_start(_unused_ void **state) {
     assert_saved(3, "");
 }
 
+/* Submits a task that depends on the jobs from 1 to @count. */
+static void submit_after(size_t count, Chronos__V1__DependencyRule when) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
+    char ids[2][JOB_ID_BYTES_MAX], *after[] = {ids[0], ids[1]};
+
+    job_id_format(1, ids[0]);
+    job_id_format(2, ids[1]);
+    task.name = pb_text("t");
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+    spec.task = &task;
+    spec.after = after;
+    spec.n_after = count;
+    spec.when = when;
+    fixture_ok(&x, cmd_submit_spec(&spec, 1, x.now_ms));
+}
+
+static void test_retry_with_other_upstream_job_starts_over(_unused_ void **state) {
+    submit_after(1, CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE);
+    cancel_running(1);
+    assign(2);
+    assert_int_equal(save(2, token_of(2), 1, "without"), FSM_OK);
+    cancel_running(2);
+    fixture_ok(&x, cmd_retry(2, x.now_ms));
+    assert_saved(3, "without");
+    fixture_ok(&x, cmd_cancel(3, x.now_ms));
+    fixture_ok(&x, cmd_retry(1, x.now_ms));
+    fixture_ok(&x, cmd_retry(3, x.now_ms));
+    assert_saved(5, "");
+}
+
+static void test_late_upstream_job_deletes_it(_unused_ void **state) {
+    submit_after(0, CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS);
+    submit_after(2, CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED);
+    cancel_running(1);
+    assign(3);
+    assert_int_equal(save(3, token_of(3), 1, "one"), FSM_OK);
+    report(3, O(SNOOZED));
+    assign(3);
+    assert_saved(3, "one");
+    fixture_ok(&x, cmd_cancel(2, x.now_ms));
+    assert_int_equal(save(3, token_of(3), 1, "still one"), FSM_OK);
+    report(3, O(SNOOZED));
+    fixture_restart(&x);
+    assign(3);
+    assert_saved(3, "");
+    assert_int_equal(save(3, token_of(3), 1, "two"), FSM_OK);
+    report(3, O(SNOOZED));
+    fixture_restart(&x);
+    assign(3);
+    assert_saved(3, "two");
+}
+
 static void test_retention_counts_and_removes_it(_unused_ void **state) {
     const Chronos__Internal__V1__SetRetention rules = {.ended_ms = 1000, .failed_ms = 1000};
     static char large[FSM_CHECKPOINT_ENCODED_MAX + 2];
@@ -188,6 +243,8 @@ int main(void) {
         TEST(test_snoozed_attempt_is_fenced, at_level_8),
         TEST(test_completion_deletes_it, at_level_8),
         TEST(test_retry_resumes_unless_from_start, at_level_8),
+        TEST(test_retry_with_other_upstream_job_starts_over, at_level_8),
+        TEST(test_late_upstream_job_deletes_it, at_level_8),
         TEST(test_retention_counts_and_removes_it, at_level_8),
         TEST(test_read_without_memory, at_level_8),
         TEST(test_save_is_rejected_below_level_8, at_level_7),
