@@ -18,7 +18,7 @@ static void register_worker(const char *abilities) {
         CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
 
     worker.worker_id = pb_text(WORKER);
-    worker.incarnation = worker.node_id = 1;
+    worker.incarnation = worker.node_id = worker.directory = 1;
     worker.slots = 10;
     worker.abilities = pb_text(abilities);
     fixture_ok(&x, COMMAND_OF(REGISTER_WORKER, RegisterWorker, worker, x.now_ms));
