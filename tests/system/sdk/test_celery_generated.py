@@ -113,7 +113,8 @@ if __name__ == "__main__":
     sdk = pathlib.Path(RELEASE or ROOT) / "sdk/python/chronos_tasks"
     compileall.compile_dir(shutil.copytree(sdk, base / "chronos_tasks"), quiet=1)
     environment = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{base}:{os.environ['PYTHONPATH']}", "C_FORCE_ROOT": "1",
-                   "PYTHONDONTWRITEBYTECODE": "1", "PYTHONWARNINGS": "ignore"}
+                   "PYTHONDONTWRITEBYTECODE": "1", "PYTHONWARNINGS": "ignore",
+                   "AUTOSCALE_KEEPALIVE": "3600"}  # A pool must not shrink at a time that depends on the load.
     with contextlib.ExitStack() as stack:
         forks = {pool: stack.enter_context(contextlib.closing(fork_server.ForkServer(
             processes.start, first + PRELOADED, environment)))

@@ -53,7 +53,9 @@ class Stopping(bootsteps.StartStopStep):
     terminate = stop
 
 
-app = celery.Celery("shop", broker=SETTINGS["url"], backend=f"{__name__}:Backend")
+# A thread can look for the backend after a cold shutdown, when this script is no longer the module __main__.
+sys.modules["ledger_backend"] = sys.modules[__name__]
+app = celery.Celery("shop", broker=SETTINGS["url"], backend="ledger_backend:Backend")
 app.steps["worker"].add(Stopping)
 app.conf.update(
     task_queues=[*(Queue(name, *binding) for name, binding in BINDINGS.items()),

@@ -268,7 +268,8 @@ class State:
     def op_outage(self, how, length, *flags):
         require(self.settings["edition"] > 1 or length == "short" and "send" not in flags)
         if how == "down":  # Celery then replaces its consumer on Redis, and forgets the state of its pool.
-            require(not any(self.backlog(worker) or worker.has_new_queue for worker in self.workers.values()))
+            require(not any(self.backlog(worker) or worker.has_new_queue or "autoscale" in worker.flags
+                            for worker in self.workers.values()))
             # After its mingle step, a reconnected worker often stops polling Redis.
             require(all("quiet" in worker.flags or worker.pool == "gevent" for worker in self.workers.values()))
         else:

@@ -275,6 +275,7 @@ class Run:
     def op_revoke(self, name, *flags):
         workers = self.step.before.workers.values()
         self.await_idle(workers if flags else ())
+        self.await_acks(self.step.before)  # A task that a dead worker still holds is not waiting.
         pools = [(worker, self.await_pool(worker)) for worker in workers
                  if any(task not in self.step.after.running() for task in worker.running)]
         self.command("all", "revoke", task_id=name, terminate=bool(flags))
@@ -395,6 +396,8 @@ class Run:
         self.note("exit code", worker.pool, program.poll())
         self.broker.expect_redelivery({task.id for task in self.step.after.waiting
                                        if not self.step.after.consumers(task.queue)})
+        # If an outage came first, these tasks could wait for an hour on either broker.
+        self.await_acks(self.step.after)
 
     def op_outage(self, how, length, *flags):
         state = self.step.before
