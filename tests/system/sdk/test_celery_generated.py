@@ -69,14 +69,21 @@ def run_on(new_broker, steps):
     return history
 
 
+def has_reconnected(steps, history):
+    """Returns true if a run has stalled after a restart of Redis. Some workers of Celery 5.2 stop polling then."""
+    return any(step.verb == "outage" and step.arguments[0] == "down" for step in steps[:history.stall[0]])
+
+
 def run_reference(steps):
     """Returns the history on Redis and the stalls before it.
 
-    Celery and Kombu have races of their own. A run that stalls defines no result, so it is repeated. A run on Chronos
-    is never repeated.
+    Celery and Kombu have races of their own. A run that stalls defines no result, so it is repeated, unless it
+    would stall again after reconnecting. A run on Chronos is never repeated.
     """
     stalls = []
     while (history := run_on(oracle.Reference, steps)).stall and len(stalls) + 1 < REFERENCE_RUNS_MAX:
+        if has_reconnected(steps, history):
+            break
         stalls.append(history.stall)
         number, cause, detail = history.stall
         print(f"#       repeating a run on Redis, because {cause} ({detail}) at the end of: "
@@ -94,7 +101,7 @@ def execute(sequence):
         on_redis = pool.submit(run_reference, steps)
         history = run_on(lambda directory, port: brokers.Chronos(directory, port, 1 if RELEASE else edition), steps)
         reference, stalls = on_redis.result()
-    if reference.stall:
+    if reference.stall and not has_reconnected(steps, reference):
         number, cause, detail = reference.stall
         violations, uses = [generated.Violation(f"on Redis, {cause}", f"at `{steps[number]}`, {detail}")], {}
     else:
@@ -103,7 +110,8 @@ def execute(sequence):
     counts = {f"in edition {edition}": 1, "steps": len(steps), "facts": len(history.facts), "workers": verbs["worker"],
               "runs of tasks": words["start"], "replies": words["reply"], "purges": verbs["purge"],
               "outages": verbs["outage"], "sends in outages": words["sent in an outage"],
-              "repetitions on Redis": len(stalls), **{f"uses of `{name}`": count for name, count in uses.items()}}
+              "repetitions on Redis": len(stalls), "unfinished runs on Redis": int(bool(reference.stall)),
+              **{f"uses of `{name}`": count for name, count in uses.items()}}
     return generated.Result(violations, counts, ["=== Redis", *reference.trace, "=== Chronos", *history.trace])
 
 

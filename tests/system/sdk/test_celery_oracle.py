@@ -33,6 +33,8 @@ def test_facts(c):
     c.equal("another result", kinds([STATE], [STATE._replace(value=["REVOKED", None])]), ["`state` differs"])
     c.equal("a stall hides only the later facts", kinds([START, STATE], [], (3, "no reply", "")),
             [*differs, "ask scheduled: no reply"])
+    found = judge(STEPS, History([START], (2, "no start", "")), History([START._replace(step=2), STATE]))[0]
+    c.equal("so does a stall on Redis", [violation.kind for violation in found], differs)
 
 
 def test_differences(c):

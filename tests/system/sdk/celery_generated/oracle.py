@@ -88,7 +88,10 @@ def _label(step):
 
 
 def judge(steps, reference, history):
-    """Returns the violations of Chronos's history, and the number of uses of each difference in intended()."""
+    """Returns the violations of Chronos's history, and the number of uses of each difference in intended().
+
+    If either run has stalled, only the earlier steps are compared. A stall on Chronos is always a violation.
+    """
     expected, uses = [], collections.Counter()
     for fact in reference.facts:
         if difference := fact.step is not None and intended(fact, steps[fact.step]):
@@ -97,9 +100,10 @@ def judge(steps, reference, history):
             fact = fact._replace(value=difference[1])
         expected.append(fact)
     values = collections.defaultdict(lambda: ([], []))
+    stalls = [run.stall[0] for run in (reference, history) if run.stall]
     for side, facts in enumerate((expected, history.facts)):
         for fact in facts:
-            if not history.stall or fact.step is not None and fact.step < history.stall[0]:
+            if not stalls or fact.step is not None and fact.step < min(stalls):
                 values[fact[:3]][side].append(json.dumps(fact.value, sort_keys=True))
     violations = []
     for (number, word, subject), (wanted, found) in values.items():
