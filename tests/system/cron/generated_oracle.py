@@ -232,7 +232,8 @@ class Oracle(Timeline):
                 id(earlier) in self.manual and earlier.exit_code is None and self.is_forgotten(earlier, s) and
                 earlier.ended is not None and earlier.ended <= s.moment)
         # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."
-        # "A cron daemon that starts after the step" runs all of them again. A new machine continues such a daemon.
+        # "A cron daemon that starts after the step" runs all of them again.
+        # So does a new machine: "As under cron, a clock that goes back can repeat a minute."
         is_new = s.attempt == 0 or self.happened("replaced", earlier.moment, s.moment)
         return (s.entry != "fixed" or is_new) and any(earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
 
