@@ -150,8 +150,11 @@ def configuration(c, p):
     p.worker("--reload", count=1)
     c.equal("the worker finds tasks in applications, IMPORTS and the URL configuration",
             [p.call(task) for task in ("release", "from_setting", "from_urls")], ["1", "setting", "urls"])
-    p.client.schedule("periods", "@manual", JobRequest.task("shop:period"))
-    first, second = (p.client.job(p.client.trigger("periods").id).result(WAIT_S) for _ in range(2))
+    p.client.schedule("periods", "@every 1s", JobRequest.task("shop:period"))
+    runs = poll_for(lambda: len(found := list(p.client.jobs(schedule="periods", states=["completed"]))) > 1 and found,
+                    WAIT_S, 0.2)
+    c.require("a schedule runs twice", runs)
+    first, second = runs[-1].result, runs[-2].result
     p.client.delete_schedule("periods")
     c.equal("a task receives the last completed tick", (first[0], second[0]), (None, first[1]))
     p.append("probes/imported_by_setting.py", '\n\n@app.task\ndef added():\n    return "added"\n')
