@@ -60,10 +60,9 @@ function DecisionDialog({ approval: a, isApproval, onClose }: Decision & { onClo
 
 type Failure = Pick<Job, 'state' | 'failure_message'> & { name: string; last_line: string };
 
-const failureText = ({ state, failure_message, last_line }: Failure): string =>
-  state === 'JOB_STATE_COMPLETED'
-    ? 'The result does not fit into the inputs. The page of the step shows it.'
-    : [...new Set([failure_message, last_line])].join('\n').trim() || 'The step was cancelled.';
+/* For a completed step, the message explains why its result is omitted. */
+const failureText = ({ failure_message, last_line }: Failure): string =>
+  [...new Set([failure_message, last_line])].join('\n').trim() || 'The step has no result.';
 
 /* Returns the name of each upstream step with its result, or with its error. */
 function upstreamOf({ inputs, upstream_failures }: ApprovalResponse): [name: string, text: string, hasFailed?: boolean][] {
