@@ -361,6 +361,8 @@ static int read_approval(const struct reader *r, const yaml_node_t *n, Chronos__
         else if (!is_extension(key))
             rc = refuse_key(r, at, "approval", t->rows, t->count, others);
     }
+    for (char *c = job->approval->prompt; (c = strchr(c, '\n'));)
+        *c = c[strspn(c, "\n")] ? ' ' : '\0'; /* a block of YAML becomes one line */
     return rc;
 }
 

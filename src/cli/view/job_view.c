@@ -370,6 +370,9 @@ int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t outpu
         text_fieldf("Schedule", "%s, revision %" PRIu64, j->schedule, j->schedule_revision);
     text_field("Step", j->step);
     text_field("Run", j->run_id);
+    if (j->last_completed_tick_ms > 0)
+        text_fieldf("Period", "after %s, the last completed tick",
+                    text_time(j->last_completed_tick_ms, when));
     if (j->member_of[0])
         text_fieldf("Member of", "%s, position %u", j->member_of, j->position);
     text_field_short("Item", j->item);

@@ -294,8 +294,8 @@ static void print_results(const Chronos__V1__Run *run, FILE *out) {
 void run_view_print_request(const Chronos__V1__RunStep *s, FILE *out) {
     if (s->approval->prompt[0])
         print_line(out, "Step %s asks: %s", s->name, s->approval->prompt);
-    print_line(out, "To decide: chronos workflow approve|reject %s %s", s->approval->run_id,
-               s->name);
+    print_line(out, "To approve it: chronos workflow approve %s %s", s->approval->run_id, s->name);
+    print_line(out, "To reject it: chronos workflow reject %s %s", s->approval->run_id, s->name);
 }
 
 /* Prints the next command for a run that has been rerun or did not complete. */

@@ -23,5 +23,5 @@ void workflow_warn_if_run(struct client *c, const char *id);
 /* Shows the run until it has finished. Returns EXIT_CODE_FAILED if it did not complete. */
 int workflow_follow(struct client *c, const char *name, uint32_t output) _must_check_;
 
-extern const struct arg_command cmd_workflow_list, cmd_workflow_approvals, cmd_workflow_approve,
-    cmd_workflow_reject;
+extern const struct arg_command cmd_workflow_list, cmd_workflow_approvals, cmd_workflow_review,
+    cmd_workflow_approve, cmd_workflow_reject;

@@ -278,15 +278,11 @@ static const struct arg_command cmd_cancel = {
     .run = run_cancel,
 };
 
-static const struct arg_command *const children[] = {&cmd_workflow_list,
-                                                     &cmd_get,
-                                                     &cmd_follow,
-                                                     &cmd_rerun,
-                                                     &cmd_cancel,
-                                                     &cmd_workflow_approvals,
-                                                     &cmd_workflow_approve,
-                                                     &cmd_workflow_reject,
-                                                     NULL};
+static const struct arg_command *const children[] = {&cmd_workflow_list,   &cmd_get,
+                                                     &cmd_follow,          &cmd_rerun,
+                                                     &cmd_cancel,          &cmd_workflow_approvals,
+                                                     &cmd_workflow_review, &cmd_workflow_approve,
+                                                     &cmd_workflow_reject, NULL};
 
 const struct arg_command cmd_workflow = {
     .name = "workflow",

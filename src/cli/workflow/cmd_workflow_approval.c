@@ -1,9 +1,10 @@
-/* `chronos workflow approvals`, `approve` and `reject`. */
+/* `chronos workflow approvals`, `review`, `approve` and `reject`. */
 #include "cli/workflow/cli_workflow.h"
 
-#include "cli/must.h"
+#include "cli/call/job_level.h"
 #include "cli/specfile/task_input.h"
 #include "cli/view/job_view.h"
+#include "core/fsm/fsm_limits.h"
 
 #include <string.h>
 
@@ -35,6 +36,8 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     const Chronos__V1__ListApprovalsResponse *res;
 
     pages.exit_code = cli_connect(common, &c);
+    if (pages.exit_code == 0)
+        pages.exit_code = job_level_require(c, "approvals", FSM_APPROVAL_LEVEL, "approval steps");
     pages.client = c;
     req.schedule = rest_count > 0 ? rest[0] : req.schedule;
     while ((res = cli_next_page(&pages)))
@@ -59,6 +62,56 @@ const struct arg_command cmd_workflow_approvals = {
         "  chronos workflow approvals payroll --json",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_list,
+};
+
+/* ---- review ---------------------------------------------------------------------------------- */
+
+static void print_approval(const Chronos__V1__ApprovalResponse *res) {
+    const Chronos__V1__ApprovalStatus *x = res->approval;
+    char when[32];
+
+    text_fieldf("Run", "%s of %s, for %s", x->run_id, x->schedule, text_time(x->tick_ms, when));
+    text_field("Step", x->step);
+    text_field("State", approval_state_label(x->state));
+    text_field("Prompt", x->prompt);
+    text_field("Started by", x->started_by);
+    for (size_t i = 0; i < x->n_params; i++)
+        text_fieldf(i == 0 ? "Parameters" : "", "%s=%s", x->params[i]->key, x->params[i]->value);
+    text_field("Expires", x->expires_at_ms > 0 ? text_time(x->expires_at_ms, when) : "");
+    text_field("Decided by", x->decided_by);
+    text_field("Reason", x->reason);
+    text_field("Value", x->value);
+    text_field("Results", res->inputs);
+    text_field("Failures", strcmp(res->upstream_failures, "[]") != 0 ? res->upstream_failures : "");
+}
+
+static int run_review(void *values, char **rest, size_t rest_count) {
+    const struct cli_common *common = values;
+    Chronos__V1__GetApprovalRequest req = CHRONOS__V1__GET_APPROVAL_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ApprovalResponse *res = NULL;
+    int r;
+
+    req.id = rest[0];
+    req.step = rest_count > 1 ? rest[1] : req.step;
+    r = cli_request(common, req.id, &req.base, &res);
+    if (r == 0 && common->output == CLI_TABLE)
+        print_approval(res);
+    return r;
+}
+
+const struct arg_command cmd_workflow_review = {
+    .name = "review",
+    .summary = "show an approval step with the results of its upstream steps",
+    .positional = "RUN [STEP]",
+    .details =
+        "Unlike \"chronos workflow get\", this needs only the approval step in the caller's "
+        "scope.\n"
+        "The results are shown only to a caller that can decide the step.",
+    .examples =
+        "  chronos workflow review j21a\n"
+        "  chronos workflow review j21a sign-off --json",
+    CLI_ONLY_COMMON_OPTIONS,
+    .run = run_review,
 };
 
 /* ---- approve and reject ---------------------------------------------------------------------- */

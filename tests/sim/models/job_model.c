@@ -235,6 +235,17 @@ static void each_item(struct job_model *m, const Chronos__Internal__V1__LogComma
         answer(m, model_record_host_ticks(m->schedules, c->record_host_ticks->items[i]));
 }
 
+/* Applies a command that concerns one job. */
+static struct jm_result change_job(struct job_model *m,
+                                   const Chronos__Internal__V1__LogCommand *c) {
+    if (c->body_case == BODY(UPDATE_JOB_STATUS))
+        return jm_update(m, c->update_job_status);
+    if (c->body_case == BODY(CLOSE_BATCH))
+        return jm_batch_close(m, c->close_batch->job_seq);
+    return (struct jm_result){.code = jm_decide(m, c->decide_approval),
+                              .seq = c->decide_approval->job_seq};
+}
+
 static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand *c) {
     switch (c->body_case) {
     case BODY(SUBMIT_JOB):
@@ -251,14 +262,9 @@ static void command(struct job_model *m, const Chronos__Internal__V1__LogCommand
         each_item(m, c);
         break;
     case BODY(UPDATE_JOB_STATUS):
-        answer(m, jm_update(m, c->update_job_status));
-        break;
     case BODY(CLOSE_BATCH):
-        answer(m, jm_batch_close(m, c->close_batch->job_seq));
-        break;
     case BODY(DECIDE_APPROVAL):
-        answer(m, (struct jm_result){.code = jm_decide(m, c->decide_approval),
-                                     .seq = c->decide_approval->job_seq});
+        answer(m, change_job(m, c));
         break;
     case BODY(DRAIN):
         answer(m, drain(m, c->drain));

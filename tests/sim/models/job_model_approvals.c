@@ -14,15 +14,18 @@ bool jm_approval_is_open(const struct jm_job *j) {
 
 static void request_decision(struct job_model *m, const struct jm_job *j) {
     const struct model_schedule *s = schedule_model_find(m->schedules, j->schedule_seq);
-    struct jm_rule rule = jm_rule_for(m, s ? s->notify : j->schedule_rule, j->queue_hash);
+    struct jm_audience a = {
+        .rules = {jm_rule_for(m, s ? s->notify : j->schedule_rule, j->queue_hash),
+                  jm_rule_for(m, (struct jm_rule){0}, j->queue_hash)}};
+    const unsigned events[] = {JM_EVENT(APPROVAL), JM_EVENT(APPROVAL)};
 
     if (j->spec.approvers != 0)
-        rule.to = j->spec.approvers;
-    else if (rule.when == 1) /* "none" */
-        return;
-    rule.when = JM_EVENT(APPROVAL);
-    jm_notify(m, &rule, JM_EVENT(APPROVAL), j->seq);
-    m->stats[SIM_STAT_APPROVALS_ANNOUNCED] += jm_notify_wanted(m, &rule, FSM_NOTICE_APPROVAL);
+        a.rules[0] = (struct jm_rule){.to = j->spec.approvers};
+    a.count = j->spec.approvers == 0 && a.rules[1].to != 0 ? 2 : 1;
+    for (size_t i = 0; i < a.count; i++)
+        a.rules[i].when = a.rules[i].when == 1 ? 0 : JM_EVENT(APPROVAL); /* 1 is "none" */
+    jm_notify_audience(m, &a, events, j->seq);
+    m->stats[SIM_STAT_APPROVALS_ANNOUNCED] += jm_notify_wanted(m, a.rules, FSM_NOTICE_APPROVAL);
 }
 
 void jm_approvals_open(struct job_model *m) {
@@ -83,7 +86,7 @@ void jm_approvals_count_run(struct job_model *m, const struct jm_run *run) {
     m->stats[SIM_STAT_APPROVAL_RUNS] += asks;
 }
 
-/* ---- reruns with the current definition ------------------------------------------------------ */
+/* ---- reruns ---------------------------------------------------------------------------------- */
 
 static const struct jm_step *named(const struct jm_step *steps, size_t count, const char *name) {
     for (size_t i = 0; i < count; i++)
@@ -147,4 +150,30 @@ bool jm_asks_anew(const struct jm_run *old, const struct jm_graph *g, size_t i) 
     return g->steps[i].spec.approval_ms > 0 &&
            (is_rewired(old, g, i, &visited) ||
             named(old->steps, old->count, g->steps[i].name)->spec.approval_ms == 0);
+}
+
+/* NOLINTNEXTLINE(misc-no-recursion): the graph has no cycle */
+static bool follows_new_approval(const struct jm_graph *old, const struct jm_graph *now, size_t i,
+                                 uint32_t *visited) {
+    const struct jm_step *was = named(old->steps, old->count, now->steps[i].name);
+
+    *visited |= 1U << i;
+    if (now->steps[i].spec.approval_ms > 0 && !(was && was->spec.approval_ms > 0))
+        return true;
+    for (size_t k = 0; k < i; k++)
+        if ((now->steps[i].after & ~*visited) >> k & 1 &&
+            follows_new_approval(old, now, k, visited))
+            return true;
+    return false;
+}
+
+bool jm_bypasses_approval(const struct jm_graph *rerun, const struct jm_graph *now) {
+    for (size_t i = 0; i < now->count; i++) {
+        const struct jm_step *x = named(rerun->steps, rerun->count, now->steps[i].name);
+        uint32_t visited = 0;
+
+        if (x && x->seq == 0 && follows_new_approval(rerun, now, i, &visited))
+            return true;
+    }
+    return false;
 }

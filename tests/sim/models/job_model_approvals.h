@@ -29,3 +29,6 @@ void jm_approvals_count_run(struct job_model *m, const struct jm_run *run);
 bool jm_keeps_approvals(const struct jm_run *old, const struct jm_graph *g);
 /* Returns true if step @i of @g is an approval to which the decision in @old does not apply. */
 bool jm_asks_anew(const struct jm_run *old, const struct jm_graph *g, size_t i);
+/* Returns true if the planned @rerun repeats a step that the definition @now puts after a new
+ * approval. */
+bool jm_bypasses_approval(const struct jm_graph *rerun, const struct jm_graph *now);

@@ -400,8 +400,9 @@ bool model_is_missed(int reason) {
 
 /* Returns true if @l is an overlap skip that breaks a deadline. Manual runs have no deadlines. */
 static bool is_promised(const struct model_schedule *s, const struct model_line *l) {
-    return l->reason == TICK_REASON(OVERLAP) && l->cause != TICK_REASON(TRIGGER) &&
-           l->cause != TICK_REASON(BACKFILL) && s->promises.start_ms + s->promises.finish_ms > 0;
+    return !l->awaited_approval && l->reason == TICK_REASON(OVERLAP) &&
+           l->cause != TICK_REASON(TRIGGER) && l->cause != TICK_REASON(BACKFILL) &&
+           s->promises.start_ms + s->promises.finish_ms > 0;
 }
 
 void model_health_line(struct schedule_model *m, struct model_schedule *s,

@@ -431,7 +431,7 @@ void model_period_completed(struct schedule_model *m, struct model_schedule *s,
 void model_periods_step(struct schedule_model *m, int64_t by_ms);
 /* Returns what is wrong with @last_s as the last completed tick of @j, or NULL. */
 const char *model_period_problem(struct schedule_model *m, const struct jm_job *j, int64_t last_s);
-/* Returns true if a run of @s has an open approval step, or one whose rule is already met. */
+/* Returns true if the oldest open run of @s has an approval step whose rule is met. */
 bool model_awaits_approval(const struct schedule_model *m, const struct model_schedule *s);
 /* schedule_rerun.c */
 struct jm_result model_rerun(struct schedule_model *m,

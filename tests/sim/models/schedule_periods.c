@@ -50,6 +50,22 @@ static uint64_t count_hosts(const struct schedule_model *m, const struct jm_job 
     return count;
 }
 
+/* Returns true if the upstream schedules of @s have provided the data up to the tick @l. */
+static bool has_upstream_data(struct schedule_model *m, const struct model_schedule *s,
+                              const struct model_line *l) {
+    for (size_t i = 0; i < s->before_count; i++) {
+        const struct model_schedule *upstream = schedule_model_find(m, s->before[i]);
+        const ProtobufCBinaryData job = {.data = upstream->job->data, .len = upstream->job->len};
+        const struct model_job *x = job_at(m, upstream->completed);
+
+        while (x && x->tick_s < l->tick_s)
+            x = job_at(m, x->period.older);
+        if (!x && (l->trigger != 0 || !jm_spec_read(job).is_entry))
+            return false;
+    }
+    return true;
+}
+
 void model_period_begin(struct schedule_model *m, const struct model_schedule *s,
                         const struct model_line *l, const struct jm_job *template, uint64_t first) {
     struct model_job *run = job_at(m, first);
@@ -59,9 +75,10 @@ void model_period_begin(struct schedule_model *m, const struct model_schedule *s
         return;
     p->known = s->completed;
     p->at_least_s = newest_certain(m, s, l->tick_s);
-    p->is_full = !m->own_job && template->params_hash == s->params_hash &&
+    p->is_full = !m->own_job && l->tick_s * 1000 <= m->now_ms && has_upstream_data(m, s, l) &&
+                 template->params_hash == s->params_hash &&
                  (!s->on_each || run->left == count_hosts(m, template));
-    p->is_certain = !s->on_each && !(l->trigger != 0 && l->cause == TICK_REASON(FOLLOWED));
+    p->is_certain = !s->on_each && s->before_count == 0;
     if (!p->is_full)
         sim_count(m->world, SIM_STAT_PERIODS_PARTIAL);
 }

@@ -37,6 +37,10 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
     }
     if (!jm_rerun_plan(m->job_model, old, x->from, &g) || !jm_graph_has_secrets(m->job_model, &g))
         return FSM_REFUSED;
+    if (!x->current_definition && jm_bypasses_approval(&g, &s->graph)) {
+        m->job_model->stats[SIM_STAT_RERUNS_AROUND_APPROVAL]++;
+        return FSM_REFUSED;
+    }
     model_touch(m, &s->pause);
     run = model_start_rerun(m, s, first, &g);
     if (run) {

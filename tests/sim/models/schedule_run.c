@@ -223,8 +223,11 @@ static struct model_line line_of(int64_t tick_s, uint64_t trigger, int cause, in
 }
 
 bool model_awaits_approval(const struct schedule_model *m, const struct model_schedule *s) {
-    for (size_t i = 0; i < s->open_count; i++) {
-        const struct jm_job *j = job_model_find(m->job_model, s->open[i]);
+    const struct jm_run *run =
+        s->open_count > 0 ? job_model_find(m->job_model, s->open[0])->run : NULL;
+
+    for (uint64_t i = 0; run && run->deciding_seq == 0 && i < run->jobs; i++) {
+        const struct jm_job *j = job_model_find(m->job_model, run->first + i);
 
         if (j->spec.approval_ms > 0 && j->state < S_RUNNING && !j->follows)
             return true;

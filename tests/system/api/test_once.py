@@ -408,7 +408,8 @@ OTHERS = {
     "schedule preview", "schedule describe", "schedule history", "schedule missed",
     "schedule revisions", "schedule diff",
     "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
-    "workflow get", "workflow list", "workflow follow", "workflow approvals", "job members", "job wait",
+    "workflow get", "workflow list", "workflow follow", "workflow approvals", "workflow review",
+    "job members", "job wait",
     "job reopen",  # the same call as "job retry"
     "backup verify", "backup inspect", "audit", "status", "worker list", "auth status",
     "worker drain", "worker undrain",  # the same call as "cluster drain" and "cluster undrain"

@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """The approval steps of workflows.
 
-Goal: only a caller with the right and the scope decides a step, each decision has one audit record, and a wait raises no
-alarm, as docs/guide/workflows.md describes.
+Goal: only a caller with the right and the scope decides a step, each decision has one audit record, and a wait raises
+no alarm, as docs/guide/workflows.md describes.
 Method: three nodes with authentication and real workers, driven through the CLI and plain HTTP.
 """
 import concurrent.futures
@@ -89,8 +89,9 @@ def test_definitions(c: Checks, w: World) -> None:
             ("single decision", [BUILD, gate("") | {"for_each": "build"}]),
             ("not an array", [gate(""), {"name": "each", "for_each": "gate", "job": {"noop": True}}])):
         w.rejects(c, text, "schedule", "apply", "-", stdin=file_of("bad", *steps))
-    for field in ({"retry": {"max_retries": 1}}, {"unique": {"key": "k"}}, {"run_on": "RUN_ON_EACH"}, {"host": "node1"},
-                  {"total_timeout_ms": 1000}, {"queue_timeout_ms": 1000}, {"limit_key": "k"}, {"env": {"A": "b"}}):
+    for field in ({"retry": {"times": 1}}, {"unique": {"key": "k"}}, {"run_on": "RUN_ON_EACH"},
+                  {"host": "node1"}, {"total_timeout_ms": 1000}, {"queue_timeout_ms": 1000}, {"limit_key": "k"},
+                  {"env": {"A": "b"}}):
         spec = {"name": "bad", "cron": ["@manual"], "steps": [{"name": "gate", "job": {"approval": {}, **field}}]}
         c.equal(f"an approval cannot have {field}", w.post("CreateSchedule", w.admin, spec=spec)[0], 400)
     for method, spec in (("SubmitJob", {"approval": {}}),
@@ -121,9 +122,10 @@ def test_decision(c: Checks, w: World) -> None:
     w.rejects(c, "not the id of a run", "workflow", "approve", "pay", token=w.alice)
     w.rejects(c, "not an approval step", "workflow", "approve", run, "build")
     w.rejects(c, "--value", "workflow", "approve", run, "--value", "{")
-    seen = w.post("GetApproval", w.alice, id=run)[1]
+    seen = w.read("workflow", "review", run, token=w.alice)
     c.equal("the approver sees the upstream result", (seen["inputs"], seen["approval"]["can_decide"]),
             ({"build": 41}, True))
+    c.check("also as text", '{"build":41}' in w.must("workflow", "review", run, "gate", token=w.alice))
     route, body = f"runs/{run}/steps/gate/approve", {"value": {"limit": 5}, "reason": "checked"}
     with concurrent.futures.ThreadPoolExecutor() as pool:
         results = list(pool.map(lambda i: w.post(route, w.alice, i % 3, **body), range(9)))
@@ -175,11 +177,12 @@ def test_rights(c: Checks, w: World) -> None:
                          ("RunJobsNow", {"job_ids": [w.step(run, "publish")["job_id"]]}),
                          ("DismissJobs", {"job_ids": [job]}), ("RerunWorkflow", {"id": run, "ignore_overlap": True})):
         status = w.post(method, w.admin, **body)[0]
-        c.check(f"{method} does not bypass the step", status != 404 and w.approval(run) == "OPEN", status)
+        c.check(f"{method} does not bypass the step", status in (200, 400, 409) and w.approval(run) == "OPEN", status)
     w.define("rights", BUILD, PUBLISH | {"after": "build"})
     c.equal("nor does an edit", (w.approval(run), w.step(run, "publish")["state"]), ("OPEN", "JOB_STATE_PENDING"))
     w.must("workflow", "reject", run, "--reason", "too high", token=w.bob)
-    c.equal("a rejection fails the run", (w.outcome(run), w.step(run)["message"]), ("FAILED", "rejected by bob: too high"))
+    c.equal("a rejection fails the run", (w.outcome(run), w.step(run)["message"]),
+            ("FAILED", "rejected by bob: too high"))
     for step in "gate", "publish":
         w.rejects(c, "workflow", "job", "retry", w.step(run, step)["job_id"])
     w.rejects(c, "lacks an approval step", "workflow", "rerun", run, "--current", token=operator)
@@ -204,6 +207,37 @@ def test_reruns(c: Checks, w: World) -> None:
     c.equal("which has its own decision", (w.outcome(third), w.decisions(third)), ("FAILED", [("ApproveStep", "bob")]))
 
 
+def test_added_later(c: Checks, w: World) -> None:
+    w.define("added", BUILD, {"name": "publish", "after": "build", "job": {"shell": "exit 3"}})
+    run = w.trigger("added")
+    w.outcome(run)
+    w.define("added")
+    w.rejects(c, "now requires an approval", "workflow", "rerun", run)
+    w.opened(w.must("workflow", "rerun", run, "--current"))
+
+
+def test_large_results(c: Checks, w: World) -> None:
+    parts = [{"name": f"part{i}", "job": {"shell": "printf '\"%060000d\"' 0 > $CHRONOS_RESULT"}} for i in range(18)]
+    run = w.ask("large", *parts, gate("") | {"after": [part["name"] for part in parts]})
+    seen = w.read("workflow", "review", run, token=w.alice)
+    c.equal("results beyond 1 MiB are reported as omitted",
+            (len(seen["inputs"]), ["omitted" in x["failure_message"] for x in seen["upstream_failures"]]), (17, [True]))
+
+
+def test_cancellation(c: Checks, w: World) -> None:
+    cleanup = {"name": "cleanup", "after": "gate", "when": "all_done", "job": {"noop": True}}
+    run = w.ask("undo", gate(""), PUBLISH, cleanup)
+    w.must("job", "cancel", w.step(run)["job_id"])
+    c.equal("only an all_done step starts after a cancelled approval",
+            (w.outcome(run), [w.step(run, name).get("attempt", 0) for name in ("publish", "cleanup")]),
+            ("CANCELLED", [0, 1]))
+    run = w.ask("undo", BUILD, gate() | {"when": "all_done", "run_if_cancelled": True}, PUBLISH)
+    w.must("workflow", "cancel", run)
+    c.equal("run_if_cancelled keeps the step open", w.approval(run), "OPEN")
+    w.must("workflow", "approve", run, token=w.alice)
+    c.equal("but not the steps after it", (w.outcome(run), w.step(run, "publish").get("attempt", 0)), ("CANCELLED", 0))
+
+
 def test_timeout(c: Checks, w: World) -> None:
     w.define("slow", gate("", timeout="1s"), PUBLISH,
              {"name": "alert", "after": "gate", "when": "any_failed",
@@ -223,7 +257,8 @@ def test_queue(c: Checks, w: World) -> None:
     first = w.post("ListApprovals", w.alice, schedule="paused", page_size=2)[1]
     rest = w.post("ListApprovals", w.alice, schedule="paused", page_token=first["next_page_token"])[1]
     c.equal("the list has pages", [x["run_id"] for x in first["approvals"] + rest["approvals"]], runs)
-    c.equal("a token is tied to its filter", w.post("ListApprovals", w.alice, page_token=first["next_page_token"])[0], 400)
+    c.equal("a token is tied to its filter",
+            w.post("ListApprovals", w.alice, page_token=first["next_page_token"])[0], 400)
     w.must("workflow", "approve", runs[0], token=w.alice)
     c.equal("or prevents a decision", w.outcome(runs[0]), "COMPLETED")
     w.must("queue", "resume", "finance")
@@ -241,18 +276,25 @@ def test_notification(c: Checks, w: World) -> None:
     receiver = Receiver()
     w.must("notify", "create", "ops", "--webhook", receiver.url + "/ops")
     w.must("notify", "create", "chat", "--slack", receiver.url + "/chat", "--only-named")
-    run = w.ask("told", BUILD, gate(prompt="Ship?"), PUBLISH)
+    run = w.ask("told", BUILD, gate(prompt="Ship?"), PUBLISH, params=[{"name": "VERSION", "default": "1.4"}])
     message = wait_for(told, 10)[0]
     c.equal("the usual recipients get a link to the run",
-            [message["type"], *(message["data"][key] for key in ("url", "step", "prompt"))],
-            ["schedule.approval", f"https://chronos.test/#/runs/{run}", "gate", "Ship?"])
+            [message["type"], *(message["data"][key] for key in ("url", "step", "prompt", "params", "started_by"))],
+            ["schedule.approval", f"https://chronos.test/#/runs/{run}", "gate", "Ship?", {"VERSION": "1.4"}, "admin"])
     named = w.ask("told", BUILD, gate(notify_to="chat"), PUBLISH)
     text = json.loads(wait_for(lambda: receiver.of("/chat"), 10)[0].body)["text"]
-    c.check("notify_to selects others", f"/#/runs/{named}" in text and f"approve|reject {named} gate" in text, text)
+    c.check("notify_to selects others", f"/#/runs/{named}" in text and f"workflow approve {named} gate" in text, text)
     w.must("workflow", "reject", named, token=w.alice)
     wait_for(lambda: len(told()) > 1, 10)
     c.equal("a rejection is reported as a failure", [x["type"] for x in told()],
             ["schedule.approval", "schedule.broken"])
+    w.must("queue", "set", "finance", "--notify-to", "chat")
+    quiet = w.ask("quiet", gate("", prompt="Two\nlines\n"), notify_to="none")
+    c.check("the queue's recipients get the request despite the workflow's rule",
+            checks.poll_for(lambda: any(quiet.encode() in r.body and b"Two lines" in r.body
+                                        for r in receiver.of("/chat")), 10))
+    w.must("schedule", "rename", "quiet", "renamed")
+    c.equal("a renamed workflow lists its step", w.open_runs("renamed"), [quiet])
     w.must("notify", "delete", "ops")
 
 
@@ -281,10 +323,15 @@ def test_no_false_alarm(c: Checks) -> None:
     w.define("often", gate("", notify_to="none"), PUBLISH, cron="@every 1s", start_within="1s", longer_than="2s",
              notify_when=["failed", "missed", "late", "long"])
     w.must("schedule", "create", "later", "--after", "often", "--", "true")
-    run = wait_for(w.open_runs, 10)[0]
-    wait_for(lambda: int(w.read("schedule", "get", "often").get("skipped", 0)) >= 12, 30, 0.5)
+    w.define("doomed", gate("", notify_to="none"), {"name": "test", "job": {"shell": "exit 3"}}, cron="@every 1s",
+             notify_to="none")
+    run = wait_for(lambda: w.open_runs("often"), 10)[0]
+    wait_for(lambda: int(w.read("schedule", "get", "often").get("skipped", 0)) >= 40, 60, 2)  # beyond the grace period
     for name in "often", "later":
         c.equal(f"{name} is healthy", w.read("schedule", "get", name)["health"]["status"], "HEALTH_STATUS_OK")
+    why = w.must("why", "doomed")
+    c.check("a wait does not hide a failed step", "is failing" in why and "failed in step test" in why, why)
+    w.must("schedule", "delete", "doomed", "--cancel-open-runs")
     c.equal("check finds nothing", w.attempt("check")[0], 0)
     why = w.must("why", "often")
     c.check("why explains the wait and the skipped ticks", "is waiting for approval at step gate" in why
@@ -295,6 +342,16 @@ def test_no_false_alarm(c: Checks) -> None:
     w.must("schedule", "pause", "often")
     w.must("workflow", "approve", run)
     c.equal("nothing is reported", (w.outcome(run), w.attempt("check")[0], receiver.requests), ("COMPLETED", 0, []))
+
+
+def test_usual_duration(c: Checks, w: World) -> None:
+    w.define("usual", gate(""))
+    runs = [w.trigger("usual") for _ in range(3)]
+    wait_for(lambda: int(w.read("workflow", "get", runs[-1]).get("duration_ms", 0)) > 1000, 10, 0.2)
+    for run in runs:
+        w.must("workflow", "approve", run)
+    usual_ms = int(w.read("schedule", "get", "usual")["usual_duration_ms"])
+    c.check("the usual duration excludes the wait", usual_ms < 500, usual_ms)
 
 
 def test_retention_and_restore(c: Checks) -> None:
@@ -326,7 +383,8 @@ def test_held_level(c: Checks) -> None:
     for args in (("schedule", "apply", "-"), ("token", "create", "a", "--role", "viewer", "--allow", "approve"),
                  ("workflow", "approvals"), ("workflow", "approve", "j11")):
         code, out, err = w.cli(*args, stdin=definition)
-        c.check(f"a held cluster rejects {' '.join(args[:2])}", code != 0 and "cluster finalize" in out + err, out + err)
+        c.check(f"a held cluster rejects {' '.join(args[:2])}", code != 0 and "cluster finalize" in out + err,
+                out + err)
     spec = {"name": "held", "cron": ["@manual"], "steps": [{"name": "gate", "job": {"approval": {}}}]}
     for method, body in (("CreateSchedule", {"spec": spec}),
                          ("CreateToken", {"name": "a", "role": "ROLE_VIEWER", "rights": ["EXTRA_RIGHT_APPROVE"]})):
@@ -340,9 +398,10 @@ def test_held_level(c: Checks) -> None:
 
 def main() -> None:
     w = World()
-    checks.run(*checks.bind(w, test_definitions, test_decision, test_races, test_rights, test_reruns, test_timeout,
-                            test_queue, test_notification, test_failover), test_no_false_alarm,
-               test_retention_and_restore, test_held_level)
+    checks.run(*checks.bind(w, test_definitions, test_decision, test_races, test_rights, test_reruns, test_added_later,
+                            test_large_results, test_cancellation, test_timeout, test_queue,
+                            test_notification, test_usual_duration, test_failover),
+               test_no_false_alarm, test_retention_and_restore, test_held_level)
 
 
 if __name__ == "__main__":

@@ -76,7 +76,8 @@ def test_ledger(c: Checks) -> None:
     w = World(3, flags=FLAGS)
     broken = w.dir / "broken"
     w.cli("schedule", "create", "export", "--every", "1s", "--shell",
-          f'if test -e {broken}; then {PERIOD} >> {w.dir}/failed; exit 1; fi; test -n "$DRY" || {PERIOD} >> {w.dir}/ledger')
+          f'if test -e {broken}; then {PERIOD} >> {w.dir}/failed; exit 1; fi; '
+          f'test -n "$DRY" || {PERIOD} >> {w.dir}/ledger')
     w.advance(3)
     c.equal("the first run has no value", w.ledger()[0][0], 0)
     broken.touch()
@@ -171,6 +172,17 @@ def test_kinds_and_reruns(c: Checks, w: World) -> None:
     c.equal("the rerun completes its tick", w.received(w.backfill("flow", 5)), 4)
 
 
+def test_dependents(c: Checks, w: World) -> None:
+    def load(number: int) -> int:
+        w.run_day("extract", number)
+        w.settle("load")
+        return w.received(w.json("schedule", "history", "load")["ticks"][0]["job_id"])
+
+    w.define("extract", job={"shell": f"test $CHRONOS_SCHEDULED_AT != {day(2)[:-1]}.000Z"})
+    w.cli("schedule", "create", "load", "--after", "extract", "--when", "all_done", "--", "true")
+    c.equal("a tick counts only if the upstream schedule has covered it", [load(n) for n in (1, 2, 3, 4)], [0, 1, 1, 3])
+
+
 def test_each(c: Checks, w: World) -> None:
     w.cluster.start_worker("second")
     wait_for(lambda: len(w.node.status(local=False).workers) == 2, 10)
@@ -200,8 +212,8 @@ def test_level_and_restore(c: Checks) -> None:
 
 def main() -> None:
     w = World(1, flags=FLAGS)
-    checks.run(*checks.bind(w, test_backfills, test_parameters, test_kinds_and_reruns, test_each), test_ledger,
-               test_level_and_restore)
+    checks.run(*checks.bind(w, test_backfills, test_parameters, test_kinds_and_reruns, test_dependents, test_each),
+               test_ledger, test_level_and_restore)
 
 
 if __name__ == "__main__":

@@ -83,15 +83,21 @@ static void write_details(const struct draft *d, struct buf_writer *b) {
         BUF_WRITER_PRINT(b, "%s: %s, ", notice_is_rollup(x) ? "first job" : "job", id);
         if (x->attempt > 0)
             BUF_WRITER_PRINT(b, "attempt %" PRIu32 ", ", x->attempt);
-        if (x->step[0])
+        if (x->event == (int32_t) FSM_NOTICE_APPROVAL)
+            BUF_WRITER_PRINT(b, "step %s\ndetails: chronos workflow review %s %s\n", x->step,
+                             d->words.run_id, x->step);
+        else if (x->step[0])
             BUF_WRITER_PRINT(b, "step %s\ndetails: chronos workflow get %s\n", x->step,
                              d->words.run_id);
         else
             BUF_WRITER_PRINT(b, "queue %s\ndetails: chronos job get %s\n", x->queue, id);
         write_line(b, "rerun", d->words.rerun);
         if (x->event == (int32_t) FSM_NOTICE_APPROVAL)
-            BUF_WRITER_PRINT(b, "expires: %s\ndecide: chronos workflow approve|reject %s %s\n",
-                             civil_print(x->expires_ms / 1000, "Z", at), d->words.run_id, x->step);
+            BUF_WRITER_PRINT(b,
+                             "expires: %s\napprove: chronos workflow approve %s %s\n"
+                             "reject: chronos workflow reject %s %s\n",
+                             civil_print(x->expires_ms / 1000, "Z", at), d->words.run_id, x->step,
+                             d->words.run_id, x->step);
     } else if (x->schedule[0]) {
         BUF_WRITER_PRINT(b, "details: chronos schedule get %s\n", x->schedule);
     } else if (x->circuit) {

@@ -221,6 +221,10 @@ int notices_job_output(struct fsm *f, struct apply *a, uint64_t seq, const struc
     return MIN(r, 0);
 }
 
+static bool wants_requests(const struct notify_rule *rule) {
+    return rule->when != 0 && !notify_rule_names(rule, "none");
+}
+
 int notices_approval(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
     const struct slice spec = wire_find(rec->spec, FIELD_JOB_SPEC_APPROVAL);
     struct record_notice x = {.event = FSM_NOTICE_APPROVAL,
@@ -233,18 +237,34 @@ int notices_approval(struct fsm *f, struct apply *a, uint64_t seq, const struct 
                               .last_tick_s = rec->tick_s,
                               .message = fsm_approval_prompt(rec),
                               .expires_ms = rec->end_by_ms + f->clock_steps_ms};
+    uint8_t brief[RECORD_PARAMS_BRIEF_BYTES];
     struct wire_reader names = wire_reader_of(spec);
-    struct notify_rule rule = {0};
-    int r = 0;
+    struct notify_rule rule = {0}, of_queue;
+    const struct notify_rule *rules[2];
+    size_t count = 0;
+    int r;
 
     if (!f->notify.first)
         return 0;
+    x.started_by = rec->submitted_by;
+    x.params = record_params_brief(rec->params, brief);
     while (rule.to_count < FSM_NOTIFY_TO_MAX &&
            wire_next_bytes(&names, FIELD_APPROVAL_NOTIFY_TO, &rule.to[rule.to_count]) == 0)
         rule.to_count++;
-    if (rule.to_count == 0 &&
-        ((r = notices_rule(f, a, rec->queue, rec->schedule_rule, &rule)) < 0 || rule.when == 0))
+    if (rule.to_count > 0) {
+        r = notices_send(f, a, &rule, &x);
+        return MIN(r, 0);
+    }
+    r = notices_rule(f, a, rec->queue, rec->schedule_rule, &rule);
+    if (r == 0)
+        r = notices_rule(f, a, rec->queue, (struct slice){0}, &of_queue);
+    if (r < 0)
         return r;
-    r = notices_send(f, a, &rule, &x);
+    if (wants_requests(&rule))
+        rules[count++] = &rule;
+    /* The workflow's own rule must not keep the request from those who can decide it. */
+    if (wants_requests(&of_queue) && of_queue.to_count > 0)
+        rules[count++] = &of_queue;
+    r = count > 0 ? notices_queue_by_rules(f, a, rules, count, NULL, &x) : 0;
     return MIN(r, 0);
 }

@@ -169,9 +169,10 @@ int64_t fsm_schedule_last_completed_s(const struct fsm *f,
 
 /* ---- a new run ------------------------------------------------------------------------------- */
 
-/* Returns 1 if every upstream schedule has covered the time up to @tick_s, 0 if not, or a negative
- * error. */
-static int is_covered_upstream(struct fsm *f, int64_t tick_s) {
+/* Returns 1 if every upstream schedule has covered the time up to the tick @o, 0 if not, or a
+ * negative error. Otherwise the data of that time may not exist yet. A crontab entry has no
+ * completed ticks, so its own ticks are trusted. */
+static int is_covered_upstream(struct fsm *f, const struct outcome *o) {
     const struct schedule_links *l = links_of(f, f->work->rec.seq);
 
     for (size_t i = 0; l && i < l->before_count; i++) {
@@ -181,31 +182,34 @@ static int is_covered_upstream(struct fsm *f, int64_t tick_s) {
 
         if (r != 0 || (r = read_ticks(f, &upstream, &t)) != 0)
             return r < 0 ? r : ERR_CORRUPT;
-        if (newest(&t) < tick_s)
+        if (newest(&t) < o->tick_s && (o->trigger != 0 || !jobs_is_entry(upstream.job)))
             return 0;
     }
     return 1;
 }
 
 /* Returns JobRecord.covers for the run of the tick @o, or a negative error. */
-static int coverage_of(struct fsm *f, const struct outcome *o, const struct host_plan *plan) {
+static int coverage_of(struct fsm *f, const struct apply *a, const struct outcome *o,
+                       const struct host_plan *plan) {
     const struct schedule_work *w = f->work;
     struct each_survey survey = plan ? plan->survey : (struct each_survey){0};
-    int r = 1;
+    int r;
 
     /* Other values may select only a part of the data, or a dry run. */
-    if (w->once.len > 0 || !slice_equal(schedule_params(w), w->rec.params) || o->tick_s <= 0)
+    if (w->once.len > 0 || !slice_equal(schedule_params(w), w->rec.params))
         return COVERS_NOTHING;
-    if (o->trigger != 0 && o->cause == (int32_t) REASON(FOLLOWED)) /* that may be such a run */
-        r = is_covered_upstream(f, o->tick_s);
+    /* A tick that has waited can lie in the future if the clock has been set back. */
+    if (o->tick_s <= 0 || o->tick_s > a->now_ms / 1000)
+        return COVERS_NOTHING;
+    r = is_covered_upstream(f, o);
     if (r <= 0 || !w->rec.on_each)
         return r <= 0 ? r : COVERS_RUN;
     r = plan ? 0 : each_survey(f, w->rec.job, NULL, &survey);
     return r < 0 ? r : survey.jobs == survey.able ? COVERS_ONE_WORKER : COVERS_NOTHING;
 }
 
-int completed_ticks_begin(struct fsm *f, const struct outcome *o, const struct host_plan *plan,
-                          struct record_job *job) {
+int completed_ticks_begin(struct fsm *f, const struct apply *a, const struct outcome *o,
+                          const struct host_plan *plan, struct record_job *job) {
     const struct schedule_work *w = f->work;
     struct ticks t;
     int r;
@@ -220,7 +224,7 @@ int completed_ticks_begin(struct fsm *f, const struct outcome *o, const struct h
         return 0;
     r = read_ticks(f, &w->rec, &t);
     if (r == 0)
-        r = coverage_of(f, o, plan);
+        r = coverage_of(f, a, o, plan);
     if (r < 0)
         return r;
     drop_after(&t, o->tick_s - 1);

@@ -1,4 +1,4 @@
-/* Keeps a schedule healthy while one of its runs waits for an approval (ADR-0110).
+/* Keeps a schedule healthy while its oldest open run waits for an approval (ADR-0110).
  *
  * The wait is deliberate, and its own timeout bounds it. The ticks that pass in the meantime miss
  * no deadline, and count neither toward a stall nor toward the backstop. The wait is not part of
@@ -10,8 +10,14 @@
 #include "core/fsm/workflows/approval.h"
 
 bool schedule_awaits_approval(const struct fsm *f) {
-    for (size_t i = 0; f->approvals.count > 0 && i < f->work->open_count; i++)
-        if (fsm_approval_is_open(u64map_get(&f->approvals, f->work->open[i])))
+    const struct schedule_work *w = f->work;
+    uint64_t last;
+
+    if (f->approvals.count == 0 || w->open_count == 0)
+        return false;
+    last = each_last_job(&w->rec, w->open[0]);
+    for (size_t i = 0; i < w->open_count && w->open[i] <= last; i++)
+        if (fsm_approval_is_open(u64map_get(&f->approvals, w->open[i])))
             return true;
     return false;
 }
@@ -47,4 +53,25 @@ int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record
     f->work->rec.approval_closed_ms = now_ms;
     stall_restart(f, a);
     return deadlines_extend(f, a, job_seq, -unused_ms);
+}
+
+int schedule_approval_waited(struct fsm *f, struct apply *a, struct fsm_run *run) {
+    int64_t waited_ms = 0, worked_ms = 0;
+
+    for (uint64_t i = 0; f->work->rec.approval_closed_ms != 0 && i < run->jobs; i++) {
+        struct record_job job;
+        const int r = jobs_read_ended(f, a, run->first_job + i, &job);
+        int64_t took_ms;
+
+        if (r != 0 || job.run_first == 0)
+            return MIN(r, 0);
+        took_ms = job.began_ms != 0 ? job.finished_at_ms - job.ended_steps_ms - job.began_ms : 0;
+        if (job.approval.len > 0)
+            waited_ms += took_ms;
+        else
+            worked_ms = MAX(worked_ms, took_ms);
+    }
+    /* Another step may have run during the wait. */
+    run->waited_ms = MAX(MIN(waited_ms, run->ended_ms - run->began_ms - worked_ms), (int64_t) 0);
+    return 0;
 }

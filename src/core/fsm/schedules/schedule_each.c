@@ -61,6 +61,16 @@ uint64_t fsm_schedule_open_run_jobs(const Chronos__Internal__V1__ScheduleRecord 
     return 0;
 }
 
+uint64_t each_last_job(const struct record_schedule *rec, uint64_t seq) {
+    struct wire_reader r = wire_reader_of(rec->each_open);
+    struct each_tick t;
+
+    while (next_tick(&r, &t) == 0 && t.first <= seq)
+        if (seq - t.first < t.count)
+            return t.bad == 0 ? t.first + t.count - 1 : 0;
+    return seq;
+}
+
 int each_add(struct fsm *f, uint64_t first, uint64_t count) {
     struct slice old = f->work->rec.each_open;
     uint8_t *packed = arena_alloc(&f->arena, old.len + (size_t) NUMBERS * VARINT_BYTES_MAX);

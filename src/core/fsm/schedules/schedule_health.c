@@ -24,6 +24,7 @@
 #define LEVEL 3
 #define SKIPPED_BIT 64U /* both are stored with the deadline outcomes */
 #define OWN_VALUES_BIT 128U
+#define WAITED_SHIFT 8 /* the bits above them hold waited_ms */
 
 struct runs {
     struct fsm_run items[FSM_SCHEDULE_RUNS_MAX + 1]; /* oldest first */
@@ -45,7 +46,8 @@ static struct fsm_run run_of(const uint64_t n[NUMBERS]) {
         .term_signal = (int32_t) n[8],
         .began_ms = n[10] > 0 ? (int64_t) (n[9] - (n[10] - 1)) : 0,
         .ended_ms = (int64_t) n[9],
-        .promises = (unsigned) n[11] & ~(SKIPPED_BIT | OWN_VALUES_BIT),
+        .waited_ms = (int64_t) (n[11] >> WAITED_SHIFT),
+        .promises = (unsigned) n[11] & (SKIPPED_BIT - 1),
         .own_values = n[11] & OWN_VALUES_BIT,
         .skipped = n[11] & SKIPPED_BIT,
     };
@@ -86,7 +88,8 @@ static int pack_runs(struct fsm *f, const struct runs *runs) {
             (uint32_t) x->term_signal,
             (uint64_t) x->ended_ms,
             x->began_ms == 0 ? 0 : (uint64_t) (x->ended_ms - x->began_ms) + 1,
-            x->promises | (x->skipped ? SKIPPED_BIT : 0) | (x->own_values ? OWN_VALUES_BIT : 0),
+            x->promises | (x->skipped ? SKIPPED_BIT : 0) | (x->own_values ? OWN_VALUES_BIT : 0) |
+                (uint64_t) x->waited_ms << WAITED_SHIFT,
         };
 
         for (size_t k = 0; k < NUMBERS; k++)
@@ -134,7 +137,7 @@ int64_t health_longest_ms(const struct record_schedule *rec) {
         return 0;
     for (const struct fsm_run *x = runs.items; x < runs.items + runs.count; x++)
         if (x->state == S_COMPLETED && x->began_ms != 0)
-            longest_ms = MAX(longest_ms, x->ended_ms - x->began_ms);
+            longest_ms = MAX(longest_ms, x->ended_ms - x->began_ms - x->waited_ms);
     return longest_ms;
 }
 
@@ -200,7 +203,7 @@ int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count) {
     ASSERT(count <= FSM_SCHEDULE_RUNS_MAX);
     for (size_t i = 0; i < count; i++)
         if (runs[i].state == S_COMPLETED && runs[i].began_ms != 0)
-            took_ms[n++] = runs[i].ended_ms - runs[i].began_ms;
+            took_ms[n++] = runs[i].ended_ms - runs[i].began_ms - runs[i].waited_ms;
     if (n < FSM_SCHEDULE_RUNS_USUAL)
         return 0;
     qsort(took_ms, n, sizeof(took_ms[0]), by_size);
@@ -423,6 +426,8 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     } else {
         r = read_failed(f, a, &run);
     }
+    if (r == 0)
+        r = schedule_approval_waited(f, a, &run);
     if (r == 0)
         r = add_run(f, &run);
     if (r == 0 && f->work->rec.on_each && f->work->rec.consecutive_failures > 0) {

@@ -34,8 +34,9 @@ struct fsm_run {
     Chronos__V1__FailureReason reason;
     int32_t exit_code;
     int32_t term_signal;
-    int64_t began_ms; /* 0 if it never started */
-    int64_t ended_ms; /* 0 if it has not finished */
+    int64_t began_ms;  /* 0 if it never started */
+    int64_t ended_ms;  /* 0 if it has not finished */
+    int64_t waited_ms; /* the part of its duration in which it only waited for approvals */
     unsigned promises;
     bool skipped; /* it is cancelled because a guard or a held lock kept its command from running */
     bool own_values; /* as in JobRecord */

@@ -255,6 +255,8 @@ int history_drop_all(struct fsm *f, struct apply *a) _must_check_;
 
 /* Records that the @count jobs starting at @first form the run of one tick. */
 int each_add(struct fsm *f, uint64_t first, uint64_t count) _must_check_;
+/* Returns the last job of the open run with the job @seq, or 0 if the run can no longer succeed. */
+uint64_t each_last_job(const struct record_schedule *rec, uint64_t seq);
 /* Records that the job @job_seq of f->work has finished, and describes its run in @ret. */
 int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
                    struct run_end *ret) _must_check_;
@@ -441,18 +443,20 @@ int backstop_run_cancelled(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_approval.c: runs of f->work that wait for a decision -------------------- */
 
-/* Returns true if an open run has an open approval step. */
+/* Returns true if the oldest open run has an open approval step, and can still succeed. */
 bool schedule_awaits_approval(const struct fsm *f);
 /* Handles the end of the job @rec if it is an approval step that had opened. */
 int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record_job *rec,
                              uint64_t job_seq) _must_check_;
+/* Sets waited_ms in @run, which has just finished. Returns 0 or a negative error. */
+int schedule_approval_waited(struct fsm *f, struct apply *a, struct fsm_run *run) _must_check_;
 
 /* ---- completed_ticks.c: the ticks of f->work whose periods are covered -------------------- */
 
 /* Sets last_completed_s and covers in @job, the template for the run of the tick @o. @plan is NULL
  * unless the overlap policy applies to each worker. Returns 0 or a negative error. */
-int completed_ticks_begin(struct fsm *f, const struct outcome *o, const struct host_plan *plan,
-                          struct record_job *job) _must_check_;
+int completed_ticks_begin(struct fsm *f, const struct apply *a, const struct outcome *o,
+                          const struct host_plan *plan, struct record_job *job) _must_check_;
 /* Records the tick of a run that its job, or the manual retry, @rec has completed. */
 int completed_ticks_add(struct fsm *f, const struct record_job *rec) _must_check_;
 

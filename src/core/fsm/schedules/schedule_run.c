@@ -126,7 +126,7 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
         return 0;
     if (keyed)
         retention_note_key(f, a, &x.job);
-    r = completed_ticks_begin(f, o, plan, &x.job);
+    r = completed_ticks_begin(f, a, o, plan, &x.job);
     if (r < 0)
         return r;
     r = w->rec.workflow ? workflow_create_run(f, a, &x, &res) : admission_create(f, a, &x, &res);

@@ -9,7 +9,8 @@
  * checkpoint, unless its task, its input, its upstream steps or the parameters have changed.
  *
  * An approval is also stale if the current definition has changed the dependencies above it. That
- * definition must not take a step out from behind an approval of the old run.
+ * definition must not take a step out from behind an approval of the old run. Conversely, the old
+ * definition must not bypass an approval that was added since.
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
@@ -177,6 +178,28 @@ static void mark_new_approvals(const struct workflow *old, const struct workflow
     }
 }
 
+/* Returns true if the definition @spec puts a step that @w would run after an approval that @w
+ * lacks. */
+static bool bypasses_new_approval(const struct fsm *f, struct slice spec,
+                                  const struct workflow *w) {
+    bool gated[STEP_GRAPH_MAX] = {0};
+    struct workflow now;
+
+    if (!workflow_read(f, spec, &now))
+        return false;
+    for (size_t n = 0; n < now.graph.count; n++) {
+        const size_t i = now.order[n], at = step_graph_find(&w->graph, now.graph.names[i]);
+        const bool exists = at < w->graph.count;
+
+        gated[i] = now.steps[i].is_approval && !(exists && w->steps[at].is_approval);
+        for (size_t k = 0; k < now.graph.count; k++)
+            gated[i] = gated[i] || (now.graph.after[i][k] && gated[k]);
+        if (gated[i] && exists && w->steps[at].reused == 0)
+            return true;
+    }
+    return false;
+}
+
 /* Decides which steps of @w are reused. Returns true if any step is stale. */
 static bool choose_steps(const struct old_run *old, struct workflow *w, bool *stale) {
     bool any = false;
@@ -233,6 +256,10 @@ static int plan(struct fsm *f, const struct item_rerun_workflow *s, const struct
         refuse(res,
                "no step has failed or was cancelled; to run a completed step again, name it "
                "in `from` (--from STEP)");
+    else if (!s->current_definition && bypasses_new_approval(f, w->rec.spec, ret))
+        refuse(res,
+               "the workflow now requires an approval before a step that would run; rerun it with "
+               "the current definition (--current)");
     else if (w->open_count > 0 && !s->ignore_overlap && w->rec.overlap != (int32_t) OVERLAP(ALLOW))
         refuse(res,
                "another run of the workflow is in progress; try again when it has finished, "

@@ -431,6 +431,14 @@ static enum access_verdict check_scheduled_job(struct api_call *call, const char
     queue = job->queue[0] != '\0' ? job->queue : SCHEMA_JOB_SPEC_QUEUE_DEFAULT;
     if (covers_schedule(t, name, queue))
         return ACCESS_YES;
+    if (job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL && t->queues[0] != '\0' &&
+        !access_sees_queue(t, queue)) {
+        api_fail(call, RPC_PERMISSION_DENIED,
+                 "%s.queue: the token %s has no access to the queue %s; give the approval step one "
+                 "of the token's queues",
+                 field, t->name, queue);
+        return ACCESS_NO;
+    }
     api_fail(call, RPC_PERMISSION_DENIED,
              "spec.name: the token %s has no access to a schedule named %s in the queue %s",
              t->name, name, queue);

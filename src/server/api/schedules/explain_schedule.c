@@ -267,11 +267,15 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
 
 /* Returns a clause that can follow "was skipped because". */
 static const char *skip_reason(struct explanation *x, const Chronos__Internal__V1__TickRecord *t) {
+    struct record_job job;
+
     if (redact_hides_upstream(x->call, t->after))
         return "of an upstream schedule that this token cannot see";
+    if (t->awaited_approval &&
+        fsm_read_job_flat(explain_fsm(x), t->job_seq, &x->call->api->scratch, &job) == 0)
+        return explain_text(x, "run %s was waiting for approval", explain_id(x, job.run_first));
     if (t->reason == REASON(OVERLAP) && t->job_seq != 0)
-        return explain_text(x, "run %s %s", explain_id(x, t->job_seq),
-                            t->awaited_approval ? "was waiting for approval" : "had not finished");
+        return explain_text(x, "run %s had not finished", explain_id(x, t->job_seq));
     if (t->reason == REASON(NOT_FOLLOWED) && t->job_seq == 0)
         return explain_text(x, "%s did not run for that tick", t->after);
     if (t->reason == REASON(NOT_FOLLOWED))

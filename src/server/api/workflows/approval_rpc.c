@@ -106,6 +106,14 @@ static uint64_t *find_open(const struct fsm *f, uint64_t first, size_t *ret_coun
     return seqs;
 }
 
+/* A run keeps the name that its workflow had, so the current name matches too. */
+static bool is_run_of(struct fsm *f, const struct record_job *job, const char *name) {
+    const struct fsm_schedule *s;
+
+    return slice_is(job->schedule, name) ||
+           (fsm_schedule_find(f, slice_of_text(name), &s) == 0 && s->seq == job->schedule_seq);
+}
+
 /* Adds the step @seq to @resp if it matches. Returns 0 or a negative error. */
 static int add_to_page(struct api_call *call, uint64_t seq, const char *schedule,
                        Chronos__V1__ListApprovalsResponse *resp, size_t *io_bytes) {
@@ -117,7 +125,7 @@ static int add_to_page(struct api_call *call, uint64_t seq, const char *schedule
     if (r != 0)
         return r < 0 ? r : ERR_CORRUPT;
     if (!access_sees_job(access_token(call), &job) ||
-        (schedule[0] != '\0' && !slice_is(job.schedule, schedule)))
+        (schedule[0] != '\0' && !is_run_of(replica_fsm(call->api->replica), &job, schedule)))
         return 0;
     status = run_view_approval(call, seq, &job);
     if (!status)
@@ -228,7 +236,9 @@ static bool find_step(struct api_call *call, const char *id, const char *step) {
         api_fail_missing(call, "step", "step", step);
     else if (c.approvals == 0)
         api_fail(call, RPC_INVALID_ARGUMENT, "step: %s; see \"chronos workflow approvals\"",
-                 step[0] != '\0' ? "is not an approval step" : "the run has no approval step");
+                 step[0] != '\0'         ? "is not an approval step"
+                 : c.visible < run.count ? "the run has no approval step in the token's scope"
+                                         : "the run has no approval step");
     else if (c.approvals > 1)
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "step: the run has %zu approval steps, so name one of them", c.approvals);
@@ -261,6 +271,8 @@ static void get(struct api_call *call, void *request) {
     resp.index = call->index;
     if (resp.approval && resp.approval->can_decide && job.began_ms != 0) {
         job.fencing_token = UINT64_MAX; /* the step has no attempt that limits its inputs */
+        /* Under this rule, results that do not fit are omitted and listed with the failures. */
+        job.after_when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE;
         r = inputs_build(replica_fsm(call->api->replica), &job, &call->api->scratch, &inputs);
         resp.inputs = inputs.json;
         resp.upstream_failures = inputs.failures;

@@ -34,6 +34,27 @@ const char *explain_step(struct explanation *x, uint64_t seq) {
     return text;
 }
 
+/* Names the first failed step of @run, unless it is the subject @seq. */
+static void add_failed_step(struct explanation *x, const struct run_record *run, uint64_t seq) {
+    struct record_job job = {0};
+    uint64_t failed = 0;
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+
+    for (size_t i = 0; failed == 0 && i < run->count; i++) {
+        arena_clear(&own);
+        if (succeeded(x, fsm_read_job_flat(explain_fsm(x), run->steps[i]->job_seq, &own, &job)) &&
+            job.state == STATE(FAILED))
+            failed = run->steps[i]->job_seq;
+    }
+    if (failed != 0 && failed != seq && access_sees_job(access_token(x->call), &job))
+        explain_cause(
+            x, "The run failed in %s: %s", explain_step(x, failed),
+            job.member_error.len > 0
+                ? explain_text(x, "%.*s", (int) job.failure_message.len, job.failure_message.data)
+                : explain_failure(x, (Chronos__V1__FailureReason) job.failure_reason, job.exit_code,
+                                  job.term_signal));
+}
+
 /* ---- unfinished runs ------------------------------------------------------------------------- */
 
 /* Returns an unfinished job of @run that waits for no other step, or 0 if there is none. An open
@@ -76,6 +97,7 @@ void explain_held_by(struct explanation *x, uint64_t seq) {
     struct explanation own = {.call = x->call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
     const struct fsm_job *j = fsm_job_find(explain_fsm(x), seq);
     Chronos__Internal__V1__JobRecord *rec;
+    struct run_record run;
 
     if (!j || !is_visible(x, seq) ||
         !succeeded(x, fsm_read_job(explain_fsm(x), seq, &x->call->api->scratch, &rec)))
@@ -84,6 +106,8 @@ void explain_held_by(struct explanation *x, uint64_t seq) {
     explain_unfinished(&own, j, rec);
     explain_detail(x, "%s %s %s", rec->step[0] ? "Step" : "Job",
                    rec->step[0] ? rec->step : own.subject, explain_predicate(&own));
+    if (rec->approval && succeeded(x, run_view_read(x->call->api, seq, &run)))
+        add_failed_step(x, &run, seq); /* the wait must not hide it */
     for (size_t i = 0; i < MIN(own.response.n_actions, rec->approval ? 2U : 1U); i++)
         explain_add_action(x, own.actions[i]);
     explain_suggest(x, rec->step[0] ? "To check that step" : "To check the unfinished run",
@@ -112,27 +136,6 @@ void explain_suggest_rerun(struct explanation *x, uint64_t first) {
         suggest_rerun(x, &run);
 }
 
-/* Names the first failed step of @run, unless it is the subject @seq. */
-static void add_failed_step(struct explanation *x, const struct run_record *run, uint64_t seq) {
-    struct record_job job = {0};
-    uint64_t failed = 0;
-    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
-
-    for (size_t i = 0; failed == 0 && i < run->count; i++) {
-        arena_clear(&own);
-        if (succeeded(x, fsm_read_job_flat(explain_fsm(x), run->steps[i]->job_seq, &own, &job)) &&
-            job.state == STATE(FAILED))
-            failed = run->steps[i]->job_seq;
-    }
-    if (failed != 0 && failed != seq && access_sees_job(access_token(x->call), &job))
-        explain_cause(
-            x, "The run failed in %s: %s", explain_step(x, failed),
-            job.member_error.len > 0
-                ? explain_text(x, "%.*s", (int) job.failure_message.len, job.failure_message.data)
-                : explain_failure(x, (Chronos__V1__FailureReason) job.failure_reason, job.exit_code,
-                                  job.term_signal));
-}
-
 /* ---- the run of a job ------------------------------------------------------------------------ */
 
 void explain_run_of(struct explanation *x, uint64_t seq,
@@ -148,6 +151,8 @@ void explain_run_of(struct explanation *x, uint64_t seq,
     if (!succeeded(x, run_view_read(x->call->api, rec->run_first, &run)))
         return;
     holder = find_holder(explain_fsm(x), &run, unfinished ? seq : 0);
+    if (holder == seq && rec->approval)
+        add_failed_step(x, &run, seq);
     if (holder != 0 && holder != seq) {
         explain_detail(x, "%s is held up by %s", unfinished ? "It" : "The run",
                        explain_step(x, holder));
