@@ -27,6 +27,7 @@ struct exits {
     struct worker_exit *items; /* owned */
     size_t count, cap;
     struct mono repeat_at;
+    bool has_seen_leader;
 };
 
 static struct exits *exits_of(const struct replica *r) {
@@ -51,6 +52,10 @@ bool exits_has(const struct replica *r, const char *worker_id, uint64_t incarnat
     return false;
 }
 
+bool exits_may_be_missing(const struct replica *r) {
+    return !exits_of(r)->has_seen_leader;
+}
+
 void exits_add(struct replica *r, const char *worker_id, uint64_t incarnation) {
     const struct replica_options *o = replica_settings(r);
     struct exits *all = exits_of(r);
@@ -64,6 +69,7 @@ void exits_add(struct replica *r, const char *worker_id, uint64_t incarnation) {
     x->incarnation = incarnation;
     x->until = mono_add_ns(replica_iteration_at(r), o->worker_lease_ns + o->worker_lost_after_ns);
     (void) snprintf(x->worker_id, sizeof(x->worker_id), "%s", worker_id);
+    leases_suspend(r, worker_id);
     leases_check(r);
 }
 
@@ -72,6 +78,8 @@ static void iterate(struct replica *r) {
     const struct mono now = replica_iteration_at(r);
     size_t kept = 0;
 
+    all->has_seen_leader |=
+        raft_role(replica_raft(r)) == RAFT_LEADER ? replica_leads(r) : replica_leader(r) != 0;
     if (all->count == 0 || !mono_reached(now, all->repeat_at))
         return;
     all->repeat_at = mono_add_ms(now, REPEAT_MS);

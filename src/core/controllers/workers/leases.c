@@ -97,8 +97,10 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
     l->last_beat = replica_iteration_at(r);
     l->beaten = l->extended = false;
     l->losing = false;
-    /* Unless a worker polls, its stop is not in the log, so a new leader may not know of it. */
-    l->is_new = w->poll_hash == 0 && !replica_leads(r);
+    /* Unless a worker polls, its stop is not in the log, so a new leader may not know of it. The
+     * crash of a polling worker is known only to the nodes that were running. */
+    l->is_new = !replica_leads(r) && (w->poll_hash == 0 || exits_may_be_missing(r) ||
+                                      exits_has(r, w->id, w->incarnation));
     ls->check_at = mono_min(ls->check_at, mono_add_ns(l->last_beat, lease_ns(r)));
     return l;
 }
@@ -303,6 +305,13 @@ void leases_drain(struct replica *r, const char *worker_id) {
 
     ASSERT(l);
     l->draining = true;
+}
+
+void leases_suspend(struct replica *r, const char *worker_id) {
+    struct lease *l = lease_find(r, worker_id);
+
+    if (l)
+        l->is_new = true;
 }
 
 void leases_confirm(struct replica *r, const char *worker_id) {

@@ -14,6 +14,8 @@ void leases_add_unforwarded(struct replica *r, const struct fsm_worker *w, uint6
 void leases_check(struct replica *r);
 /* On the leader, marks a worker as stopping. The worker must hold a lease. */
 void leases_drain(struct replica *r, const char *worker_id);
+/* On the leader, assigns no jobs to a worker until leases_confirm(). Elsewhere, does nothing. */
+void leases_suspend(struct replica *r, const char *worker_id);
 /* On the leader, records that a worker still runs, so it may receive jobs. It must hold a lease. */
 void leases_confirm(struct replica *r, const char *worker_id);
 /* Returns true if this node is the leader, the worker is registered, and its lease is not being

@@ -13,7 +13,7 @@ struct lease {
     bool extended; /* it was restarted after a stall, and no heartbeat has arrived since */
     bool losing;   /* a LoseWorker proposal is in flight */
     bool draining; /* this worker process is stopping and accepts no more jobs */
-    bool is_new;   /* the worker is ephemeral or predates this leader, and must send a heartbeat */
+    bool is_new;   /* the worker may have exited, and receives no jobs until its next heartbeat */
     char *trouble; /* owned; why the worker reports that it cannot start jobs, or NULL */
     char *crontab_problem, *mail_problem; /* owned; NULL if there is none */
     bool cron_held;

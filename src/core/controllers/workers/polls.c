@@ -29,6 +29,7 @@ struct polls {
     struct bytesmap pollers; /* worker id -> struct poller, owned */
     size_t sweep_count;      /* idle pollers are removed when there are this many */
     uint64_t last_beat;
+    uint64_t greeted_term; /* see greet_leader() */
 };
 
 static struct polls *polls_of(const struct replica *r) {
@@ -207,6 +208,19 @@ static bool renew(struct poll *p, const struct fsm_worker *w) {
     return p->renewed;
 }
 
+/* Sends a heartbeat for each waiting poll to a new leader, which may assign nothing to a worker
+ * before that (see lease_start()). If it is lost, the worker's next poll sends another. */
+static void greet_leader(struct replica *r) {
+    struct polls *all = polls_of(r);
+
+    if (replica_leader(r) == 0 || all->greeted_term == raft_term(replica_raft(r)))
+        return;
+    all->greeted_term = raft_term(replica_raft(r));
+    for (struct order_node *n = all->by_time.first; n; n = order_next(n))
+        if (POLL_OF(n)->poller && POLL_OF(n)->renewed)
+            send_beat(POLL_OF(n), "");
+}
+
 /* ---- advancing ------------------------------------------------------------------------------- */
 
 /* Returns the worker if the state has it as the poll describes it, or NULL. */
@@ -289,6 +303,7 @@ static void iterate(struct replica *r) {
     uint64_t last_tie =
         all->last_tie; /* a poll that is queued again waits for the next iteration */
 
+    greet_leader(r);
     while (mono_reached(replica_iteration_at(r), deadline(r)) &&
            all->by_time.first->tie <= last_tie)
         advance(POLL_OF(all->by_time.first));

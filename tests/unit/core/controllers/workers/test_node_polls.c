@@ -1,7 +1,8 @@
 /* The deadlines in the assignments of tasks, and their cancellation.
  *
- * Goal: the cluster does not end an attempt while its assignment still allows the handler to run.
- * Method: a worker polls a single replica in simulated time, and never reports its task. */
+ * Goal: the cluster does not end an attempt while its assignment still allows the handler to run,
+ * and assigns no task to a worker that may have exited.
+ * Method: a worker polls a replica in simulated time, and never reports its task. */
 #include "unit/core/fsm/fsm_fixture.h"
 #include "unit/core/node/node_world.h"
 
@@ -39,23 +40,28 @@ static void on_response(void *arg, enum replica_status status, _unused_ const ch
     }
 }
 
-/* Polls without waiting for work, and lets STEP_MS pass. */
-static struct response poll_once(const char *cursor) {
+/* Starts a poll at the node @slot, and lets STEP_MS pass. The response is stored in @r. */
+static void start_poll(unsigned slot, const char *cursor, bool no_wait, struct response *r) {
     Chronos__V1__PollTasksRequest m = CHRONOS__V1__POLL_TASKS_REQUEST__INIT;
-    struct response r = {0};
     const struct poll_options o = {
-        .scope = "", .deadline = MONO_NEVER, .done = on_response, .arg = &r};
+        .scope = "", .deadline = MONO_NEVER, .done = on_response, .arg = r};
     char *tasks[] = {pb_text("add")};
     struct errtext why;
     struct poll *p;
 
     m.cursor = pb_text(cursor);
     m.slots = 1;
-    m.no_wait = true;
+    m.no_wait = no_wait;
     m.tasks = tasks;
     m.n_tasks = ARRAY_LEN(tasks);
-    assert_int_equal(poll_start(w.nodes[0].replica, &m, &o, &p, &why), 0);
+    assert_int_equal(poll_start(w.nodes[slot].replica, &m, &o, &p, &why), 0);
     node_world_run(&w, STEP_MS);
+}
+
+static struct response poll_once(const char *cursor) {
+    struct response r = {0};
+
+    start_poll(0, cursor, /* no_wait= */ true, &r);
     assert_string_not_equal(r.cursor, "");
     return r;
 }
@@ -65,18 +71,13 @@ static void keep_polling(const char *cursor, int64_t ms) {
         (void) poll_once(cursor);
 }
 
-/* Registers the worker and submits one task. Returns the response from before the assignment. */
-static struct response begin(int64_t run_timeout_ms) {
+static void submit(int64_t run_timeout_ms) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
-    struct response registered;
     struct bytes *command;
     uint8_t packed[128];
     struct answer a;
 
-    (void) node_world_begin(&w, 1);
-    node_world_run(&w, 5000);
-    registered = poll_once("");
     task.name = pb_text("add");
     spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
     spec.task = &task;
@@ -85,7 +86,24 @@ static struct response begin(int64_t run_timeout_ms) {
     assert_int_equal(node_world_propose(&w, 0, command, 0, MONO_NEVER, &a), 0);
     node_world_run(&w, STEP_MS);
     assert_int_equal(a.code, FSM_OK);
+}
+
+/* Starts one node and submits one task. Returns the response to the worker's first poll. */
+static struct response begin(int64_t run_timeout_ms) {
+    struct response registered;
+
+    (void) node_world_begin(&w, 1);
+    node_world_run(&w, 5000);
+    registered = poll_once("");
+    submit(run_timeout_ms);
     return registered;
+}
+
+/* Starts @nodes nodes, and registers an idle worker. */
+static struct response begin_idle(unsigned nodes) {
+    (void) node_world_begin(&w, nodes);
+    node_world_run(&w, 5000);
+    return poll_once(poll_once("").cursor);
 }
 
 static uint64_t running_jobs(void) {
@@ -135,11 +153,96 @@ static void test_cancellation_at_cursor(_unused_ void **state) {
     node_world_close(&w);
 }
 
+static void assert_assigned_after_poll(const char *cursor) {
+    submit(RUN_TIMEOUT_MS);
+    node_world_run(&w, 1000);
+    assert_int_equal(running_jobs(), 0);
+    (void) poll_once(cursor);
+    assert_int_equal(running_jobs(), 1);
+    node_world_close(&w);
+}
+
+static void fail_over(void) {
+    const unsigned leader = node_world_lead(&w);
+
+    node_world_stop(&w, leader);
+    (void) node_world_lead(&w);
+    node_world_restart(&w, leader);
+    node_world_run(&w, 1000);
+}
+
+static void test_exit(_unused_ void **state) {
+    const struct response idle = begin_idle(3);
+
+    polls_lifeline_ended(w.nodes[(node_world_lead(&w) + 1) % 3].replica, idle.cursor);
+    node_world_run(&w, STEP_MS);
+    assert_assigned_after_poll(idle.cursor);
+}
+
+static void test_exit_before_failover(_unused_ void **state) {
+    const struct response idle = begin_idle(3);
+
+    for (unsigned i = 0; i < w.count; i++)
+        polls_lifeline_ended(w.nodes[i].replica, idle.cursor);
+    fail_over();
+    assert_assigned_after_poll(idle.cursor);
+}
+
+static void test_restart_of_all_nodes(_unused_ void **state) {
+    for (unsigned nodes = 1; nodes <= 3; nodes += 2) {
+        const struct response idle = begin_idle(nodes);
+
+        for (unsigned i = 0; i < nodes; i++)
+            node_world_crash(&w, i, SIM_DISK_KEEP_NONE, /* keep_batches= */ 0);
+        for (unsigned i = 0; i < nodes; i++)
+            node_world_restart(&w, i);
+        (void) node_world_lead(&w);
+        node_world_run(&w, STEP_MS);
+        assert_assigned_after_poll(idle.cursor);
+    }
+}
+
+static void test_failover_needs_no_poll(_unused_ void **state) {
+    (void) begin_idle(3);
+    fail_over();
+    submit(RUN_TIMEOUT_MS);
+    assert_int_equal(running_jobs(), 1);
+    node_world_close(&w);
+}
+
+/* The new leader has just started, because the follower with the poll cannot win an election. */
+static void test_waiting_poll_reaches_restarted_leader(_unused_ void **state) {
+    const struct response idle = begin_idle(3);
+    const unsigned leader = node_world_lead(&w), lagging = (leader + 1) % 3;
+    struct response waiting = {0};
+    struct answer a;
+
+    start_poll(lagging, idle.cursor, /* no_wait= */ false, &waiting);
+    node_world_cut_off(&w, lagging, true);
+    assert_int_equal(node_world_submit(&w, leader, "", 0, MONO_NEVER, &a), 0);
+    node_world_settle(&w);
+    node_world_stop(&w, leader);
+    node_world_stop(&w, (leader + 2) % 3);
+    node_world_cut_off(&w, lagging, false);
+    node_world_restart(&w, leader);
+    assert_int_equal(node_world_lead(&w), leader);
+    node_world_restart(&w, (leader + 2) % 3);
+    node_world_run(&w, 5 * STEP_MS);
+    submit(RUN_TIMEOUT_MS);
+    assert_int_equal(waiting.assignments, 1);
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_contact_deadline),
         cmocka_unit_test(test_late_assignment),
         cmocka_unit_test(test_cancellation_at_cursor),
+        cmocka_unit_test(test_exit),
+        cmocka_unit_test(test_exit_before_failover),
+        cmocka_unit_test(test_restart_of_all_nodes),
+        cmocka_unit_test(test_failover_needs_no_poll),
+        cmocka_unit_test(test_waiting_poll_reaches_restarted_leader),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
