@@ -57,6 +57,7 @@ static struct readers *find_readers(struct broadcasts *all, const char *queue) {
     return NULL;
 }
 
+/* Returns the readers of @queue, or NULL if there are too many other queues with active readers. */
 static struct readers *note_reader(struct replica *r, const char *queue) {
     struct broadcasts *all = state_of(r);
     struct readers *x = find_readers(all, queue);
@@ -68,6 +69,9 @@ static struct readers *note_reader(struct replica *r, const char *queue) {
         else
             for (size_t i = 1; i < BROADCASTS_QUEUES_MAX; i++)
                 x = mono_reached(x->until, all->readers[i].until) ? &all->readers[i] : x;
+        if (!mono_reached(mono_add_ms(replica_now(r), BROADCASTS_KEEP_MS - BROADCASTS_ACTIVE_MS),
+                          x->until))
+            return NULL;
         *x = (struct readers){0};
         copy_name(x->queue, queue);
     }
@@ -101,18 +105,25 @@ static void store(struct replica *r, const char *queue, struct slice data) {
         drop_oldest(all);
 }
 
-static void tell_peers(struct replica *r, const char *queue, struct slice data) {
-    Chronos__Internal__V1__QueueBroadcast m = CHRONOS__INTERNAL__V1__QUEUE_BROADCAST__INIT;
-    const struct raft_config *config = raft_config_latest(replica_raft(r));
+/* Counts a broadcast of @len bytes. Returns false if it exceeds the rate for the other nodes. */
+static bool fits_rate(struct replica *r, size_t len) {
     struct broadcasts *all = state_of(r);
 
     if (mono_reached(replica_now(r), all->second_ends)) {
         all->second_ends = mono_add_ms(replica_now(r), 1000);
         all->sent_bytes = 0;
     }
-    if (data.len > 0 && all->sent_bytes + data.len > BROADCASTS_RATE_BYTES_MAX)
-        return;
-    all->sent_bytes += NAME_BYTES + data.len;
+    if (all->sent_bytes + len > BROADCASTS_RATE_BYTES_MAX)
+        return false;
+    all->sent_bytes += NAME_BYTES + len;
+    return true;
+}
+
+/* Sends a broadcast to the other nodes. Empty @data reports a reader. */
+static void tell_peers(struct replica *r, const char *queue, struct slice data) {
+    Chronos__Internal__V1__QueueBroadcast m = CHRONOS__INTERNAL__V1__QUEUE_BROADCAST__INIT;
+    const struct raft_config *config = raft_config_latest(replica_raft(r));
+
     /* Packing does not modify the fields. */
     m.queue = (char *) (uintptr_t) queue;
     m.data = (ProtobufCBinaryData){.data = (uint8_t *) (uintptr_t) data.data, .len = data.len};
@@ -129,7 +140,8 @@ bool broadcasts_send(struct replica *r, const char *queue, struct slice data) {
         return false;
     if (data.len > 0) {
         store(r, queue, data);
-        tell_peers(r, queue, data);
+        if (fits_rate(r, data.len))
+            tell_peers(r, queue, data);
     }
     return true;
 }
@@ -141,7 +153,7 @@ bool broadcasts_read(struct replica *r, const char *queue, struct broadcast_curs
     struct broadcasts *all = state_of(r);
     struct list *link = &all->kept;
 
-    if (mono_reached(replica_now(r), readers->announce_at)) {
+    if (readers && mono_reached(replica_now(r), readers->announce_at)) {
         readers->announce_at = mono_add_ms(replica_now(r), ANNOUNCE_MS);
         tell_peers(r, queue, (struct slice){0});
     }

@@ -15,6 +15,9 @@
 #define BROADCASTS_RATE_BYTES_MAX (4UL * 1024 * 1024)
 /* Beyond this many queues with readers, the queue that was read least recently is forgotten. */
 #define BROADCASTS_QUEUES_MAX 256
+/* If even that queue was read within this time, the new reader is not recorded instead. That
+ * protects the active readers, and limits the reports of readers to the other nodes. */
+#define BROADCASTS_ACTIVE_MS 5000
 
 /* A position in the broadcasts of one node. */
 struct broadcast_cursor {
