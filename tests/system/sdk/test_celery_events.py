@@ -6,8 +6,10 @@ workers. Some cases call the methods for broadcasts directly.
 """
 import base64
 import collections
+import importlib
 import random
 import threading
+import unittest.mock
 
 import celery
 from celery.exceptions import ImproperlyConfigured
@@ -17,6 +19,7 @@ from tests.system.lib.cluster import FEATURE_LEVEL, Cluster
 from tests.system.sdk.celery_world import PATIENT, PYTHON, SECONDS, World, raised, stop, value
 
 MIB = 1 << 20
+transport = importlib.import_module("chronos_tasks.celery")
 
 
 class Monitor(threading.Thread):
@@ -156,6 +159,56 @@ def test_large_events(c, w):
     monitor.close()
 
 
+def test_rejected_batch(c, w):
+    monitor, broker, rejected = Monitor(w.url()), transport._broker.Broker, threading.Event()
+    await_reader(w, "celeryev")
+
+    def call(self, method, *arguments, original=broker.call, **request):
+        if method == "SendBroadcast" and len(request.get("data", "")) > 50_000:  # This is the limit of a proxy.
+            rejected.set()
+            raise transport._broker.Rejected("RESOURCE_EXHAUSTED", "the request is too large", "")
+        return original(self, method, *arguments, **request)
+
+    with unittest.mock.patch.object(broker, "call", call), w.app.events.default_dispatcher() as dispatcher:
+        dispatcher.send("export-ready", text=random.Random(0).randbytes(90_000).hex())
+        checks.wait_for(rejected.is_set, SECONDS)
+        dispatcher.send("export-ready", text="small")
+        monitor.await_event("export-ready")
+    c.equal("a rejected batch does not affect the next one",
+            [event["text"] for event in monitor.events if event["type"] == "export-ready"], ["small"])
+    monitor.close()
+
+
+def test_restart(c):
+    w = World(Cluster(1, workers=False), f"edition=2&{PATIENT}")
+    checks.wait_for(lambda: w.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.1)
+    monitor, node, events = Monitor(w.url()), w.cluster.nodes[0], transport._events
+    is_held, may_read = threading.Event(), threading.Event()
+
+    def read_later(self, original=events.Monitor._read):
+        is_held.set()
+        checks.wait_for(may_read.is_set, SECONDS)
+        original(self)
+
+    with w.app.events.default_dispatcher() as dispatcher:
+        dispatcher.send("import-ready", number=0)
+        monitor.await_event("import-ready")
+        sender = list(events._senders.values())[-1]
+        with unittest.mock.patch.object(events.Monitor, "_read", read_later), \
+                unittest.mock.patch.object(events, "READER_WAIT", SECONDS):
+            checks.wait_for(is_held.is_set, SECONDS)
+            node.kill()
+            dispatcher.send("import-ready", number=1)
+            node.start()
+            checks.wait_for(lambda: not sender._has_readers, SECONDS)
+        dispatcher.send("import-ready", number=2)
+        may_read.set()
+        monitor.await_event("import-ready", number=2)
+    c.equal("the events of an outage arrive, although their sender reconnects before the monitor",
+            [event["number"] for event in monitor.events if event["type"] == "import-ready"], [0, 1, 2])
+    monitor.close()
+
+
 def error_of_monitor(url):
     app = celery.Celery(broker=url, set_as_current=False)
     error = raised(lambda: app.events.Receiver(app.connection_for_read()).capture(timeout=SECONDS, wakeup=False))
@@ -199,5 +252,5 @@ if __name__ == "__main__":
     world = World(Cluster(3, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
                   f"edition=2&{PATIENT}")
     checks.wait_for(lambda: world.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.1)
-    checks.run(*checks.bind(world, test_broadcasts, test_monitor, test_large_events, test_failover), test_unavailable,
-               on_failure=world.print_logs)
+    checks.run(*checks.bind(world, test_broadcasts, test_monitor, test_large_events, test_rejected_batch, test_failover),
+               test_restart, test_unavailable, on_failure=world.print_logs)

@@ -91,6 +91,23 @@ def test_purge(c, w):
     w.client.job(w.jobs(deferred[1])[0].id).cancel()
 
 
+def test_long_backlog(c, w):
+    queue, broker = "backlog", transport._broker.Broker
+    for name, count in ("total", 2), ("add", 150):
+        for _ in range(count):
+            w.app.send_task(name, queue=queue)
+    w.app.send_task("add", queue=queue, countdown=86400)
+    for payload in {"shell": "true"}, {"task": {"name": "reports.build"}}:
+        w.call("SubmitJob", spec={"queue": queue, **payload})
+    with w.app.connection_for_write() as connection:
+        channel = connection.default_channel
+        with unittest.mock.patch.object(broker, "call", autospec=True, side_effect=broker.call) as calls:
+            c.equal("the size of a long backlog counts Celery's due messages",
+                    channel.queue_declare(queue, passive=True).message_count, 152)
+    read = sum(call.kwargs["page_size"] for call in calls.call_args_list if call.args[1] == "ListJobs")
+    c.check("without reading them all", read < 152, read)
+
+
 def test_topics(c, w):
     exchange = kombu.Exchange("topics", "topic")
     patterns = {"one": "eu.*", "urgent": "eu.*.urgent", "all": "eu.#", "inner": "#.fr.#"}
@@ -158,6 +175,43 @@ def test_large_application(c, w):
     c.equal("and has left the cluster", [x["id"] for x in w.call("GetClusterStatus")["workers"] if x["is_alive"]], [])
 
 
+def test_prefetch_of_large_application(c, w):
+    queues = [f"part-{n}" for n in range(101)]
+    worker = w.start("parts", "-P", "threads", "-c", "4", "--prefetch-multiplier", "1", "-Q", ",".join(queues))
+
+    def parts():
+        return [x["queues"] for x in w.call("GetClusterStatus")["workers"] if set(x["queues"]) & set(queues)]
+
+    checks.wait_for(lambda: sum(map(len, parts())) == len(queues), SECONDS, 0.1)
+    first, last = (names[0] for names in parts())
+    results = [w.tasks.early.apply_async(("parts",), queue=first) for _ in range(4)]
+    w.await_start("parts", times=4)
+    results += [w.tasks.late.apply_async(("parts",), queue=last) for _ in range(4)]
+
+    def states():
+        return sorted(job.state for job in w.client.jobs(queue=last))
+
+    checks.wait_for(lambda: any(job.raw["attempt"] and job.state == "pending" for job in w.client.jobs(queue=last))
+                    and states().count("running") == 1, SECONDS, 0.1)
+    reserved = w.app.control.inspect(timeout=SECONDS).reserved()["parts@test"]
+    c.equal("a full worker returns the tasks of another registration, except one",
+            (states(), len(reserved)), (["pending"] * 3 + ["running"], 1))
+    w.open("parts")
+    c.equal("and runs each once later", ([w.job(r).state for r in results], len(w.ledger("start", "parts"))),
+            (["completed"] * 8, 8))
+    c.check("it then offers its slots again", checks.poll_for(lambda: [
+        x["slots"] for x in w.call("GetClusterStatus")["workers"] if last in x["queues"]] == [4], SECONDS, 0.1))
+    stop(worker)
+
+
+def test_disabled_prefetch(c, w):
+    worker = w.start("exact", "-P", "threads", "-c", "2", "-Q", "exact", APP_DISABLE_PREFETCH="1")
+    value(w.tasks.add.apply_async((1, 2), queue="exact"))
+    c.equal("with worker_disable_prefetch, a worker takes one task for each thread",
+            [x["slots"] for x in w.call("GetClusterStatus")["workers"] if x["queues"] == ["exact"]], [2])
+    stop(worker)
+
+
 def test_patched_resolver(c, w):
     def getaddrinfo(host, port, family=0, socktype=0, proto=0, flags=0, original=socket.getaddrinfo):
         return original(host, port, family, socktype, proto, flags)
@@ -220,6 +274,7 @@ def test_use_ssl(c):
 if __name__ == "__main__":
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
                   f"edition=2&{PATIENT}")
-    checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_topics, test_subscriber,
-                            test_growing_pool, test_gevent_start, test_large_application, test_patched_resolver),
+    checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics, test_subscriber,
+                            test_growing_pool, test_gevent_start, test_large_application,
+                            test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver),
                test_outage, test_use_ssl, on_failure=world.print_logs)

@@ -12,19 +12,41 @@ from . import _deferred
 from ._broker import ID_LABEL, QUEUE_LABEL, Broker, eta_of, unpack
 
 DUE = ["WAIT_REASON_QUEUED"]
+SHORT_BACKLOG = 100  # At most this many jobs are read to count them, because a list includes their inputs.
+
+
+def _is_message(job: dict[str, Any]) -> bool:
+    return ID_LABEL in job["spec"]["labels"]
 
 
 def _due_jobs(broker: Broker, queue: str) -> Iterator[dict[str, Any]]:
     token = ""
     while True:
         page = broker.call("ListJobs", queue=queue, waiting=DUE, page_size=1000, page_token=token)
-        yield from (job for job in page["jobs"] if ID_LABEL in job["spec"]["labels"])
+        yield from (job for job in page["jobs"] if _is_message(job))
         if not (token := page["next_page_token"]):
             return
 
 
+def _has_messages(broker: Broker, queue: str, task: str) -> bool:
+    """Returns True if the newest due job of a task is a message."""
+    token = ""
+    while True:
+        page = broker.call("ListJobs", queue=queue, task=task, waiting=DUE, page_size=1, page_token=token)
+        if page["jobs"] or not (token := page["next_page_token"]):
+            return any(map(_is_message, page["jobs"]))
+
+
 def size(broker: Broker, queue: str) -> int:
-    return sum(1 for _ in _due_jobs(broker, queue))
+    """Returns the number of messages. In a long backlog, one job of each task decides whether that task counts."""
+    page = broker.call("ListJobs", queue=queue, waiting=DUE, page_size=SHORT_BACKLOG)
+    if not page["next_page_token"]:
+        return sum(map(_is_message, page["jobs"]))
+    known = {job["spec"]["task"]["name"] for job in page["jobs"] if _is_message(job)}
+    counts = broker.call("GetQueue", name=queue, period="ACTIVITY_PERIOD_HOUR")["queue"]
+    ready: dict[str, int] = {task["task"]: task["ready"] for task in counts["tasks"] if task["ready"]}
+    unlisted: int = counts["activity"]["ready"] - sum(ready.values()) if counts["omitted_tasks"] else 0
+    return unlisted + sum(count for task, count in ready.items() if task in known or _has_messages(broker, queue, task))
 
 
 def _cancel(broker: Broker, job: dict[str, Any]) -> int:

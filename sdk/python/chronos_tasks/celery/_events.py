@@ -35,6 +35,7 @@ GROUP_INTERVAL = 0.1
 SEND_INTERVAL = 0.25
 IDLE_INTERVAL = 0.5  # Without a monitor, a sender with events asks for one at this interval.
 REJECTED_INTERVAL = 60.0
+READER_WAIT = 10.0  # After an outage, no node knows a monitor until it reads again. A sender waits this long for that.
 READ_INTERVAL = 0.2
 HOLD = 0.75  # A monitor waits this long for the earlier events of other senders.
 EXIT_TIMEOUT = 2.0
@@ -43,6 +44,8 @@ BUFFER_BYTES = 8 << 20  # A sender keeps this much during an outage.
 BATCH_BYTES = 200 << 10
 DATA_BYTES = 256 << 10  # The limit of SendBroadcastRequest.data.
 SENDERS_MAX = 10_000
+TOKEN_CODES = "UNAUTHENTICATED", "PERMISSION_DENIED"
+RELEASE_CODES = "NOT_FOUND", "UNIMPLEMENTED", "FAILED_PRECONDITION"  # The node or the feature level is too old.
 
 
 class Event(NamedTuple):
@@ -59,10 +62,13 @@ class Event(NamedTuple):
 
 def cause_of(error: ApiError, queue: str) -> str:
     """Returns the message for a rejected call."""
-    if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
+    if error.code in TOKEN_CODES:
         return f"Celery's events are unavailable: {error.message}; use a token that includes the queue {queue}"
-    return (f"Celery's events are unavailable: {error.message}; they need release 0.8.0 on all nodes, and `chronos "
-            "cluster finalize` if the upgrade is held")
+    if error.code in RELEASE_CODES:
+        return (f"Celery's events are unavailable: {error.message}; they need release 0.8.0 on all nodes, and `chronos "
+                "cluster finalize` if the upgrade is held")
+    return (f"a request for Celery's events was rejected: {error.message}; if there is a proxy, check that it accepts "
+            "frequent requests of 350 KiB")
 
 
 def check(broker: Broker, exchange: str) -> None:
@@ -85,6 +91,7 @@ class Sender:
         self._batch = b""  # This batch is repeated until a node has accepted it.
         self._has_readers = self._is_busy = False
         self._rejected_until, self._rejection = -math.inf, ""
+        self._keep_until = -math.inf  # Until then, the events wait for a monitor that the cluster has forgotten.
         self._pid, self._wake = os.getpid(), threading.Event()
         threading.Thread(target=self._loop, name="chronos-events", daemon=True).start()
         atexit.register(self.finish)
@@ -93,7 +100,9 @@ class Sender:
         if self._rejection and time.monotonic() < self._rejected_until:
             self._warn_of(event)
         elif self._events and self._added - self._removed > BUFFER_BYTES:
-            warn_once("", "event buffer", "discarding Celery's events, because the cluster does not take them in time")
+            if self._has_readers:
+                warn_once("", "event buffer", "discarding Celery's events, because the cluster does not take them in "
+                          "time")
         else:
             self._added += len(event.body)
             self._events.append(event)
@@ -118,7 +127,8 @@ class Sender:
     def finish(self) -> None:
         """Sends the remaining events before the process exits. An outage delays that by at most EXIT_TIMEOUT."""
         deadline = time.monotonic() + EXIT_TIMEOUT
-        while os.getpid() == self._pid and (self._events or self._is_busy) and time.monotonic() < deadline:
+        while os.getpid() == self._pid and time.monotonic() < deadline and (
+                self._events or self._batch or self._is_busy):
             self._wake.set()
             time.sleep(0.01)
 
@@ -128,6 +138,10 @@ class Sender:
         except Disconnected as error:  # The tasks' calls report an outage.
             log.debug("cannot send Celery's events: %s", error)
         except ApiError as error:
+            if error.code not in TOKEN_CODES + RELEASE_CODES:
+                warn_once(self._queue, f"events {error.code}", cause_of(error, self._queue))
+                self._batch = b""
+                return
             self._rejected_until, self._rejection = time.monotonic() + REJECTED_INTERVAL, cause_of(error, self._queue)
             self._batch, self._has_readers = b"", False
             while self._events:
@@ -135,15 +149,18 @@ class Sender:
 
     def _flush(self) -> None:
         count = len(self._events)  # A monitor that starts after the next call must receive the later events.
-        if count and not self._has_readers:
+        if (count or self._batch) and not self._has_readers:
             self._call(b"")
         while self._has_readers and (count or self._batch):
             if not self._batch:
                 count -= self._pack(count)
             self._call(self._batch)
+            if self._has_readers:
+                self._batch = b""
+        if not self._has_readers and time.monotonic() >= self._keep_until:
             self._batch = b""
-        for _ in range(count):
-            self._take()
+            for _ in range(count):
+                self._take()
 
     def _pack(self, count: int) -> int:
         """Makes the next batch of at most `count` events, and returns their number."""
@@ -163,6 +180,8 @@ class Sender:
 
     def _call(self, data: bytes) -> None:
         response = self._broker.call("SendBroadcast", name=self._queue, data=base64.b64encode(data).decode())
+        if self._has_readers and not response["has_readers"]:
+            self._keep_until = time.monotonic() + READER_WAIT
         self._has_readers = response["has_readers"]
 
 

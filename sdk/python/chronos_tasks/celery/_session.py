@@ -5,7 +5,7 @@ interrupt its lease. The methods of Session that are not private may be called f
 to Celery's loop through its inbox.
 
 A poll can name only a limited number of tasks and queues. A session that offers more has several registrations, which
-the cluster regards as separate workers.
+the cluster regards as separate workers. Their slots can total more than the worker's limit, so balance() enforces that.
 """
 from __future__ import annotations
 
@@ -17,12 +17,13 @@ import collections
 import contextlib
 import dataclasses
 import functools
+import itertools
 import math
 import os
 import sys
 import threading
 import time
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Container, Coroutine
 from typing import Any
 
 import celery
@@ -41,6 +42,7 @@ from ._broker import Broker
 TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
 REFILL_PAUSE = 0.02  # A worker with enough tasks delays its next poll by at most this many seconds.
 OFFER_PAUSE = 0.02  # Celery adds its queues one by one, so an offer is sent when it has lasted for this many seconds.
+SURPLUS_WAIT = 0.5  # An attempt beyond the worker's limit is returned if it has not started within this many seconds.
 NAMES_MAX, NAMES_BYTES, QUEUES_MAX = 1000, 32 << 10, 100  # The limits of PollTasksRequest.
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
@@ -49,6 +51,7 @@ NO_TASK = "chronos:none"  # A worker without queues offers only this task, becau
 class Registration:
     work: dict[str, Any]  # These are the tasks, queues and slots to offer.
     registered: dict[str, Any] | None = None  # The last successful poll has offered this work.
+    slots_max: float = math.inf  # This is finite while the worker is at its limit.
     worker_id: str = ""
     cursor: str = ""
     heartbeat: float = 0
@@ -65,6 +68,7 @@ class Attempt:
     registration: Registration
     assignment: dict[str, Any]
     tag: str  # Kombu's delivery tag.
+    received: float = dataclasses.field(default_factory=time.monotonic)
     request: Any = None  # Celery's Request, once the worker has accepted the message.
     started: bool = False  # The task has been passed to the pool.
     once: bool = False  # The task reports STARTED, so no other worker can repeat it.
@@ -153,6 +157,9 @@ class Session:
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
         self.expects_start = False  # If true, outcomes wait up to TICK to share the commit of the next STARTED.
         self.reserve = math.inf  # A worker that holds more attempts than this has no immediate need for new ones.
+        self.on_imbalance: Callable[[], None] | None = None  # Celery's loop calls this, which must call balance().
+        self._offer: tuple[list[str], list[str], int] = [], [], 0
+        self._is_balancing = self._was_below_limit = False
         self._broker = broker
         self._endpoints = broker.new_endpoints()
         self._transport = AsyncTransport(self._endpoints)
@@ -189,9 +196,11 @@ class Session:
         """Sets the work that the worker accepts, and starts to poll."""
         parts = [(some, others) for some in _split(tasks, NAMES_MAX) for others in _split(queues, QUEUES_MAX)]
         share = min(max(slots // max(len(parts), 1), self.reserve), slots)  # One part alone must keep the pool busy.
-        works = [{"tasks": some, "queues": others, "slots": share} for some, others in parts]
+        limits = itertools.chain((r.slots_max for r in self._registrations), itertools.repeat(math.inf))
+        works = [{"tasks": some, "queues": others, "slots": min(share, limit)}
+                 for (some, others), limit in zip(parts, limits)]
         works += [{"tasks": [NO_TASK]}] * (len(self._registrations) - len(works))
-        self._tasks, self._queues = set(tasks), set(queues)
+        self._offer, self._tasks, self._queues = (tasks, queues, slots), set(tasks), set(queues)
         is_first = not self._registrations
         for registration, work in zip(self._registrations, works):
             if registration.work != work:
@@ -202,6 +211,29 @@ class Session:
             self._ended.acquire()
             _native("start_new_thread")(self._run_thread, ())
             atexit.register(self.leave)  # Celery may exit without stopping its worker.
+
+    def balance(self, waiting: Container[Attempt]) -> list[Attempt]:
+        """Limits the slots of the registrations, and returns those of `waiting` that the caller must release.
+
+        A registration has at least one slot, so it keeps one attempt. Each change of its slots is an entry in the log,
+        so short tasks, which soon start anyway, cause none.
+        """
+        self._is_balancing = False
+        attempts, limit, surplus = self.attempts(), self._offer[2], []
+        kept = collections.Counter(attempt.registration for attempt in attempts)
+        for attempt in reversed(attempts[limit:]):
+            if attempt in waiting and kept[attempt.registration] > 1 and (
+                    time.monotonic() - attempt.received > SURPLUS_WAIT):
+                kept[attempt.registration] -= 1
+                surplus.append(attempt)
+        has_capacity = self._was_below_limit and len(attempts) < limit  # Otherwise a refill may be on its way.
+        self._was_below_limit = len(attempts) < limit
+        if surplus or has_capacity:
+            for r in self._registrations:
+                r.slots_max = max(kept[r], 1) if surplus else math.inf
+            self.offer(*self._offer)
+        # Until the cluster has the new slots, it would assign a released job to this worker again.
+        return [attempt for attempt in surplus if attempt.registration.registered is attempt.registration.work]
 
     def await_registration(self) -> None:
         """Waits until the cluster knows the current offer, but at most for the broker's timeout."""
@@ -368,6 +400,10 @@ class Session:
         while True:
             await asyncio.sleep(TICK)
             self.send_reports()
+            if self.on_imbalance and len(self._registrations) > 1 and not self._is_balancing and (
+                    len(self.held) > self._offer[2] or self._registrations[0].slots_max < math.inf):
+                self._is_balancing = True
+                self.inbox.post(self.on_imbalance)
             for attempt in self.attempts():
                 if attempt.started and attempt.kill_at < lease_time():
                     attempt.kill_at = math.inf

@@ -86,6 +86,7 @@ class Tasks:
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
         self.session.can_stop_tasks = self.can_kill or broker.kills_worker
+        self.session.on_imbalance = self._release_surplus
         self._consumer = consumer
         self._waiting: collections.deque[Attempt] = collections.deque()
         self._admitted: set[Attempt] = set()  # Each of these has a place in the pool.
@@ -118,9 +119,10 @@ class Tasks:
             size = autoscaler.max_concurrency
         else:
             size = self._capacity() if hasattr(consumer.pool, "grow") else consumer.controller.concurrency
+        multiplier = 1 if consumer.app.conf.get("worker_disable_prefetch") else consumer.prefetch_multiplier
         self.session.reserve = 2 * self._capacity()
         self.session.offer(sorted(registered) + sorted(self._unknown - registered), list(self.receivers),
-                           min(size * consumer.prefetch_multiplier or SLOTS_MAX, SLOTS_MAX))
+                           min(size * multiplier or SLOTS_MAX, SLOTS_MAX))
 
     async def _queues_to_search(self) -> list[str]:
         """Returns the worker's queues, or those with pending jobs if it has many. It runs in the session's thread."""
@@ -154,14 +156,24 @@ class Tasks:
         """Returns the unstarted attempts of a queue to the cluster, except those that have been revoked."""
         for attempt in self.session.attempts():
             if not attempt.started and attempt.assignment["queue"] == queue:
-                try:
-                    if attempt.request:
-                        attempt.request.revoked()  # This ends a revoked attempt, which the next worker might run.
-                except Exception:
-                    log.exception("cannot record the revocation of task %s", attempt.request.id)
-                    if attempt.request.id in state.revoked:  # If the backend fails, Celery omits task_revoked.
-                        self.revoked(attempt.tag, bool(attempt.request.maybe_expire()))
-                self.session.end(attempt, "RELEASED")
+                self._release(attempt)
+
+    def _release_surplus(self) -> None:
+        if surplus := set(self.session.balance(set(self._waiting))):
+            self._waiting = collections.deque(attempt for attempt in self._waiting if attempt not in surplus)
+        for attempt in surplus:
+            self._release(attempt)
+            _forget(attempt.request)
+
+    def _release(self, attempt: Attempt) -> None:
+        try:
+            if attempt.request:
+                attempt.request.revoked()  # This ends a revoked attempt, which the next worker might run.
+        except Exception:
+            log.exception("cannot record the revocation of task %s", attempt.request.id)
+            if attempt.request.id in state.revoked:  # If the backend fails, Celery omits task_revoked.
+                self.revoked(attempt.tag, bool(attempt.request.maybe_expire()))
+        self.session.end(attempt, "RELEASED")
 
     def _flush(self) -> None:
         """Replaces the prefork pool's flush(), which Celery calls when its consumer stops or restarts.

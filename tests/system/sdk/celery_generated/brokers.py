@@ -25,6 +25,10 @@ class Broker:
         """Returns lines that help to explain a stall."""
         return []
 
+    def held_by(self, _name):
+        """Returns the ids of the tasks that the broker has recorded for a worker. Redis records no worker."""
+        return set()
+
     # At these four places, oracle.Reference changes the behavior of Redis.
 
     def settings(self, _state):
@@ -156,6 +160,9 @@ class Chronos(Broker):
 
     def taken(self):
         return {name for name, _ in self._jobs("RUNNING")}
+
+    def held_by(self, name):
+        return {task for task, job in self._jobs("RUNNING") if job["worker_id"].startswith(f"{name}.test")}
 
     def left(self, _queues):
         return {name for name, _ in self._jobs("PENDING", "RUNNING")}

@@ -1,7 +1,8 @@
 """Compares the ledger of an application on Chronos with its ledger on Redis. They must contain the same facts.
 
 DIFFERENCES lists all exceptions. If a difference changes the rest of a run, Reference makes Redis behave as Chronos
-intends to. Otherwise intended() replaces one of Redis's facts.
+intends to. Otherwise intended() replaces one of Redis's facts. For "prefetch", a run notes only the tasks that exceed
+Redis's limit.
 """
 import collections
 import dataclasses
@@ -18,6 +19,7 @@ DIFFERENCES = {
     "revoke": "A revocation cancels the waiting job, so it outlasts a restart of the workers.",
     "outcome": "A worker reports an outcome until the cluster has it. Redis repeats a task whose ack was lost.",
     "lost worker": "The tasks of a dead worker return within seconds, instead of after the visibility timeout.",
+    "prefetch": "The prefetch limit includes all running tasks. On Redis, it includes only those with acks_late.",
     "scheduled": "`inspect scheduled` is empty, because ETAs wait in the cluster.",
     "no queue": "Sending a message that matches no queue raises an error. Redis drops it.",
     "subscriber": "Only the sender's bindings count, so a worker that binds its own queue logs a warning.",

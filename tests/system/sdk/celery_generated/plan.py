@@ -70,7 +70,6 @@ class State:
         self.waiting, self.future, self.revoked = [], [], []
         self.starts, self.results = collections.Counter(), collections.Counter()
         self.shared = set()  # Several workers have competed for these tasks.
-        self.has_dead_worker = False
 
     def consumers(self, queue):
         return [worker for worker in self.workers.values() if queue in worker.queues]
@@ -182,9 +181,8 @@ class State:
                 require(not (task.is_routed or flags and self.consumers(task.queue)))
                 task.is_revoked = True
 
-    def op_ask(self, name, question):
-        require(workers := self._obedient(name))
-        require(question != "reserved" or not any(map(self.backlog, workers)))
+    def op_ask(self, name, _question):
+        require(self._obedient(name))
 
     def op_rate_limit(self, name, rate):
         require(workers := self._obedient(name))
@@ -264,14 +262,10 @@ class State:
                              if task.ack != "early"]
         else:
             self._finish(worker, worker.running)
-        self.has_dead_worker |= how == "kill"
         del self.workers[name]
 
     def op_outage(self, how, length, *flags):
         require(self.settings["edition"] > 1 or length == "short" and "send" not in flags)
-        # This is in known-limits.md: a dead worker receives tasks until its lease ends, and if the only node forgets
-        # its exit, those tasks wait for lost_after.
-        require(not self.has_dead_worker or (how, length) == ("frozen", "short"))
         if how == "down":  # Celery then replaces its consumer on Redis, and forgets the state of its pool.
             require(not any(self.backlog(worker) or worker.has_new_queue or "autoscale" in worker.flags
                             for worker in self.workers.values()))

@@ -20,7 +20,7 @@ OPTIONS = {"quiet": ["--without-mingle", "--without-gossip"], "events": ["--task
 FINAL_STATES = {"SUCCESS", "FAILURE", "REVOKED"}
 WAIT_S = brokers.WAIT_S
 OUTAGE_S = {"short": 1, "long": brokers.LOST_AFTER_S + 3}
-SEND_S = 30  # After this time, Gunicorn kills a web process by default.
+SEND_S = 10  # On an idle machine, a send fails after about 6 seconds.
 RATE = 2
 
 
@@ -37,7 +37,6 @@ QUESTIONS = {
     "stats": ({}, lambda reply: [reply["pool"].get("max-concurrency"), sorted(reply)]),
     "registered": ({"taskinfoitems": ["rate_limit", "time_limit"]}, lambda reply: [len(reply), reply[-5:]]),
     "active": ({}, lambda reply: sorted([task["id"], task["name"], task["args"], task["hostname"]] for task in reply)),
-    "reserved": ({}, _ids),
     "scheduled": ({}, lambda reply: _ids(entry["request"] for entry in reply)),
     "active_queues": ({}, lambda reply: sorted([queue["name"], queue["routing_key"]] for queue in reply)[:8]),
     "conf": ({}, lambda reply: [reply["task_default_queue"], reply["worker_prefetch_multiplier"]]),
@@ -289,12 +288,20 @@ class Run:
             self.await_idle(workers)
         if question == "revoked":  # A worker also knows the ids that it has copied from others or found in its queues.
             self.command(target, question, lambda worker, reply: sorted(set(reply) & set(worker.revoked)))
+        elif question == "reserved":
+            self.command(target, question, self.surplus)
         elif question == "query_task":
             self.command(target, question, lambda _, reply: {name: entry[0] for name, entry in reply.items()},
                          ids=[task.id for task in state.running()])
         else:
             arguments, summarize = QUESTIONS.get(question, ({}, lambda reply: reply))
             self.command(target, question, lambda _, reply: summarize(reply), **arguments)
+
+    def surplus(self, worker, reserved):
+        """Returns the reserved tasks that are not in the worker's backlog, and the number beyond its limit."""
+        state = self.step.before
+        return [sorted(set(_ids(reserved)) - {task.id for task in state.backlog(worker)}),
+                max(len(reserved) - worker.size * state.settings["prefetch"], 0)]
 
     def op_rate_limit(self, target, rate):
         self.command(target, "rate_limit", task_name="limited", rate_limit=0 if rate == "0" else rate)
@@ -394,6 +401,8 @@ class Run:
             self.open(worker.running)
         self.wait("a worker does not exit", lambda: program.poll() is None, 0.1)
         self.note("exit code", worker.pool, program.poll())
+        if how != "kill" and (kept := self.broker.held_by(name)):
+            raise Stall("a worker exits without returning its tasks", str(kept))
         self.broker.expect_redelivery({task.id for task in self.step.after.waiting
                                        if not self.step.after.consumers(task.queue)})
         # If an outage came first, these tasks could wait for an hour on either broker.
@@ -412,7 +421,7 @@ class Run:
         started = time.monotonic()
         if "send" in flags:
             self.note("sent in an outage", "", self.call("send_default"))
-            self.note("the send returned in time", "", time.monotonic() - started < SEND_S)
+            self.note("the send returned in time", "", time.monotonic() - started < SEND_S * checks.patience())
         time.sleep(max(started + OUTAGE_S[length] - time.monotonic(), 0))
         if "finish" in flags:
             self.open(state.running())
