@@ -133,6 +133,7 @@ def test_failover(c, w):
     url = w.url(addresses=",".join(node.address for node in nodes))
     monitor = Monitor(url)
     await_reader(w, "celeryev")
+    w.app.conf.task_send_sent_event = True
     worker = w.start("failover", "-c", "1", "-E", APP_BROKER=url)
     results = [w.tasks.add.delay(1, n) for n in range(5)]
     monitor.await_event("task-succeeded", uuid=results[-1].id)
@@ -252,5 +253,6 @@ if __name__ == "__main__":
     world = World(Cluster(3, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
                   f"edition=2&{PATIENT}")
     checks.wait_for(lambda: world.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.1)
-    checks.run(*checks.bind(world, test_broadcasts, test_monitor, test_large_events, test_rejected_batch, test_failover),
+    checks.run(*checks.bind(world, test_broadcasts, test_monitor, test_large_events, test_rejected_batch,
+                            test_failover),
                test_restart, test_unavailable, on_failure=world.print_logs)

@@ -274,7 +274,7 @@ def test_use_ssl(c):
 if __name__ == "__main__":
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
                   f"edition=2&{PATIENT}")
-    checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics, test_subscriber,
-                            test_growing_pool, test_gevent_start, test_large_application,
+    checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics,
+                            test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver),
                test_outage, test_use_ssl, on_failure=world.print_logs)
