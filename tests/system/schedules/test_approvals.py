@@ -103,8 +103,8 @@ def test_definitions(c: Checks, w: World) -> None:
     for form in (), ("--json",):
         exported = w.must("schedule", "export", "exported", *form)
         c.check(f"export {form} is complete", "unchanged" in w.must("schedule", "apply", "-", stdin=exported), exported)
-    plan = w.attempt("schedule", "apply", "--dry-run", "-", stdin=file_of("exported", gate("", timeout="7d"),
-                steps[1]))[1]
+    edited = file_of("exported", gate("", timeout="7d"), steps[1])
+    plan = w.attempt("schedule", "apply", "--dry-run", "-", stdin=edited)[1]
     c.check("a plan shows the changed keys", "steps.gate.approval.timeout" in plan and "bare" not in plan, plan)
 
 
