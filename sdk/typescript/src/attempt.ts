@@ -30,6 +30,8 @@ export interface Link {
   isDraining(): boolean;
   /** Returns true if this process is running a job that must not start twice. */
   runsAtMostOnce?(): boolean;
+  /** Returns true if this process can run other jobs after one is returned, as it does after `worker undrain`. */
+  outlastsReturn?(): boolean;
   /** If this returns true when a stage has been saved and no other is running, the attempt returns its job. Tests use it. */
   interruptsAfterStage?(): boolean;
   log(message: string): void;
@@ -355,7 +357,9 @@ export class Attempt implements CheckpointOwner {
     else this.openedCheckpoint?.acknowledge(number, problem);
   }
 
-  wantsReturn(): boolean {
+  wantsReturn(throws: boolean): boolean {
+    // A handler that is not notified would keep its locks for the lifetime of the process.
+    if (!throws && this.link.outlastsReturn?.()) return false;
     // The handler may hold a lock that its neighbours need. One that cannot be requeued would fail at the drain timeout.
     return this.link.isDraining() && this.mayReturn() && !this.link.runsAtMostOnce?.();
   }

@@ -29,8 +29,8 @@ export interface CheckpointOwner {
   /** Sends the JSON text of a checkpoint. `acknowledge` must follow, for this save or a later one. */
   sendSave(number: number, checkpoint: string): void;
   throwIfStopped(): void;
-  /** Returns true if the job must be returned instead of starting another stage. */
-  wantsReturn(): boolean;
+  /** Returns true if the job must be returned instead of starting another stage. `throws` is that stage's `throwOnReturn`. */
+  wantsReturn(throws: boolean): boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
   /** Ends the attempt without waiting for its handler, so that the job runs again. Unless `aborts` is true, its signal stays intact. */
@@ -171,7 +171,7 @@ export class AttemptCheckpoint {
       this.owner.throwIfStopped();
       if (this.isFinishing && !isNested) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
       if (this.closedBy) throw this.closedBy;
-      if (isNested || !this.mayReturn || !this.owner.wantsReturn()) break;
+      if (isNested || !this.mayReturn || !this.owner.wantsReturn(options.throwOnReturn === true)) break;
       if (this.runningStages === 0) return this.returnJob(options);
       await this.idle();
       this.checkName(name);

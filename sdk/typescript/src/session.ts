@@ -158,6 +158,7 @@ export class Session {
       capturesLogs,
       readStops,
       isDraining: () => this.#isStopping || this.#isDrained,
+      outlastsReturn: () => !this.#isStopping,
       runsAtMostOnce: () => this.#runner.runsAtMostOnce === true,
       post: this.#post.bind(this),
       log: this.log.bind(this),

@@ -236,17 +236,21 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
 /* ---- outcomes ------------------------------------------------------------------------------- */
 
 /* Returns why the attempt of @j has left its polling worker without finishing the job. Sets
- * j->alone unless the attempt was lost. */
+ * j->alone unless the attempt was lost, or its worker has stopped it. */
 static const char *judge_task(struct drain_job *j, const Chronos__V1__Job *now) {
     Chronos__V1__AttemptEnd end = CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_UNSPECIFIED;
 
     for (size_t i = 0; i < now->n_earlier_attempts; i++)
         if (now->earlier_attempts[i]->fencing_token == j->token)
             end = now->earlier_attempts[i]->end;
-    j->alone = end != CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST;
-    return !j->alone                                             ? "lost with its worker"
-           : end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED ? "its attempt failed"
-                                                                 : "requeued by its worker";
+    j->alone = false;
+    if (end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST)
+        return "lost with its worker";
+    if (end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_RELEASED)
+        return "interrupted on its worker";
+    j->alone = true;
+    return end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED ? "its attempt failed"
+                                                               : "requeued by its worker";
 }
 
 static void judge(const struct drain_jobs *d, struct drain_job *j, const Chronos__V1__Job *now) {

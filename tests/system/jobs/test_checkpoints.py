@@ -175,6 +175,19 @@ def test_operator_drain(c: Checks) -> None:
         threads.submit(worker.poll).result(25)
         c.equal("a poll does not wait if the drain has ended since its cursor", worker.drained, False)
 
+        stopped = submit(w, "drained")
+        attempt = worker.take()
+        with errors.open("w", encoding="utf-8") as log:
+            command = processes.start([BIN, "worker", "drain", worker.id, "--timeout", "100ms", "--wait"],
+                                      env={"CHRONOS_ADDRESS": w.addresses}, stdout=subprocess.PIPE, stderr=log,
+                                      text=True)
+        checks.wait_for(lambda: "timeout has expired" in errors.read_text(encoding="utf-8"), 25)
+        worker.report([attempt], "RELEASED", started=True)
+        c.equal("a task that its worker interrupts counts as stopped",
+                (command.communicate(timeout=60)[0].splitlines()[-1], command.returncode),
+                ("0 of 1 jobs finished before the drain timeout.", 1))
+        w.must("job", "cancel", stopped)
+
 
 def test_retries(c: Checks, w: Cluster) -> None:
     first = submit(w, "retries")

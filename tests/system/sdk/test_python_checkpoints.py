@@ -382,7 +382,7 @@ def test_guide(c):
     (directory / "tasks.py").write_text("\n".join(block for block in blocks if "testing." not in block))
     (directory / "pipeline.py").write_text(
         "calls = []\ndef ask_model(prompt):\n    calls.append(prompt)\n    return f'answer {len(calls)}'\n"
-        "reserve = release = print\ndef ship(item):\n    raise OSError\n")
+        "reserve = release = print\ndef ship(item):\n    raise OSError('no stock')\n")
     env = {**ENV, "CHRONOS_ADDRESS": cluster.addresses}
     database = """
 import sqlite3
@@ -406,7 +406,7 @@ print(summarize.submit("the report").result().text, lowercase_emails.submit().re
         sdk.JobRequest.task("shop:order", {"item": "book"}, queue="shop", retry=RETRY))
     c.equal("a failed order is undone, and not retried",
             (finished(job).error, job.info().checkpoint, job.info().attempt),
-            ("cannot ship book", sdk.Checkpoint(None, {"reserve": None, "release": None}), 1))
+            ("cannot ship book: no stock", sdk.Checkpoint("no stock", {"reserve": None, "release": None}), 1))
     worker.terminate()
     log.close()
 

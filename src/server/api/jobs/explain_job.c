@@ -118,7 +118,7 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
         explain_detail(x, "Its worker is draining. The drain does not stop the task%s",
                        rec->max_attempts == 1
                            ? ""
-                           : ", but a task with stages is requeued before its next stage");
+                           : ", but a task with stages can be requeued before its next stage");
     else if (has_timeout && left_ms == 0)
         explain_detail(x, "Its worker is draining, and the drain timeout has expired. The job %s",
                        outcome);

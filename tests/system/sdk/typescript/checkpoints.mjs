@@ -129,6 +129,14 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal((await once.info()).result, 1);
     });
 
+    if (!isolate) withWorker("an operator's drain keeps a job whose handler would never release its lock", async ({ remote, launch }) => {
+      const worker = launch();
+      const job = await remote('locking').submit({ delayMs: 0 });
+      await until(() => eventsOf(worker).length === 1);
+      assert.ok((await post('/v1/cluster/drain', JSON.stringify({ worker_id: (await job.info()).workerId, on: true }))).ok);
+      assert.deepEqual(await job.wait().then(({ result, attempt }) => [result, attempt]), [1, 1]);
+    });
+
     if (!isolate) withWorker('with throwOnReturn, a returned job releases its lock', async ({ remote, launch }) => {
       const worker = launch({ concurrency: 2, drainTimeoutMs: 600_000 });
       const jobs = await remote('locking').submitMany([0, 100].map((delayMs) => ({ delayMs, throwOnReturn: true })));

@@ -54,7 +54,7 @@ async function worker(config) {
           if (existsSync(`${path}.${context.attempt}`)) return context.attempt;
         }
       });
-      return [first, await context.stage('second', () => context.attempt)];
+      return [first, await context.stage('second', { throwOnReturn: true }, () => context.attempt)];
     },
     spin({ path }, { attempt }) {
       while (!existsSync(`${path}.${attempt}`));
