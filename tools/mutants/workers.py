@@ -107,7 +107,7 @@ MUTANTS = [
     ("ephemeral-worker-gets-jobs-after-its-exit", "src/core/controllers/workers/leases.c",
      "l->is_new |= w->ephemeral;", "l->is_new |= false;", {"says": "test_ephemeral", "by": ["test_node_hosts"]}),
     ("new-leader-assigns-to-a-stopped-worker", "src/core/controllers/workers/leases.c",
-     "w->poll_hash == 0 && !replica_leads(r)", "false", {"says": "test_failover", "by": ["test_node_hosts"]}),
+     "(w->poll_hash == 0 || exits", "(exits", {"says": "test_failover", "by": ["test_node_hosts"]}),
     # Each of these two conditions alone prevents the fault.
     ("worker-is-not-announced-after-a-late-welcome", "src/core/controllers/workers/session_hello.c",
      "s->term != raft_term(replica_raft(s->replica))", "false",
