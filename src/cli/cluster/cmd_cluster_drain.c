@@ -369,7 +369,7 @@ const struct arg_command cmd_worker_drain = {
     .summary = "stop assigning jobs to a worker",
     .positional = "WORKER",
     .details = DRAIN_DETAILS
-    "\n\nThe tasks of an SDK or Celery worker are never stopped. A task with stages is\n"
+    "\n\nThe tasks of an SDK or Celery worker are never stopped. A task with stages can be\n"
     "requeued before its next stage, and --wait waits for the others.",
     .examples =
         "  chronos worker drain gpu-7 --timeout 5m --wait\n"

@@ -191,11 +191,11 @@ static void warn_of_tasks(struct drain_jobs *d, bool has_expired) {
         fprintf(stderr, "The drain timeout has expired. Still waiting for %zu task%s.\n", n,
                 n == 1 ? "" : "s");
     else if (n > 0)
-        fprintf(
-            stderr,
-            "Waiting for %zu task%s. The drain does not stop tasks, even at its timeout, but a "
-            "task\nwith stages is requeued before its next stage, unless --max-attempts is 1.\n",
-            n, n == 1 ? "" : "s");
+        fprintf(stderr,
+                "Waiting for %zu task%s. The drain does not stop tasks, even at its timeout, but a "
+                "task\nwith stages can be requeued before its next stage, unless --max-attempts is "
+                "1.\n",
+                n, n == 1 ? "" : "s");
 }
 
 void drain_jobs_warn(struct drain_jobs *d, bool last) {

@@ -11,7 +11,7 @@ import shutil
 from typing import Any
 
 from tests.system.lib import checks
-from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.checks import Checks, poll_for, wait_for
 from tests.system.lib.cluster import Cluster, cli
 from tests.system.lib.receiver import Receiver
 from tests.system.lib.task_worker import post
@@ -326,8 +326,21 @@ def test_no_false_alarm(c: Checks) -> None:
     w.must("schedule", "create", "later", "--after", "often", "--", "true")
     w.define("doomed", gate("", notify_to="none"), {"name": "test", "job": {"shell": "exit 3"}}, cron="@every 1s",
              notify_to="none")
+    w.must("queue", "pause", "held")
+    w.define("stuck", gate("", notify_to="none"), PUBLISH | {"job": {"shell": "true", "queue": "held"}},
+             cron="@every 2s", overlap="allow", notify_to="none")
     run = wait_for(lambda: w.open_runs("often"), 10)[0]
-    wait_for(lambda: int(w.read("schedule", "get", "often").get("skipped", 0)) >= 40, 60, 2)  # beyond the grace period
+
+    def skipped() -> int:
+        for waiting in w.open_runs("stuck"):
+            w.must("workflow", "approve", waiting)
+        return int(w.read("schedule", "get", "often").get("skipped", 0))
+
+    wait_for(lambda: skipped() >= 40, 60, 2)  # beyond the grace period
+    c.check("later decisions do not hide a run that is stuck", poll_for(
+        lambda: skipped() and w.read("schedule", "get", "stuck")["health"]["status"] != "HEALTH_STATUS_OK", 30, 2))
+    w.must("schedule", "delete", "stuck", "--cancel-open-runs")
+    w.must("queue", "resume", "held")
     for name in "often", "later":
         c.equal(f"{name} is healthy", w.read("schedule", "get", name)["health"]["status"], "HEALTH_STATUS_OK")
     why = w.must("why", "doomed")

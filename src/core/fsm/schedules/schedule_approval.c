@@ -45,13 +45,18 @@ int schedules_approval_opened(struct fsm *f, struct apply *a, const struct recor
 int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record_job *rec,
                              uint64_t job_seq) {
     const int64_t now_ms = a->now_ms - f->clock_steps_ms;
+    struct schedule_work *w = f->work;
+    /* The decisions of later runs must not excuse an older run that is stuck. */
+    const bool is_oldest = w->open_count == 0 || job_seq <= each_last_job(&w->rec, w->open[0]);
     int64_t unused_ms;
 
     if (rec->approval.len == 0 || rec->began_ms == 0)
         return 0;
     unused_ms = fsm_approval_of(rec).timeout_ms - MAX(now_ms - rec->began_ms, (int64_t) 0);
-    f->work->rec.approval_closed_ms = now_ms;
-    stall_restart(f, a);
+    if (is_oldest || w->rec.approval_closed_ms == 0)
+        w->rec.approval_closed_ms = now_ms;
+    if (is_oldest)
+        stall_restart(f, a);
     return deadlines_extend(f, a, job_seq, -unused_ms);
 }
 

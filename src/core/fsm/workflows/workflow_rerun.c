@@ -259,7 +259,7 @@ static int plan(struct fsm *f, const struct item_rerun_workflow *s, const struct
     else if (!s->current_definition && bypasses_new_approval(f, w->rec.spec, ret))
         refuse(res,
                "the workflow now requires an approval before a step that would run; rerun it with "
-               "the current definition (--current)");
+               "the current definition (--current), or trigger a new run");
     else if (w->open_count > 0 && !s->ignore_overlap && w->rec.overlap != (int32_t) OVERLAP(ALLOW))
         refuse(res,
                "another run of the workflow is in progress; try again when it has finished, "
