@@ -204,10 +204,29 @@ static void cancel(struct sim_node *n, const struct jm_run *run) {
     sim_propose(n, &command, REPLICA_RETRY_SAFE);
 }
 
-void sim_workflow_runs_manage(struct sim_node *n) {
-    const bool cancels = rng_chance(&n->world->rng, 300);
-    const struct jm_run *run = choose(n->world, cancels ? is_open : needs_rerun);
+/* Returns a finished run whose workflow now has another number of steps, or NULL. Such a run is
+ * rarely recent, and only its rerun can bypass an approval. */
+static const struct jm_run *choose_outdated(struct world *w) {
+    for (const struct jm_run *run = w->checker.model->jobs->runs; run; run = run->next) {
+        const struct jm_job *j = job_model_find(w->checker.model->jobs, run->first);
+        const struct model_schedule *s = schedule_model_find(w->checker.schedules, j->schedule_seq);
 
+        if (s && s->graph.count > 0 && s->graph.count != run->count && needs_rerun(run) &&
+            rng_chance(&w->rng, 500))
+            return run;
+    }
+    return NULL;
+}
+
+void sim_workflow_runs_manage(struct sim_node *n) {
+    struct world *w = n->world;
+    const bool cancels = rng_chance(&w->rng, 300);
+    const struct jm_run *run = NULL;
+
+    if (!cancels && sim_has(w, SIM_APPROVALS) && rng_chance(&w->rng, 400))
+        run = choose_outdated(w);
+    if (!run)
+        run = choose(w, cancels ? is_open : needs_rerun);
     if (run)
         (cancels ? cancel : rerun)(n, run);
 }
