@@ -237,8 +237,8 @@ def _left(deadline: float) -> float:
 
 def _resolve(node: Node, deadline: float) -> list[Any]:
     """Returns the addresses of a node. The resolver has no timeout, so a thread looks up host names."""
-    with contextlib.suppress(socket.gaierror):  # eventlet's replacement has other names for the arguments.
-        return socket.getaddrinfo(node.host, node.port, 0, socket.SOCK_STREAM, 0, socket.AI_NUMERICHOST)
+    with contextlib.suppress(socket.gaierror):  # eventlet's replacement has another name for `type`.
+        return socket.getaddrinfo(node.host, node.port, 0, socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
     addresses: concurrent.futures.Future[list[Any]] = concurrent.futures.Future()
 
     def look_up() -> None:

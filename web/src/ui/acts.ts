@@ -212,7 +212,9 @@ export async function runAgain(job: Job, fromStart = false): Promise<string> {
     const { schedule } = await call('GetSchedule', { name: job.schedule });
     return trigger(title, schedule.spec, job.params);
   }
-  const effect = fromStart ? 'It starts without its checkpoint, and repeats all its work.' : 'It resumes from its checkpoint if its inputs are unchanged.';
+  const effect = fromStart
+    ? 'It starts without its checkpoint, and repeats all its work.'
+    : 'It resumes from its checkpoint if its inputs are unchanged.';
   if (!(await askToRun(title, job.spec, job.checkpoint ? effect : ''))) return '';
   if (isNewRun) return submit(job.spec);
   const { results } = await call('RetryJobs', { job_ids: [job.id], ...(fromStart && { from_start: true }) });

@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+import subprocess
 
 import redis
 
@@ -15,7 +16,7 @@ LOST_AFTER_S = 10  # The node's default of two minutes is scaled down, so that a
 
 
 class Broker:
-    process = None
+    process: subprocess.Popen[bytes]
 
     def kill(self):
         self.process.kill()
