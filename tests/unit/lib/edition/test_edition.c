@@ -76,7 +76,7 @@ static size_t find_row(const char *heading, const char *line) {
 }
 
 /* Goal: the tables of the manual with the column "Edition 1" have exactly the rows of the table.
- * Each SDK has a table and a test of its own. */
+ * Each SDK and the Celery transport have a table and a test of their own. */
 static void test_manual(void **state) {
     FILE *f = fopen(CHRONOS_SOURCE_DIR "/" PAGE, "re");
     char line[2048], heading[sizeof(line)] = "";
@@ -89,7 +89,7 @@ static void test_manual(void **state) {
     while (fgets(line, sizeof(line), f)) {
         if (strncmp(line, "## ", 3) == 0)
             memcpy(heading, line, sizeof(heading));
-        if (strstr(heading, " SDK\n"))
+        if (strstr(heading, " SDK\n") || strcmp(heading, "## Celery\n") == 0)
             continue;
         if (line[0] != '|' || strstr(line, "| Edition 1 |"))
             in_table = line[0] == '|';
