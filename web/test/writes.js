@@ -140,6 +140,16 @@ async function ofSchedules() {
   await press('Rerun')();
   await twice('rerun RerunWorkflow', press('Rerun'), 'had already been rerun');
   await api('CancelRun', { id: (await api('GetRun', { schedule: 'flow' })).run.id });
+
+  await create('gated', { job: undefined, steps: [{ name: 'gate', job: { approval: {} } }] });
+  for (const [verb, done] of [
+    ['Reject', 'rejected'],
+    ['Approve', 'approved'],
+  ]) {
+    await visit(`runs/${(await api('TriggerSchedule', { name: 'gated' })).outcome.run_id}`);
+    await page.getByRole('button', { name: verb }).click();
+    await twice(`approval ${verb}Step`, press(verb), `had already ${done}`);
+  }
 }
 
 async function ofJobs() {

@@ -29,11 +29,10 @@ const value: Field = {
 };
 
 function DecisionDialog({ approval: a, isApproval, onClose }: Decision & { onClose: () => void }) {
-  const [method, label, done] = isApproval
-    ? (['ApproveStep', 'Approve', 'approved'] as const)
-    : (['RejectStep', 'Reject', 'rejected'] as const);
+  const [label, done] = isApproval ? ['Approve', 'approved'] : ['Reject', 'rejected'];
   const save = async (fields: object): Promise<void> => {
-    const { existing } = await call(method, { ...fields, id: a.run_id, step: a.step }).catch((e: unknown) => {
+    const request = { ...fields, id: a.run_id, step: a.step };
+    const { existing } = await (isApproval ? call('ApproveStep', request) : call('RejectStep', request)).catch((e: unknown) => {
       throw e instanceof ApiError && e.status === 409 ? new Error(`This decision was not recorded: ${e.message}`) : e;
     });
     tell(`You ${existing ? 'had already ' : ''}${done} step ${a.step} of ${a.schedule}.`, {
