@@ -42,6 +42,7 @@
 #define FSM_LOST_BOOT_LEVEL 8   /* the @reboot entries of a lost host are cancelled, not failed */
 #define FSM_JOB_KEEP_LEVEL 8    /* a job can shorten its own retention */
 #define FSM_CHECKPOINT_LEVEL 8  /* tasks can save checkpoints */
+#define FSM_RECEIPT_LEVEL 8     /* polling workers can confirm their assignments */
 #define FSM_APPROVAL_LEVEL 8    /* a step can wait for an approval */
 #define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */

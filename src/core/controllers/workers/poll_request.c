@@ -44,6 +44,9 @@ static int describe(struct poll *p, const Chronos__V1__PollTasksRequest *m, cons
     item->queues = work.queues;
     if (p->o.host && fsm_feature_level(f) >= FSM_HOST_SCOPE_LEVEL)
         item->abilities = fsm_host_mark(f, p->o.host, &p->arena);
+    if (m->confirms_receipt && item->abilities)
+        item->abilities = arena_printf(&p->arena, "%s%s" FSM_RECEIPT_WORD, item->abilities,
+                                       item->abilities[0] != '\0' ? " " : "");
     if (work.is_narrowed && p->is_first)
         log_warn(replica_env(p->replica)->log, "a host's scope excludes some queues of its worker",
                  "worker=%s host=%s remaining=\"%s\"", item->worker_id, p->o.host, work.queues);
@@ -105,7 +108,7 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
         const Chronos__V1__AttemptReport *r = m->reports[i];
         const char *problem = report_problem(r);
 
-        if (!problem && r->outcome > OUTCOME(SAVED))
+        if (!problem && r->outcome > OUTCOME(RECEIVED))
             problem = "outcome: is unknown";
         if (!problem && r->checkpoint && r->outcome != OUTCOME(SAVED))
             problem = "checkpoint: requires the outcome ATTEMPT_OUTCOME_SAVED";
@@ -114,6 +117,8 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
             return errtext_fail(reterr, ERR_VERSION, "this request");
         if (level < FSM_CHECKPOINT_LEVEL && r->outcome == OUTCOME(SAVED))
             return errtext_fail(reterr, ERR_VERSION, "reports[%zu]: a checkpoint", i);
+        if (level < FSM_RECEIPT_LEVEL && r->outcome == OUTCOME(RECEIVED))
+            return errtext_fail(reterr, ERR_VERSION, "reports[%zu]: a receipt", i);
         if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
             r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";

@@ -152,6 +152,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
     a->input = text_of(arena, task.input.len > 0 ? task.input : rec.item);
     a->item = text_of(arena, rec.item);
     a->position = rec.position;
+    a->awaits_receipt = rec.awaits_receipt;
     if (rec.member_of > 0 && (a->member_of = arena_alloc(arena, JOB_ID_BYTES_MAX)))
         job_id_format(rec.member_of, a->member_of);
     if (record_job_origin(j->seq, &rec) != j->seq &&

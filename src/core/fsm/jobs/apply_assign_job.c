@@ -7,6 +7,7 @@
  * An offer names no job. It travels with the submits before it, so that their jobs run after one
  * commit instead of two. The leader has not seen these jobs, so order and wishes are checked here,
  * too. A void offer costs nothing else: the job is planned like any other. */
+#include "base/words.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/jobs/replace_internal.h"
 #include "core/fsm/queues/queues_shared.h"
@@ -58,6 +59,11 @@ static uint64_t offered(const struct fsm *f, uint32_t newest, const struct fsm_w
             return 0;
     }
     return j->seq;
+}
+
+static bool confirms_receipt(const struct fsm *f, const struct fsm_worker *w) {
+    return f->feature_level >= FSM_RECEIPT_LEVEL && w->poll_hash != 0 && w->abilities &&
+           words_have(w->abilities, ' ', FSM_RECEIPT_WORD, strlen(FSM_RECEIPT_WORD));
 }
 
 int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
@@ -128,6 +134,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     rec.worker_id = slice_of(w->id, s->worker_id.len);
     rec.started_at_ms = a->now_ms;
     rec.start_recorded = false;
+    rec.awaits_receipt = confirms_receipt(f, w);
     jobs_began(f, &rec);
     unique_started(f, a, j, &rec);
     lost_timeout_set(f, a, s, w, &rec);

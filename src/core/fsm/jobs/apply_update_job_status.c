@@ -56,6 +56,14 @@ static bool is_withdrawal(const struct fsm *f, const struct item_update *s) {
            s->reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
 }
 
+/* Returns true if @s reports that a polling worker has received its attempt, or will start it. */
+static bool is_confirmation(const struct fsm *f, const struct item_update *s) {
+    if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RECEIVED)
+        return f->feature_level >= FSM_RECEIPT_LEVEL;
+    return s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED &&
+           f->feature_level >= FSM_BROKER_LEVEL;
+}
+
 /* Returns true if @s reports a skipped command that cancels the job. A job with a retry policy
  * fails instead, so that the command can still run in a later attempt. */
 static bool is_skip(const struct fsm *f, const struct item_update *s,
@@ -116,6 +124,7 @@ static enum job_event take_outcome(const struct fsm *f, const struct item_update
         return JOB_EVENT_RELEASE;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED:
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SAVED:
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RECEIVED:
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
     case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
         break;
@@ -155,6 +164,7 @@ static bool ended_like(const struct fsm *f, const struct record_job *rec,
         return rec->start_recorded && rec->retried_as == 0 &&
                rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_SAVED:
+    case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RECEIVED:
     case CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_UNSPECIFIED:
     case _CHRONOS__V1__ATTEMPT_OUTCOME_IS_INT_SIZE:
         break;
@@ -336,9 +346,10 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
     r = jobs_load(f, a, j, &rec, &e);
     if (r < 0)
         return r;
-    if (s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED &&
-        f->feature_level >= FSM_BROKER_LEVEL && j->worker->poll_hash != 0) {
-        rec.start_recorded = true;
+    if (is_confirmation(f, s) && j->worker->poll_hash != 0) {
+        rec.start_recorded |=
+            s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_STARTED;
+        rec.awaits_receipt = false;
         res->code = FSM_OK;
         return store_put_flat(f, e, &record_shape_job, &rec);
     }

@@ -560,12 +560,13 @@ int jobs_start_anew(struct fsm *f, struct apply *a, struct fsm_job *j) {
     return jobs_put_unfinished(f, &rec, e);
 }
 
-int jobs_requeue(struct fsm *f, struct apply *a, const struct fsm_job *j) {
+int jobs_requeue(struct fsm *f, struct apply *a, const struct fsm_job *j, const char *why) {
     const struct item_update report = {
         .job_seq = j->seq,
         .fencing_token = j->fencing_token,
         .outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED,
-        .message = slice_of_text("the worker left before it received the job")};
+        .message = slice_of_text(why),
+    };
     struct fsm_result ignored = {0};
 
     return apply_update_job_status(f, a, &report, &ignored);

@@ -183,8 +183,10 @@ struct each {
     uint8_t *room;
 };
 
-/* Returns the running job @j, which its worker has not received, to the queue. */
-int jobs_requeue(struct fsm *f, struct apply *a, const struct fsm_job *j) _must_check_;
+/* Returns the running job @j, which its worker cannot have started, to the queue. @why is the
+ * attempt's message. */
+int jobs_requeue(struct fsm *f, struct apply *a, const struct fsm_job *j,
+                 const char *why) _must_check_;
 
 /* ---- retention.c, retention_state.c -------------------- */
 

@@ -46,6 +46,25 @@ static int lose_due(struct fsm *f, struct apply *a, struct fsm_worker *w, const 
     return 0;
 }
 
+/* Requeues the attempts that a polling worker had to confirm before their start, and has not. */
+static int requeue_unconfirmed(struct fsm *f, struct apply *a, const struct fsm_worker *w) {
+    struct fsm_job *next;
+    int r = 0;
+
+    if (f->feature_level < FSM_RECEIPT_LEVEL || w->poll_hash == 0 || w->lost)
+        return 0;
+    for (struct fsm_job *job = w->first_job; job && r == 0; job = next) {
+        struct overlay_entry *e;
+        struct record_job rec;
+
+        next = job->worker_next;
+        r = jobs_load(f, a, job, &rec, &e);
+        if (r == 0 && rec.awaits_receipt)
+            r = jobs_requeue(f, a, job, "its worker was lost before it started the job");
+    }
+    return r;
+}
+
 /* Ends the attempts of a polling worker that is leaving. */
 static int leave(struct fsm *f, struct apply *a, struct fsm_worker *w, const struct item_lose *s) {
     const bool shared = w->running > 1;
@@ -57,7 +76,7 @@ static int leave(struct fsm *f, struct apply *a, struct fsm_worker *w, const str
                       (j->fencing_token == s->unseen_token && j->seq >= s->unseen_seq);
 
         next = j->worker_next;
-        r = unseen ? jobs_requeue(f, a, j)
+        r = unseen ? jobs_requeue(f, a, j, "the worker left before it received the job")
                    : jobs_lose(f, a, j, shared,
                                "its worker exited without reporting the last attempt");
     }
@@ -89,6 +108,9 @@ int apply_lose_worker(struct fsm *f, struct apply *a, const void *item, struct f
     }
     res->code = FSM_OK;
     f->output.workers_changed = true;
+    r = requeue_unconfirmed(f, a, w);
+    if (r < 0)
+        return r;
     r = s->unseen_token != 0 && w->poll_hash != 0 ? leave(f, a, w, s) : lose_due(f, a, w, s, res);
     if (r == 0 && s->declared)
         r = jobs_fail_pinned(f, a, w, "declared lost", res);

@@ -9,6 +9,8 @@
 #define FSM_REMOTE_WORD "remote"
 /* It adds this one for a worker of its own host. Nodes before release 0.6.0 add neither. */
 #define FSM_LOCAL_WORD "local"
+/* It adds this one for a polling worker with PollTasksRequest.confirms_receipt. */
+#define FSM_RECEIPT_WORD "confirms_receipt"
 
 struct fsm_worker {
     char *id;

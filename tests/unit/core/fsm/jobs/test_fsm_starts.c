@@ -1,4 +1,4 @@
-/* Goal: the reports that a Celery worker needs have their effect from feature level 7 on.
+/* Goal: the reports that a Celery worker needs have their effect from feature levels 7 and 8 on.
  * Method: commands are applied to a state machine with one polling worker and two tasks. */
 #include "unit/core/fsm/fsm_fixture.h"
 
@@ -31,7 +31,7 @@ static enum fsm_code report(uint64_t seq, Chronos__V1__AttemptOutcome outcome) {
 }
 
 /* Assigns the jobs 1 and 2 to the worker "a". */
-static int set_up(uint32_t level) {
+static int set_up(uint32_t level, const char *abilities) {
     Chronos__Internal__V1__RegisterWorkerItem item =
         CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
@@ -44,6 +44,7 @@ static int set_up(uint32_t level) {
     item.worker_id = pb_text("a");
     item.incarnation = item.directory = item.poll_hash = 1;
     item.tells_gone = true;
+    item.abilities = pb_text(abilities);
     item.slots = 2;
     item.tasks = task.name = pb_text("t");
     item.applied_index = fsm_applied_index(x.f);
@@ -59,12 +60,22 @@ static int set_up(uint32_t level) {
 
 static int at_level_6(void **state) {
     (void) state;
-    return set_up(6);
+    return set_up(6, "");
 }
 
 static int at_level_7(void **state) {
     (void) state;
-    return set_up(7);
+    return set_up(7, FSM_RECEIPT_WORD);
+}
+
+static int with_receipts(void **state) {
+    (void) state;
+    return set_up(8, FSM_RECEIPT_WORD);
+}
+
+static int without_receipts(void **state) {
+    (void) state;
+    return set_up(8, "");
 }
 
 static int tear_down(void **state) {
@@ -131,11 +142,37 @@ static void test_unrepeatable_job_is_not_retried(void **state) {
     ok(cmd_retry(2, x.now_ms));
 }
 
+static void test_unconfirmed_attempt_is_requeued(void **state) {
+    const uint64_t old_token = record(2)->fencing_token;
+
+    (void) state;
+    assert_true(record(1)->awaits_receipt);
+    assert_int_equal(report(1, OUTCOME(RECEIVED)), FSM_OK);
+    assert_int_equal(report(1, OUTCOME(RECEIVED)), FSM_OK);
+    assert_false(record(1)->awaits_receipt || record(1)->start_recorded);
+    ok(cmd_lose("a", 1, x.now_ms));
+    assert_int_equal(record(1)->lost_attempts, 1);
+    assert_int_equal(record(2)->state, STATE(PENDING));
+    assert_int_equal(record(2)->lost_attempts + record(2)->loss_excused, 0);
+    assert_int_equal(fixture_update(&x, 2, old_token, OUTCOME(RECEIVED)), FSM_STALE);
+}
+
+static void test_attempt_awaits_no_receipt(void **state) {
+    (void) state;
+    assert_false(record(1)->awaits_receipt);
+    assert_int_equal(report(1, OUTCOME(RECEIVED)),
+                     fsm_feature_level(x.f) < 8 ? FSM_REFUSED : FSM_OK);
+}
+
 #define TEST(name, setup) cmocka_unit_test_setup_teardown(name, setup, tear_down)
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(test_loss_fails_only_the_started_job, at_level_7),
+        TEST(test_loss_fails_only_the_started_job, with_receipts),
+        TEST(test_unconfirmed_attempt_is_requeued, with_receipts),
+        TEST(test_attempt_awaits_no_receipt, without_receipts),
+        TEST(test_attempt_awaits_no_receipt, at_level_7),
         TEST(test_repeated_start_succeeds_until_a_retry, at_level_7),
         TEST(test_next_attempt_has_not_started, at_level_7),
         TEST(test_start_is_rejected_below_level_7, at_level_6),
