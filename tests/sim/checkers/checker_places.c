@@ -92,7 +92,8 @@ bool checker_in_vain(const struct world *w, const struct fsm *f, uint64_t seq) {
         return w->checker.model->lost || seq >= m->next_seq ||
                jm_batch_count(m, job_model_find(m, seq)->batch).unfinished > 0;
     }
-    if ((j->holds & ~FSM_HOLD_BATCH) == FSM_HOLD_AFTER) /* its upstream job is examined as well */
+    /* Its upstream job is examined as well. */
+    if ((j->holds & ~(FSM_HOLD_BATCH | FSM_HOLD_APPROVAL)) == FSM_HOLD_AFTER)
         return fsm_after_open(f, seq, &first) > 0 && fsm_job_find(f, first);
     return j->holds == 0 && nobody_may_have(f, j);
 }

@@ -351,7 +351,22 @@ static bool has_leader(const struct world *w) {
     return false;
 }
 
+/* Traces the pending jobs that should have started or finished. */
+static void trace_overdue_jobs(struct world *w, const struct fsm *f) {
+    for (uint64_t seq = 1; seq < fsm_next_seq(f); seq++) {
+        const struct fsm_job *j = fsm_job_find(f, seq);
+
+        if (j && j->state == CHRONOS__V1__JOB_STATE__JOB_STATE_PENDING &&
+            !checker_in_vain(w, f, seq))
+            sim_trace(w, "job %llu is still pending: holds=%#x timer=%d", (unsigned long long) seq,
+                      (unsigned) j->holds, j->due_pos > 0);
+    }
+}
+
 static void not_settled(struct world *w) {
+    for (unsigned i = 0; i < w->nodes_count; i++)
+        if (w->nodes[i].up)
+            trace_overdue_jobs(w, replica_fsm(w->nodes[i].replica));
     for (unsigned i = 0; i < w->nodes_count; i++)
         if (w->nodes[i].up)
             sim_trace(
