@@ -1,4 +1,4 @@
-/* The broadcasts of queues: messages for the clients that are reading now (ADR-0110).
+/* The broadcasts of queues: messages for the clients that are reading now (ADR-0109).
  *
  * They are not stored in the log. The node that receives one sends it to the other nodes, and each
  * keeps it in memory. A node with a reader reports that to the others, and a broadcast without a
