@@ -21,6 +21,8 @@ MUTANTS = [
      "s->current_definition && !keeps_approvals(&old->workflow, ret)", "false", caught(ANSWER)),
     ("approvals-rerun-ignores-a-new-step", RERUN,
      "!s->current_definition && bypasses_new_approval(f, w->rec.spec, ret)", "false", caught(ANSWER)),
+    ("approvals-rerun-ignores-a-new-dependency", RERUN, "adds_condition(&now, i, w)))", "adds_condition(&now, i, &now)))",
+     caught(ANSWER)),
     ("approvals-wait-counts-toward-the-backstop", "src/core/fsm/schedules/schedule_backstop.c",
      " || schedule_awaits_approval(f)", "", caught("ticks without a success")),
     ("periods-upstream-is-ignored", TICKS, "r = is_covered_upstream(f, o);", "r = 1;", caught("a gap")),

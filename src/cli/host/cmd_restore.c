@@ -163,16 +163,17 @@ static int write_directory(const struct restore_values *v, const char *path, str
 /* ---- telling --------------------------------------------------------------------------------- */
 
 /* The objects that a restore may bring back: tokens that were not revoked, login rules, and the
- * first unfinished jobs and schedules that catch up. */
+ * first unfinished jobs, approval steps and schedules that catch up. */
 struct old_names {
-    struct buf tokens, rules, jobs, schedules;
-    size_t job_count, schedule_count;
+    struct buf tokens, rules, jobs, approvals, schedules;
+    size_t job_count, approval_count, schedule_count;
 };
 
 static void old_names_done(struct old_names *names) {
     buf_done(&names->tokens);
     buf_done(&names->rules);
     buf_done(&names->jobs);
+    buf_done(&names->approvals);
     buf_done(&names->schedules);
 }
 
@@ -193,6 +194,8 @@ static void find_work(struct old_names *names, const struct kv_op *op) {
         !job_state_is_terminal((Chronos__V1__JobState) job.state) && !job.cancel_requested) {
         job_id_format(get_be64(op->key.data + 1), id);
         add_name(&names->jobs, &names->job_count, slice_of_text(id));
+        if (job.approval.len > 0)
+            add_name(&names->approvals, &names->approval_count, slice_of_text(id));
     }
     if (op->key.len == RECORD_SCHEDULE_KEY_BYTES && op->key.data[0] == 's' &&
         record_decode(&record_shape_schedule, op->value, &s, NULL) == 0 &&
@@ -242,6 +245,13 @@ static void warn_about_old_state(const struct restore_values *v, const struct ol
                 ? "Later ticks may or may not have run. The history shows them as \"no record\"."
                 : "Later ticks can be reported as missed although the old cluster ran them. A "
                   "backfill would repeat those.");
+    if (names->approval_count > 0)
+        fprintf(
+            out,
+            "warning: these approval steps are undecided again (%zu)%.*s. A decision after %s "
+            "is lost, even a rejection; see \"chronos workflow approvals\" once the node runs.\n",
+            names->approval_count, (int) names->approvals.len, (const char *) names->approvals.data,
+            when);
     if (names->tokens.len > 0)
         fprintf(out,
                 "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "
@@ -315,7 +325,7 @@ int restore_backup(const struct restore_values *v, const char *path) {
 
     buf_init(&names.tokens, (size_t) FSM_TOKENS_MAX * 1024);
     buf_init(&names.rules, (size_t) FSM_LOGIN_RULES_MAX * 1024);
-    names.jobs.max = names.schedules.max = (size_t) NAMES_SHOWN * 1024;
+    names.jobs.max = names.approvals.max = names.schedules.max = (size_t) NAMES_SHOWN * 1024;
     if (code == EXIT_CODE_OK && !v->clear && v->data_dir)
         code = check_empty(v->data_dir);
     if (code == EXIT_CODE_OK)

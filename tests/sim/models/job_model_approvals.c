@@ -167,12 +167,36 @@ static bool follows_new_approval(const struct jm_graph *old, const struct jm_gra
     return false;
 }
 
+/* Returns one bit for each step of @g that cannot start unless the step @name has completed. */
+static uint32_t steps_needing(const struct jm_graph *g, const char *name) {
+    uint32_t steps = 0;
+
+    for (size_t i = 0; i < g->count; i++)
+        if (strcmp(g->steps[i].name, name) == 0 ||
+            (g->steps[i].after & steps &&
+             g->steps[i].when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS))
+            steps |= 1U << i;
+    return steps;
+}
+
+/* Returns true if step @i of @now needs an approval that the step @x of @old does not need. */
+static bool needs_more_approvals(const struct jm_graph *old, const struct jm_step *x,
+                                 const struct jm_graph *now, size_t i) {
+    for (const struct jm_step *k = now->steps; k < now->steps + i; k++)
+        if (k->spec.approval_ms > 0 && steps_needing(now, k->name) >> i & 1 &&
+            !(steps_needing(old, k->name) >> (x - old->steps) & 1))
+            return true;
+    return false;
+}
+
 bool jm_bypasses_approval(const struct jm_graph *rerun, const struct jm_graph *now) {
     for (size_t i = 0; i < now->count; i++) {
         const struct jm_step *x = named(rerun->steps, rerun->count, now->steps[i].name);
         uint32_t visited = 0;
 
-        if (x && x->seq == 0 && follows_new_approval(rerun, now, i, &visited))
+        if (x && x->seq == 0 &&
+            (follows_new_approval(rerun, now, i, &visited) ||
+             needs_more_approvals(rerun, x, now, i)))
             return true;
     }
     return false;

@@ -204,14 +204,21 @@ static void cancel(struct sim_node *n, const struct jm_run *run) {
     sim_propose(n, &command, REPLICA_RETRY_SAFE);
 }
 
-/* Returns a finished run whose workflow now has another number of steps, or NULL. Such a run is
- * rarely recent, and only its rerun can bypass an approval. */
+static bool has_other_dependencies(const struct jm_graph *g, const struct jm_run *run) {
+    for (size_t i = 0; i < MIN(g->count, run->count); i++)
+        if (g->steps[i].after != run->steps[i].after || g->steps[i].when != run->steps[i].when)
+            return true;
+    return g->count != run->count;
+}
+
+/* Returns a finished run whose workflow now has other dependencies, or NULL. Such a run is rarely
+ * recent, and only its rerun can bypass an approval. */
 static const struct jm_run *choose_outdated(struct world *w) {
     for (const struct jm_run *run = w->checker.model->jobs->runs; run; run = run->next) {
         const struct jm_job *j = job_model_find(w->checker.model->jobs, run->first);
         const struct model_schedule *s = schedule_model_find(w->checker.schedules, j->schedule_seq);
 
-        if (s && s->graph.count > 0 && s->graph.count != run->count && needs_rerun(run) &&
+        if (s && s->graph.count > 0 && has_other_dependencies(&s->graph, run) && needs_rerun(run) &&
             rng_chance(&w->rng, 500))
             return run;
     }

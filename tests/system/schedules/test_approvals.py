@@ -215,6 +215,12 @@ def test_added_later(c: Checks, w: World) -> None:
     w.define("added")
     w.rejects(c, "now requires an approval", "workflow", "rerun", run)
     w.opened(w.must("workflow", "rerun", run, "--current"))
+    for change in {"after": "build"}, {"when": "all_done"}:
+        run = w.ask("moved", BUILD, gate(), PUBLISH | {"job": {"shell": "exit 3"}} | change)
+        w.must("workflow", "reject", run, token=w.alice)
+        w.outcome(run)
+        w.define("moved")
+        w.rejects(c, "now requires an approval", "workflow", "rerun", run)
 
 
 def test_large_results(c: Checks, w: World) -> None:
@@ -296,6 +302,9 @@ def test_notification(c: Checks, w: World) -> None:
                                         for r in receiver.of("/chat")), 10))
     w.must("schedule", "rename", "quiet", "renamed")
     c.equal("a renamed workflow lists its step", w.open_runs("renamed"), [quiet])
+    old, new = (w.token(f"of-{name}", "viewer", "--allow", "approve", "--schedules", name) for name in ("quiet", "renamed"))
+    c.equal("the right to decide follows the name",
+            [w.post(f"runs/{quiet}/approve", token)[0] for token in (old, new)], [404, 200])
     w.must("notify", "delete", "ops")
 
 
@@ -326,6 +335,9 @@ def test_no_false_alarm(c: Checks) -> None:
     w.must("schedule", "create", "later", "--after", "often", "--", "true")
     w.define("doomed", gate("", notify_to="none"), {"name": "test", "job": {"shell": "exit 3"}}, cron="@every 1s",
              notify_to="none")
+    w.define("undone", gate("", notify_to="none"), PUBLISH,
+             {"name": "cleanup", "after": "gate", "when": "all_done", "run_if_cancelled": True,
+              "job": {"shell": "sleep 600"}}, cron="@every 1s")
     w.must("queue", "pause", "held")
     w.define("stuck", gate("", notify_to="none"), PUBLISH | {"job": {"shell": "true", "queue": "held"}},
              cron="@every 2s", overlap="allow", notify_to="none")
@@ -341,8 +353,12 @@ def test_no_false_alarm(c: Checks) -> None:
         lambda: skipped() and w.read("schedule", "get", "stuck")["health"]["status"] != "HEALTH_STATUS_OK", 30, 2))
     w.must("schedule", "delete", "stuck", "--cancel-open-runs")
     w.must("queue", "resume", "held")
-    for name in "often", "later":
+    w.must("workflow", "cancel", w.open_runs("undone")[0])
+    before = skipped()
+    wait_for(lambda: skipped() >= before + 3, 30, 0.5)
+    for name in "often", "later", "undone":
         c.equal(f"{name} is healthy", w.read("schedule", "get", name)["health"]["status"], "HEALTH_STATUS_OK")
+    w.must("schedule", "delete", "undone", "--cancel-open-runs")
     why = w.must("why", "doomed")
     c.check("a wait does not hide a failed step", "is failing" in why and "failed in step test" in why, why)
     w.must("schedule", "delete", "doomed", "--cancel-open-runs")
@@ -384,7 +400,8 @@ def test_retention_and_restore(c: Checks) -> None:
     w.must("workflow", "approve", run, token=w.alice)
     w.node.kill()
     shutil.rmtree(w.node.data_dir)
-    cli("restore", backup, "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address", w.node.peer_address)
+    report = cli("restore", backup, "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address", w.node.peer_address)[2]
+    c.check("a restore names the step", "approval steps are undecided again (1)" in report, report)
     w.cluster.start()
     c.equal("a restore loses a later decision, and asks again", (w.open_runs(), w.decisions(run)), ([run], []))
     w.must("workflow", "reject", run, token=w.bob)

@@ -47,7 +47,7 @@ int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record
     const int64_t now_ms = a->now_ms - f->clock_steps_ms;
     struct schedule_work *w = f->work;
     /* The decisions of later runs must not excuse an older run that is stuck. */
-    const bool is_oldest = w->open_count == 0 || job_seq <= each_last_job(&w->rec, w->open[0]);
+    const bool is_oldest = w->open_count == 0 || w->open[0] >= rec->run_first;
     int64_t unused_ms;
 
     if (rec->approval.len == 0 || rec->began_ms == 0)

@@ -7,6 +7,7 @@
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/notify/notify_shared.h"
+#include "core/fsm/workflows/approval.h"
 
 #include <errno.h>
 
@@ -172,6 +173,21 @@ static void add_job(const struct fsm *f, struct each_ended *e, const struct reco
     if (e->failed == 0 && rec->state == (int32_t) S_FAILED)
         e->failed = job_seq;
     e->began_ms = earlier(e->began_ms, began_of(f, rec));
+}
+
+bool each_failed_beside_approval(const struct fsm *f) {
+    struct wire_reader r = wire_reader_of(f->work->rec.each_open);
+    struct each_tick t;
+
+    while (f->approvals.count > 0 && next_tick(&r, &t) == 0) {
+        if (t.bad == 0 || find_ended(f, &t).failed == 0 ||
+            health_has_newer_success(&f->work->rec, t.first))
+            continue;
+        for (uint64_t seq = t.first; seq < t.first + t.count; seq++)
+            if (fsm_approval_is_open(u64map_get(&f->approvals, seq)))
+                return true;
+    }
+    return false;
 }
 
 int each_note_worker(struct fsm *f, const struct record_job *rec) {

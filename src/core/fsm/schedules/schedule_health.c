@@ -153,6 +153,17 @@ size_t health_cancelled_runs(const struct record_schedule *rec) {
     return count;
 }
 
+bool health_has_newer_success(const struct record_schedule *rec, uint64_t first_job) {
+    struct runs runs;
+
+    if (!read_runs(rec->runs, &runs))
+        return false;
+    for (const struct fsm_run *x = runs.items; x < runs.items + runs.count; x++)
+        if (x->state == S_COMPLETED && x->first_job > first_job)
+            return true;
+    return false;
+}
+
 static int64_t success_ms(const struct fsm_run *runs, size_t count) {
     int64_t ms = 0;
 

@@ -257,6 +257,8 @@ int history_drop_all(struct fsm *f, struct apply *a) _must_check_;
 int each_add(struct fsm *f, uint64_t first, uint64_t count) _must_check_;
 /* Returns the last job of the open run with the job @seq, or 0 if the run can no longer succeed. */
 uint64_t each_last_job(const struct record_schedule *rec, uint64_t seq);
+/* Returns true if a run has a failed step and an open approval, and no newer run has completed. */
+bool each_failed_beside_approval(const struct fsm *f);
 /* Records that the job @job_seq of f->work has finished, and describes its run in @ret. */
 int each_job_ended(struct fsm *f, const struct record_job *rec, uint64_t job_seq,
                    struct run_end *ret) _must_check_;
@@ -360,6 +362,8 @@ int health_withdraw(struct fsm *f, struct apply *a, const struct record_tick *li
 int64_t health_usual_ms(const struct record_schedule *rec);
 /* Returns the number of the newest stored runs that were all cancelled, and not skipped. */
 size_t health_cancelled_runs(const struct record_schedule *rec);
+/* Returns true if a stored run that is newer than the job @first_job has completed. */
+bool health_has_newer_success(const struct record_schedule *rec, uint64_t first_job);
 /* Returns when the newest stored run that completed did so, or 0. */
 int64_t health_stored_success_ms(const struct record_schedule *rec);
 /* Returns the duration of the longest stored run that completed, or 0. */

@@ -422,6 +422,9 @@ static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__Hea
         c->now_ms - w->rec.expected_ms >= allowed_ms(f, c) && !schedule_awaits_approval(f))
         *ret =
             count_backlog(w) >= BACKLOG_TICKS ? HEALTH_REASON(WAITING) : HEALTH_REASON(NO_PROGRESS);
+    /* The end of that run would report the failure, but it can be 30 days away. */
+    if (*ret == HEALTH_REASON(NONE) && each_failed_beside_approval(f))
+        *ret = HEALTH_REASON(NO_PROGRESS);
     return r;
 }
 

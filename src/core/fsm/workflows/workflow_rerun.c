@@ -10,7 +10,7 @@
  *
  * An approval is also stale if the current definition has changed the dependencies above it. That
  * definition must not take a step out from behind an approval of the old run. Conversely, the old
- * definition must not bypass an approval that was added since.
+ * definition must not bypass an approval that a step has come to need since.
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
@@ -178,8 +178,36 @@ static void mark_new_approvals(const struct workflow *old, const struct workflow
     }
 }
 
+/* Marks the steps of @w that start only if its step @approval has completed. */
+static void mark_conditional(const struct workflow *w, size_t approval, bool *ret) {
+    for (size_t n = 0; n < w->graph.count; n++) {
+        const size_t i = w->order[n];
+        const bool needs_success =
+            w->steps[i].when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
+
+        ret[i] = i == approval;
+        for (size_t k = 0; needs_success && k < w->graph.count; k++)
+            ret[i] = ret[i] || (w->graph.after[i][k] && ret[k]);
+    }
+}
+
+/* Returns true if a step that @w would run needs the step @approval in @now, but not in @w. */
+static bool adds_condition(const struct workflow *now, size_t approval, const struct workflow *w) {
+    bool is[STEP_GRAPH_MAX] = {0}, was[STEP_GRAPH_MAX] = {0};
+
+    mark_conditional(now, approval, is);
+    mark_conditional(w, step_graph_find(&w->graph, now->graph.names[approval]), was);
+    for (size_t i = 0; i < now->graph.count; i++) {
+        const size_t at = step_graph_find(&w->graph, now->graph.names[i]);
+
+        if (is[i] && at < w->graph.count && w->steps[at].reused == 0 && !was[at])
+            return true;
+    }
+    return false;
+}
+
 /* Returns true if the definition @spec puts a step that @w would run after an approval that @w
- * lacks. */
+ * lacks, or that the step does not need in @w. */
 static bool bypasses_new_approval(const struct fsm *f, struct slice spec,
                                   const struct workflow *w) {
     bool gated[STEP_GRAPH_MAX] = {0};
@@ -194,7 +222,8 @@ static bool bypasses_new_approval(const struct fsm *f, struct slice spec,
         gated[i] = now.steps[i].is_approval && !(exists && w->steps[at].is_approval);
         for (size_t k = 0; k < now.graph.count; k++)
             gated[i] = gated[i] || (now.graph.after[i][k] && gated[k]);
-        if (gated[i] && exists && w->steps[at].reused == 0)
+        if ((gated[i] && exists && w->steps[at].reused == 0) ||
+            (now.steps[i].is_approval && adds_condition(&now, i, w)))
             return true;
     }
     return false;

@@ -31,6 +31,20 @@ static bool can_decide(const struct fsm_token *t, const struct record_job *job) 
            (!t || t->schedules[0] == '\0' || patterns_have(t->schedules, job->schedule));
 }
 
+int run_view_read_step(struct fsm *f, uint64_t seq, struct arena *arena, struct record_job *ret) {
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
+    int r = fsm_read_job_flat(f, seq, arena, ret);
+
+    if (r != 0 || ret->approval.len == 0 ||
+        (fsm_schedule_find(f, ret->schedule, &s) == 0 && s->seq == ret->schedule_seq))
+        return r;
+    r = fsm_read_schedule(f, ret->schedule_seq, arena, &rec);
+    if (r == 0)
+        ret->schedule = slice_of_text(rec->name);
+    return MIN(r, 0);
+}
+
 static Chronos__V1__ApprovalState state_of(const struct record_job *job) {
     if (job->state == STATE(COMPLETED))
         return APPROVAL(APPROVED);
@@ -106,26 +120,18 @@ static uint64_t *find_open(const struct fsm *f, uint64_t first, size_t *ret_coun
     return seqs;
 }
 
-/* A run keeps the name that its workflow had, so the current name matches too. */
-static bool is_run_of(struct fsm *f, const struct record_job *job, const char *name) {
-    const struct fsm_schedule *s;
-
-    return slice_is(job->schedule, name) ||
-           (fsm_schedule_find(f, slice_of_text(name), &s) == 0 && s->seq == job->schedule_seq);
-}
-
 /* Adds the step @seq to @resp if it matches. Returns 0 or a negative error. */
 static int add_to_page(struct api_call *call, uint64_t seq, const char *schedule,
                        Chronos__V1__ListApprovalsResponse *resp, size_t *io_bytes) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     Chronos__V1__ApprovalStatus *status;
     struct record_job job;
-    const int r = fsm_read_job_flat(replica_fsm(call->api->replica), seq, &own, &job);
+    const int r = run_view_read_step(replica_fsm(call->api->replica), seq, &own, &job);
 
     if (r != 0)
         return r < 0 ? r : ERR_CORRUPT;
     if (!access_sees_job(access_token(call), &job) ||
-        (schedule[0] != '\0' && !is_run_of(replica_fsm(call->api->replica), &job, schedule)))
+        (schedule[0] != '\0' && !slice_is(job.schedule, schedule)))
         return 0;
     status = run_view_approval(call, seq, &job);
     if (!status)
@@ -196,7 +202,7 @@ static int find_candidates(struct api_call *call, const struct run_record *run, 
         int r;
 
         arena_clear(&own);
-        r = fsm_read_job_flat(replica_fsm(call->api->replica), run->steps[i]->job_seq, &own, &job);
+        r = run_view_read_step(replica_fsm(call->api->replica), run->steps[i]->job_seq, &own, &job);
         if (r != 0)
             return r < 0 ? r : ERR_CORRUPT;
         if (!access_sees_job(access_token(call), &job))
@@ -249,7 +255,7 @@ static bool find_step(struct api_call *call, const char *id, const char *step) {
 /* Reads the step call->seq. Returns false if the call has failed. */
 static bool read_step(struct api_call *call, struct record_job *ret) {
     const int r =
-        fsm_read_job_flat(replica_fsm(call->api->replica), call->seq, &call->api->scratch, ret);
+        run_view_read_step(replica_fsm(call->api->replica), call->seq, &call->api->scratch, ret);
 
     if (r != 0)
         run_view_fail(call, call->seq, r);

@@ -215,6 +215,9 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
     if (job.batch.len > 0 && !(out->batch = convert_batch(&job, 0, b->arena)))
         return -ENOMEM;
     if (job.approval.len > 0 &&
+        (r = run_view_read_step(b->fsm, step->job_seq, &b->job_arena, &job)) != 0)
+        return r < 0 ? r : ERR_CORRUPT;
+    if (job.approval.len > 0 &&
         !(out->approval = run_view_approval(b->x.call, step->job_seq, &job)))
         return -ENOMEM;
     if (!j)

@@ -29,6 +29,10 @@ int run_view_read(struct api *a, uint64_t seq, struct run_record *ret) _must_che
 int run_view_build(struct api_call *call, const struct run_record *run, bool with_results,
                    Chronos__V1__Run **ret) _must_check_;
 
+/* Reads the job @seq, and returns the result of fsm_read_job_flat(). An approval step gets the
+ * current name of its workflow, unless that was deleted, because the right to decide follows it. */
+int run_view_read_step(struct fsm *f, uint64_t seq, struct arena *arena,
+                       struct record_job *ret) _must_check_;
 /* Builds the message for the approval step @seq in the scratch arena. Returns NULL if out of
  * memory. */
 Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t seq,

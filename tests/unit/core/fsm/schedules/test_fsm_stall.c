@@ -61,7 +61,7 @@ static uint64_t start(uint64_t job) {
     assert_int_equal(fsm_schedule_by_seq(x.f, seq)->health, HEALTH_REASON(reason))
 
 /* Returns the notifications about @name: F for failed, R for recovered, S for a reminder, M for
- * missed and ? for any other. */
+ * missed and ? for any other. Requests for approval are omitted. */
 static const char *sent(const char *name) {
     const struct fsm_notifier *n = fsm_notifier_find(x.f, "ops");
     struct arena arena;
@@ -73,7 +73,7 @@ static const char *sent(const char *name) {
 
         assert_int_equal(fsm_read_notice(x.f, n->number, i, &arena, &rec), 0);
         assert_true(count + 1 < sizeof(events));
-        if (strcmp(rec->schedule, name) == 0)
+        if (strcmp(rec->schedule, name) == 0 && rec->event != FSM_NOTICE_APPROVAL)
             events[count++] = "?FRM????S"[MIN(rec->event, FSM_NOTICE_STILL)];
     }
     arena_done(&arena);
@@ -897,6 +897,43 @@ static void test_usual_overlap_is_healthy(void **state) {
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
 
+static int with_approvals(void **state) {
+    (void) state;
+    steps_begin_at(&x, FSM_APPROVAL_LEVEL);
+    fixture_ok(&x, cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, x.now_ms));
+    return 0;
+}
+
+static void decide(uint64_t run, unsigned step, bool reject) {
+    Chronos__Internal__V1__DecideApproval d = CHRONOS__INTERNAL__V1__DECIDE_APPROVAL__INIT;
+
+    d.run = run;
+    d.job_seq = run + step;
+    d.step = pb_text(step == 0 ? "a" : "b");
+    d.reject = reject;
+    fixture_ok(&x, cmd_asked(COMMAND(DECIDE_APPROVAL, d, x.now_ms), "ann", "192.0.2.1:1",
+                             "ApproveStep", x.now_ms));
+}
+
+/* Goal: an open approval does not delay the report of a failed step, which is sent once. */
+static void test_failure_during_an_approval(void **state) {
+    const uint64_t s =
+        steps_put(&x, &(struct put_args){.name = "s",
+                                         .steps = "a b",
+                                         .job = "\xa2\x02\x05\x08\x80\xb8\x99\x29" /* a day */});
+    const uint64_t run = tick_in(s, DAY);
+
+    (void) state;
+    pass(HOUR);
+    assert_health(s, NONE);
+    decide(run, 0, /* reject= */ true);
+    pass(15 * MINUTE);
+    assert_health(s, NO_PROGRESS);
+    assert_string_equal(sent("s"), "F");
+    decide(run, 1, /* reject= */ false);
+    assert_string_equal(sent("s"), "F");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(test_grace_period),
@@ -951,6 +988,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_deadline_excuses_only_running_items, with_backstop,
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_usual_overlap_is_healthy, with_backstop, tear_down),
+        cmocka_unit_test_setup_teardown(test_failure_during_an_approval, with_approvals, tear_down),
     };
 
     return cmocka_run_group_tests_name("fsm stall", tests, NULL, NULL);
