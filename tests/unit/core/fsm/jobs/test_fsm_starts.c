@@ -153,7 +153,8 @@ static void test_unconfirmed_attempt_is_requeued(void **state) {
     ok(cmd_lose("a", 1, x.now_ms));
     assert_int_equal(record(1)->lost_attempts, 1);
     assert_int_equal(record(2)->state, STATE(PENDING));
-    assert_int_equal(record(2)->lost_attempts + record(2)->loss_excused, 0);
+    assert_int_equal(record(2)->lost_attempts, 0);
+    assert_false(record(2)->loss_excused);
     assert_int_equal(fixture_update(&x, 2, old_token, OUTCOME(RECEIVED)), FSM_STALE);
 }
 
