@@ -10,6 +10,7 @@
 #include "sim/fakes/sim_client.h"
 #include "sim/fakes/sim_kv.h"
 #include "sim/fakes/sim_poller.h"
+#include "sim/workload/broadcasts.h"
 #include "sim/fakes/sim_worker.h"
 #include "sim/workload/workload.h"
 
@@ -270,6 +271,7 @@ struct world {
     struct sim_worker workers[SIM_WORKERS_MAX];
     bool elastic; /* there is an additional, ephemeral worker */
     struct sim_poller pollers[SIM_POLLERS];
+    struct sim_channel channels[SIM_CHANNELS];
     unsigned clients_count;
     struct sim_client clients[SIM_CLIENTS_MAX];
     struct sim_op ops[SIM_OPS_MAX];

@@ -38,4 +38,8 @@ MUTANTS = [
     # The model finishes the job, and finds that its record lacks the size of a finished job.
     ("tasks-recorded-start-is-repeated", "src/core/fsm/jobs/jobs.c",
      "rec.max_attempts || rec.start_recorded", "rec.max_attempts", caught(MODEL + "|counts for only 0 bytes")),
+    ("tasks-unconfirmed-attempt-stays", "src/core/fsm/workers/apply_lose_worker.c",
+     "r == 0 && rec.awaits_receipt", "r == 0 && false", caught(MODEL + "|counts for only 0 bytes")),
+    ("tasks-broadcast-changes-queue", "src/core/controllers/queues/broadcasts.c",
+     "strcmp(x->queue, queue) == 0 && !take(", "!take(", caught("a broadcast that was not sent")),
 ]

@@ -35,6 +35,7 @@ static void restart(struct sim_poller *p) {
     bytes_unref(p->response);
     bytes_unref(p->results);
     bytes_unref(p->saved);
+    bytes_unref(p->receipts);
     *p = (struct sim_poller){.world = p->world,
                              .slot = p->slot,
                              .starts = p->starts + 1,
@@ -72,7 +73,7 @@ static uint64_t contact_deadline(const struct sim_poller *p, const struct sim_ta
 }
 
 bool sim_task_is_running(const struct sim_poller *p, const struct sim_task *t) {
-    return t->obeys_stop && t->outcome == 0 && !p->leaving &&
+    return t->obeys_stop && t->outcome == 0 && !t->awaits_receipt && !p->leaving &&
            p->world->now_ns < MIN(MIN(t->ends_at, t->limit_at), contact_deadline(p, t));
 }
 
@@ -144,6 +145,7 @@ static void start(struct sim_poller *p, const Chronos__V1__TaskAssignment *a) {
                          .limit_at = UINT64_MAX,
                          .inputs_hash = hash_inputs(a),
                          .lost_after_ms = a->lost_after_ms,
+                         .awaits_receipt = a->awaits_receipt,
                          .obeys_stop = !has_fault(p, 300),
                          .delayed =
                              w->now_ns - p->responded_at > FSM_TASK_MARGIN_MS * NS_PER_MS / 4};
@@ -190,6 +192,22 @@ static void take_saves(struct sim_poller *p, const Chronos__V1__PollTasksRespons
             m->results[i]->stale);
         if (m->results[i]->stale && t->obeys_stop && t->outcome == 0)
             forget(p, t);
+    }
+}
+
+static void take_receipts(struct sim_poller *p, const Chronos__V1__PollTasksResponse *m) {
+    for (size_t i = 0; i < m->n_results; i++) {
+        struct sim_task *t = find(p, m->results[i]->attempt);
+
+        if (!t || !t->awaits_receipt || t->outcome != 0)
+            continue;
+        checker_model_reported(p->world, p->id, t->seq, t->token, OUTCOME(RECEIVED),
+                               m->results[i]->stale);
+        t->awaits_receipt = false;
+        if (m->results[i]->stale)
+            forget(p, t);
+        else
+            sim_count(p->world, SIM_STAT_RECEIPTS);
     }
 }
 
@@ -297,6 +315,16 @@ static void saved(void *arg, enum replica_status status, const char *why,
     p->saved = m ? pack(&m->base) : NULL;
 }
 
+static void confirmed(void *arg, enum replica_status status, const char *why,
+                      const Chronos__V1__PollTasksResponse *m) {
+    struct sim_poller *p = arg;
+
+    (void) status;
+    (void) why;
+    p->receipts = bytes_unref(p->receipts);
+    deliver(p, m, &p->receipts);
+}
+
 static void ignored(void *arg, enum replica_status status, const char *why,
                     const Chronos__V1__PollTasksResponse *m) {
     (void) arg;
@@ -390,7 +418,7 @@ static struct sim_node *draw_node(struct world *w) {
     return NULL;
 }
 
-static void call(struct sim_poller *p, const Chronos__V1__PollTasksRequest *m, poll_done_fn *done,
+static void call(struct sim_poller *p, Chronos__V1__PollTasksRequest *m, poll_done_fn *done,
                  struct poll **ret) {
     struct world *w = p->world;
     struct sim_node *n = draw_node(w);
@@ -405,6 +433,7 @@ static void call(struct sim_poller *p, const Chronos__V1__PollTasksRequest *m, p
         return;
     for (size_t i = 0; sim_level(n) < FSM_BROKER_LEVEL && i < m->n_reports; i++)
         m->reports[i]->unrepeatable = false; /* the node would reject it */
+    m->confirms_receipt = (p->slot + p->starts) % 3 != 0 && sim_level(n) >= FSM_RECEIPT_LEVEL;
     if (poll_start(n->replica, m, &o, ret, &why) != 0)
         sim_fail(w, "node %u rejects a poll of worker %s: %s", n->slot + 1, p->id, why.s);
     sim_node_turn(n);
@@ -448,6 +477,32 @@ static void record_starts(struct sim_poller *p) {
     sim_node_turn(n);
 }
 
+/* Reports RECEIVED for the attempts that await it. The reports are repeated at intervals. */
+static void confirm_receipts(struct sim_poller *p) {
+    struct world *w = p->world;
+    const struct poll_options o = {
+        .scope = "", .reports_only = true, .deadline = MONO_NEVER, .done = confirmed, .arg = p};
+    Chronos__V1__PollTasksRequest *m = sim_new(w, &chronos__v1__poll_tasks_request__descriptor);
+    struct errtext why = {0};
+    struct poll *unused;
+    struct sim_node *n;
+
+    m->cursor = p->cursor;
+    m->reports = sim_alloc(w, p->tasks_count * sizeof(void *));
+    for (struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++) {
+        if (t->outcome != 0 || !t->awaits_receipt || w->now_ns < t->confirm_at)
+            continue;
+        t->confirm_at = w->now_ns + w->beat_ns;
+        m->reports[m->n_reports] = report_of(w, t);
+        m->reports[m->n_reports++]->outcome = OUTCOME(RECEIVED);
+    }
+    if (m->n_reports == 0 || !(n = draw_node(w)) || sim_level(n) < FSM_RECEIPT_LEVEL)
+        return;
+    if (poll_start(n->replica, m, &o, &unused, &why) != 0)
+        sim_fail(w, "node %u rejects a receipt of worker %s: %s", n->slot + 1, p->id, why.s);
+    sim_node_turn(n);
+}
+
 /* Returns the next save of @t. A few are invalid, or clear the checkpoint. */
 static Chronos__V1__AttemptReport *save_of(struct sim_poller *p, struct sim_task *t) {
     struct world *w = p->world;
@@ -486,7 +541,8 @@ static void save_checkpoints(struct sim_poller *p) {
     for (struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++) {
         bool swapped;
 
-        if (t->outcome != 0 || t->seq % 4 == 0 || !has_fault(p, t->saves == 0 ? 800 : 100))
+        if (t->outcome != 0 || t->awaits_receipt || t->seq % 4 == 0 ||
+            !has_fault(p, t->saves == 0 ? 800 : 100))
             continue;
         swapped = rng_chance(&w->rng, 300);
         m->reports[m->n_reports + swapped] = save_of(p, t);
@@ -516,7 +572,7 @@ static void finish_handlers(struct sim_poller *p) {
     struct world *w = p->world;
 
     for (struct sim_task *t = p->tasks; t < p->tasks + p->tasks_count; t++) {
-        if (t->outcome != 0)
+        if (t->outcome != 0 || t->awaits_receipt)
             continue;
         if (w->now_ns < t->ends_at && !w->healing)
             wake_in(p, MIN(t->ends_at - w->now_ns, w->beat_ns));
@@ -554,7 +610,7 @@ static bool draw_faults(struct sim_poller *p) {
 
 void sim_poller_wake(struct sim_poller *p) {
     struct world *w = p->world;
-    const Chronos__V1__PollTasksRequest *m;
+    Chronos__V1__PollTasksRequest *m;
 
     if (w->now_ns < p->wake_at)
         return; /* an earlier wakeup has replaced this one */
@@ -563,12 +619,14 @@ void sim_poller_wake(struct sim_poller *p) {
     arena_clear(&w->arena);
     release_stopped(p);
     if (w->now_ns >= p->cut_off_until) {
+        receive(p, &p->receipts, take_receipts);
         receive(p, &p->saved, take_saves);
         receive(p, &p->results, take_results);
         receive(p, &p->response, take_response);
     }
     if (w->now_ns >= p->cut_off_until && !draw_faults(p)) {
         finish_handlers(p);
+        confirm_receipts(p);
         record_starts(p);
         save_checkpoints(p);
         if (p->poll && w->now_ns > p->polled_at + 2 * w->beat_ns) { /* its node is frozen */
@@ -598,6 +656,7 @@ void sim_pollers_free(struct world *w) {
         bytes_unref(w->pollers[i].old_request);
         bytes_unref(w->pollers[i].old_saves);
         bytes_unref(w->pollers[i].saved);
+        bytes_unref(w->pollers[i].receipts);
         bytes_unref(w->pollers[i].response);
         bytes_unref(w->pollers[i].results);
     }

@@ -3,7 +3,8 @@
  * It follows docs/reference/worker-protocol.md, and polls a random node each time. Its responses
  * get lost, its old requests arrive again, some of its handlers ignore every request to stop, and
  * its process is cut off, crashes, leaves, and changes its tasks and slots. Its handlers send
- * output, and save checkpoints that arrive late, twice and out of order. Single-threaded. */
+ * output, and save checkpoints that arrive late, twice and out of order. Two processes in three
+ * confirm their assignments. Single-threaded. */
 #pragma once
 
 #include "core/controllers/workers/polls.h"
@@ -18,11 +19,13 @@ struct sim_task {
     uint64_t seq, token;
     uint32_t attempt;
     uint64_t ends_at;
+    uint64_t confirm_at;   /* when it may report RECEIVED again */
     uint64_t limit_at;     /* when its time limit and grace period are over, or UINT64_MAX */
     int64_t lost_after_ms; /* from the assignment */
     bool obeys_stop, told_to_stop;
-    bool delayed;   /* the response was in transit for longer than the cluster allows for */
-    uint64_t saves; /* the number of its newest save */
+    bool awaits_receipt; /* the handler has not started */
+    bool delayed;        /* the response was in transit for longer than the cluster allows for */
+    uint64_t saves;      /* the number of its newest save */
     uint64_t inputs_hash;
     int outcome; /* AttemptOutcome; 0 while the handler runs */
 };
@@ -51,6 +54,7 @@ struct sim_poller {
     uint64_t wake_at;          /* of the pending wakeup */
     struct bytes *old_request; /* owned; an earlier request, which may arrive again */
     struct bytes *old_saves;   /* owned; likewise, for a request with saves */
+    struct bytes *receipts;    /* owned; the response to receipts, until the process reads it */
     struct bytes *saved;       /* owned; the response to saves, until the process reads it */
 };
 

@@ -37,6 +37,7 @@
 #define JM_STOPS_LEVEL 7      /* the rules for the stops of crontab entries */
 #define JM_KEEP_PAUSE_LEVEL 8 /* a timed pause can keep a longer one */
 #define JM_CHECKPOINT_LEVEL 8 /* tasks can save checkpoints */
+#define JM_RECEIPT_LEVEL 8    /* polling workers can confirm their assignments */
 #define JM_LOST_BOOT_LEVEL 8  /* a lost host's @reboot entries are cancelled */
 #define JM_CALLBACK_LEVEL 7   /* a batch is kept as long as its automatic key */
 #define JM_APPS_LEVEL 5       /* shared losses of tasks are excused, and steps use all slots */
@@ -224,6 +225,7 @@ struct jm_job {
     int failure_reason;
     int32_t exit_code, term_signal;
     bool command_skipped; /* a report of a skipped command has cancelled it */
+    bool unconfirmed;     /* its worker must confirm the attempt, and has not done so */
     bool start_recorded;  /* its current or last attempt has reported STARTED */
     bool unrepeatable;    /* its last report has ruled out a manual retry */
     bool host_stopped;    /* it is an @reboot entry that was cancelled while it ran */

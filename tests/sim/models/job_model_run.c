@@ -342,6 +342,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     jm_review_checkpoint(m, j);
     j->attempt++;
     j->start_recorded = false;
+    j->unconfirmed = m->level >= JM_RECEIPT_LEVEL && strstr(w->abilities, "confirms_receipt");
     j->token = m->index;
     j->worker = w;
     j->started_ms = m->now_ms;
@@ -558,6 +559,11 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
         return note_report(m, x, FSM_STALE);
     if (x->outcome == OUTCOME(STARTED) && m->level >= JM_BROKER_LEVEL) { /* only pollers send it */
         j->start_recorded = true;
+        j->unconfirmed = false;
+        return note_report(m, x, FSM_OK);
+    }
+    if (x->outcome == OUTCOME(RECEIVED) && m->level >= JM_RECEIPT_LEVEL) { /* likewise */
+        j->unconfirmed = false;
         return note_report(m, x, FSM_OK);
     }
     if (x->outcome == OUTCOME(SAVED) && m->level >= JM_CHECKPOINT_LEVEL) { /* likewise */

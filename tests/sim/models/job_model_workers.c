@@ -107,24 +107,36 @@ static void fail_pinned(struct job_model *m, const struct jm_worker *w) {
     }
 }
 
-/* Ends the attempt of a worker that leaves. If the worker has not received it, it is released. */
-static void abandon(struct job_model *m, struct jm_job *j, uint32_t held,
-                    const Chronos__Internal__V1__LoseWorkerItem *x) {
+static void release(struct job_model *m, const struct jm_job *j) {
     Chronos__Internal__V1__UpdateJobStatus report = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
 
-    if (j->token < x->unseen_token || (j->token == x->unseen_token && j->seq < x->unseen_seq)) {
-        lose(m, j, held);
-        return;
-    }
     report.job_seq = j->seq;
     report.fencing_token = j->token;
     report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED;
     (void) jm_update(m, &report);
 }
 
+/* Ends the attempt of a worker that leaves. If the worker has not received it, it is released. */
+static void abandon(struct job_model *m, struct jm_job *j, uint32_t held,
+                    const Chronos__Internal__V1__LoseWorkerItem *x) {
+    if (j->token < x->unseen_token || (j->token == x->unseen_token && j->seq < x->unseen_seq))
+        lose(m, j, held);
+    else
+        release(m, j);
+}
+
+/* J102: a lost worker keeps no attempt that it has not confirmed. */
+static void release_unconfirmed(struct job_model *m, const struct jm_worker *w) {
+    for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
+        m->stats[SIM_STAT_UNCONFIRMED_REQUEUED] += j->unconfirmed;
+        if (j->unconfirmed)
+            release(m, j);
+    }
+}
+
 struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseWorkerItem *x) {
     struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
-    const uint32_t held = w ? w->running : 0;
+    uint32_t held;
 
     if (!w)
         return (struct jm_result){.code = FSM_NOT_FOUND};
@@ -132,12 +144,14 @@ struct jm_result jm_lose(struct job_model *m, const Chronos__Internal__V1__LoseW
         return (struct jm_result){.code = FSM_REFUSED};
     if (w->incarnation != x->incarnation || (w->lost && w->running == 0 && !x->declared))
         return (struct jm_result){.code = FSM_WORKER_GONE};
-    if (w->ephemeral && x->stopped && held > 0) {
+    if (w->ephemeral && x->stopped && w->running > 0) {
         m->stats[SIM_STAT_EPHEMERAL_STAYED]++;
         return (struct jm_result){.code = FSM_STALE};
     }
     m->stats[x->stopped ? SIM_STAT_EPHEMERAL_LEFT : SIM_STAT_EPHEMERAL_LOST] +=
         w->ephemeral && !w->lost;
+    release_unconfirmed(m, w);
+    held = w->running;
     for (struct jm_job *j = next_on(m, w, 0); j; j = next_on(m, w, j->seq)) {
         j->forced_token = x->declared ? j->token : j->forced_token;
         if (x->unseen_token != 0)

@@ -83,6 +83,7 @@ static const struct {
     {SIM_TASKS, 8, 600, sim_failure_handler_submit, NULL},
     {SIM_APPROVALS, 8, 400, sim_approvals_decide, sim_approvals_settle},
     {SIM_APPROVALS, 8, 1000, sim_trigger_workflows, NULL},
+    {SIM_TASKS, 8, 300, sim_broadcasts_exchange, NULL},
 };
 
 /* The other scenarios are about the ticks that the cluster starts, or not about schedules. */
