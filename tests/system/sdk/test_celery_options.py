@@ -6,6 +6,7 @@ Method: this process sends the tasks of celery_app.py to stock workers, with edi
 import importlib
 import os
 import re
+import signal
 import socket
 import ssl
 import time
@@ -246,6 +247,45 @@ def test_outage(c):
     stop(worker)
 
 
+def test_failed_host(c):
+    """A frozen worker keeps its connections open, like one whose host has failed."""
+    lease = f"{round(5 * checks.patience())}s"
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", lease, "--worker.heartbeat_interval", "1s"]),
+              f"edition=2&{PATIENT}")
+    frozen = (w.start("frozen", "-P", "threads", "-c", "4"),
+              w.start("first", "-P", "solo", "-Q", "first", APP_BROKER=w.url().replace("edition=2", "edition=1")))
+    running = w.tasks.early.delay("running-early"), w.tasks.late.delay("running-late")
+    w.await_start("running-early"), w.await_start("running-late")
+    value(w.tasks.add.apply_async((1, 2), queue="first"))
+    for worker in frozen:
+        worker.send_signal(signal.SIGSTOP)
+    w.open("early"), w.open("late")
+    sent = w.tasks.early.delay("early"), w.tasks.late.delay("late")
+    kept = w.tasks.add.apply_async((1, 2), queue="first")
+    for result in *sent, kept:
+        w.job(result, "running")
+    other = w.start("other", "-P", "solo", "-Q", "celery,first")
+    c.equal("the tasks that a failed worker is assigned run on another one",
+            [(job.state, job.raw["worker_id"].partition(".")[0]) for job in map(w.job, sent)],
+            [("completed", "other")] * 2)
+    checks.wait_for(lambda: sum(x["state"] == "unreachable" for x in w.call("GetClusterStatus")["workers"]) == 2,
+                    SECONDS, 0.1)
+    c.equal("its running tasks stay, and so does a task of a worker with edition 1",
+            [(job.state, job.raw["attempt"]) for result in (*running, kept) for job in w.jobs(result)],
+            [("running", 1)] * 3)
+    stop(other)
+    for worker in frozen:
+        worker.send_signal(signal.SIGCONT)
+    w.open("running-early"), w.open("running-late")
+    c.equal("a worker that returns finishes its tasks, and runs new ones",
+            [w.job(result).state for result in (*running, kept, w.tasks.late.delay("running-early"))],
+            ["completed"] * 4)
+    for worker in frozen:
+        stop(worker)
+    c.equal("it does not start the tasks that have moved",
+            [len(w.ledger("start", key)) for key in ("early", "late", "running-late")], [1] * 3)
+
+
 def test_use_ssl(c):
     cluster = Cluster(1, start=False, workers=False)
     secrets = f"{cluster.directory}/credentials"
@@ -277,4 +317,4 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics,
                             test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver),
-               test_outage, test_use_ssl, on_failure=world.print_logs)
+               test_outage, test_failed_host, test_use_ssl, on_failure=world.print_logs)

@@ -63,6 +63,7 @@ class Broker:
         self.lost_after_ms = 1000 * _options.seconds(options["lost_after"])
         self._keep_ms = 1000 * _options.seconds(options["keep"])
         self.kills_worker = options["kill_worker"] == "true"
+        self.confirms_receipt = options["confirm_receipt"] == "true"
         self.has_amqp_topics = options["topics"] == "amqp"
         self.priority_sign = -1 if options["first_priority"] == "lowest" else 1
         addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]

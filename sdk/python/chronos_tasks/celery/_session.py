@@ -44,6 +44,7 @@ REFILL_PAUSE = 0.02  # A worker with enough tasks delays its next poll by at mos
 OFFER_PAUSE = 0.02  # Celery adds its queues one by one, so an offer is sent when it has lasted for this many seconds.
 SURPLUS_WAIT = 0.5  # An attempt beyond the worker's limit is returned if it has not started within this many seconds.
 NAMES_MAX, NAMES_BYTES, QUEUES_MAX = 1000, 32 << 10, 100  # The limits of PollTasksRequest.
+RECEIPT_LEVEL = 8  # PollTasksRequest.confirms_receipt needs this feature level.
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
@@ -54,6 +55,7 @@ class Registration:
     slots_max: float = math.inf  # This is finite while the worker is at its limit.
     worker_id: str = ""
     cursor: str = ""
+    level: int = 0  # The cluster's feature level, from the last response.
     heartbeat: float = 0
     lease: float = 0
     confirmed: float = 0  # The last successful poll was sent at this lease_time().
@@ -71,6 +73,7 @@ class Attempt:
     received: float = dataclasses.field(default_factory=time.monotonic)
     request: Any = None  # Celery's Request, once the worker has accepted the message.
     started: bool = False  # The task has been passed to the pool.
+    is_confirming: bool = False  # The task must not start before its report RECEIVED has been acknowledged.
     once: bool = False  # The task reports STARTED, so no other worker can repeat it.
     cancelled: bool = False  # The cluster has asked to stop it.
     requeued: bool = False  # Celery has rejected the message, and wants it again.
@@ -153,6 +156,7 @@ class Session:
                  cancel: Callable[[Attempt], None], kill: Callable[[Attempt], None],
                  upkeep: Callable[[], Awaitable[None]], upkeep_interval: float) -> None:
         self.can_stop_tasks = True  # If false, `kill` is not called, and a started task outlasts its attempt.
+        self.confirms_receipt = False  # If true, the caller must obey the field awaits_receipt of assignments.
         self.inbox = Inbox()
         self.held: dict[str, Attempt] = {}  # The attempts that have not ended, by delivery tag.
         self.expects_start = False  # If true, outcomes wait up to TICK to share the commit of the next STARTED.
@@ -329,7 +333,8 @@ class Session:
             is_urgent = bool(self.held) and sent + r.heartbeat - r.confirmed > 0.75 * r.lease
             running = [{"attempt": a.assignment["attempt"]} for a in self.attempts()
                        if a.registration is r and not (a.once or a.cancelled)]
-            body = to_json({**self._identity, **sent_work, "cursor": r.cursor, "running": running,
+            receipt = {"confirms_receipt": True} if self.confirms_receipt and r.level >= RECEIPT_LEVEL else {}
+            body = to_json({**self._identity, **sent_work, **receipt, "cursor": r.cursor, "running": running,
                             "no_wait": is_urgent or self._failures > 0 or r.registered is not sent_work})
             timeout = r.heartbeat + max((r.lease - r.heartbeat) / 3, 1.0) if r.cursor else TRY_TIMEOUT
             poll = r.poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout))
@@ -373,6 +378,7 @@ class Session:
                 self._cancel(attempt)
         r.worker_id, r.cursor, r.confirmed = response["worker_id"], response["cursor"], sent
         r.heartbeat, r.lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
+        r.level = response["level"]
 
     async def _report_loop(self, r: Registration) -> None:
         has_reports = r.has_reports = asyncio.Event()

@@ -17,6 +17,7 @@ import traceback
 from collections.abc import Callable
 from typing import Any
 
+from celery import Task
 from celery.concurrency import prefork
 from celery.concurrency.asynpool import AsynPool, _get_job_writer
 from celery.exceptions import Ignore, Retry, TimeLimitExceeded
@@ -86,6 +87,7 @@ class Tasks:
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
         self.session.can_stop_tasks = self.can_kill or broker.kills_worker
+        self.session.confirms_receipt = broker.confirms_receipt
         self.session.on_imbalance = self._release_surplus
         self._consumer = consumer
         self._waiting: collections.deque[Attempt] = collections.deque()
@@ -230,12 +232,26 @@ class Tasks:
             if message["headers"]["task"] not in self._consumer.strategies:  # Celery stores the same failure.
                 self.session.end(attempt, "FAILED", message="NotRegistered: no worker of the queue has this task; "
                                  "import its module in the workers, and retry the job")
+            elif attempt.assignment.get("awaits_receipt"):
+                self._confirm(attempt, self._consumer.app.tasks[message["headers"]["task"]])
             self.receivers[attempt.assignment["queue"]](message)
         except Exception as error:
             self._fail(attempt, error, traceback.format_exc())
             log.exception("cannot deliver job %s", attempt.assignment["attempt"]["job_id"])
         finally:
             self._delivering = None
+
+    def _confirm(self, attempt: Attempt, task: Any) -> None:
+        """Reports the receipt of a task, unless it will report STARTED. Another Strategy may bypass that report."""
+        if task.acks_late or task.Strategy != Task.Strategy:
+            attempt.is_confirming = True
+            self.session.report(attempt, "RECEIVED", functools.partial(self._confirmed, attempt))
+
+    def _confirmed(self, attempt: Attempt, is_current: bool) -> None:
+        if not is_current:
+            self.session.end(attempt, "RELEASED")
+        attempt.is_confirming = False
+        self._admit()
 
     def settle(self, tag: str, *, rejected: bool, requeue: bool = False) -> None:
         """Handles Kombu's acknowledgement or rejection, which decides only for a message without a Request."""
@@ -263,6 +279,8 @@ class Tasks:
         capacity = self._capacity()
         self.session.reserve = 2 * capacity  # Each place in the pool needs a task and its successor.
         for _ in range(min(capacity - len(self._admitted), len(self._waiting))):
+            if self._waiting[0].is_confirming:
+                break
             attempt = self._waiting.popleft()
             self._admitted.add(attempt)
             if attempt.request.task.acks_late:
