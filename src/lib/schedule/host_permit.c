@@ -34,6 +34,8 @@ enum host_permit host_permit(const struct host_facts *f) {
         return HOST_HELD;
     if (follows_tick(f, f->cron_ran_ms))
         return HOST_CRON_RAN;
+    if (f->tick_ms != 0 && f->tick_ms < f->cron_ran_ms && f->cron_ran_ms <= f->now_ms + f->back_ms)
+        return HOST_CRON_RAN; /* before the clock went back */
     if (follows_tick(f, f->resumed_ms) ||
         (f->is_unwatched && f->start &&
          follows_tick(f, host_permit_resumed_ms(f->start, f->now_ms))))

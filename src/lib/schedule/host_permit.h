@@ -42,6 +42,9 @@ struct host_facts {
     int64_t resumed_ms;  /* the end of the last other stop that the host has seen */
     int64_t edited_ms;   /* the last time at which the line may have been missing from its file */
     int64_t cron_ran_ms; /* the last time at which a cron daemon may have run */
+    /* After the clock has gone back by up to this much, the entry does not repeat its ticks. It is
+     * 0 for an entry with * in the minute or hour. */
+    int64_t back_ms;
     /* The worker was not running at the tick. Only then do the ends of stops in `start` apply,
      * because a running worker has seen those that concern the entry. */
     bool is_unwatched;

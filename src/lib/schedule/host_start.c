@@ -36,6 +36,7 @@ enum host_permit host_entry_permit(const struct host_cron *h, const struct host_
         f.start = e->line->start;
         f.is_unwatched = tick_s != 0 && is_unwatched(h, tick_s, now) && skips_missed(e);
         f.edited_ms = f.is_unwatched ? e->line->edited_ms : e->returned_ms;
+        f.back_ms = e->times && !timetable_follows_clock(e->times) ? h->o.rules->back_s * 1000 : 0;
         /* A boot ends a hold without a trace. */
         f.resumed_ms = MAX(e->resumed_ms, f.is_unwatched ? h->o.booted_s * 1000 : 0);
     }

@@ -27,6 +27,16 @@ static void test_tick_that_a_cron_daemon_may_have_run(_unused_ void **state) {
     assert_int_equal(after_cron(/* tick_ms= */ 0, NOW_MS), HOST_PERMITTED);
 }
 
+static void test_tick_that_cron_ran_before_the_clock_went_back(_unused_ void **state) {
+    struct host_facts f = {.now_ms = TICK_MS, .tick_ms = TICK_MS, .cron_ran_ms = NOW_MS};
+
+    assert_int_equal(host_permit(&f), HOST_PERMITTED);
+    f.back_ms = NOW_MS - TICK_MS;
+    assert_int_equal(host_permit(&f), HOST_CRON_RAN);
+    f.back_ms--;
+    assert_int_equal(host_permit(&f), HOST_PERMITTED);
+}
+
 /* A stop that ended before the clock went back must neither forbid a tick nor hide another stop. */
 static void test_stop_in_the_future(_unused_ void **state) {
     Chronos__V1__CronStart start = CHRONOS__V1__CRON_START__INIT;
@@ -43,8 +53,10 @@ static void test_stop_in_the_future(_unused_ void **state) {
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_tick_that_a_cron_daemon_may_have_run),
-                                       cmocka_unit_test(test_stop_in_the_future)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_tick_that_a_cron_daemon_may_have_run),
+        cmocka_unit_test(test_tick_that_cron_ran_before_the_clock_went_back),
+        cmocka_unit_test(test_stop_in_the_future)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
