@@ -124,6 +124,7 @@ static void define_retired(struct schedule_model *m, struct model_schedule *s,
     if (retired && !s->retired && s->failures > 0)
         sim_count(m->world, SIM_STAT_FAILING_RETIRED);
     s->retired = retired;
+    s->boot_retired = retired && spec->n_cron > 0 && strcmp(spec->cron[0], "@reboot") == 0;
 }
 
 static void define(struct schedule_model *m, struct model_schedule *s,
@@ -478,7 +479,8 @@ static void process(struct schedule_model *m, const Chronos__Internal__V1__Sched
 bool schedule_model_is_at_boot(struct schedule_model *m, uint64_t seq, bool had_boot) {
     const struct model_schedule *s = schedule_model_find(m, seq);
 
-    return s && (s->boot_worker != 0 || had_boot);
+    return s &&
+           (s->boot_worker != 0 || had_boot || (s->boot_retired && m->level >= JM_LOST_BOOT_LEVEL));
 }
 
 /* Returns the time from which no pause applies to @s, or INT64_MAX. */

@@ -272,9 +272,10 @@ struct model_schedule {
     /* With on_each: the workers on which it has failed and not succeeded since. */
     char failing[MODEL_FAILING_MAX][FSM_WORKER_NAME_BYTES_MAX + 1];
     size_t failing_count;
-    bool has_file; /* it came from a crontab */
-    bool is_entry; /* it mirrors a crontab entry */
-    bool retired;  /* its crontab entry no longer exists, so it counts as healthy */
+    bool has_file;     /* it came from a crontab */
+    bool is_entry;     /* it mirrors a crontab entry */
+    bool retired;      /* its crontab entry no longer exists, so it counts as healthy */
+    bool boot_retired; /* it is retired, and was an @reboot entry */
     struct model_run runs[FSM_SCHEDULE_RUNS_MAX]; /* newest first */
     size_t runs_count;
     uint64_t failures, missed;

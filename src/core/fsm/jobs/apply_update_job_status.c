@@ -309,7 +309,8 @@ bool jobs_is_boot_run(const struct fsm *f, const struct record_job *rec) {
     /* A schedule loses its boot_worker when its line is removed or given back to cron. */
     return s->boot_worker != 0 ||
            (f->feature_level >= FSM_LOST_BOOT_LEVEL &&
-            rec->tick_reason == (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_BOOT);
+            (s->boot_retired ||
+             rec->tick_reason == (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_BOOT));
 }
 
 /* Returns @s in the form in which a worker reports that it has stopped an @reboot entry. */

@@ -165,6 +165,15 @@ static uint64_t runs_left(const struct record_schedule *rec, const struct schedu
     return used < rec->max_runs ? rec->max_runs - used : 0;
 }
 
+static bool runs_at_boot(struct slice spec) {
+    struct wire_reader fields = wire_reader_of(spec);
+    struct slice cron;
+
+    /* A host writes the times of such an entry in exactly this form. */
+    return wire_next_bytes(&fields, FIELD_SCHEDULE_SPEC_CRON, &cron) == 0 &&
+           slice_equal(cron, slice_of_text("@reboot"));
+}
+
 void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, size_t open_count,
                     const struct schedule_wait *waits, size_t waits_count) {
     ASSERT(s->seq == rec->seq);
@@ -185,6 +194,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->skips_days = rec->skips_days;
     s->postponed = rec->postponed_s != 0;
     s->boot_deferred = rec->deferred_boot_s != 0;
+    s->boot_retired = rec->retired && runs_at_boot(rec->spec);
     s->alarmed = rec->alarm.len > 0;
     s->promised = rec->promised.len > 0;
     health_view(s, rec);

@@ -53,6 +53,7 @@ struct fsm_schedule {
     bool skips_days;      /* it names calendars */
     bool postponed;       /* it has ScheduleRecord.postponed_s */
     bool boot_deferred;   /* it has ScheduleRecord.deferred_boot_s */
+    bool boot_retired;    /* it is a retired @reboot entry, which has no boot_worker */
     bool paused;          /* itself. May be over: fsm_schedule_paused */
     bool alarmed;         /* SetScheduleAlarm with a text */
     bool broken;          /* it is failing: the last run failed, or it is stalled */
