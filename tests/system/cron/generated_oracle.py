@@ -7,7 +7,8 @@ Allowed   When Chronos starts an entry, the line is in its file, cron is stopped
 Complete  A tick that nothing hinders starts if cron or the worker runs in its minute. Each @reboot line starts for each
           boot, when its stops have ended.
 Triggered A trigger starts its entry once. It waits only for a drain, or a pause of its queue or of all work.
-Gentle    In edition 2, an entry that a drain or shutdown stops can finish its cleanup, as under cron.
+Gentle    In edition 2, an entry that a drain or shutdown stops can finish its cleanup, as under cron. A worker on a
+          copy of its data directory kills no run.
 Honest    The history, `check` and `why` agree with the ledger and the stops, `cron disable` names the stops that it
           ends, a pause names a longer one that it meets, and `check` returns to OK.
 
@@ -16,13 +17,14 @@ Each exception quotes the manual. The oracle reads only the record of the test, 
 import bisect
 import collections
 import dataclasses
+import functools
 import itertools
 import math
 import re
 import time
 from collections.abc import Iterator
 
-from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, JOB_STOPS, TIMED, Moment, Start
+from tests.system.cron.generated_record import AT_BOOT, CLUSTER_STOPS, ENTRIES, JOB_STOPS, TIMED, Moment, Start
 from tests.system.lib.generated import Violation
 
 EFFECT_S = 1  # An operation takes effect within this time.
@@ -55,11 +57,10 @@ def with_terms(m: Moment) -> Moment:
 
 def unexpired(facts: frozenset[str], wall: float) -> frozenset[str]:
     """Removes the pauses for which these facts contain no end after this time."""
-    if "pause" not in " ".join(facts):
-        return facts
-    terms = [fact.split(" ", 2) for fact in facts if fact.startswith("until ")]
+    pauses = {fact for fact in facts if "pause" in fact}
+    terms = [fact.split(" ", 2) for fact in pauses if fact.startswith("until ")]
     lasting = {pause for _, end, pause in terms if float(end) > wall}
-    return frozenset(fact for fact in facts if "pause" not in fact or fact.startswith("until ") or fact in lasting)
+    return facts - {fact for fact in pauses - lasting if not fact.startswith("until ")} if pauses else facts
 
 
 def stops_of(entry, facts):
@@ -88,6 +89,7 @@ class Timeline:
         groups = [(facts, len(list(group))) for facts, group in itertools.groupby(m.facts for m in self.moments)]
         self.phases = [facts for facts, _ in groups]
         self.phase_of = [number for number, (_, length) in enumerate(groups) for _ in range(length)]
+        self._combine = functools.cache(lambda how, first, last: how(*self.phases[first:last + 1]))
         self.connected = [CONTACT <= self.always(self.at(i, -CONNECT_S), i) for i in range(len(self.moments))]
         self.steps = [i for i, m in enumerate(self.moments) if m.event.startswith("step")]
         self.rollbacks = [i for i, m in enumerate(self.moments) if m.event == "rolled back"]
@@ -104,10 +106,10 @@ class Timeline:
         return max(bisect.bisect_right(self.times, wanted) - 1, 0) if wanted <= self.times[-1] else None
 
     def always(self, first, last):
-        return frozenset.intersection(*self.phases[self.phase_of[first]:self.phase_of[last] + 1])
+        return self._combine(frozenset.intersection, self.phase_of[first], self.phase_of[last])
 
     def ever(self, first, last):
-        return frozenset.union(*self.phases[self.phase_of[first]:self.phase_of[last] + 1])
+        return self._combine(frozenset.union, self.phase_of[first], self.phase_of[last])
 
     def settled(self, i):
         """Returns the facts that have taken effect at moment i."""
@@ -170,7 +172,7 @@ class Oracle(Timeline):
         for s in (s for s in record.starts if s.entry in AT_BOOT or id(s) not in self.manual):
             self.starts[s.entry, self.moments[s.moment].boot if s.entry in AT_BOOT else s.tick].append(s)
         self.ticks = [(entry, minute, due[0]) for minute, due in self.due.items() for entry in TIMED
-                      if f"line {entry}" in self.moments[due[0]].facts and (entry != "even" or minute % 120 == 0)]
+                      if f"line {entry}" in self.moments[due[0]].facts and ENTRIES[entry].is_due(minute)]
         self.boots = range(1, self.moments[-1].boot + 1)
 
     def violations(self):
@@ -235,7 +237,8 @@ class Oracle(Timeline):
         # "A cron daemon that starts after the step" runs all of them again.
         # So does a new machine: "As under cron, a clock that goes back can repeat a minute."
         is_new = s.attempt == 0 or self.happened("replaced", earlier.moment, s.moment)
-        return (s.entry != "fixed" or is_new) and any(earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
+        may_repeat = is_new or not ENTRIES[s.entry].is_fixed
+        return may_repeat and any(earlier.moment < i <= s.moment for i in self.due.get(s.tick, []))
 
     def once(self):
         for starts in self.starts.values():
@@ -283,7 +286,8 @@ class Oracle(Timeline):
                     yield "an @reboot line ran that was added after the boot", self.describe(s)
             elif not self.is_retry(s):
                 # "A change in the very instant of a tick can count as before or after it."
-                instants = [k for i in self.due.get(s.tick, []) if i <= s.moment for k in (i, self.at(i, 0))]
+                instants = [k for i in self.due.get(s.tick, []) if i <= s.moment and ENTRIES[s.entry].is_due(s.tick)
+                            for k in (i, self.at(i, 0))]
                 reasons = [self.obstacle(s, i, self.settled(i) if self.can_ask(s.moment) else self.known[i])
                            for i in instants]
                 if all(reasons):
@@ -303,7 +307,7 @@ class Oracle(Timeline):
         if end is None or any(self.at(due, -70) <= i <= end for i in self.steps):
             return False
         # The clock passed this minute before the record began. "Only entries with * in the minute or hour run again."
-        if entry == "fixed" and minute <= self.moments[0].wall:
+        if ENTRIES[entry].is_fixed and minute <= self.moments[0].wall:
             return False
         if {"cron", f"line {entry}"} <= self.always(first, self.at(due, 2 * EFFECT_S)):
             return True
@@ -326,7 +330,8 @@ class Oracle(Timeline):
         if not self.may_need_cluster(entry, self.at(due, -60), last):
             return True
         # The job can be assigned to the worker of the previous boot. Such attempts "are lost immediately".
-        if self.happened("power lost", awake, due) and self.may_be_assigned(due, served):
+        if self.happened("power lost", awake, due) and self.may_be_assigned(due, served) and \
+                self.may_be_lost(entry, minute, served):
             return False
         # With the overlap policy "skip", an earlier run counts "while it waits for a retry or for its host".
         previous = self.at(due, -60 - EFFECT_S)
@@ -341,12 +346,21 @@ class Oracle(Timeline):
             return False
         # The tick can be missed if "the line is new, and the host has not reported it to the cluster yet".
         reported = next((i for i in range(due, 0, -1) if self.connected[i]), 0)
-        # That includes an edited line, and one whose schedule the host has ended because cron ran.
-        if not self.version(entry, due) <= self.always(reported, due) or "cron" in self.ever(reported, due):
+        if f"line {entry}" not in self.always(reported, due):
+            return False
+        # The entry "misses its ticks while the host cannot reach the cluster". The rule requires a late start
+        # nevertheless, unless the cluster's schedule was out of date at the tick, after an edit or a cron daemon.
+        is_outdated = not self.version(entry, due) <= self.always(reported, due) or "cron" in self.ever(reported, due)
+        if is_outdated and not CONTACT <= self.settled(due):
             return False
         # "A restored cluster starts no tick that was due before its leader was elected, until a worker has joined it".
         return (CONTACT <= self.always(contact, last) and self.is_unhindered(entry, first, last) and
                 not self.happened("restored", min(reported, due), last))
+
+    def may_be_lost(self, entry: str, minute: int, since: int) -> bool:
+        """Returns true unless the next history of the entry shows that the run of this tick was not lost."""
+        seen = next((x for x in self.record.inspections if x.moment >= since and entry in x.history), None)
+        return not seen or (minute, "LOST") in seen.history[entry] or self.happened("restored", since, seen.moment)
 
     def given_up(self, entry: str, first: int, last: int) -> int | None:
         """Returns the moment of a `cron disable` that has listed the entry, "because cron will not start" it."""
@@ -380,9 +394,8 @@ class Oracle(Timeline):
         last = len(self.moments) - 1
         reported = next((i for i in range(s.ended or last, last) if self.connected[i]), None)
         # "A run is not retried if its failure is reported over a minute after the entry's next tick."
-        period = 120 if s.entry == "even" else 60
         if reported and s.entry in TIMED and \
-                self.moments[reported].wall > (self.moments[s.ended].wall // period + 1) * period + 60:
+                self.moments[reported].wall > ENTRIES[s.entry].next_tick(self.moments[s.ended].wall) + 60:
             return False
         final = next((seen for seen in self.record.inspections if seen.is_final), None)
         # A host that has crashed can be assigned the retry. "After a reboot", such attempts "are lost immediately".
@@ -420,8 +433,8 @@ class Oracle(Timeline):
 
         When that worker restarts, "assigned jobs that had not started start now".
         """
-        return any("worker" not in self.moments[i].facts and not JOB_STOPS & self.settled(i) and self.has_lease(i)
-                   for i in range(first, last))
+        return any("worker" not in self.moments[i].facts and "node" in self.moments[i].facts and
+                   not JOB_STOPS & self.settled(i) and self.has_lease(i) for i in range(first, last))
 
     def triggered(self) -> Iterator[tuple[str, str]]:
         for t, starts in self.triggered_starts:
@@ -443,6 +456,10 @@ class Oracle(Timeline):
 
     def gentle(self) -> Iterator[tuple[str, str]]:
         for s in self.record.starts:
+            # If a worker starts on a copy of its data directory, running attempts "continue".
+            if s.ended and s.exit_code is None and self.moments[s.ended].event == "start worker" and \
+                    self.happened("rolled back", s.moment, s.ended) and not self.happened("restored", 0, s.ended):
+                yield "a worker on a copy killed a run", self.describe(s)
             if s.terminated is None or s.ended is None or self.moments[s.ended].event == "power lost":
                 continue
             seconds = self.times[s.ended] - self.times[s.terminated]

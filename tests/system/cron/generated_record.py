@@ -1,17 +1,48 @@
 """The record of one sequence, which generated_world.py writes and generated_oracle.py reads. Times are in seconds."""
 import dataclasses
 
-# The times of each entry. Its name is also that of its schedule.
-ENTRIES = {
-    "plain": "* * * * *",
-    "fixed": "0-59 0-23 * * *",  # Cron treats an entry without a star differently when the clock is stepped.
-    "slow": "* * * * *",  # It runs for 70 seconds.
-    "even": "*/2 * * * *",
-    "app": "@reboot",
-    "setup": "@reboot",
-    "daemon": "@reboot",  # It stays in the foreground.
+
+@dataclasses.dataclass(frozen=True)
+class Entry:
+    """A line of a crontab. It is due in the minutes that leave the remainder `offset` when divided by `period`."""
+
+    times: str
+    period: int = 1
+    offset: int = 0
+    seconds: int = 0  # The duration of a run.
+    user: str = "root"
+
+    @property
+    def is_fixed(self) -> bool:
+        """Cron treats an entry without a star in the minute and hour differently when the clock is stepped."""
+        return "*" not in "".join(self.times.split()[:2])
+
+    def is_due(self, minute: int) -> bool:
+        return minute // 60 % self.period == self.offset
+
+    def next_tick(self, wall: float) -> int:
+        return (int(wall // 60 - self.offset) // self.period + 1) * self.period * 60 + self.offset * 60
+
+
+EVERY_MINUTE = Entry("* * * * *")
+# The name of an entry is also that of its schedule.
+BASIC = {
+    "plain": EVERY_MINUTE,
+    "fixed": Entry("0-59 0-23 * * *"),
+    "slow": Entry("* * * * *", seconds=70),
+    "even": Entry("*/2 * * * *", 2, user="ann"),
+    "app": Entry("@reboot"),
+    "setup": Entry("@reboot"),
+    "daemon": Entry("@reboot", seconds=1000000),  # It stays in the foreground.
 }
-AT_BOOT = [name for name, times in ENTRIES.items() if times == "@reboot"]
+TIMES = [EVERY_MINUTE, Entry("*/2 * * * *", 2), EVERY_MINUTE, Entry("*/5 * * * *", 5), EVERY_MINUTE,
+         Entry("0-59 0-23 * * *"), Entry("1-59/3 * * * *", 3, 1), EVERY_MINUTE, Entry("1-59/2 0-23 * * *", 2, 1),
+         EVERY_MINUTE, Entry("* 0-23 * * 0-6")]
+# A large crontab also has some of these entries.
+FURTHER = {f"job{n:02}": dataclasses.replace(TIMES[n % len(TIMES)], seconds={3: 4, 9: 25, 16: 100}.get(n % 17, 0),
+                                             user="ann" if n % 7 == 6 else "root") for n in range(80)}
+ENTRIES = BASIC | FURTHER
+AT_BOOT = [name for name, entry in ENTRIES.items() if entry.times == "@reboot"]
 TIMED = [name for name in ENTRIES if name not in AT_BOOT]
 JOB_STOPS = {"queue pause", "cluster pause", "worker drain", "node drain"}  # These also delay a trigger.
 CLUSTER_STOPS = {"global pause", *JOB_STOPS}  # These apply to all entries.

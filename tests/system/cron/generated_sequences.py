@@ -3,12 +3,13 @@
 An episode is an operation and those that end it. A sequence consists of scenes, in each of which a few episodes begin,
 time passes, and the episodes end in any order. Some episodes last into later scenes, or until the end of the sequence.
 
-The seed also chooses the edition, unless the variable EDITION sets it.
+The seed also chooses the edition, unless the variable EDITION sets it. With CRONTAB=large, the host has dozens of
+further entries, and a seed draws another sequence.
 """
 import os
 import random
 
-from tests.system.cron.generated_record import AT_BOOT, ENTRIES, TIMED
+from tests.system.cron.generated_record import AT_BOOT, BASIC, FURTHER, TIMED
 
 SCENES = 5
 
@@ -58,7 +59,7 @@ def clock_steps(rng):
 def edits(rng):
     timed, absent = rng.choice(TIMED[:3]), rng.choice(["even", *AT_BOOT[1:]])
     return rng.choice([[f"remove {timed}", f"add {timed}"], [f"remove {timed}", f"add {timed}"], [f"add {absent}"],
-                       [f"add {absent}"], [f"edit {rng.choice(list(ENTRIES))}"], ["remove app", "add app"]])
+                       [f"add {absent}"], [f"edit {rng.choice(list(BASIC))}"], ["remove app", "add app"]])
 
 
 def policies(rng):
@@ -103,6 +104,8 @@ def passage(rng):
 def generate(rng):
     edition = rng.choice("12")
     sequence, unfinished = [f"edition {os.environ.get('EDITION', edition)}", *cleanups(rng)], []
+    further = sorted(rng.sample(list(FURTHER), rng.randint(24, 72))) if os.environ.get("CRONTAB") == "large" else []
+    sequence += [f"crontab {' '.join(further)}"] * bool(further)
     if rng.random() < 0.35:  # Many hosts have had a daemon since their boot.
         sequence += ["add daemon", "crash", "boot", "wait 6"]
 
@@ -115,6 +118,9 @@ def generate(rng):
     for _ in range(SCENES):
         kinds = dict.fromkeys(rng.choices(list(WEIGHTS), WEIGHTS.values(), k=rng.choice([1, 2, 2, 3])))
         episodes = [(kind, kind(rng)) for kind in [*kinds, *(k for k, p in BESIDES.items() if rng.random() < p)]]
+        if further:  # The operations of this scene on the entry "plain" apply to another one.
+            name = rng.choice(further)
+            episodes = [(kind, [text.replace("plain", name) for text in episode]) for kind, episode in episodes]
         add([episode[0] for _, episode in episodes])
         sequence.append(passage(rng))
         unfinished += [(kind, episode[1]) for kind, episode in episodes if episode[1:]]

@@ -3,7 +3,9 @@
 The worker reaches the node through a relay, so that the administrator can still use a cluster that the host cannot.
 Each method that is marked as an operation does nothing and returns False if it does not apply to the current state.
 """
+import contextlib
 import datetime
+import http.client
 import json
 import math
 import os
@@ -17,8 +19,8 @@ import sys
 import uuid
 
 from tests.system.cron import generated_oracle
-from tests.system.cron.generated_record import (AT_BOOT, CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record, Start,
-                                                Trigger)
+from tests.system.cron.generated_record import (AT_BOOT, BASIC, CLUSTER_STOPS, ENTRIES, Inspection, Moment, Record,
+                                                Start, Trigger)
 from tests.system.lib import cron_host, processes, virtual_time
 from tests.system.lib.cluster import BIN, ROOT, temporary_directory
 from tests.system.lib.cron_host import OUT, write
@@ -56,10 +58,7 @@ work() {{
     sleep "$1" &
     wait
 }}
-case $name in
-slow) work 70 ;;
-daemon) [ -e {OUT}/broken-$name ] || work 1000000 ;;
-esac
+[ "$2" = 0 ] || [ -e {OUT}/broken-$name ] || work "$2"
 [ -e {OUT}/fails-$name ] && [ "$CHRONOS_ATTEMPT" = 1 ] && code=1
 [ -e {OUT}/broken-$name ] && code=1
 echo "exit $$ $code" >>{LEDGER}
@@ -177,6 +176,7 @@ class World:
         self.programs: dict = {"node": None, "worker": None}
         self.frozen = {}  # The stopped processes of "node" and "worker".
         self.versions = dict.fromkeys(ENTRIES, 1)
+        self.named: set[str] = set()  # The entries that an operation has named.
         self.open_starts = {}
         self.leaving_cron = 0  # The process of the daemon that `cron enable` is about to stop.
         self.backed_up = None  # The settings and the ends of the pauses in the backup.
@@ -299,8 +299,8 @@ class World:
 
     def write_crontab(self, name, is_present):
         """Each entry has its own file, and the line of an absent one is commented out."""
-        path, version = f"/etc/cron.d/{name}", self.versions[name]
-        line = f"{ENTRIES[name]} {'ann' if name == 'even' else 'root'} /var/spool/{name} {version}"
+        path, version, entry = f"/etc/cron.d/{name}", self.versions[name], ENTRIES[name]
+        line = f"{entry.times} {entry.user} /var/spool/{name} {version} {entry.seconds}"
         write("/etc/cron.d/.new", f"# chronos: {name}\n{line}\n" if is_present else f"#{line}\n")
         os.rename("/etc/cron.d/.new", path)
         self.facts -= {fact for fact in self.facts if fact.split()[:2] == ["line", name]}
@@ -313,6 +313,7 @@ class World:
         position = len(self.trace)
         self.note(text)
         self.event = text
+        self.named |= ENTRIES.keys() & arguments if name != "crontab" else set()
         if name not in ("wait", "until"):
             self.stride_ms = 250
         if OPERATIONS[name](self, *arguments) is False:
@@ -322,8 +323,8 @@ class World:
             self.settle()
             self.pass_time(1000)
 
-    def set_up(self):
-        for name in FIRST_LINES:
+    def set_up(self, further: list[str]) -> None:
+        for name in *FIRST_LINES, *further:
             self.write_crontab(name, True)
         self.perform("start node")
         self.perform("boot")
@@ -396,6 +397,10 @@ class World:
     @operation
     def edition(self, _: str) -> None:
         """Does nothing, because the edition applies from the start of the sequence."""
+
+    @operation
+    def crontab(self, *_: str) -> None:
+        """Does nothing, because the host has these further entries from the start of the sequence."""
 
     # ---- operations: time ----
 
@@ -733,14 +738,26 @@ class World:
 
     @operation
     def cleanup(self, seconds: str) -> None:
-        """Sets the time that the entries "slow" and "daemon" need after SIGTERM."""
+        """Sets the time that the entries with a duration need after SIGTERM."""
         write(OUT / "cleanup", f"{seconds}\n")
 
     # ---- operations: asking Chronos ----
 
+    def ticks_page(self, name: str) -> str:
+        """Returns the history as JSON. Starting the CLI for each entry of a large crontab would cost too much."""
+        if name in BASIC:
+            return self.command(f"schedule history {name} -n 1000 -o json")
+        with contextlib.closing(http.client.HTTPConnection(NODE, timeout=COMMAND_MS / 1000)) as connection:
+            connection.request("GET", f"/v1/schedules/{name}/ticks?page_size=1000")
+            response = connection.getresponse()
+            page = response.read().decode()
+        if response.status != 200:
+            raise Failure("ListTicks fails", page)
+        return page
+
     def history(self, name):
         ticks = []
-        for t in json.loads(self.command(f"schedule history {name} -n 1000 -o json"))["ticks"]:
+        for t in json.loads(self.ticks_page(name))["ticks"]:
             run, first, last = t.get("run"), int(t["tick_ms"]) // 1000, int(t["last_tick_ms"]) // 1000
             outcome = re.sub("^(JOB_STATE|TICK_REASON)_", "", run["state"] if run else t["reason"])
             outcome = "LOST" if outcome == "FAILED" and run["exit_code"] <= 0 else outcome
@@ -757,8 +774,12 @@ class World:
         while any("cron" in m.facts for m in self.record.moments if m.time > self.record.moments[-1].time - 22):
             self.advance()  # The worker looks for a cron daemon every 20 seconds.
         names = [name for name in ENTRIES if f"line {name}" in self.facts]
-        seen = Inspection(0, self.try_command("check"), {name: self.try_command(f"why {name}")[1] for name in names},
+        # `why` names stops, which are the same for all further entries that no operation has named. One stands for them.
+        named = {*BASIC, *self.named, *[name for name in names if name not in BASIC and name not in self.named][:1]}
+        seen = Inspection(0, self.try_command("check"),
+                          {name: self.try_command(f"why {name}")[1] for name in names if name in named},
                           {name: self.history(name) for name in names})
+        self.settle()
         seen.moment = len(self.record.moments) - 1
         self.record.inspections.append(seen)
         for text in seen.check[1], *seen.why.values():

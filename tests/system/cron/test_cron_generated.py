@@ -6,6 +6,7 @@ and cron daemon in virtual time (generated_world.py). An oracle then compares th
 the operations (generated_oracle.py).
 """
 from tests.system.cron import generated_oracle, generated_sequences, generated_world
+from tests.system.cron.generated_record import FURTHER
 from tests.system.lib import generated
 
 SEEDS = [*range(1, 13)]
@@ -67,13 +68,23 @@ FIXED = [
     "add daemon; begin_for 30 queue pause; wait 2; crash; boot; wait 6; trigger daemon; wait 30",
     # The backup has a daemon of the previous boot, whose schedule had ended because another cron daemon ran.
     "add daemon; crash; boot; wait 6; start cron; wait 25; backup; stop cron; shutdown; boot; wait 15; restore",
+    # A worker starts on a copy of its data directory, whose journal has running attempts.
+    "add daemon; wait 15; trigger daemon; trigger slow; wait 6; snapshot; rollback; wait 40",
+    # A triggered daemon is lost after another cron daemon has ended its schedule.
+    "add daemon; wait 15; trigger daemon; start cron; snapshot; stop worker; wait 15; rollback; stop cron; start worker",
+    "add daemon; wait 15; trigger daemon; start cron; wait 25; replace",
+    # The clock goes back to before a minute that cron has run, and the cluster starts the entry.
+    "disable; begin queue limit; until 3; enable; until 2; step -150; crash; boot; until 5; until 5",
+    # The entries of a large crontab have different periods and durations.
+    f"crontab {' '.join(list(FURTHER)[:24])}; begin retry job01; until 3; stop worker; until 3; start worker; "
+    "begin queue limit; until 3; begin schedule pause job05; until 3; shutdown; boot",
 ]
 
 
 def execute(machine, sequence):
     world, failures = generated_world.World(machine, 2 if "edition 2" in sequence else 1), []
     try:
-        world.set_up()
+        world.set_up([name for text in sequence if text.startswith("crontab ") for name in text.split()[1:]])
         for operation in sequence:
             world.perform(operation)
         world.recover()

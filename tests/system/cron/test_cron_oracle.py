@@ -168,6 +168,18 @@ def test_cleanups(c: checks.Checks) -> None:
         c.equal(name, violations(record), [f"Gentle: {wanted}"] if wanted else [])
 
 
+def test_ticks_of_the_cluster(c: checks.Checks) -> None:
+    missed = "Complete: the cluster did not start a tick"
+    limit, edit = {10: "+queue_limit"}, {45: "-link", 50: "-line_plain_1 +line_plain_2"}
+    c.equal("an edited line misses a tick during an outage", judge("plain", limit | edit | {65: "+link"}, []), [])
+    c.equal("it misses one after the outage", judge("plain", limit | edit | {55: "+link"}, []), [missed])
+    for outcome, wanted in ("LOST", []), ("MISSED", [f"{missed} after a delay"]):
+        record = history("plain", limit | {52: "-up -worker", 54: "+up", 65: "+worker"}, [],
+                         {"history": {"plain": [(60, outcome)]}})
+        record.moments[42].event = "power lost"
+        c.equal(f"a tick after a crash is {outcome}", violations(record), wanted)
+
+
 def test_shrinking(c):
     rng = random.Random(checks.SEED)
     for size in 0, 1, 3:
@@ -177,4 +189,5 @@ def test_shrinking(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_ticks, test_boots, test_answers, test_timed_pauses, test_triggers, test_cleanups, test_shrinking)
+    checks.run(test_ticks, test_boots, test_answers, test_timed_pauses, test_triggers, test_cleanups,
+               test_ticks_of_the_cluster, test_shrinking)
