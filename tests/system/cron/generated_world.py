@@ -774,7 +774,7 @@ class World:
         while any("cron" in m.facts for m in self.record.moments if m.time > self.record.moments[-1].time - 22):
             self.advance()  # The worker looks for a cron daemon every 20 seconds.
         names = [name for name in ENTRIES if f"line {name}" in self.facts]
-        # `why` names stops, which are the same for all further entries that no operation has named. One stands for them.
+        # The further entries that no operation has named have the same stops, so `why` is asked about only one.
         named = {*BASIC, *self.named, *[name for name in names if name not in BASIC and name not in self.named][:1]}
         seen = Inspection(0, self.try_command("check"),
                           {name: self.try_command(f"why {name}")[1] for name in names if name in named},

@@ -71,7 +71,8 @@ FIXED = [
     # A worker starts on a copy of its data directory, whose journal has running attempts.
     "add daemon; wait 15; trigger daemon; trigger slow; wait 6; snapshot; rollback; wait 40",
     # A triggered daemon is lost after another cron daemon has ended its schedule.
-    "add daemon; wait 15; trigger daemon; start cron; snapshot; stop worker; wait 15; rollback; stop cron; start worker",
+    "add daemon; wait 15; trigger daemon; start cron; snapshot; stop worker; wait 15; rollback; stop cron; "
+    "start worker",
     "add daemon; wait 15; trigger daemon; start cron; wait 25; replace",
     # The clock goes back to before a minute that cron has run, and the cluster starts the entry.
     "disable; begin queue limit; until 3; enable; until 2; step -150; crash; boot; until 5; until 5",
