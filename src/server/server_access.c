@@ -228,8 +228,8 @@ static int read_provided(struct server_token *t, const char *setting, const char
     explicit_bzero(text, sizeof(text));
     if (r == 0)
         return 0;
-    errtext_set(why, "%s: %.200s: %s; \"chronos credentials\" creates token files", setting, path,
-                r == ERR_PROTO ? "the first line is not a valid token" : strerror(-r));
+    errtext_set(why, "%s: %.200s: %s; \"chronos credentials DIR\" creates token files", setting,
+                path, r == ERR_PROTO ? "the first line is not a valid token" : strerror(-r));
     return ERR_CONFIG;
 }
 

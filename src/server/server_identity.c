@@ -81,7 +81,7 @@ static int look_at_files(const struct disk *disk, struct file_kinds *found, stru
                 "a restore or recovery of this data directory did not finish (it still has the "
                 "file " NEW_CLUSTER_MARKER
                 "): restore into an empty directory, or run "
-                "\"chronos recover\" again");
+                "\"chronos recover --force-new-cluster --data-dir DIR\" again");
     return ERR_CORRUPT;
 }
 

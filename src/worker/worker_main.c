@@ -299,8 +299,8 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
     if (r == 0 && o->w.nodes_count == 0) {
         errtext_set(e,
                     "--node is missing; give the address of at least one node, such as --node "
-                    "10.0.0.1:7400, or use --join with a join token. \"chronos setup\" configures "
-                    "this for the system service");
+                    "10.0.0.1:7400, or use --join with a join token. For the system service, "
+                    "see \"chronos setup --help\"");
         r = EXIT_CODE_USAGE;
     }
     if (r == 0)

@@ -126,7 +126,7 @@ static int take_string(const struct login_values *v, const char *text, struct lo
     if (login_string_parse(text, l, ca) != 0)
         return cli_usage(
             "login: the login string is incomplete or invalid; copy the whole line that "
-            "\"chronos token create --login\" printed");
+            "\"chronos token create NAME --role ROLE --login\" printed");
     if (v->common.address)
         (void) snprintf(l->address, sizeof(l->address), "%s", v->common.address);
     r = ca[0] ? login_write_next_to(CA_SUFFIX NEW_SUFFIX, ca, l->ca) : 0;
@@ -298,7 +298,7 @@ static int run_logout(void *values, _unused_ char **rest, _unused_ size_t rest_c
     puts(r < 0 ? "Not logged in."
          : is_session
              ? "Logged out. The session has ended."
-             : "Logged out. The token remains valid until you run \"chronos token revoke\".");
+             : "Logged out. The token remains valid until you run \"chronos token revoke NAME\".");
     return EXIT_CODE_OK;
 }
 

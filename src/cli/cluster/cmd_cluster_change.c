@@ -51,10 +51,11 @@ static void warn_about_crontabs(struct client *c, uint64_t id) {
     /* The report of an unavailable cluster is left to the next call. */
     if (cli_try(c, &req.base, &s, &e) == 0 && s->leader_id != 0 &&
         cron_hosts_list(c, &hosts) == 0 && hosts.len > 0)
-        text_warn("if the host of node %" PRIu64
-                  " runs its crontabs with Chronos, run \"chronos cron disable\" there before you "
-                  "stop its worker, or no entry will run. Then run \"chronos worker forget\"",
-                  id);
+        text_warn(
+            "if the host of node %" PRIu64
+            " runs its crontabs with Chronos, run \"chronos cron disable\" there before you "
+            "stop its worker, or no entry will run. Then run \"chronos worker forget WORKER\"",
+            id);
 }
 
 /* @done and @already describe the two results for the node @id. The change removes the node

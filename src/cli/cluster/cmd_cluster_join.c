@@ -58,7 +58,9 @@ static int print_token(const struct join_values *v, const Chronos__V1__CreateJoi
     join_token_print(t, text);
     expires_ms = cli_now_ms() + (int64_t) v->ttl_ms;
     if (v->queues.count > 0)
-        text_warn("a host that has already joined keeps its scope; use \"chronos worker limit\"");
+        text_warn(
+            "a host that has already joined keeps its scope; use \"chronos worker limit WORKER "
+            "--queue QUEUE\"");
     if (v->common.output == CLI_JSON)
         return cli_print_object(AS_STRING("token", text), AS_STRING("for", kind_names[v->kind]),
                                 AS_NUMBER("expires_at_ms", expires_ms), AS_NUMBER("uses", v->uses));
@@ -110,7 +112,7 @@ static int add_edition(struct client *c, struct join_token *t) {
         if (res->nodes[i]->id == res->answered_by && res->nodes[i]->edition > EDITION_DEFAULT)
             join_token_set_edition(t, (uint8_t) MIN(res->nodes[i]->edition, (uint32_t) UINT8_MAX));
     if (t->edition > 0 && status_is_held(res))
-        text_warn("with this token, \"chronos setup\" adds an edition. " EDITION_HOLD_NOTE);
+        text_warn("with this token, the setup adds an edition. " EDITION_HOLD_NOTE);
     return r;
 }
 

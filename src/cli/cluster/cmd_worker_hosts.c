@@ -51,7 +51,8 @@ static int change(const struct change_values *v, const char *id, const ProtobufC
     const int r = cli_request(&v->common, id, req, &res);
 
     if (r == 0 && v->common.output == CLI_TABLE)
-        printf("%s %s.\nIf it also has an API token, use \"chronos token revoke\".\n", id, done);
+        printf("%s %s.\nIf it also has an API token, use \"chronos token revoke NAME\".\n", id,
+               done);
     return r;
 }
 

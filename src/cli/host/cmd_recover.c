@@ -223,8 +223,8 @@ static void print_statement(const struct recovery *r) {
     fprintf(out,
             "DATA MAY BE LOST: any write after entry %" PRIu64
             " that a majority acknowledged without\n"
-            "this node. Run \"chronos inspect wal\" on every surviving node, and recover the node\n"
-            "whose last entry has the highest term and, among those, the highest index.\n\n"
+            "this node. Run \"chronos inspect wal DIR\" on every surviving node, and recover the\n"
+            "node whose last entry has the highest term and, among those, the highest index.\n\n"
             "This node becomes the only member of a NEW cluster. Never start the other nodes of\n"
             "the old cluster again with their data. Empty their data directories and join them\n"
             "to the new cluster.\n\n",
@@ -351,7 +351,7 @@ static void tell(const struct recovery *r) {
            ".\n"
            "New job ids and fencing tokens start above %" PRIu64
            ", so none is reused.\n"
-           "Start the node as before. To add nodes, run \"chronos server --join\" with empty data\n"
+           "Start the node as before. To add nodes, start them with --join and with empty data\n"
            "directories.\n",
            MAX(r->last_index, r->applied), r->n.index);
 }

@@ -255,7 +255,7 @@ static void warn_about_old_state(const struct restore_values *v, const struct ol
     if (names->tokens.len > 0)
         fprintf(out,
                 "warning: the backup has these tokens: %.*s. A token that was revoked after %s is "
-                "valid again; revoke it with \"chronos token revoke\" once the node runs.\n",
+                "valid again; revoke it with \"chronos token revoke NAME\" once the node runs.\n",
                 (int) names->tokens.len, (const char *) names->tokens.data, when);
     if (names->tokens.len > 0 && !v->certificates)
         fprintf(out,
@@ -307,7 +307,7 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
         "Start the node with\n"
         "  chronos server --node.id %" PRIu64
         " --node.data_dir %s --node.peer_listen %s\n"
-        "and add nodes with \"chronos server --join\" on the other machines.\n",
+        "and start the nodes of the other machines with --join.\n",
         n->node_id, v->data_dir, n->peer_address);
 }
 

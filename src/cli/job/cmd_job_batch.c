@@ -231,12 +231,13 @@ static int run_reopen(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     if (!reply->job->batch)
-        return cli_error("%s: the job is not a batch; use \"chronos job retry\"", reply->job->id);
+        return cli_error("%s: the job is not a batch; use \"chronos job retry %s\"", reply->job->id,
+                         reply->job->id);
     r = cli_job_retry(c, &v->common, reply->job, v->from_start);
     if (r == 0 && reply->job->batch->n_cancelled_dependents == 0)
         fprintf(stderr,
                 "No callback is retried: the batch cancelled none that your token can see. If one "
-                "was cancelled by id or by filter, use \"chronos job retry\" with its id. To add "
+                "was cancelled by id or by filter, use \"chronos job retry ID\". To add "
                 "one, submit it with --after.\n");
     return r;
 }

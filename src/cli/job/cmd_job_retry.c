@@ -73,7 +73,7 @@ static void ids_add_job(struct ids *l, const Chronos__V1__Job *j) {
     if (j->batch->n_cancelled_dependents == DEPENDENTS_MAX)
         fprintf(stderr,
                 "%s: only the first %d cancelled dependents are retried with the batch; retry any "
-                "others with \"chronos job retry\".\n",
+                "others with \"chronos job retry ID\".\n",
                 j->id, DEPENDENTS_MAX);
 }
 
@@ -247,8 +247,8 @@ static void warn_if_outdated(struct client *c, struct outcome *o, char *id) {
     o->compared = DEFINITIONS_MAX;
     text_warn(
         "%s: the retry keeps the job's definition, but schedule %s has been changed since; "
-        "to run the current one, use \"chronos schedule trigger\" or \"backfill\"",
-        id, res->job->schedule);
+        "to run the current one, use \"chronos schedule trigger %s\" or a backfill",
+        id, res->job->schedule, res->job->schedule);
 }
 
 /* Retries up to CALL_IDS_MAX jobs from the start of @ids in one call. Sets *ret_done to the number
@@ -389,7 +389,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     if (found.steps > 0)
         fprintf(stderr,
                 "%zu failed step%s of workflows cannot be retried individually; use \"chronos "
-                "workflow rerun\".\n",
+                "workflow rerun RUN\".\n",
                 found.steps, found.steps == 1 ? "" : "s");
     ids_done(&found);
     return r == 0 && found.rejected > 0 ? EXIT_CODE_FAILED : r;

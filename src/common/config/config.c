@@ -502,9 +502,8 @@ static int read_file(const char *path, char **ret, size_t *ret_len, struct errte
         errtext_set(reterr, "%.256s: %s%s", path,
                     n < 0 ? strerror((int) -n)
                           : "the file is larger than 1MiB; check that it is a configuration file",
-                    n == -ENOENT
-                        ? "; \"chronos setup\" creates the configuration for the system service"
-                        : "");
+                    n == -ENOENT ? "; to configure the system service, see \"chronos setup --help\""
+                                 : "");
         return 1;
     }
     *ret = TAKE_PTR(text);

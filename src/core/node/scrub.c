@@ -35,7 +35,7 @@ int scrub_step_run(struct replica *r, struct errtext *reterr) {
 static void stop_for(struct replica *r, const char *by, const char *what, const char *why) {
     replica_fail(r, ERR_CORRUPT,
                  "%s: the %s is corrupt: %s; do not restart this node, but replace it with "
-                 "`chronos cluster replace`",
+                 "`chronos cluster replace OLD_ID NEW_ID PEER_ADDRESS`",
                  by, what, why);
 }
 

@@ -281,7 +281,8 @@ static int check_installed(struct replica *r) {
     replica_fail(
         r, ERR_CORRUPT,
         "the installed snapshot of entry %llu differs from the one that was sent (applied index "
-        "%llu, term %llu, digest mismatch); replace this node with `chronos cluster replace`",
+        "%llu, term %llu, digest mismatch); replace this node with "
+        "`chronos cluster replace OLD_ID NEW_ID PEER_ADDRESS`",
         (unsigned long long) in->index, (unsigned long long) fsm_applied_index(r->fsm),
         (unsigned long long) fsm_applied_term(r->fsm));
     return ERR_CORRUPT;

@@ -32,8 +32,9 @@ static int find_files(struct import *m, char **paths, size_t count) {
     for (size_t i = 0; r == 0 && i < m->files.count; i++) {
         m->files.items[i].implicit = true;
         if (!crontab_files_is_crons(m->files.items[i].identity))
-            r = cli_usage("%.256s: cron does not read this file; use \"chronos schedule import\"",
-                          m->files.items[i].path);
+            r = cli_usage(
+                "%.256s: cron does not read this file; use \"chronos schedule import FILE\"",
+                m->files.items[i].path);
     }
     return r;
 }

@@ -26,7 +26,7 @@ void cron_single_describe(bool is_new, FILE *out) {
     if (is_new)
         fputs(
             "\nThis host is not set up, and will become a single server. To add it to a cluster\n"
-            "instead, run \"chronos setup\" first.\n"
+            "instead, run \"chronos setup node TOKEN\" first.\n"
             "  - The services chronos and chronos-worker start now and at every boot.\n"
             "  - The node listens only on " SETUP_SINGLE_HOST
             ". Users other than root need a token.\n",

@@ -221,7 +221,7 @@ struct cron_detection cron_detect(const char *record, struct arena *arena) {
             FORMAT(&f,
                    "%s is an unknown cron daemon; Chronos knows the rules of Debian's "
                    "and Ubuntu's cron, and of cronie 1.5.2 to 1.7. Install one of them, or "
-                   "move the entries with \"chronos schedule import\"",
+                   "move the entries with \"chronos schedule import FILE\"",
                    unknown);
     else if (option)
         h.objection = FORMAT(&f,

@@ -147,8 +147,9 @@ static const char *why_deferred(struct mirror *x, const struct import_entry *e, 
         return host_permit_because(mirror_permit(x, e));
     if (job)
         return must_have(arena_printf(&x->m.arena, "its job waits; see \"chronos why %s\"", job));
-    return fetched ? "the cluster has no job for it; start it with \"chronos schedule trigger\""
-                   : "it needs the cluster";
+    return fetched
+               ? "the cluster has no job for it; start it with \"chronos schedule trigger NAME\""
+               : "it needs the cluster";
 }
 
 /* Adds the problems that keep a mirrored host's entries from running or from being recorded. */

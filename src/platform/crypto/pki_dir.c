@@ -121,7 +121,7 @@ int pki_dir_read_authority(const char *dir, struct wall now, char **ret_cert, ch
         return errtext_fail(
             reterr, ERR_CONFIG,
             "cannot use " PKI_CA_CERT " and " PKI_CA_KEY
-            " in %.200s: %s; \"chronos credentials\" creates a CA in an empty directory",
+            " in %.200s: %s; \"chronos credentials DIR\" creates a CA in an empty directory",
             dir, why.s);
     }
     *ret_cert = TAKE_PTR(cert);

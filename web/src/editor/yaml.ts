@@ -121,7 +121,7 @@ function loadSchedule(source: string, types: yaml.Schema): Mapping {
   if (!('schedules' in top)) return top;
   const list = top['schedules'];
   if (!Array.isArray(list) || list.length !== 1)
-    throw new Error('schedules: expected one schedule. To apply several, run "chronos schedule apply".');
+    throw new Error('schedules: expected one schedule. To apply several, run "chronos schedule apply -f FILE".');
   return mapping(list[0], 'A schedule');
 }
 

@@ -111,7 +111,8 @@ static void check_entries(struct api_call *call, const Chronos__Internal__V1__Se
             !patterns_within(spec->job->queue, body->queues))
             api_fail(call, RPC_FAILED_PRECONDITION,
                      "queues: the host's crontab entry %s is in the queue %s; allow that queue "
-                     "until you have moved its entries with \"chronos schedule update --queue\"",
+                     "until you have moved its entries with \"chronos schedule update NAME --queue "
+                     "QUEUE\"",
                      spec->name, spec->job->queue);
     }
     if (scanned > SCAN_SCHEDULES_MAX && !force && !call->ended)

@@ -98,7 +98,7 @@ static enum access_verdict check_own_run(struct api_call *call, const char *id, 
     else if (is_own)
         api_fail(call, RPC_PERMISSION_DENIED,
                  "the token %s may not cancel a single step; cancel the whole run with \"chronos "
-                 "workflow cancel\"",
+                 "workflow cancel RUN\"",
                  t->name);
     else
         api_fail(call, RPC_PERMISSION_DENIED,

@@ -69,7 +69,7 @@ static enum rpc_code code_of(const struct fsm *f, const struct fsm_result *res,
                 : "its queue is full (max_pending); retry when fewer jobs are waiting");
     errtext_set(ret_text, "%s%s", res->code == FSM_REFUSED ? res->reason : "unexpected result",
                 j && j->holds == (FSM_HOLD_TIME | FSM_HOLD_RETRY)
-                    ? "; to start its next attempt at once, use \"chronos job run-now\""
+                    ? "; to start its next attempt at once, use \"chronos job run-now ID\""
                     : "");
     return res->code == FSM_REFUSED ? RPC_FAILED_PRECONDITION : RPC_INTERNAL;
 }

@@ -46,7 +46,7 @@ static bool all_exist(struct api_call *call, const char *field, const char *key,
         if (!api_look_again(call))
             api_fail(call, RPC_INVALID_ARGUMENT,
                      "%s.%s[%zu]: there is no notifier %.64s; create it first with \"chronos "
-                     "notify create\"",
+                     "notify create NAME --webhook URL\"",
                      field, key, i, names[i]);
         return false;
     }

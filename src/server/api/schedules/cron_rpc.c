@@ -304,7 +304,7 @@ bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spe
              is_hidden_from_host(call, spec->job))
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "spec.job.queue: is outside the scope of the host %s; allow that queue with "
-                 "\"chronos worker limit\" first",
+                 "\"chronos worker limit WORKER --queue QUEUE\" first",
                  stored->job->host);
     else if (spec && !was_mirrored && cron_entry_is_mirrored(spec))
         api_fail(call, RPC_FAILED_PRECONDITION,
