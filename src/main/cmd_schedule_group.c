@@ -3,14 +3,29 @@
 #include "cli/schedule/cli_schedule.h"
 #include "crontab/commands.h"
 
-static const struct arg_command *const children[] = {
-    &cmd_schedule_create,   &cmd_schedule_update,   &cmd_schedule_rename,
-    &cmd_schedule_get,      &cmd_schedule_list,     &cmd_schedule_delete,
-    &cmd_schedule_pause,    &cmd_schedule_resume,   &cmd_schedule_trigger,
-    &cmd_schedule_backfill, &cmd_schedule_preview,  &cmd_schedule_describe,
-    &cmd_schedule_history,  &cmd_schedule_missed,   &cmd_schedule_revisions,
-    &cmd_schedule_diff,     &cmd_schedule_rollback, &cmd_schedule_apply,
-    &cmd_schedule_export,   &cmd_schedule_import,   NULL};
+static const struct arg_command *const children[] = {&cmd_schedule_create,
+                                                     &cmd_schedule_update,
+                                                     &cmd_schedule_rename,
+                                                     &cmd_schedule_get,
+                                                     &cmd_schedule_list,
+                                                     &cmd_schedule_delete,
+                                                     &cmd_schedule_pause,
+                                                     &cmd_schedule_resume,
+                                                     &cmd_schedule_trigger,
+                                                     &cmd_schedule_backfill,
+                                                     &cmd_schedule_preview,
+                                                     &cmd_schedule_describe,
+                                                     &cmd_schedule_history,
+                                                     &cmd_schedule_missed,
+                                                     &cmd_schedule_lost,
+                                                     &cmd_schedule_run_lost,
+                                                     &cmd_schedule_revisions,
+                                                     &cmd_schedule_diff,
+                                                     &cmd_schedule_rollback,
+                                                     &cmd_schedule_apply,
+                                                     &cmd_schedule_export,
+                                                     &cmd_schedule_import,
+                                                     NULL};
 
 static const struct arg_alias aliases[] = {{"versions", &cmd_schedule_revisions}, {NULL, NULL}};
 

@@ -7,5 +7,6 @@ FEATURES: dict[str, tuple[int, tuple[str, ...]]] = {
     "the pause of a task": (7, ("queue", "pause", "features", "--task", "other")),
     "keeping a longer pause": (8, ("queue", "pause", "features", "--until", "1h", "--keep-longer")),
     "a retry from the start": (8, ("job", "retry", "--failed", "--queue", "features", "--from-start")),
+    "lost ticks": (8, ("schedule", "run-lost", "--queue", "features", "--from", "1s")),
     "approvals": (8, ("workflow", "approvals")),
 }

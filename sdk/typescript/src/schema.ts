@@ -945,7 +945,7 @@ export interface ScheduleResponse {
   schedule: Schedule;
   /** This is the log index of the change, or the index that the read reflects. */
   index: number;
-  /** After a create or an update, these texts describe in English why the schedule will probably never run, or why its failures would go unnoticed. */
+  /** After a create or an update, these texts describe in English why the schedule will probably never run, or why its failures would go unnoticed. They also report settings that are probably misread or have no effect, and the work that an update or a rename has dropped or moved. */
   warnings: string[];
 }
 
@@ -971,6 +971,8 @@ export interface TriggerScheduleResponse {
   outcome: TickOutcome;
   /** This is the log index of the change. */
   index: number;
+  /** These texts report in English the waiting ticks that the overlap policy has dropped. */
+  warnings?: string[];
 }
 
 /** RerunWorkflowRequest describes a rerun. */

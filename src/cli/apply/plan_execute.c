@@ -1,6 +1,8 @@
 /* Makes the changes of a plan, and detects the simultaneous changes of other clients. */
 #include "cli/apply/plan_internal.h"
 
+#include "cli/call/lost_report.h"
+
 /* Renames and updates the schedule of @s as necessary. Returns the gRPC code. */
 static int redefine(struct plan *p, struct step *s, struct client_error *e) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *renamed = NULL, *updated = NULL;
@@ -59,6 +61,21 @@ static int delete_schedule(struct plan *p, const struct step *s, struct client_e
     return schedule_try_delete(p->client, s->name, s->version, /* cancel_open_runs= */ false, e);
 }
 
+/* Ends the pause of @s, and reports its cost. Returns the gRPC code. */
+static int resume(struct plan *p, const struct step *s, struct client_error *e) {
+    Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__PauseScheduleResponse *res = NULL;
+    const struct arg_list names = {.items = (void *) &req.name, .count = 1};
+    int r;
+
+    req.name = s->spec->name;
+    r = cli_try(p->client, &req.base, &res, e);
+    if (r == 0 && p->o->common->output == CLI_TABLE)
+        lost_report_stop(p->client, p->o->common, (struct lost_selector){.names = &names},
+                         res->stop, &res->base);
+    return r;
+}
+
 /* Makes the change of one step. Returns the gRPC code. */
 static int take_step(struct plan *p, struct step *s, struct client_error *e) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
@@ -75,8 +92,10 @@ static int take_step(struct plan *p, struct step *s, struct client_error *e) {
         break;
     case ACTION_UPDATE:
         r = redefine(p, s, e);
-        if (r == 0 && s->pause != SCHEDULE_PAUSE_UNSAID)
-            r = schedule_try_pause(p->client, s->name, s->pause == SCHEDULE_PAUSE_ON, "", e);
+        if (r == 0 && s->pause == SCHEDULE_PAUSE_ON)
+            r = schedule_try_pause(p->client, s->name, /* paused= */ true, "", e);
+        else if (r == 0 && s->pause == SCHEDULE_PAUSE_OFF)
+            r = resume(p, s, e);
         break;
     case ACTION_DELETE:
         r = delete_schedule(p, s, e);

@@ -72,6 +72,8 @@ static int preview(struct plan *p, struct step *s) {
         s->failed = e.code == RPC_FAILED_PRECONDITION; /* such as a missing secret or calendar */
         return plan_fail(p, s, &e);
     }
+    if (p->o->dry_run) /* otherwise, the change itself returns them */
+        schedule_print_warnings(s->name, res->warnings, res->n_warnings);
     for (size_t i = 0; s->run_after_ms == 0 && i < res->n_instants; i++) {
         if (res->instants[i]->fires)
             s->run_after_ms = res->instants[i]->start_ms;

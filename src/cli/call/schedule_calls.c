@@ -16,11 +16,15 @@
 #define QUARTER_S (91 * 24 * 3600)
 #define ALL_HOURS 0xffffffU
 
+void schedule_print_warnings(const char *name, char *const *warnings, size_t count) {
+    for (size_t i = 0; i < count; i++)
+        text_warn("%s: %s", name, warnings[i]);
+}
+
 /* Prints the warnings of a response, and rejects one that has no schedule. */
 static int check_response(Chronos__V1__ScheduleResponse **io, struct client_error *reterr) {
     if ((*io)->schedule && (*io)->schedule->spec) {
-        for (size_t i = 0; i < (*io)->n_warnings; i++)
-            text_warn("%s: %s", (*io)->schedule->spec->name, (*io)->warnings[i]);
+        schedule_print_warnings((*io)->schedule->spec->name, (*io)->warnings, (*io)->n_warnings);
         return 0;
     }
     chronos__v1__schedule_response__free_unpacked(*io, NULL);
@@ -94,13 +98,15 @@ int schedule_try_update(struct client *c, Chronos__V1__ScheduleSpec *spec, uint6
 static int delete_version(struct client *c, const char *name, uint64_t version,
                           bool cancel_open_runs, struct client_error *reterr) {
     Chronos__V1__DeleteScheduleRequest req = CHRONOS__V1__DELETE_SCHEDULE_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__DeleteScheduleResponse *reply = NULL;
     int r;
 
     req.name = (char *) (uintptr_t) name;
     req.version = version;
     req.cancel_open_runs = cancel_open_runs;
     r = cli_try(c, &req.base, &reply, reterr);
+    if (r == 0)
+        schedule_print_warnings(name, reply->warnings, reply->n_warnings);
     /* The second try did not find it because the first had worked. */
     return r == RPC_NOT_FOUND && client_maybe_done(c) ? 0 : r;
 }

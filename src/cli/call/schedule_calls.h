@@ -9,6 +9,9 @@
 /* Memory of one command: the largest file with what becomes of it. */
 #define SCHEDULE_ARENA_BYTES ((size_t) 1024 * 1024 * 1024)
 
+/* Prints the @count @warnings of a response about the schedule @name. */
+void schedule_print_warnings(const char *name, char *const *warnings, size_t count);
+
 /* Calls whose repetition needs thought: one that took effect although its answer was lost is no
  * failure. As cli_try; *ret_reply may be NULL on success when the answer was lost. */
 int schedule_try_get(struct client *c, const char *name, Chronos__V1__ScheduleResponse **ret,

@@ -2,6 +2,7 @@
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/call/cron_hosts.h"
+#include "cli/call/lost_report.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
 #include "lib/edition/edition.h"
@@ -92,15 +93,24 @@ static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRe
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
     char id[32];
-    int r = cli_request(&v->common, target_text(req, id), &req->base, &res);
+    struct arg_list hosts = {0};
+    int r = cli_connect(&v->common, &c);
 
-    if (r == 0 && v->common.output == CLI_TABLE) {
+    if (r == 0)
+        r = cli_call(c, target_text(req, id), &req->base, &res);
+    if (r != 0)
+        return r;
+    if (v->common.output == CLI_TABLE) {
         print_target(req);
         puts(req->on ? " will get no new jobs." : " can get new jobs again.");
     }
-    if (r == 0 && req->on && cli_connect(&v->common, &c) == 0)
+    if (res->stop)
+        hosts = (struct arg_list){.items = (void *) res->stop->hosts, .count = res->stop->n_hosts};
+    lost_report_stop(c, &v->common, (struct lost_selector){.hosts = &hosts},
+                     hosts.count > 0 ? res->stop : NULL, &res->base);
+    if (req->on)
         check_hosts(c, req, 0);
-    return r;
+    return EXIT_CODE_OK;
 }
 
 /* ---- waiting ------------------------------------------------------------------------------- */

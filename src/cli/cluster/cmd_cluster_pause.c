@@ -2,7 +2,7 @@
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/call/cron_hosts.h"
-#include "cli/call/schedule_calls.h"
+#include "cli/call/lost_report.h"
 #include "lib/cron/cron.h"
 #include "lib/schedule/cron_entry.h"
 
@@ -34,13 +34,17 @@ static int set(const struct cli_common *common, const char *what,
     struct client_error e;
     uint32_t level = 0;
     _cleanup_(client_freep) struct client *c = NULL;
-    int r = cli_request(common, what, &req->base, &res);
+    int r = cli_connect(common, &c);
 
-    if (r == 0 && common->output == CLI_TABLE)
-        printf("%s\n", res->changed ? done : already);
-    if (r != 0 || cli_connect(common, &c) != 0)
+    if (r == 0)
+        r = cli_call(c, what, &req->base, &res);
+    if (r != 0)
         return r;
+    if (common->output == CLI_TABLE)
+        printf("%s\n", res->changed ? done : already);
     cron_hosts_await_pause(c, NULL, 0);
+    lost_report_stop(c, common, (struct lost_selector){0}, res->stop, &res->base);
+    (void) fflush(stdout);
     if (!req->on &&
         (client_feature_level(c, &level, &e) != 0 ||
          schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, &level) != 0))
@@ -79,7 +83,7 @@ const struct arg_command cmd_cluster_pause = {
     .details =
         "Jobs can still be submitted, and wait until \"chronos cluster resume\". Running jobs\n"
         "continue. Ticks that are due during the pause are recorded as paused and do not run\n"
-        "later.",
+        "automatically. \"chronos cluster resume\" lists them.",
     .examples = "  chronos cluster pause --reason 'database upgrade'",
     ARG_OPTIONS(pause_options, struct pause_values),
     .run = run_pause,
@@ -88,7 +92,9 @@ const struct arg_command cmd_cluster_pause = {
 const struct arg_command cmd_cluster_resume = {
     .name = "resume",
     .summary = "resume a paused cluster",
-    .details = "This also resumes a cluster that was created with \"chronos restore --paused\".",
+    .details =
+        "This also resumes a cluster that was created with \"chronos restore --paused\".\n"
+        "It lists the schedules that have lost ticks, and prints the command that runs them.",
     .examples = "  chronos cluster resume",
     CLI_ONLY_COMMON_OPTIONS,
     .run = run_resume,

@@ -4,6 +4,7 @@
 #include "cli/call/cron_hosts.h"
 #include "cli/call/field_options.h"
 #include "cli/call/job_level.h"
+#include "cli/call/lost_report.h"
 #include "cli/call/pause_options.h"
 #include "cli/job/queue_metrics.h"
 #include "cli/must.h"
@@ -180,15 +181,19 @@ static int show(struct client *c, const ProtobufCMessage *response, const Chrono
 
 /* Sends a request that changes one queue, and prints the new state. Returns the exit code. */
 static int change(struct client *c, const char *name, const ProtobufCMessage *req,
-                  uint32_t output) {
+                  const struct cli_common *common) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetQueueResponse *res = NULL;
     int r = cli_call(c, name, req, &res);
 
     for (size_t i = 0; r == EXIT_CODE_OK && i < res->n_warnings; i++)
         text_warn("%s", res->warnings[i]);
-    if (r == EXIT_CODE_OK)
-        pause_options_advise(res->longer_pause);
-    return r == EXIT_CODE_OK ? show(c, &res->base, res->queue, NULL, output) : r;
+    if (r != EXIT_CODE_OK)
+        return r;
+    pause_options_advise(res->longer_pause);
+    if (common->output == CLI_TABLE)
+        r = show(c, &res->base, res->queue, NULL, common->output);
+    lost_report_stop(c, common, (struct lost_selector){.queue = name}, res->stop, &res->base);
+    return r;
 }
 
 /* ---- set ------------------------------------------------------------------------------------- */
@@ -211,7 +216,7 @@ static int change_with_rule(struct client *c, const struct table_options *o,
     req->settings->notify = &rule;
     r = field_options_set(&queue_table, o, &req->settings->base, arena);
     if (r == 0)
-        r = change(c, req->name, &req->base, o->common.output);
+        r = change(c, req->name, &req->base, &o->common);
     req->settings->notify = NULL;
     return r;
 }
@@ -255,7 +260,7 @@ static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     return has_rule ? change_with_rule(c, o, &req, &arena)
-                    : change(c, rest[0], &req.base, o->common.output);
+                    : change(c, rest[0], &req.base, &o->common);
 }
 
 static const struct arg_command cmd_queue_set = {
@@ -302,7 +307,7 @@ static int change_each(const struct pause_values *v, const ProtobufCMessage *req
         int r;
 
         *name = names[i];
-        r = change(c, names[i], req, v->common.output);
+        r = change(c, names[i], req, &v->common);
         worst = worst == EXIT_CODE_OK ? r : worst;
         has_changed = has_changed || r == 0;
     }
@@ -315,6 +320,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseQueueRequest req = CHRONOS__V1__PAUSE_QUEUE_REQUEST__INIT;
     Chronos__V1__PauseTaskRequest task = CHRONOS__V1__PAUSE_TASK_REQUEST__INIT;
+    const int64_t start_ms = cli_now_ms();
     int r = pause_options_read(&v->end, &req.until_ms, &req.if_longer);
 
     /* The casts are safe because serializing the request does not modify the strings. */
@@ -322,9 +328,13 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     task.task = (char *) (uintptr_t) v->task;
     task.until_ms = req.until_ms;
     task.if_longer = req.if_longer;
-    if (r == 0 && v->task)
-        return change_each(v, &task.base, &task.name, rest, rest_count);
-    return r == 0 ? change_each(v, &req.base, &req.name, rest, rest_count) : r;
+    if (r == 0)
+        r = v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
+                    : change_each(v, &req.base, &req.name, rest, rest_count);
+    for (size_t i = 0; r == 0 && i < rest_count; i++)
+        lost_report_advise(&v->common, (struct lost_selector){.queue = rest[i]}, start_ms,
+                           req.until_ms);
+    return r;
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {

@@ -20,6 +20,8 @@ extern const struct arg_command cmd_schedule_preview;
 extern const struct arg_command cmd_schedule_describe;
 extern const struct arg_command cmd_schedule_history;
 extern const struct arg_command cmd_schedule_missed;
+extern const struct arg_command cmd_schedule_lost;
+extern const struct arg_command cmd_schedule_run_lost;
 extern const struct arg_command cmd_schedule_revisions;
 extern const struct arg_command cmd_schedule_diff;
 extern const struct arg_command cmd_schedule_rollback;

@@ -4,6 +4,7 @@
 #include "cli/must.h"
 #include "cli/schedule/cli_schedule.h"
 #include "cli/specfile/calendar_file.h"
+#include "core/fsm/fsm_limits.h"
 #include "lib/cron/civil.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -49,6 +50,7 @@ struct set_values {
     const char *until;
     uint32_t sharing; /* a CalendarSharing */
     bool observances, utc_days, allow_empty, dry_run;
+    bool adds; /* the command is `calendar add` */
 };
 
 /* Adds the file @path to @file, and prints the notes about it. Returns 0 or the exit code. */
@@ -134,6 +136,27 @@ static void warn_if_implausible(const struct calendar_file *file, int32_t today)
             count);
 }
 
+static int add(const struct cli_common *common, const Chronos__V1__Calendar *c) {
+    Chronos__V1__AddCalendarDaysRequest req = CHRONOS__V1__ADD_CALENDAR_DAYS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__CalendarResponse *res = NULL;
+    int r = job_level_connect_and_require(common, "calendar add", FSM_LOST_TICKS_LEVEL,
+                                          "additions to a calendar");
+
+    req.name = c->name;
+    req.weekdays = c->weekdays;
+    req.n_weekdays = c->n_weekdays;
+    req.days = c->days;
+    req.n_days = c->n_days;
+    if (r == 0)
+        r = cli_request(common, "calendar add", &req.base, &res);
+    if (r == 0 && common->output == CLI_TABLE && res->calendar)
+        printf("%s has %zu new upcoming day%s, and now %u date%s%s%.10s\n", c->name, res->n_added,
+               res->n_added == 1 ? "" : "s", res->calendar->day_count,
+               res->calendar->day_count == 1 ? "" : "s", res->calendar->day_count ? " up to " : "",
+               res->calendar->last_date);
+    return r;
+}
+
 static int store(const struct set_values *v, const Chronos__V1__Calendar *c) {
     const struct cli_common *common = &v->common;
     Chronos__V1__SetCalendarRequest req = CHRONOS__V1__SET_CALENDAR_REQUEST__INIT;
@@ -153,6 +176,8 @@ static int store(const struct set_values *v, const Chronos__V1__Calendar *c) {
                                             SCHEMA_SET_CALENDAR_REQUEST_SHARING_LEVEL, "--sharing");
     if (r == 0)
         r = cli_request(common, "calendar set", &req.base, &res);
+    if (r == 0)
+        schedule_print_warnings(c->name, res->warnings, res->n_warnings);
     if (r != 0 || common->output == CLI_JSON)
         return r;
     printf("%s is set: ", c->name);
@@ -189,7 +214,7 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     fill(&file, &c);
     parsed.calendar = &c;
     if (!v->dry_run)
-        r = store(v, &c);
+        r = v->adds ? add(&v->common, &c) : store(v, &c);
     else if (v->common.output == CLI_JSON)
         r = cli_print_message(&parsed.base);
     else
@@ -199,6 +224,11 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     if (r == 0)
         warn_if_implausible(&file, today);
     return r;
+}
+
+static int run_add(void *values, char **rest, size_t rest_count) {
+    ((struct set_values *) values)->adds = true;
+    return run_set(values, rest, rest_count);
 }
 
 #define AT(field) offsetof(struct set_values, field)
@@ -227,7 +257,8 @@ static const struct arg_command cmd_calendar_set = {
     .details =
         "Each line of a text file has a date (2027-12-25), a range (2027-12-24..2027-12-31) or\n"
         "weekdays (sat, sun). From an .ics file, the all-day events are read. The calendar gets\n"
-        "the days of all files. If FILE is -, standard input is read.",
+        "the days of all files. If FILE is -, standard input is read. Upcoming days that the\n"
+        "files lack are removed, with a warning. To keep them, use \"chronos calendar add\".",
     .examples =
         "  chronos calendar set holidays holidays.ics\n"
         "  chronos calendar set holidays 2027.csv 2028.csv --dry-run\n"
@@ -235,6 +266,19 @@ static const struct arg_command cmd_calendar_set = {
     ARG_OPTIONS(set_options, struct set_values),
     .rest_max = 1 + FILES_MAX,
     .run = run_set,
+};
+
+static const struct arg_command cmd_calendar_add = {
+    .name = "add",
+    .summary = "add days to a calendar, and keep its other days",
+    .positional = "NAME FILE...",
+    .details = "The calendar must exist. The files are those of \"chronos calendar set\".",
+    .examples = "  echo '2028-12-25 Christmas' | chronos calendar add holidays -",
+    .options = set_options + 1, /* without --sharing */
+    .options_count = ARRAY_LEN(set_options) - 1,
+    .values_bytes = sizeof(struct set_values),
+    .rest_max = 1 + FILES_MAX,
+    .run = run_add,
 };
 
 /* ---- get and list ---------------------------------------------------------------------------- */
@@ -315,8 +359,9 @@ static const struct arg_command cmd_calendar_delete = {
     .run = run_delete,
 };
 
-static const struct arg_command *const children[] = {
-    &cmd_calendar_set, &cmd_calendar_get, &cmd_calendar_list, &cmd_calendar_delete, NULL};
+static const struct arg_command *const children[] = {&cmd_calendar_set,    &cmd_calendar_add,
+                                                     &cmd_calendar_get,    &cmd_calendar_list,
+                                                     &cmd_calendar_delete, NULL};
 
 const struct arg_command cmd_calendar = {
     .name = "calendar",

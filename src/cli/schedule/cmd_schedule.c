@@ -5,6 +5,7 @@
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/call/job_level.h"
+#include "cli/call/lost_report.h"
 #include "cli/call/pause_options.h"
 #include "cli/workflow/cli_workflow.h"
 
@@ -77,27 +78,33 @@ struct pausing {
     size_t count;
     int worst;
     int64_t confirm_end_ms;
+    struct lost_report lost; /* of all schedules together, unless the output is JSON */
 };
 
 /* @request has its name set already; @name "" = all. */
-static int send_pause(struct client *c, const char *name, const char *done,
-                      const ProtobufCMessage *request, uint32_t output) {
+static int send_pause(struct pausing *p, const char *name) {
+    struct client *c = p->client;
+    const struct arg_list names = {.items = (void *) p->name, .count = name[0] != '\0'};
     const char *what = name[0] ? name : "all schedules";
     _cleanup_(cli_reply_freep) Chronos__V1__PauseScheduleResponse *res = NULL;
-    int r = cli_call(c, what, request, &res);
+    int r = cli_call(c, what, p->request, &res);
 
     if (r != 0)
         return r;
     for (size_t i = 0; i < res->n_warnings; i++)
         text_warn("%s", res->warnings[i]);
     pause_options_advise(res->longer_pause);
-    if (output == CLI_JSON)
-        return cli_print_message(&res->base);
-    printf("%s %s%s", what, res->changed || client_maybe_done(c) ? "" : "already ", done);
+    if (p->v->common.output == CLI_JSON) {
+        lost_report_stop(c, &p->v->common, (struct lost_selector){.names = &names}, res->stop,
+                         &res->base);
+        return 0;
+    }
+    printf("%s %s%s", what, res->changed || client_maybe_done(c) ? "" : "already ", p->done);
     if (res->dropped_ticks > 0)
         printf(", %" PRIu32 " buffered tick%s dropped", res->dropped_ticks,
                res->dropped_ticks == 1 ? "" : "s");
     putchar('\n');
+    lost_report_add_stop(&p->lost, c, name[0] ? name : NULL, res->stop);
     return 0;
 }
 
@@ -146,7 +153,7 @@ static void pause_named(struct pausing *p, const char *name) {
     int r;
 
     *p->name = (char *) (uintptr_t) name;
-    r = send_pause(p->client, name, p->done, p->request, p->v->common.output);
+    r = send_pause(p, name);
     p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
     p->count++;
 }
@@ -194,20 +201,44 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseScheduleRequest req = CHRONOS__V1__PAUSE_SCHEDULE_REQUEST__INIT;
     struct pausing p = {.v = v, .done = "paused", .request = &req.base, .name = &req.name};
+    const struct arg_list names = {.items = (void *) rest, .count = rest_count};
+    const int64_t start_ms = cli_now_ms();
     int r = pause_options_read(&v->end, &req.until_ms, &req.if_longer);
 
     if (v->all && v->drop_buffered)
         return cli_usage("--drop-buffered cannot be combined with --all");
     req.drop_buffered = v->drop_buffered;
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
-    return r == 0 ? pause_each(&p, rest, rest_count) : r;
+    if (r == 0)
+        r = pause_each(&p, rest, rest_count);
+    if (r == 0)
+        lost_report_advise(&v->common,
+                           (struct lost_selector){.names = &names, .labels = &v->labels}, start_ms,
+                           req.until_ms);
+    return r;
 }
 
 static int run_resume(void *values, char **rest, size_t rest_count) {
     Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
     struct pausing p = {.v = values, .done = "resumed", .request = &req.base, .name = &req.name};
+    const char *lost[LOST_REPORT_SHOWN_MAX];
+    struct arg_list names = {.items = (void *) rest, .count = rest_count};
+    int r;
 
-    return pause_each(&p, rest, rest_count);
+    p.lost.common = &p.v->common;
+    r = pause_each(&p, rest, rest_count);
+    p.lost.selector = (struct lost_selector){.names = &names, .labels = &p.v->labels};
+    /* A name that does not exist would fail the command, and a label may select other pauses. */
+    if (!p.v->all && !p.lost.is_incomplete && p.lost.count <= ARRAY_LEN(lost) &&
+        p.lost.count < p.count) {
+        for (size_t i = 0; i < p.lost.count; i++)
+            lost[i] = p.lost.items[i]->name;
+        names = (struct arg_list){.items = (void *) lost, .count = p.lost.count};
+        p.lost.selector.labels = NULL;
+    }
+    lost_report_print(&p.lost, LOST_REPORT_SHOWN_MAX);
+    lost_report_done(&p.lost);
+    return r;
 }
 
 #define PAUSE_AT(field) offsetof(struct pause_values, field)
@@ -252,6 +283,7 @@ const struct arg_command cmd_schedule_resume = {
     .name = "resume",
     .summary = "resume paused schedules",
     .positional = "[NAME...]",
+    .details = "Lists the ticks that the pause has cost, and prints the command that runs them.",
     .examples =
         "  chronos schedule resume report\n"
         "  chronos schedule resume --all\n"
@@ -339,6 +371,7 @@ static int send_trigger(const struct trigger_values *v,
         return r;
     if (cli_try(c, &req->base, &reply, &e) != 0)
         return cli_fail_keyed(req->name, &e, req->idempotency_key);
+    schedule_print_warnings(req->name, reply->warnings, reply->n_warnings);
     if (waits && reply->outcome && reply->outcome->waiting)
         return cli_error(
             "%s will run when job %s has finished, so there is no job to follow yet; "

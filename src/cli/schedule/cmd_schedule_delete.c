@@ -3,6 +3,7 @@
 
 #include "cli/call/field_options.h"
 #include "cli/apply/owner_edits.h"
+#include "cli/must.h"
 
 #include <errno.h>
 #include <string.h>
@@ -35,6 +36,12 @@ static void report_deleted(const struct delete_values *v, const char *name,
                            const Chronos__V1__Schedule *s) {
     if (s && s->spec)
         owner_warn_of_deletion(s);
+    if (s && schedule_own_pause(s) == SCHEDULE_PAUSE_ON)
+        text_warn("%s was paused%s%s; a new schedule of this name will not be", name,
+                  s->pause_reason[0] ? ": " : "", s->pause_reason);
+    if (s && s->postponed_tick_ms != 0)
+        text_warn("%s: its postponed run of %s was dropped", name,
+                  schedule_print_instant(s->postponed_tick_ms, (char[SCHEDULE_INSTANT_BYTES]){0}));
     if (v->common.output == CLI_TABLE)
         printf("%s deleted\n", name);
     else
@@ -63,6 +70,10 @@ static int add_match(void *arg, const Chronos__V1__Schedule *s) {
     if (!m || !name)
         return cli_fail_errno(-ENOMEM);
     *m = (struct match){.name = name, .version = s->version};
+    m->owned.paused = s->paused;
+    m->owned.pause_scope = s->pause_scope;
+    m->owned.pause_reason = must_have(arena_strdup(&all->arena, s->pause_reason));
+    m->owned.postponed_tick_ms = s->postponed_tick_ms;
     if (owner_text(s, &all->arena))
         m->owned.spec = schedule_spec_copy(s->spec, &all->arena);
     *all->end = m;

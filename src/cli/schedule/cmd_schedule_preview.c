@@ -5,6 +5,7 @@
 #include "cli/must.h"
 
 #include "platform/os/tzdir.h"
+#include "lib/cron/doubts.h"
 #include "lib/cron/preview.h"
 
 #include <errno.h>
@@ -215,7 +216,7 @@ static int offline(const struct preview_values *v, const char *name, int64_t fro
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
     Chronos__V1__ScheduleSpec spec;
     const struct tz *tz = NULL;
-    struct errtext why = {""};
+    struct errtext why = {""}, doubts[DOUBTS_MAX];
     int64_t after_s = from_ms / 1000 - (from_ms % 1000 < 0 ? 1 : 0);
     int r = fill_spec(v, name, &spec, arena);
 
@@ -234,6 +235,8 @@ static int offline(const struct preview_values *v, const char *name, int64_t fro
         (void) snprintf(e.message, sizeof(e.message), "spec.%.480s", why.s);
         return cli_fail("preview", &e);
     }
+    for (size_t i = 0, n = r == 0 ? doubts_of_schedule(&spec, tz, after_s, doubts) : 0; i < n; i++)
+        text_warn("%s", doubts[i].s);
     if (r == 0 && !name[0] && goes_by_name(&spec))
         fprintf(stderr,
                 "The value of H depends on the schedule's name. Specify NAME to see the actual "
@@ -393,6 +396,8 @@ static int describe_one(const char *text, bool and_days, struct buf *list) {
         return cli_usage("%.64s: %s", text, why.s);
     cron_describe(&c, words, sizeof(words));
     cron_print(&c, canonical);
+    if (doubts_of_syntax(text, and_days, &why))
+        text_warn("%s", why.s);
     if (!list) {
         puts(words);
         return 0;

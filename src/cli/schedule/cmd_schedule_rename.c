@@ -17,6 +17,20 @@ static bool is_renamed(struct client *c, const Chronos__V1__Schedule *before, co
     return false;
 }
 
+/* H, the spread and the jitter derive their times from the name. */
+static void report_changes(const Chronos__V1__Schedule *before,
+                           const Chronos__V1__ScheduleResponse *res) {
+    const Chronos__V1__Schedule *s = res->schedule;
+    char was[32], now[32];
+
+    schedule_print_warnings(s->spec->name, res->warnings, res->n_warnings);
+    if (before->next_run_ms > s->updated_at_ms && before->next_run_ms > cli_now_ms() &&
+        s->next_run_ms != before->next_run_ms)
+        text_warn("%s: its times depend on its name, so the next run moves from %s to %s",
+                  s->spec->name, text_time_zoned(before->next_run_ms, was),
+                  text_time_zoned(s->next_run_ms, now));
+}
+
 int schedule_try_rename(struct client *c, const char *name, const char *new_name,
                         Chronos__V1__ScheduleResponse **ret, struct client_error *reterr) {
     Chronos__V1__RenameScheduleRequest req = CHRONOS__V1__RENAME_SCHEDULE_REQUEST__INIT;
@@ -29,6 +43,8 @@ int schedule_try_rename(struct client *c, const char *name, const char *new_name
     req.name = (char *) (uintptr_t) name;
     req.new_name = (char *) (uintptr_t) new_name;
     r = cli_try(c, &req.base, ret, reterr);
+    if (r == 0 && (*ret)->schedule)
+        report_changes(before->schedule, *ret);
     /* If the response to a successful request was lost, the repeated request fails. */
     if ((r == RPC_NOT_FOUND || r == RPC_ALREADY_EXISTS) && client_maybe_done(c) &&
         is_renamed(c, before->schedule, new_name, ret))

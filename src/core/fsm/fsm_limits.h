@@ -44,6 +44,7 @@
 #define FSM_CHECKPOINT_LEVEL 8  /* tasks can save checkpoints */
 #define FSM_RECEIPT_LEVEL 8     /* polling workers can confirm their assignments */
 #define FSM_APPROVAL_LEVEL 8    /* a step can wait for an approval */
+#define FSM_LOST_TICKS_LEVEL 8  /* lost ticks run once; additions to calendars lose no day */
 #define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */

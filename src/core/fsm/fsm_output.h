@@ -85,6 +85,15 @@ struct fsm_longer_pause {
  * @until_ms. An end of 0 means that the pause is indefinite. */
 bool fsm_pause_is_longer(int64_t end_ms, int64_t until_ms, int64_t now_ms);
 
+/* The effect of a command on a pause or a drain. */
+struct fsm_stop {
+    bool continues;   /* the command has repeated or changed a stop that was in force */
+    int64_t until_ms; /* the end of the stop that the command has ended, or 0 */
+    /* Its start, or 0 if that is not stored. For a schedule's own pause, a time before its start.
+     */
+    int64_t from_ms;
+};
+
 struct fsm_output {
     Chronos__Internal__V1__LogCommand__BodyCase kind; /* which command it was */
     int64_t now_ms;                                   /* its stamp, made monotonic */
@@ -99,6 +108,7 @@ struct fsm_output {
     const struct fsm_tick *ticks; /* every outcome, in the order of decision */
     size_t ticks_count;
     struct fsm_longer_pause longer_pause; /* PauseSchedule, SetQueue */
+    struct fsm_stop stop;                 /* the same, and PauseWork and Drain */
     bool schedules_pause_changed;         /* the global pause */
     bool work_pause_changed;
     bool jobs_released;     /* jobs that were held are ready, or a slot limit has changed */

@@ -11,6 +11,8 @@ int longer_pause_decide(struct fsm *f, const struct apply *a, struct stored_paus
                         int64_t until_ms, bool keep_longer) {
     const char *reason;
 
+    f->output.stop.continues =
+        current.paused && (current.until_ms == 0 || current.until_ms > a->now_ms);
     if (!current.paused || !fsm_pause_is_longer(current.until_ms, until_ms, a->now_ms))
         return 0;
     reason = arena_printf(&f->arena, "%.*s", (int) current.reason.len,
@@ -22,4 +24,9 @@ int longer_pause_decide(struct fsm *f, const struct apply *a, struct stored_paus
                                   .until_ms = current.until_ms,
                                   .kept = keep_longer && f->feature_level >= FSM_KEEP_PAUSE_LEVEL};
     return 0;
+}
+
+void pause_note_end(struct fsm *f, const struct apply *a, bool paused, int64_t until_ms) {
+    if (paused)
+        f->output.stop.until_ms = until_ms == 0 ? a->now_ms : MIN(until_ms, a->now_ms);
 }

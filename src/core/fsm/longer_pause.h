@@ -19,3 +19,5 @@ struct stored_pause {
  * unchanged if f->output.longer_pause.kept is then true. Returns 0 or -ENOMEM. */
 int longer_pause_decide(struct fsm *f, const struct apply *a, struct stored_pause current,
                         int64_t until_ms, bool keep_longer) _must_check_;
+/* Sets f->output.stop for a resume, given the fields of the stored pause. */
+void pause_note_end(struct fsm *f, const struct apply *a, bool paused, int64_t until_ms);

@@ -249,9 +249,9 @@ def secret_queues(w, name):
     return [s["queues"] for s in json.loads(w.cli("secret", "list", "-o", "json"))["secrets"] if s["name"] == name]
 
 
-def calendar_file(w: CutCluster) -> str:
+def calendar_file(w: CutCluster, days: str = "sat") -> str:
     path = w.dir / "days.txt"
-    path.write_text("sat\n", encoding="ascii")
+    path.write_text(f"{days}\n", encoding="ascii")
     return str(path)
 
 
@@ -392,6 +392,8 @@ ROWS = [
         lambda w, x: int(secret_queues(w, x) == [["other"]])),
     Row("secret delete", "DeleteSecret", new_secret, lambda w, x: [x], lambda w, x: int(not secret_queues(w, x))),
     Row("calendar set", "SetCalendar", lambda w: w.name("c"), lambda w, x: [x, calendar_file(w)], calendars),
+    Row("calendar add", "AddCalendarDays", new_calendar, lambda w, x: [x, calendar_file(w, "2099-01-01")],
+        lambda w, x: w.cli("calendar", "get", x).count("2099")),
     Row("calendar delete", "DeleteCalendar", new_calendar, lambda w, x: [x], lambda w, x: 1 - calendars(w, x)),
     Row("notify rule", "SetNotifyRule", lambda w: rule_after(w) + 1,
         lambda w, x: ["--after", str(x)], lambda w, x: int(rule_after(w) == x)),
@@ -406,7 +408,8 @@ ROWS = [
 OTHERS = {
     "job get", "job list", "job logs", "job watch", "schedule get", "schedule list",
     "schedule preview", "schedule describe", "schedule history", "schedule missed",
-    "schedule revisions", "schedule diff",
+    "schedule revisions", "schedule diff", "schedule lost",
+    "schedule run-lost",  # the same call as "schedule backfill"
     "schedule export", "queue get", "queue list", "why", "cluster status", "cluster log",
     "workflow get", "workflow list", "workflow follow", "workflow approvals", "workflow review",
     "job members", "job wait",

@@ -562,11 +562,14 @@ def test_level_6_workflows(c):
                            "/json": [(200, json.dumps(list(range(20000))).encode())]})
     omitted, failed = [rpc.COMPLETED, b"{}\n"], [rpc.FAILED, b""]
 
-    def define(name, path="/page", description="", **options):
+    def define(name, *flags, path="/page", description="", **options):
         steps = [{"name": "get", "job": {"http": server.url + path, "queue": name, **options}},
                  {"name": "use", "after": ["get"], "job": {"shell": 'cat "$CHRONOS_INPUTS"'}}]
         schedule = {"name": name, "cron": "@manual", "description": description, "steps": steps}
-        w.cli("schedule", "apply", "-f", "-", stdin=json.dumps({"schedules": [schedule]}).encode())
+        code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", *flags,
+                                     stdin=json.dumps({"schedules": [schedule]}).encode())
+        assert code == 0, err
+        return "ends the rule of release 0.6.0" in err
 
     def trigger(name):
         return w.json("schedule", "trigger", name)["outcome"]["job_id"]
@@ -584,9 +587,9 @@ def test_level_6_workflows(c):
         w.cli("queue", "pause", "edited")
         open_run = trigger("edited")
         w.cli("cluster", "finalize")
-        define("kept")
-        define("edited", description="new")
-        define("new")
+        warned = [define("kept"), define("edited", "--dry-run", description="new"), define("edited", description="new"),
+                  define("edited", description="newer"), define("new")]
+        c.equal(f"level {level}: only the edit that ends the rule warns", warned, [False, level == 6, level == 6, False, False])
         w.cli("queue", "resume", "edited")
         c.equal(f"level {level}: an unchanged definition and an open run keep their rule when the level rises",
                 [outcome(trigger("kept")), outcome(open_run)], [expected] * 2)
@@ -594,7 +597,7 @@ def test_level_6_workflows(c):
                 [outcome(trigger(name)) for name in ("edited", "new")], [failed] * 2)
         w.cluster.stop()
     w = Fixture(1, flags=("--cluster.hold_level", "6", "--worker.http_allow", "127.0.0.1"))
-    define("json", "/json")
+    define("json", path="/json")
     define("required", http_require_result=True)
     c.equal("level 6: large JSON and a required result still fail the step",
             [outcome(trigger(name)) for name in ("json", "required")], [failed] * 2)

@@ -102,6 +102,23 @@ def test_schedules(c: checks.Checks, w: Billing) -> None:
             c.equal(f"only an unscoped operator may {verb} all schedules", status, 403)
 
 
+def test_lost_ticks(c: checks.Checks, w: Billing) -> None:
+    for name, queue in ("tick-ours", "billing.idle"), ("tick-theirs", "shop.idle"):
+        w.must("schedule", "create", name, "--every", "1s", "--paused", "-q", queue, "--", "true")
+        checks.wait_for(lambda name=name: w.read("schedule", "lost", name)["lost_ticks"]["schedules"], 10, 0.2)
+        checks.wait_for(lambda name=name: w.read("schedule", "history", name)["ticks"], 10, 0.2)
+        w.must("schedule", "resume", name)
+    viewer = w.token("lost-viewer", "viewer", "--queue", "billing.*")
+    report = w.read("schedule", "lost", token=viewer)["lost_ticks"]
+    c.equal("a token sees the lost ticks of its schedules", [s["name"] for s in report["schedules"]], ["tick-ours"])
+    w.rejects(c, "submitter role", *report["command"].split()[1:], token=viewer)
+    c.equal("the command for all schedules runs only those",
+            [s["name"] for s in w.read(*report["command"].split()[1:], token=w.submitter)["schedules"]], ["tick-ours"])
+    w.rejects(c, "no schedule", "schedule", "run-lost", "tick-theirs", "--from", "1h", token=w.submitter)
+    c.check("the others remain", w.read("schedule", "lost", "tick-theirs")["lost_ticks"]["schedules"][0]["count"] > 0)
+    w.must("schedule", "delete", "tick-ours", "tick-theirs", "--cancel-open-runs")
+
+
 def definition(name: str, queue: str) -> str:
     return json.dumps({"schedules": [{"name": name, "cron": "@manual", "job": {"queue": queue, "shell": "true"}}]})
 
@@ -302,5 +319,5 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_jobs, test_nothing_wider, test_schedules, test_apply, test_calendars,
                             test_calendar_alarms, test_every_error,
                             test_notify_warning, test_notifications, test_moved_schedule, test_prepared_runs,
-                            test_foreign_alarms),
+                            test_foreign_alarms, test_lost_ticks),
                on_failure=world.cluster.print_logs)

@@ -442,6 +442,14 @@ static int limit_session_records(struct fsm *f, const struct apply *a, const str
     return 0;
 }
 
+static const char *stop_value(const struct fsm *f) {
+    if (f->output.longer_pause.kept)
+        return FSM_AUDIT_PAUSE_KEPT;
+    return f->output.stop.continues && f->feature_level >= FSM_LOST_TICKS_LEVEL
+               ? FSM_AUDIT_STOP_CONTINUES
+               : "";
+}
+
 int audit_command(struct fsm *f, const struct apply *a, const struct command_view *v) {
     const struct command_kind *kind = command_kind_of(v->kind);
     struct command_items it = command_items_of(v);
@@ -483,8 +491,7 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
             object.detail = text_cut(slice_of_text(fsm_host_find(f, object.name)->token.queues),
                                      FSM_AUDIT_OBJECT_BYTES_MAX);
         job_seq = why[0] ? 0 : audit_created_job(f, v->kind, &f->results[i]);
-        if (audit_values(v->kind, &item, &values) < 0 ||
-            (f->output.longer_pause.kept && buf_append_str(&values, "longer_pause=kept\n") < 0))
+        if (audit_values(v->kind, &item, &values) < 0 || buf_append_str(&values, stop_value(f)) < 0)
             return -ENOMEM;
     }
     if (!refused || !object.kind)

@@ -22,6 +22,10 @@
  * that logins displace no other records. This is added to their numbers. */
 #define FSM_AUDIT_SESSIONS (1ULL << 62)
 
+/* These lines of AuditRecord.values mark a pause or a drain that was already in force. */
+#define FSM_AUDIT_PAUSE_KEPT "longer_pause=kept\n"
+#define FSM_AUDIT_STOP_CONTINUES "already_stopped=true\n"
+
 struct fsm;
 
 /* A position in the trail: the next record of each sequence, without FSM_AUDIT_SESSIONS. */

@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <xxhash.h>
 
 #define FSM_CALENDAR_PRIVATE 2 /* as in chronos.v1.CalendarSharing */
 
@@ -24,6 +25,12 @@ int fsm_read_calendar(struct fsm *f, const struct calendar *c, struct arena *are
                               (ProtobufCMessage **) (void *) ret);
 
     return r > 0 ? ERR_CORRUPT : r;
+}
+
+uint64_t fsm_calendar_digest(uint32_t weekdays, struct slice days, struct slice labels) {
+    return XXH3_64bits_withSeed(labels.data, labels.len,
+                                XXH3_64bits_withSeed(days.data, days.len, weekdays)) |
+           1;
 }
 
 /* ---- the schedules that use calendars -------------------------------------------------------- */
@@ -174,6 +181,11 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_calendar *s
         slice_equal(old.labels, rec.labels);
     int r;
 
+    if (s->replaces != 0 && f->feature_level >= FSM_LOST_TICKS_LEVEL &&
+        (!e->exists || s->replaces != fsm_calendar_digest(old.weekdays, old.days, old.labels))) {
+        res->code = FSM_VERSION_MISMATCH;
+        return 0;
+    }
     rec.is_private = sharing == 0 ? old.is_private : sharing == FSM_CALENDAR_PRIVATE;
     if (same_days) /* the time of the last edit determines which ticks it affects */
         rec.updated_at_ms = old.updated_at_ms;

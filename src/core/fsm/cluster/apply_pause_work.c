@@ -12,8 +12,10 @@ int apply_pause_work(struct fsm *f, struct apply *a, const void *item, struct fs
 
     if (!s->on) {
         res->changed = p->paused;
-        if (p->paused)
+        if (p->paused) {
+            f->output.stop = (struct fsm_stop){.from_ms = p->since_ms, .until_ms = a->now_ms};
             *p = (struct work_pause){.resumed_ms = a->now_ms};
+        }
     } else if (!p->paused || reason.len != p->reason_len ||
                (reason.len > 0 && memcmp(reason.data, p->reason, reason.len) != 0)) {
         res->changed = true;

@@ -46,6 +46,8 @@ static int change(struct fsm *f, struct apply *a, struct fsm_queue *q,
             s->paused_until_ms, s->keep_longer);
     if (r < 0)
         return r;
+    if ((s->fields & QUEUE_SET_PAUSE) && !s->paused)
+        pause_note_end(f, a, rec.paused, rec.paused_until_ms);
     take(f, s, &rec);
     to = queue_limits_of(&rec);
     if (!queue_limits_ok(&to) || !fsm_notify_rule_ok(rec.notify))

@@ -72,6 +72,8 @@ int task_pauses_set(struct fsm *f, const struct apply *a, const struct item_set_
                                ? "the limit of 1,000 paused tasks is reached; resume one first"
                                : "task or until_ms is invalid");
     res->changed = s->paused || b;
+    if (!s->paused && b)
+        pause_note_end(f, a, true, b->paused_until_ms);
     if (!s->paused)
         return b ? resume(f, a, b) : 0;
     if (b)

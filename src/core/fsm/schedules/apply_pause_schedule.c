@@ -17,6 +17,8 @@ static int pause_all(struct fsm *f, struct apply *a, const struct item_pause_sch
 
     if (r < 0 || f->output.longer_pause.kept)
         return r;
+    if (!s->on)
+        pause_note_end(f, a, p->paused, p->until_ms);
     if (p->paused && p->until_ms > 0 && a->now_ms >= p->until_ms) { /* over by itself */
         *p = (struct schedules_pause){.resumed_ms = MAX(p->resumed_ms, p->until_ms)};
         f->output.schedules_pause_changed = true;
@@ -70,6 +72,8 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
         return 0;
     }
     if (!s->on) {
+        pause_note_end(f, a, rec->paused && !schedule_is_left_to_cron(rec), rec->paused_until_ms);
+        f->output.stop.from_ms = MAX(rec->resumed_ms, rec->created_at_ms);
         rec->resumed_ms = a->now_ms;
         rec->pause_ran_out = false;
     }

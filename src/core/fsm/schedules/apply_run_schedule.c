@@ -60,6 +60,11 @@ static bool has_params(const struct fsm *f, const struct item_run_schedule *s) {
     return s->params.len > 0 && f->feature_level >= FSM_WORKFLOW_LEVEL;
 }
 
+static bool runs_lost_ticks(const struct fsm *f, const struct item_run_schedule *s) {
+    return s->lost_at_ordinal != 0 && s->reason == (int32_t) REASON(BACKFILL) &&
+           f->feature_level >= FSM_LOST_TICKS_LEVEL;
+}
+
 /* NULL, or why not. */
 static const char *unacceptable(const struct fsm *f, const struct apply *a,
                                 const struct item_run_schedule *s, const struct instants *t,
@@ -93,6 +98,8 @@ static int decide(struct fsm *f, struct apply *a, const struct item_run_schedule
     const bool own =
         s->reason == (int32_t) REASON(TRIGGER) && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
 
+    if (runs_lost_ticks(f, s) && !s->ignore_overlap)
+        return schedule_decide_lost(f, a, tick_s);
     return schedule_decide(f, a, tick_s, own ? a->index : 0, s->reason, s->ignore_overlap);
 }
 
@@ -153,7 +160,8 @@ static void check_run(const struct fsm *f, const struct apply *a, const struct i
     const bool has_own = s->job.len > 0 || has_params(f, s);
     const char *why = is_run_only(f, s) ? run_only_problem(f, a, s) : NULL;
 
-    if ((has_own || is_run_only(f, s)) && s->version != rec->version) {
+    if (((has_own || is_run_only(f, s) || runs_lost_ticks(f, s)) && s->version != rec->version) ||
+        (runs_lost_ticks(f, s) && s->lost_at_ordinal != rec->next_ordinal)) {
         res->code = FSM_VERSION_MISMATCH;
         res->version = rec->version;
         return;

@@ -469,6 +469,9 @@ int completed_ticks_add(struct fsm *f, const struct record_job *rec) _must_check
 /* Decides whether a tick that is eligible to run is started, buffered or skipped. */
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) _must_check_;
+/* Like schedule_decide() for the backfill of a lost tick, which waits for the open runs like a
+ * rerun. */
+int schedule_decide_lost(struct fsm *f, struct apply *a, int64_t tick_s) _must_check_;
 /* Returns true if a job of the loaded schedule is pending. */
 bool schedule_has_pending_job(const struct fsm *f);
 /* Creates the job of the tick @o, which its host has started. Sets o->job_seq, unless the schedule

@@ -423,6 +423,15 @@ bool schedule_has_pending_job(const struct fsm *f) {
     return false;
 }
 
+int schedule_decide_lost(struct fsm *f, struct apply *a, int64_t tick_s) {
+    struct schedule_work *w = f->work;
+
+    if (w->open_count == 0 || w->rec.overlap == (int32_t) OVERLAP(ALLOW))
+        return schedule_decide(f, a, tick_s, /* trigger= */ 0, REASON(BACKFILL), false);
+    w->trigger = 0;
+    return hold_rerun(f, a, tick_s, REASON(BACKFILL));
+}
+
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) {
     struct schedule_work *w = f->work;

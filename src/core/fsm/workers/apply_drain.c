@@ -6,6 +6,11 @@
 #include "core/fsm/cluster/cluster_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 
+static void note_stop(struct fsm *f, const struct apply *a, bool was_on, bool on) {
+    f->output.stop =
+        (struct fsm_stop){.continues = was_on && on, .until_ms = was_on && !on ? a->now_ms : 0};
+}
+
 static int drain_node(struct fsm *f, struct apply *a, const struct item_drain *s, int64_t until_ms,
                       struct fsm_result *res) {
     struct fsm_node *n = nodes_find(f, s->node_id);
@@ -19,6 +24,7 @@ static int drain_node(struct fsm *f, struct apply *a, const struct item_drain *s
         refuse(res, "the node was removed from the cluster");
         return 0;
     }
+    note_stop(f, a, n->draining, s->on);
     if (n->draining == s->on && n->drain_until_ms == until_ms)
         return 0;
     n->draining = s->on;
@@ -36,6 +42,7 @@ static int drain_worker(struct fsm *f, struct apply *a, const struct item_drain 
         res->code = FSM_NOT_FOUND;
         return 0;
     }
+    note_stop(f, a, w->own_draining, s->on);
     if (w->own_draining == s->on && w->own_drain_until_ms == until_ms)
         return 0;
     w->own_draining = s->on;

@@ -60,6 +60,8 @@ static inline bool fsm_worker_is_spent(const struct fsm_worker *w, uint32_t more
 /* Returns true if @w can start crontab entries itself, at the cluster's feature level. */
 bool fsm_worker_starts_entries(const struct fsm *f, const struct fsm_worker *w);
 
+/* Returns the id of the node whose drain applies to @w, or 0. */
+uint64_t fsm_worker_home_node_id(const struct fsm *f, const struct fsm_worker *w);
 const struct fsm_worker *fsm_worker_first(const struct fsm *f); /* then ->next */
 const struct fsm_worker *fsm_worker_find(const struct fsm *f, const char *id);
 /* The process of @directory that had the id @id before its present holder; NULL: none. */

@@ -352,6 +352,12 @@ const struct fsm_node *workers_home_node(const struct fsm *f, const struct fsm_w
     return nodes_find(f, is_remote ? w->home_node_id : w->node_id);
 }
 
+uint64_t fsm_worker_home_node_id(const struct fsm *f, const struct fsm_worker *w) {
+    const struct fsm_node *n = workers_home_node(f, w);
+
+    return n ? n->id : 0;
+}
+
 void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w) {
     const struct fsm_node *n = workers_home_node(f, w);
 

@@ -3,6 +3,7 @@
  * Checked here is what needs no state (ids, lengths); what the leader alone can judge comes back
  * from it with its code and words. Thread: the loop's. */
 #include "server/api/api_impl.h"
+#include "server/api/stop.h"
 
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
@@ -12,6 +13,7 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -166,13 +168,33 @@ void handle_transfer_leader(struct api_call *call, void *request) {
 /* ---- draining ----------------------------------------------------------------------------------
  */
 
+/* Sets the hosts of @stop to the workers of the drain, in the scratch arena. call->seq is its node,
+ * and call->data its worker. Returns false if memory is exhausted. */
+static bool add_drained_hosts(struct api_call *call, Chronos__V1__Stop *stop) {
+    const struct fsm *f = replica_fsm(call->api->replica);
+    size_t count = 0;
+
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next)
+        count++;
+    stop->hosts = arena_alloc(&call->api->scratch, (count + 1) * sizeof(*stop->hosts));
+    for (const struct fsm_worker *w = fsm_worker_first(f); w && stop->hosts; w = w->next)
+        if (call->seq == 0 ? strcmp(w->id, call->data) == 0
+                           : fsm_worker_home_node_id(f, w) == call->seq)
+            stop->hosts[stop->n_hosts++] = w->id;
+    return stop->hosts;
+}
+
 static void on_drained(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__SetDrainResponse resp = CHRONOS__V1__SET_DRAIN_RESPONSE__INIT;
     const struct fsm_result *result = api_result(call, res);
+    Chronos__V1__Stop stop;
 
     if (!result)
         return;
-    if (result->code == FSM_NOT_FOUND) {
+    resp.stop = stop_describe(call, res, &stop);
+    if (resp.stop && !add_drained_hosts(call, resp.stop)) {
+        api_fail_memory(call);
+    } else if (result->code == FSM_NOT_FOUND) {
         api_fail(call, RPC_NOT_FOUND, "there is no such node or worker");
     } else if (result->code != FSM_OK) {
         api_fail(call, RPC_FAILED_PRECONDITION,
@@ -191,6 +213,13 @@ void handle_set_drain(struct api_call *call, void *request) {
     if ((req->node_id == 0) == (req->worker_id[0] == '\0')) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "node_id, worker_id: exactly one of them must be given");
+        return;
+    }
+    call->seq = req->node_id;
+    call->data = strdup(req->worker_id);
+    call->data_free = free;
+    if (!call->data) {
+        api_fail_memory(call);
         return;
     }
     body.node_id = req->node_id;

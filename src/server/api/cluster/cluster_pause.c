@@ -1,11 +1,13 @@
 /* ClusterService.SetWorkPause: pauses or resumes all work. Thread: the event loop. */
-#include "server/api/api_impl.h"
+#include "server/api/stop.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
 static void on_set(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__SetWorkPauseResponse resp = CHRONOS__V1__SET_WORK_PAUSE_RESPONSE__INIT;
+    Chronos__V1__Stop stop;
 
+    resp.stop = stop_describe(call, res, &stop);
     resp.index = res->index;
     resp.changed = res->output->results_count == 1 && res->output->results[0].changed;
     api_answer(call, &resp.base);

@@ -7,6 +7,7 @@
 #include "server/api/access/access.h"
 #include "server/api/jobs/queue_activity.h"
 #include "server/api/notify/notify_rule.h"
+#include "server/api/stop.h"
 #include "server/api/timed_pause.h"
 
 #include "chronos/generated/queue_api_copies.h"
@@ -128,7 +129,7 @@ static const char *task_warning(struct api *a, const struct target *t, bool has_
 /* Responds with the queue of the call's target as of @index. @has_changed is false if a task was
  * to be resumed, but was not paused. */
 static void answer(struct api_call *call, uint64_t index, bool has_changed,
-                   const struct fsm_longer_pause *longer) {
+                   const struct fsm_longer_pause *longer, Chronos__V1__Stop *stop) {
     const struct target *t = call->data;
     struct timed_pause_report report;
     Chronos__V1__SetQueueResponse resp = CHRONOS__V1__SET_QUEUE_RESPONSE__INIT;
@@ -153,6 +154,7 @@ static void answer(struct api_call *call, uint64_t index, bool has_changed,
         timed_pause_report(t->task[0] ? t->task : t->queue, t->until_ms, longer, &report);
     if (resp.longer_pause)
         warnings[resp.n_warnings++] = report.warning.s;
+    resp.stop = stop;
     resp.queue = &v.queue;
     resp.index = index;
     api_answer(call, &resp.base);
@@ -160,9 +162,11 @@ static void answer(struct api_call *call, uint64_t index, bool has_changed,
 
 static void on_changed(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *result = api_accepted(call, res);
+    Chronos__V1__Stop stop;
 
     if (result)
-        answer(call, res->index, result->changed, &res->output->longer_pause);
+        answer(call, res->index, result->changed, &res->output->longer_pause,
+               stop_describe(call, res, &stop));
 }
 
 /* Rejects the queue names "." and "..", because HTTP clients remove them from a URL path. Earlier
@@ -200,7 +204,7 @@ static bool answer_if_longer(struct api_call *call) {
     longer.reason = b ? b->pause_reason : v.queue.pause_reason;
     if (!fsm_pause_is_longer(longer.until_ms, t->until_ms, replica_wall(a->replica).ms))
         return false;
-    answer(call, replica_applied(a->replica), /* has_changed= */ true, &longer);
+    answer(call, replica_applied(a->replica), /* has_changed= */ true, &longer, /* stop= */ NULL);
     return true;
 }
 

@@ -1,6 +1,7 @@
 /* CalendarService: manages the calendars that schedules skip. Thread: the loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/cron/civil.h"
 #include "server/api/access/access.h"
 
 #include "chronos/v1/calendar_service.pb-c.h"
@@ -11,7 +12,9 @@
 
 #define LINEARIZABLE CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE
 #define RECORD_ARENA_BYTES (8UL * 1024 * 1024)
-#define TRIES_MAX 16
+#define TRIES_MAX 64
+#define NAMED_MAX 20           /* removed days in a warning */
+#define WESTMOST_S (12 * 3600) /* a date ends this long after it has ended in UTC */
 
 STATIC_ASSERT(SCHEMA_SET_CALENDAR_REQUEST_NAME_BYTES_MAX == CALENDAR_NAME_BYTES_MAX &&
                   SCHEMA_CALENDAR_DAY_LABEL_BYTES_MAX == CALENDAR_LABEL_BYTES_MAX,
@@ -124,24 +127,23 @@ static Chronos__V1__Calendar *view(struct api_call *call, const struct calendar 
     return NULL;
 }
 
-static void reply(struct api_call *call, const char *name, bool with_days, uint64_t index) {
-    Chronos__V1__CalendarResponse resp = CHRONOS__V1__CALENDAR_RESPONSE__INIT;
+/* Like view(), for the calendar @name, which may not exist. */
+static Chronos__V1__Calendar *view_named(struct api_call *call, const char *name, bool with_days) {
     const struct calendar *c = find(call, name);
 
-    if (!c) {
+    if (!c)
         fail_missing(call, name);
-        return;
-    }
-    resp.calendar = view(call, c, with_days);
-    resp.index = index;
-    if (resp.calendar)
-        api_answer(call, &resp.base);
+    return c ? view(call, c, with_days) : NULL;
 }
 
 void handle_get_calendar(struct api_call *call, void *request) {
     const Chronos__V1__GetCalendarRequest *req = request;
+    Chronos__V1__CalendarResponse resp = CHRONOS__V1__CALENDAR_RESPONSE__INIT;
 
-    reply(call, req->name, /* with_days= */ true, call->index);
+    resp.calendar = view_named(call, req->name, /* with_days= */ true);
+    resp.index = call->index;
+    if (resp.calendar)
+        api_answer(call, &resp.base);
 }
 
 void handle_list_calendars(struct api_call *call, _unused_ void *request) {
@@ -202,23 +204,29 @@ static bool may_change(struct api_call *call, const struct calendar *c, bool rem
     return !call->ended;
 }
 
-/* Proposes @body, and keeps its name in call->data. */
+/* Proposes @body. call->data becomes a copy of the calendar that it replaces, or an empty one. */
 static void propose(struct api_call *call, Chronos__Internal__V1__SetCalendar *body,
                     api_proposed_fn *then) {
     const Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_CALENDAR, set_calendar, body);
     const struct calendar *old = find(call, body->name);
+    const size_t bytes = sizeof(*old) + (old ? old->days_count * sizeof(old->days[0]) : 0);
+    struct calendar *copy;
 
     if (!may_change(call, old, body->remove))
         return;
     body->checks_users = is_limited(access_token(call));
     body->users = old && body->checks_users ? old->users : 0;
     free(call->data);
-    call->data = strdup(body->name);
+    call->data = copy = calloc(1, bytes);
     call->data_free = free;
-    if (call->data)
-        api_propose(call, &cmd, 0, then);
-    else
+    if (!copy) {
         api_fail_memory(call);
+        return;
+    }
+    if (old)
+        memcpy(copy, old, bytes);
+    (void) snprintf(copy->name, sizeof(copy->name), "%s", body->name);
+    api_propose(call, &cmd, 0, then);
 }
 
 /* Returns true if the command succeeded. Otherwise fails the call, or repeats @again. */
@@ -229,13 +237,13 @@ static bool succeeded(struct api_call *call, const struct replica_proposed *res,
     if (!result || result->code == FSM_OK)
         return result;
     if (result->code == FSM_NOT_FOUND)
-        fail_missing(call, call->data);
+        fail_missing(call, ((const struct calendar *) call->data)->name);
     else if (result->code != FSM_VERSION_MISMATCH)
         api_fail(call, RPC_FAILED_PRECONDITION, "%s", result->reason);
     else if (call->tries++ < TRIES_MAX)
         api_read(call, LINEARIZABLE, NULL, again);
     else
-        api_fail(call, RPC_ABORTED, "name: the schedules of the calendar keep changing; retry");
+        api_fail(call, RPC_ABORTED, "name: the calendar or its schedules keep changing; retry");
     return false;
 }
 
@@ -274,17 +282,85 @@ static bool take_days(struct api_call *call, Chronos__V1__SetCalendarRequest *re
     return true;
 }
 
-static api_handler set;
+/* Lists the weekdays and the upcoming dates that @a has and @b lacks, in the scratch arena. Returns
+ * NULL if memory is exhausted. */
+static char **difference(struct api *api, const struct calendar *a, const struct calendar *b,
+                         size_t *ret_count) {
+    const int64_t today =
+        (replica_wall(api->replica).ms / 1000 - WESTMOST_S) / CIVIL_SECONDS_PER_DAY;
+    char **list = arena_alloc(&api->scratch, (a->days_count + 7) * sizeof(*list));
+    char *dates = arena_alloc(&api->scratch, (a->days_count + 1) * CALENDAR_DATE_BYTES);
+    size_t n = 0;
 
-static void on_set(struct api_call *call, const struct replica_proposed *res) {
-    if (succeeded(call, res, set))
-        reply(call, call->data, /* with_days= */ false, res->index);
+    if (!list || !dates)
+        return NULL;
+    for (unsigned i = 1; i <= 7; i++)
+        if ((a->weekdays & ~b->weekdays) >> i % 7 & 1) /* packing only reads the names */
+            list[n++] = (char *) (uintptr_t) calendar_weekday_names[i % 7];
+    for (size_t i = 0, k = 0; i < a->days_count; i++) {
+        while (k < b->days_count && b->days[k] < a->days[i])
+            k++;
+        if (a->days[i] >= today && (k == b->days_count || b->days[k] != a->days[i]))
+            list[n++] = calendar_print_date(a->days[i], dates + i * CALENDAR_DATE_BYTES);
+    }
+    *ret_count = n;
+    return list;
 }
 
-static void set(struct api_call *call, void *request) {
-    Chronos__V1__SetCalendarRequest *req = request;
+static void reply_change(struct api_call *call, uint64_t index) {
+    Chronos__V1__CalendarResponse resp = CHRONOS__V1__CALENDAR_RESPONSE__INIT;
+    const struct calendar *old = call->data, *now = find(call, old->name);
+    char named[NAMED_MAX * (CALENDAR_DATE_BYTES + 1) + 32] = "", *end = named;
+    struct errtext warning;
+
+    resp.calendar = view_named(call, old->name, /* with_days= */ false);
+    if (!resp.calendar)
+        return;
+    resp.removed = difference(call->api, old, now, &resp.n_removed);
+    resp.added = difference(call->api, now, old, &resp.n_added);
+    if (!resp.removed || !resp.added) {
+        api_fail_memory(call);
+        return;
+    }
+    for (size_t i = 0; i < MIN(resp.n_removed, (size_t) NAMED_MAX); i++)
+        end = stpcpy(stpcpy(end, i > 0 ? ", " : ""), resp.removed[i]);
+    if (resp.n_removed > NAMED_MAX)
+        (void) snprintf(end, 32, " and %zu more", resp.n_removed - NAMED_MAX);
+    errtext_set(&warning,
+                "these upcoming days were removed%s: %s; to add days and keep the others, use "
+                "\"chronos calendar add %s FILE\"",
+                now->users != 0 ? ", so schedules no longer skip them" : "", named, old->name);
+    resp.warnings = (char *[]){warning.s};
+    resp.n_warnings = resp.n_removed > 0;
+    resp.index = index;
+    api_answer(call, &resp.base);
+}
+
+/* Makes @body fail if the calendar changes before it is applied. Returns false if the call has
+ * failed. */
+static bool require_unchanged(struct api_call *call, Chronos__Internal__V1__SetCalendar *body) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
+    const struct calendar *c = find(call, body->name);
+    Chronos__Internal__V1__CalendarRecord *rec;
+    int r;
+
+    if (!c || fsm_feature_level(fsm_of(call)) < FSM_LOST_TICKS_LEVEL)
+        return true;
+    r = fsm_read_calendar(fsm_of(call), c, &arena, &rec);
+    if (r != 0)
+        api_fail_read(call, "the calendar", r);
+    else
+        body->replaces = fsm_calendar_digest(rec->weekdays, slice_of(rec->days.data, rec->days.len),
+                                             slice_of_text(rec->labels));
+    return r == 0;
+}
+
+/* Proposes the days of @req, together with the @weekdays. */
+static void store(struct api_call *call, Chronos__V1__SetCalendarRequest *req, uint32_t weekdays,
+                  api_proposed_fn *then) {
     Chronos__Internal__V1__SetCalendar body = CHRONOS__INTERNAL__V1__SET_CALENDAR__INIT;
 
+    body.weekdays = weekdays;
     for (size_t i = 0; i < req->n_weekdays; i++) {
         unsigned day = 0;
 
@@ -299,8 +375,62 @@ static void set(struct api_call *call, void *request) {
     }
     body.name = req->name;
     body.sharing = (uint32_t) req->sharing;
-    if (take_days(call, req, &body))
-        propose(call, &body, on_set);
+    if (body.weekdays == CALENDAR_ALL_WEEKDAYS)
+        api_fail(call, RPC_INVALID_ARGUMENT, "weekdays: a calendar cannot contain all seven");
+    else if (take_days(call, req, &body) && require_unchanged(call, &body))
+        propose(call, &body, then);
+}
+
+static api_handler set;
+
+static void on_set(struct api_call *call, const struct replica_proposed *res) {
+    if (succeeded(call, res, set))
+        reply_change(call, res->index);
+}
+
+static void set(struct api_call *call, void *request) {
+    store(call, request, /* weekdays= */ 0, on_set);
+}
+
+static void on_added(struct api_call *call, const struct replica_proposed *res) {
+    if (succeeded(call, res, handle_add_calendar_days))
+        reply_change(call, res->index);
+}
+
+void handle_add_calendar_days(struct api_call *call, void *request) {
+    const Chronos__V1__AddCalendarDaysRequest *req = request;
+    Chronos__V1__SetCalendarRequest all = CHRONOS__V1__SET_CALENDAR_REQUEST__INIT;
+    const Chronos__V1__Calendar *old = view_named(call, req->name, /* with_days= */ true);
+
+    if (!old)
+        return;
+    all.days =
+        arena_alloc(&call->api->scratch, (req->n_days + old->n_days + 1) * sizeof(*all.days));
+    if (!all.days) {
+        api_fail_memory(call);
+        return;
+    }
+    for (; all.n_days < req->n_days; all.n_days++)
+        all.days[all.n_days] = req->days[all.n_days];
+    qsort(all.days, all.n_days, sizeof(*all.days), compare_dates);
+    for (size_t i = 0; i < old->n_days; i++) {
+        Chronos__V1__CalendarDay **same =
+            bsearch(&old->days[i], all.days, req->n_days, sizeof(*all.days), compare_dates);
+
+        if (!same)
+            all.days[all.n_days++] = old->days[i];
+        else if (!(*same)->label[0])
+            *same = old->days[i];
+    }
+    all.name = req->name;
+    all.weekdays = req->weekdays;
+    all.n_weekdays = req->n_weekdays;
+    if (all.n_days > CALENDAR_DAYS_MAX)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "days: the calendar would have more than 10,000 dates; replace it without its "
+                 "past dates");
+    else
+        store(call, &all, find(call, req->name)->weekdays, on_added);
 }
 
 void handle_set_calendar(struct api_call *call, void *request) {

@@ -227,7 +227,7 @@ static void on_put(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *result = schedule_rpc_result(call, res, "spec.name");
 
     if (result)
-        schedule_rpc_reply(call, result->schedule_seq, res->index);
+        schedule_rpc_reply(call, result->schedule_seq, res);
 }
 
 void schedule_rpc_hash(const struct slice *parts, size_t count, uint8_t ret[SCHEDULES_HASH_BYTES]) {
@@ -294,7 +294,7 @@ static bool may_update(struct api_call *call, const Chronos__V1__UpdateScheduleR
         return true;
     if (call->tries > 0 && rec->version == req->version + 1 && equal(rec->spec, packed->spec) &&
         equal(rec->job, packed->job))
-        schedule_rpc_reply(call, rec->seq, call->index); /* it was this one */
+        schedule_rpc_reply(call, rec->seq, NULL); /* it was this one */
     else
         api_fail(call, RPC_ABORTED,
                  "version: the schedule is at version %" PRIu64 ", not %" PRIu64
@@ -474,7 +474,7 @@ static void on_renamed(struct api_call *call, const struct replica_proposed *res
     }
     result = schedule_rpc_result(call, res, code == FSM_NAME_TAKEN ? "new_name" : "name");
     if (result)
-        schedule_rpc_reply(call, result->schedule_seq, res->index);
+        schedule_rpc_reply(call, result->schedule_seq, res);
 }
 
 /* A rename is an update, because H in an expression selects other ticks for another name. */

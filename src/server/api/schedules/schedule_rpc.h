@@ -9,6 +9,7 @@
  * schedule_rpc_runs.c    what became of runs
  * schedule_rpc_recent.c  which ticks were not run of late
  * schedule_rpc_after.c   those that follow others, in words
+ * lost_ticks_rpc.c       ListLostTicks
  * revision_rpc.c         ListRevisions
  * old_cli.c              protection from the CLI of earlier releases
  * run_rpc.c              GetRun, RerunWorkflow and CancelRun
@@ -145,8 +146,15 @@ int schedule_rpc_view_recent(struct api_call *call,
                              Chronos__V1__Schedule *out) _must_check_;
 /* "every hour; and every day at 00:30; but not: ... (Europe/Berlin)". NULL when memory is out. */
 char *schedule_rpc_in_words(const Chronos__V1__ScheduleSpec *s, struct arena *arena) _must_check_;
-/* Answer with a ScheduleResponse of the schedule @seq. */
-void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index);
+/* Responds with a ScheduleResponse of the schedule @seq, which the command @res has stored. @res is
+ * NULL if an earlier proposal has done so. */
+void schedule_rpc_reply(struct api_call *call, uint64_t seq, const struct replica_proposed *res);
+/* Returns true if @spec has all @count @labels. */
+bool schedule_rpc_has_labels(const Chronos__V1__ScheduleSpec *spec,
+                             Chronos__V1__ListSchedulesRequest__LabelsEntry *const *labels,
+                             size_t count);
+/* Returns how many ticks of @s one backfill can run. */
+size_t schedule_rpc_backfill_max(const struct fsm_schedule *s);
 /* Fail with what a read of the state returned. @what: "the schedule nightly". */
 /* Returns the end of the pause at @at_ms, or 0 if there is none or it lasts until resumed. */
 int64_t schedule_rpc_pause_end_ms(const struct fsm *f, const struct fsm_schedule *s, int64_t at_ms);

@@ -4,6 +4,9 @@
 
 #include "lib/codec/wire.h"
 #include "server/api/access/access.h"
+#include "server/api/schedules/change_warnings.h"
+#include "server/api/schedules/lost_ticks.h"
+#include "server/api/stop.h"
 #include "server/api/timed_pause.h"
 
 #include <stdio.h>
@@ -16,9 +19,14 @@
 
 static void on_deleted(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__DeleteScheduleResponse resp = CHRONOS__V1__DELETE_SCHEDULE_RESPONSE__INIT;
+    const struct fsm_result *result = schedule_rpc_result(call, res, "name");
+    char *warning;
 
-    if (!schedule_rpc_result(call, res, "name"))
+    if (!result)
         return;
+    warning = change_warnings_dropped(call->api, res, result->schedule_seq);
+    resp.warnings = &warning;
+    resp.n_warnings = warning != NULL;
     resp.index = res->index;
     api_answer(call, &resp.base);
 }
@@ -96,9 +104,17 @@ static void on_paused(struct api_call *call, const struct replica_proposed *res)
     Chronos__V1__PauseScheduleResponse resp = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
     const struct fsm_result *result = schedule_rpc_result(call, res, "name");
     const struct pause_request *p = call->data; /* NULL for a resume */
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    Chronos__V1__Stop stop;
 
     if (!result)
         return;
+    resp.stop = stop_describe(call, res, &stop);
+    if (resp.stop && result->schedule_seq != 0 &&
+        fsm_read_schedule(replica_fsm(call->api->replica), result->schedule_seq,
+                          &call->api->scratch, &rec) == 0)
+        stop.from_ms =
+            MIN(lost_ticks_pause_start_ms(call->api, rec, stop.from_ms), stop.until_ms - 1);
     resp.index = res->index;
     resp.changed = result->changed;
     resp.dropped_ticks = (uint32_t) result->ordinals;

@@ -53,14 +53,15 @@ static void list_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_B
 
 /* ---- filters --------------------------------------------------------------------------------- */
 
-static bool has_labels(const Chronos__V1__ListSchedulesRequest *req,
-                       const Chronos__V1__ScheduleSpec *spec) {
-    for (size_t i = 0; i < req->n_labels; i++) {
+bool schedule_rpc_has_labels(const Chronos__V1__ScheduleSpec *spec,
+                             Chronos__V1__ListSchedulesRequest__LabelsEntry *const *labels,
+                             size_t count) {
+    for (size_t i = 0; i < count; i++) {
         bool found = false;
 
         for (size_t k = 0; k < spec->n_labels && !found; k++)
-            found = strcmp(req->labels[i]->key, spec->labels[k]->key) == 0 &&
-                    strcmp(req->labels[i]->value, spec->labels[k]->value) == 0;
+            found = strcmp(labels[i]->key, spec->labels[k]->key) == 0 &&
+                    strcmp(labels[i]->value, spec->labels[k]->value) == 0;
         if (!found)
             return false;
     }
@@ -110,7 +111,8 @@ static bool wanted(const struct schedule_rpc_list *l, const Chronos__V1__Schedul
         return false;
     if (l->cron_worker[0] && !cron_entry_is_of(v->spec, l->cron_worker))
         return false;
-    return has_labels(l->req, v->spec) && mentions(v->spec, l->req->search);
+    return schedule_rpc_has_labels(v->spec, l->req->labels, l->req->n_labels) &&
+           mentions(v->spec, l->req->search);
 }
 
 static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {

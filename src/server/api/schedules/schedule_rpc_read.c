@@ -3,6 +3,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/page_token.h"
+#include "server/api/schedules/change_warnings.h"
 #include "server/api/schedules/tick_history.h"
 
 #include <errno.h>
@@ -222,6 +223,7 @@ struct previewing {
     uint32_t steps, ticks_wanted;
     int64_t paused_until_ms; /* the end of a timed pause, or 0 */
     Chronos__V1__PreviewScheduleResponse resp;
+    char *warnings[CHANGE_WARNINGS_MAX];
 };
 
 static void previewing_free(void *data) {
@@ -265,6 +267,7 @@ static void preview_postponed(struct api *a, struct preview *p,
     calendar_walk_advance(&p->walk, p->walk.ignores_edits ? 0 : known_s, p->after_s);
 }
 
+/* @rec is the stored schedule of the name of @spec, or NULL. */
 static void preview_answer(struct api_call *call, const Chronos__V1__PreviewScheduleRequest *req,
                            const Chronos__V1__ScheduleSpec *spec, struct timetable *t,
                            const Chronos__Internal__V1__ScheduleRecord *rec,
@@ -290,7 +293,9 @@ static void preview_answer(struct api_call *call, const Chronos__V1__PreviewSche
     call->data = p;
     call->data_free = previewing_free;
     preview_begin(&p->preview, t, spec->name, (from_ms + 999) / 1000 - 1);
-    preview_postponed(a, &p->preview, rec);
+    preview_postponed(a, &p->preview, req->spec ? NULL : rec);
+    p->resp.warnings = p->warnings;
+    p->resp.n_warnings = req->spec ? change_warnings_of_plan(a, spec, rec, p->warnings) : 0;
     p->resp.instants = arena_alloc(&a->scratch, PREVIEW_ENTRIES_MAX * sizeof(*p->resp.instants));
     p->resp.description = schedule_rpc_in_words(spec, &a->scratch);
     if (p->resp.instants && p->resp.description)
@@ -330,14 +335,15 @@ static void preview_whole(struct api_call *call, const Chronos__V1__PreviewSched
 
     if (r == 0)
         r = fsm_read_schedule(replica_fsm(call->api->replica), s->seq, &call->api->scratch, &rec);
-    if (r == 0 && access_sees_schedule(access_token(call), rec) &&
-        !schedule_rpc_keeps_steps(call, req->spec, rec))
+    if (r != 0 || !access_sees_schedule(access_token(call), rec))
+        rec = NULL;
+    if (rec && !schedule_rpc_keeps_steps(call, req->spec, rec))
         return;
     if (r < 0)
         schedule_rpc_fail_read(call, "the schedule", r);
     else if (schedule_rpc_take_spec(call, req->spec, r == FSM_READ_NOT_FOUND, &t, &packed) == 0 &&
              (r != FSM_READ_NOT_FOUND || schedule_rpc_unmask(call, req->spec, NULL) == 0))
-        preview_answer(call, req, req->spec, t, /* rec= */ NULL, /* paused_until_ms= */ 0);
+        preview_answer(call, req, req->spec, t, rec, /* paused_until_ms= */ 0);
 }
 
 /* When a timetable fires; there need not be a name. */

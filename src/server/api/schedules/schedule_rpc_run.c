@@ -3,6 +3,8 @@
 
 #include "lib/codec/pack.h"
 #include "server/api/access/access.h"
+#include "server/api/schedules/change_warnings.h"
+#include "server/api/schedules/lost_ticks.h"
 #include "server/api/schedules/tick_history.h"
 #include "server/api/validate/validate_params.h"
 #include "base/codec.h"
@@ -91,6 +93,7 @@ static void on_triggered(struct api_call *call, const struct replica_proposed *r
     Chronos__V1__TriggerScheduleResponse resp = CHRONOS__V1__TRIGGER_SCHEDULE_RESPONSE__INIT;
     const struct fsm_result *result = schedule_rpc_result(call, res, "name");
     Chronos__V1__TickOutcome **outcomes;
+    char *warning;
     size_t count;
     int r;
 
@@ -102,6 +105,9 @@ static void on_triggered(struct api_call *call, const struct replica_proposed *r
         return;
     }
     resp.outcome = count > 0 ? outcomes[0] : NULL;
+    warning = change_warnings_dropped(call->api, res, result->schedule_seq);
+    resp.warnings = &warning;
+    resp.n_warnings = warning != NULL;
     resp.index = res->index;
     api_answer(call, &resp.base);
 }
@@ -447,25 +453,38 @@ static int backfill_ticks(struct api_call *call, const struct timetable *t,
     return 0;
 }
 
-static void reply_backfill(struct api_call *call, const struct fsm_output *output,
-                           const struct fsm_result *result, uint64_t index) {
+/* @res is NULL if an earlier request has run the ticks. */
+static void reply_backfill(struct api_call *call, const struct replica_proposed *res,
+                           const struct fsm_result *result) {
     Chronos__V1__BackfillScheduleResponse resp = CHRONOS__V1__BACKFILL_SCHEDULE_RESPONSE__INIT;
-    int r = run_outcomes(call, output, result, &resp.outcomes, &resp.n_outcomes);
+    int r = run_outcomes(call, res ? res->output : NULL, result, &resp.outcomes, &resp.n_outcomes);
+    char *warning = res ? change_warnings_dropped(call->api, res, result->schedule_seq) : NULL;
 
     if (r < 0) {
         schedule_rpc_fail_read(call, "the result of the backfill", r);
         return;
     }
     resp.ticks = result->ordinals;
-    resp.index = index;
+    resp.warnings = &warning;
+    resp.n_warnings = warning != NULL;
+    resp.index = res ? res->index : call->index;
     api_answer(call, &resp.base);
 }
 
-static void on_backfilled(struct api_call *call, const struct replica_proposed *res) {
-    const struct fsm_result *result = schedule_rpc_result(call, res, "name");
+static api_handler backfill;
 
+static void on_backfilled(struct api_call *call, const struct replica_proposed *res) {
+    const struct fsm_result *result;
+
+    /* The history has changed since the lost ticks were read from it. */
+    if (res->output->results_count == 1 && res->output->results[0].code == FSM_VERSION_MISMATCH &&
+        call->tries++ < TRIGGER_TRIES_MAX) {
+        api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, NULL, backfill);
+        return;
+    }
+    result = schedule_rpc_result(call, res, "name");
     if (result)
-        reply_backfill(call, res->output, result, res->index);
+        reply_backfill(call, res, result);
 }
 
 /* Computes the request hash that is stored with the idempotency key. The range is rounded to
@@ -477,11 +496,13 @@ static void backfill_hash(const Chronos__V1__BackfillScheduleRequest *req,
         slice_of("backfill", 8), slice_of(req->name, strlen(req->name)),
         slice_of(range, sizeof(range)),
         slice_of(req->ignore_overlap ? "ignore_overlap" : "", req->ignore_overlap ? 14 : 0),
-        slice_of("only_missed", 11)};
+        slice_of_text(req->only_missed          ? "only_missed"
+                      : req->include_unrecorded ? "include_unrecorded"
+                                                : "only_lost")};
 
     put_le64(range, (uint64_t) second_from(req->from_ms));
     put_le64(range + 8, (uint64_t) second_from(req->until_ms));
-    schedule_rpc_hash(parts, req->only_missed ? 5 : 4, ret);
+    schedule_rpc_hash(parts, req->only_missed || req->only_lost ? 5 : 4, ret);
 }
 
 /* If the idempotency key is known, responds from the history, even if the schedule's ticks have
@@ -513,21 +534,25 @@ static bool backfill_known(struct api_call *call, const Chronos__V1__BackfillSch
     reply_backfill(call, NULL,
                    &(struct fsm_result){.schedule_seq = schedule_seq,
                                         .first_ordinal = rec->first_ordinal,
-                                        .ordinals = rec->ordinals},
-                   call->index);
+                                        .ordinals = rec->ordinals});
     return true;
+}
+
+size_t schedule_rpc_backfill_max(const struct fsm_schedule *s) {
+    return MIN((size_t) FSM_RUN_TICKS_MAX, MAX(FSM_CREATED_BYTES_MAX / (s->job_bytes + 1), 1UL));
 }
 
 /* Proposes the backfill of @ticks. Rejects it if there are too many, and only reports their number
  * for a dry run. */
 static void backfill_run(struct api_call *call, const Chronos__V1__BackfillScheduleRequest *req,
-                         uint32_t job_bytes, int64_t *ticks, size_t count) {
+                         const struct fsm_schedule *s,
+                         const Chronos__Internal__V1__ScheduleRecord *rec, int64_t *ticks,
+                         size_t count) {
     Chronos__V1__BackfillScheduleResponse resp = CHRONOS__V1__BACKFILL_SCHEDULE_RESPONSE__INIT;
     Chronos__Internal__V1__RunSchedule body = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
     bool with_key = req->idempotency_key[0] != '\0';
     uint8_t hash[SCHEDULES_HASH_BYTES];
-    size_t most =
-        MIN((size_t) FSM_RUN_TICKS_MAX, MAX(FSM_CREATED_BYTES_MAX / (job_bytes + 1), 1UL));
+    const size_t most = schedule_rpc_backfill_max(s);
 
     if (count > most) {
         api_fail(call, RPC_INVALID_ARGUMENT,
@@ -546,6 +571,8 @@ static void backfill_run(struct api_call *call, const Chronos__V1__BackfillSched
     body.n_tick_s = count;
     body.reason = CHRONOS__V1__TICK_REASON__TICK_REASON_BACKFILL;
     body.ignore_overlap = req->ignore_overlap;
+    body.version = req->only_lost ? rec->version : 0;
+    body.lost_at_ordinal = req->only_lost ? rec->next_ordinal : 0;
     if (with_key) {
         backfill_hash(req, hash);
         body.idempotency_key = req->idempotency_key;
@@ -553,6 +580,33 @@ static void backfill_run(struct api_call *call, const Chronos__V1__BackfillSched
     }
     /* Without a key the proposal is not retried, because a duplicate would create more jobs. */
     propose_run(call, &body, with_key ? REPLICA_RETRY_SAFE : 0, on_backfilled);
+}
+
+static void backfill_lost(struct api_call *call, const Chronos__V1__BackfillScheduleRequest *req,
+                          const struct fsm_schedule *s,
+                          const Chronos__Internal__V1__ScheduleRecord *rec,
+                          const Chronos__V1__ScheduleSpec *spec) {
+    int64_t *ticks = arena_alloc(&call->api->scratch, (FSM_RUN_TICKS_MAX + 1) * sizeof(*ticks));
+    struct lost_ticks lost;
+    size_t count = 0;
+    const int r = ticks
+                      ? lost_ticks_find(call->api, s, rec, spec, req->from_ms, req->until_ms, &lost)
+                      : -ENOMEM;
+
+    if (r < 0) {
+        schedule_rpc_fail_read(call, "the schedule's history", r);
+        return;
+    }
+    for (size_t i = 0; i < lost.count; i++)
+        if (req->include_unrecorded || !lost.ticks[i].is_unrecorded)
+            ticks[count++] = lost.ticks[i].at_s;
+    if (count + lost.summary.count > 0 && (lost.summary.still_stopped || lost.summary.obstacle[0]))
+        api_fail(
+            call, RPC_FAILED_PRECONDITION, "name: cannot run the lost ticks of %s: %s", rec->name,
+            lost.summary.still_stopped ? "a pause or a drain still applies to it; end that first"
+                                       : lost.summary.obstacle);
+    else
+        backfill_run(call, req, s, rec, ticks, count);
 }
 
 static void backfill(struct api_call *call, void *request) {
@@ -569,6 +623,10 @@ static void backfill(struct api_call *call, void *request) {
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0 || backfill_known(call, req, s->seq) ||
         schedule_rpc_definition(call, rec, &spec, &t, &e) != 0)
         return;
+    if (req->only_lost) {
+        backfill_lost(call, req, s, rec, spec);
+        return;
+    }
     if (spec->n_after > 0) {
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "name: %s has no ticks of its own because it depends on other schedules; backfill "
@@ -588,7 +646,7 @@ static void backfill(struct api_call *call, void *request) {
         api_fail_memory(call);
     else if (backfill_ticks(call, t, req->only_missed ? &history : NULL, second_from(req->from_ms),
                             second_from(req->until_ms), ticks, &count) == 0)
-        backfill_run(call, req, s->job_bytes, ticks, count);
+        backfill_run(call, req, s, rec, ticks, count);
 }
 
 void handle_backfill_schedule(struct api_call *call, void *request) {
@@ -599,7 +657,11 @@ void handle_backfill_schedule(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT, "from_ms: must be a time in the past");
     else if (req->until_ms <= req->from_ms)
         api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must be after from_ms");
-    else if (req->until_ms > now_ms)
+    else if (req->only_lost && req->only_missed)
+        api_fail(call, RPC_INVALID_ARGUMENT, "only_lost: cannot be combined with only_missed");
+    else if (req->include_unrecorded && !req->only_lost)
+        api_fail(call, RPC_INVALID_ARGUMENT, "include_unrecorded: requires only_lost");
+    else if (req->until_ms > now_ms && !req->only_lost) /* no future tick is lost */
         api_fail(call, RPC_INVALID_ARGUMENT, "until_ms: must not be in the future");
     else
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, backfill);

@@ -2,6 +2,7 @@
 #include "server/api/schedules/tick_history.h"
 
 #include "server/api/access/access.h"
+#include "server/api/schedules/change_warnings.h"
 #include "server/api/access/redact.h"
 #include "server/api/validate/unused_options.h"
 #include "lib/cron/civil.h"
@@ -388,14 +389,14 @@ static char *calendar_warning(struct api *a, const Chronos__Internal__V1__Schedu
                         at_s == CRON_NEVER ? "" : civil_print(at_s, "Z", until));
 }
 
-void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
+void schedule_rpc_reply(struct api_call *call, uint64_t seq, const struct replica_proposed *res) {
     Chronos__V1__ScheduleResponse resp = CHRONOS__V1__SCHEDULE_RESPONSE__INIT;
     struct api *a = call->api;
     struct fsm *f = replica_fsm(a->replica);
     const struct fsm_schedule *s = fsm_schedule_by_seq(f, seq);
     Chronos__Internal__V1__ScheduleRecord *rec;
     int r = s ? 0 : FSM_READ_NOT_FOUND;
-    char *warning, *warnings[4];
+    char *warning, *warnings[4 + CHANGE_WARNINGS_MAX];
 
     arena_clear(&a->scratch);
     if (r == 0)
@@ -428,6 +429,8 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, uint64_t index) {
     warning = (char *) (uintptr_t) unused_option_of_schedule(resp.schedule->spec); /* only read */
     if (warning)
         warnings[resp.n_warnings++] = warning;
-    resp.index = index;
+    resp.n_warnings +=
+        change_warnings_of_put(a, res, rec, resp.schedule, warnings + resp.n_warnings);
+    resp.index = res ? res->index : call->index;
     api_answer(call, &resp.base);
 }

@@ -1,5 +1,7 @@
 #include "server/api/schedules/tick_history.h"
 
+#include <errno.h>
+
 #define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define NARROW_STEPS_MAX 2000 /* for each record; see timetable_next() */
 
@@ -55,34 +57,51 @@ static bool covers(const Chronos__Internal__V1__TickRecord *l, int64_t tick_s, u
            is_trigger(l) == (trigger != 0) && tick_s >= l->tick_s && tick_s <= l->last_tick_s;
 }
 
-int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
-                      struct tick_history *ret) {
-    struct api *a = call->api;
-    struct tick_history h = {.count = (size_t) (rec->next_ordinal - rec->first_ordinal),
-                             .begin_s = rec->first_ordinal > 1 ? INT64_MAX : 0};
+int tick_history_read_since(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                            int64_t since_ms, struct tick_history *ret) {
+    const size_t kept = (size_t) (rec->next_ordinal - rec->first_ordinal);
+    struct tick_history h = {.begin_s = rec->first_ordinal > 1 ? INT64_MAX : 0};
 
-    h.lines = arena_alloc(&a->scratch, (h.count + 1) * sizeof(*h.lines));
-    h.expired = arena_alloc(&a->scratch, (h.count + 1) * sizeof(*h.expired));
-    if (!h.lines || !h.expired) {
-        api_fail_memory(call);
-        return 1;
-    }
-    for (size_t i = 0; i < h.count; i++) {
+    h.lines = arena_alloc(&a->scratch, (kept + 1) * sizeof(*h.lines));
+    h.expired = arena_alloc(&a->scratch, (kept + 1) * sizeof(*h.expired));
+    if (!h.lines || !h.expired)
+        return -ENOMEM;
+    for (; h.count < kept; h.count++) {
+        const size_t i = kept - h.count - 1;
         int r = fsm_read_tick(replica_fsm(a->replica), rec->seq, rec->first_ordinal + i,
                               &a->scratch, &h.lines[i]);
 
+        if (r == 0 && h.lines[i]->decided_at_ms < since_ms)
+            break;
         if (r == 0)
             r = read_expired(replica_fsm(a->replica), h.lines[i], &h.expired[i]);
-        if (r != 0) {
-            schedule_rpc_fail_read(call, "the schedule's history", r < 0 ? r : ERR_CORRUPT);
-            return 1;
-        }
+        if (r != 0)
+            return r < 0 ? r : ERR_CORRUPT;
         if (!is_trigger(h.lines[i]) && h.lines[i]->cause != TICK_REASON(BACKFILL) &&
             h.lines[i]->cause != TICK_REASON(RERUN))
             h.begin_s = MIN(h.begin_s, h.lines[i]->tick_s);
     }
+    h.lines += kept - h.count;
+    h.expired += kept - h.count;
     *ret = h;
     return 0;
+}
+
+int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
+                      struct tick_history *ret) {
+    const int r = tick_history_read_since(call->api, rec, /* since_ms= */ 0, ret);
+
+    if (r < 0)
+        schedule_rpc_fail_read(call, "the schedule's history", r);
+    return r < 0;
+}
+
+bool tick_history_has_run(const struct tick_history *h, int64_t tick_s) {
+    for (size_t i = 0; i < h->count; i++)
+        if (covers(h->lines[i], tick_s, 0) && has_run(h, i) &&
+            h->lines[i]->reason != TICK_REASON(UNRECORDED))
+            return true;
+    return false;
 }
 
 /* Returns the index of the record that determines the outcome of a tick: the newest one that ran

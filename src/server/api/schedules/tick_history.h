@@ -8,7 +8,7 @@
 
 /* The retained records of a schedule, oldest first. */
 struct tick_history {
-    Chronos__Internal__V1__TickRecord **lines; /* lines[0] has the schedule's first_ordinal */
+    Chronos__Internal__V1__TickRecord **lines; /* the last one is the schedule's newest */
     bool *expired; /* for each line: its run reached a queue timeout without starting */
     size_t count;
     int64_t begin_s; /* the outcomes of earlier ticks are unknown */
@@ -17,7 +17,13 @@ struct tick_history {
 /* Reads the history of @rec into the scratch arena. Returns 0, or 1 if the call has failed. */
 int tick_history_read(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,
                       struct tick_history *ret) _must_check_;
+/* Reads only the newest records, back to the first one that was decided before @since_ms, which is
+ * omitted. Returns 0 or a negative error. */
+int tick_history_read_since(struct api *a, const Chronos__Internal__V1__ScheduleRecord *rec,
+                            int64_t since_ms, struct tick_history *ret) _must_check_;
 
+/* Returns true if a record shows that the tick has run, or is waiting to run. */
+bool tick_history_has_run(const struct tick_history *h, int64_t tick_s);
 /* Returns true if the tick was skipped or expired, and no record shows that it ran or is waiting to
  * run. */
 bool tick_history_was_missed(const struct tick_history *h, int64_t tick_s);

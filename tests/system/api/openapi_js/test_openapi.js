@@ -101,7 +101,7 @@ async function schedules() {
   await call("GetSchedule", 304, { path, headers: { "if-none-match": "*" } });
   for (const id of ["UpdateSchedule", "TriggerSchedule", "PauseSchedule", "GetSchedule", "ResumeSchedule", "ListSchedules",
     "PauseAllSchedules", "ResumeAllSchedules", "PreviewSchedule", "PreviewStoredSchedule", "ListTicks", "ExplainSchedule",
-    "ListRevisions", "DeleteSchedule"]) await call(id, 200, { path });
+    "ListRevisions", "ListLostTicks", "DeleteSchedule"]) await call(id, 200, { path });
 }
 
 async function workflows() {
@@ -141,6 +141,7 @@ async function cluster() {
   await call("SetSecret", 200, { path, body: { value: "a long value" } });
   for (const id of ["ListSecrets", "RotateSecretKey", "DeleteSecret"]) await call(id, 200, { path });
   await call("SetCalendar", 200, { path, body: { weekdays: ["sun"], days: [{ date: "2027-01-01", label: "New Year" }] } });
+  await call("AddCalendarDays", 200, { path, body: { days: [{ date: "2028-01-01" }] } });
   for (const id of ["GetCalendar", "ListCalendars", "DeleteCalendar"]) await call(id, 200, { path });
   await call("SetNotifyRule", 200, { body: { rule: {} } });
   for (const id of ["GetNotifier", "ListNotifiers", "TestNotifier", "ChangeNotifierSecret", "DeleteNotifier", "GetClusterStatus",

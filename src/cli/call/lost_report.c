@@ -1,0 +1,248 @@
+/* See lost_report.h. */
+#include "cli/call/lost_report.h"
+
+#include "base/array.h"
+#include "cli/call/field_options.h"
+#include "cli/must.h"
+#include "core/fsm/fsm_limits.h"
+
+#include "chronos/generated/schema_limits.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define SEARCH_MS 10000 /* at the end of a stop */
+#define COUNTED_MAX 1000
+#define PLAIN_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-=:,/"
+
+static const struct schedule_field request_labels =
+    FIELD_OPTIONS_MAP(Chronos__V1__ListLostTicksRequest, labels,
+                      chronos__v1__list_lost_ticks_request__labels_entry__descriptor);
+
+static size_t length(const struct arg_list *list) {
+    return list ? list->count : 0;
+}
+
+void lost_report_done(struct lost_report *r) {
+    free(r->items);
+    arena_done(&r->arena);
+}
+
+void lost_report_add(struct lost_report *r, const Chronos__V1__LostTicks *item) {
+    Chronos__V1__LostTicks *copy;
+
+    r->arena.max_bytes = SCHEDULE_ARENA_BYTES;
+    copy = must_have(arena_memdup(&r->arena, item, sizeof(*item)));
+    copy->base.n_unknown_fields = 0;
+    copy->name = must_have(arena_strdup(&r->arena, item->name));
+    copy->host = must_have(arena_strdup(&r->arena, item->host));
+    copy->obstacle = must_have(arena_strdup(&r->arena, item->obstacle));
+    must_do(ARRAY_RESERVE(r->items, r->capacity, r->count + 1));
+    r->items[r->count++] = copy;
+}
+
+int lost_report_search(struct lost_report *r, struct client *c, const char *name, int64_t from_ms,
+                       int64_t until_ms) {
+    Chronos__V1__ListLostTicksRequest req = CHRONOS__V1__LIST_LOST_TICKS_REQUEST__INIT;
+    _cleanup_(cli_pages_done) struct cli_pages pages = {
+        .client = c, .what = "lost ticks", .request = &req.base};
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
+    const struct lost_selector *s = &r->selector;
+    const Chronos__V1__ListLostTicksResponse *res;
+    const size_t before = r->count;
+    struct client_error ignored;
+    uint32_t level;
+
+    for (size_t i = 0; pages.exit_code == 0 && i < length(s->labels); i++)
+        pages.exit_code =
+            field_options_pair("label", &request_labels, &req.base, s->labels->items[i], &arena);
+    /* The casts are safe because serializing the request does not modify the strings. */
+    req.name = (char *) (uintptr_t) (name ? name : "");
+    req.queue = (char *) (uintptr_t) (s->queue ? s->queue : "");
+    req.hosts = s->hosts ? (char **) (uintptr_t) s->hosts->items : NULL;
+    req.n_hosts = length(s->hosts);
+    req.from_ms = from_ms;
+    req.until_ms = until_ms;
+    req.page_size = SCHEMA_LIST_LOST_TICKS_REQUEST_PAGE_SIZE_MAX;
+    while (pages.exit_code == 0 && !r->is_incomplete && (res = cli_next_page(&pages))) {
+        for (size_t i = 0; i < res->n_schedules; i++)
+            lost_report_add(r, res->schedules[i]);
+        r->is_incomplete =
+            res->next_page_token[0] && r->deadline_ms != 0 && cli_now_ms() > r->deadline_ms;
+    }
+    r->is_incomplete = r->is_incomplete || pages.exit_code != 0;
+    if (r->count > before || r->is_incomplete) {
+        r->from_ms = r->until_ms == 0 ? from_ms : MIN(r->from_ms, from_ms);
+        r->until_ms = MAX(r->until_ms, until_ms);
+    }
+    if (before == 0 && r->count > 0 && client_feature_level(c, &level, &ignored) == 0)
+        r->lacks_level = level < FSM_LOST_TICKS_LEVEL;
+    return pages.exit_code;
+}
+
+void lost_report_add_stop(struct lost_report *r, struct client *c, const char *name,
+                          const Chronos__V1__Stop *stop) {
+    const size_t before = r->count;
+
+    if (!stop)
+        return;
+    (void) fflush(stdout);
+    r->deadline_ms = r->deadline_ms != 0 ? r->deadline_ms : cli_now_ms() + SEARCH_MS;
+    if (r->is_incomplete && r->until_ms != 0) { /* the commands must still cover this stop */
+        r->from_ms = MIN(r->from_ms, stop->from_ms);
+        r->until_ms = MAX(r->until_ms, stop->until_ms);
+    } else if (lost_report_search(r, c, name, stop->from_ms, stop->until_ms) == 0 &&
+               r->count > before && stop->start_unknown) {
+        text_warn("the start of this stop is no longer known, so earlier stops are included");
+    }
+}
+
+/* ---- commands -------------------------------------------------------------------------------- */
+
+/* Appends @option and @word, quoted for a shell. */
+static void put_word(struct buf *out, const char *option, const char *word) {
+    const bool is_plain = word[0] && word[strspn(word, PLAIN_CHARS)] == '\0';
+
+    must_print(out, "%s%s", option, is_plain ? "" : "'");
+    for (const char *p = word; *p; p++)
+        must_do(*p == '\'' ? buf_append_str(out, "'\\''") : buf_append(out, p, 1));
+    must_do(buf_append_str(out, is_plain ? "" : "'"));
+}
+
+static const char *command(struct lost_report *r, const char *verb, bool with_unrecorded) {
+    _cleanup_(buf_done) struct buf b = {.max = SCHEDULE_ARENA_BYTES};
+    const struct lost_selector *s = &r->selector;
+    char when[SCHEDULE_INSTANT_BYTES];
+    bool has_dash = false;
+
+    must_print(&b, "chronos schedule %s", verb);
+    if (length(s->names) + length(s->labels) + length(s->hosts) == 0 && !s->queue)
+        must_print(&b, " --all");
+    for (size_t i = 0; i < length(s->labels); i++)
+        put_word(&b, " --label ", s->labels->items[i]);
+    for (size_t i = 0; i < length(s->hosts); i++)
+        put_word(&b, " --host ", s->hosts->items[i]);
+    if (s->queue)
+        put_word(&b, " --queue ", s->queue);
+    put_word(&b, " --from ", schedule_print_instant(r->from_ms, when));
+    put_word(&b, " --until ", schedule_print_instant(r->until_ms, when));
+    if (with_unrecorded)
+        must_print(&b, " --include-unrecorded");
+    if (r->common && r->common->address)
+        put_word(&b, " --address ", r->common->address);
+    for (size_t i = 0; i < length(s->names); i++)
+        has_dash = has_dash || s->names->items[i][0] == '-';
+    for (size_t i = 0; i < length(s->names); i++)
+        put_word(&b, i == 0 && has_dash ? " -- " : " ", s->names->items[i]);
+    r->arena.max_bytes = SCHEDULE_ARENA_BYTES;
+    return must_have(arena_printf(&r->arena, "%.*s", (int) b.len, (const char *) b.data));
+}
+
+static bool has_unrecorded(const struct lost_report *r) {
+    for (size_t i = 0; i < r->count; i++)
+        if (r->items[i]->unrecorded > 0 && !r->items[i]->still_stopped)
+            return true;
+    return false;
+}
+
+/* Returns the command that runs the ticks, or NULL if it would run none. */
+static const char *run_command(struct lost_report *r) {
+    bool can_run = r->is_incomplete;
+
+    for (size_t i = 0; i < r->count; i++)
+        can_run = can_run || !r->items[i]->obstacle[0];
+    return can_run ? command(r, "run-lost", has_unrecorded(r)) : NULL;
+}
+
+void lost_report_advise(const struct cli_common *common, struct lost_selector s, int64_t from_ms,
+                        int64_t until_ms) {
+    _cleanup_(lost_report_done) struct lost_report r = {
+        .common = common, .selector = s, .from_ms = from_ms, .until_ms = until_ms};
+
+    if (common->output == CLI_TABLE && until_ms > from_ms)
+        printf("To list the ticks that this pause has cost when it is over:\n  %s\n",
+               command(&r, "lost", /* with_unrecorded= */ false));
+}
+
+/* ---- output ---------------------------------------------------------------------------------- */
+
+static void print_item(const Chronos__V1__LostTicks *x) {
+    const uint32_t all = x->count + x->unrecorded + x->undecided;
+    _cleanup_(freep) char *name = text_line(x->name), *host = text_line(x->host);
+    _cleanup_(freep) char *obstacle = text_line(x->obstacle);
+    char when[32];
+
+    printf("  %s%s%s: %s%u tick%s, %s", name, host[0] ? " on " : "", host,
+           all > COUNTED_MAX ? "at least " : "", all, all == 1 ? "" : "s",
+           text_time_zoned(x->first_tick_ms, when));
+    if (all > 1)
+        printf(" to %s", text_time_zoned(x->last_tick_ms, when));
+    if (x->unrecorded > 0)
+        printf("; %u may have run", x->unrecorded);
+    if (x->undecided > 0)
+        printf("; %u not recorded yet", x->undecided);
+    printf("%s%s%s\n", x->still_stopped ? "; still paused or drained" : "",
+           obstacle[0] ? "\n    Cannot be run with the others: " : "", obstacle);
+}
+
+void lost_report_print(struct lost_report *r, size_t shown_max) {
+    size_t stopped = 0, undecided = 0, shown = 0;
+    const char *run = run_command(r);
+
+    if (r->count > 0)
+        printf("%s%zu schedule%s lost ticks:\n", r->is_incomplete ? "At least " : "", r->count,
+               r->count == 1 ? " has" : "s have");
+    for (int late = 0; late < 2; late++) /* those that are still stopped come last */
+        for (size_t i = 0; i < r->count; i++)
+            if (r->items[i]->still_stopped == late && shown++ < shown_max)
+                print_item(r->items[i]);
+    for (size_t i = 0; i < r->count; i++) {
+        stopped += r->items[i]->still_stopped != 0;
+        undecided += r->items[i]->undecided > 0 && !r->items[i]->still_stopped;
+    }
+    if (r->count > shown_max || r->is_incomplete)
+        printf("%s To list all lost ticks:\n  %s\n",
+               r->is_incomplete ? "Not all schedules were checked." : "The others are not shown.",
+               command(r, "lost", /* with_unrecorded= */ false));
+    if (!run)
+        return;
+    if (r->lacks_level)
+        puts(
+            "The next command needs feature level 8. Until then, use a backfill of each schedule.");
+    if (has_unrecorded(r))
+        puts("Some ticks may have run without a record. To skip them, omit --include-unrecorded.");
+    if (undecided > 0)
+        puts("A tick can run when it has been recorded. The command is safe to repeat.");
+    printf("To run these ticks%s:\n  %s\n",
+           stopped == 0          ? ""
+           : stopped == r->count ? " after the remaining pause or drain has ended"
+                                 : ", except those of schedules that are still stopped",
+           run);
+}
+
+void lost_report_print_json(struct lost_report *r, const ProtobufCMessage *response) {
+    _cleanup_(buf_done) struct buf list = {0};
+    struct buf b = {0};
+
+    for (size_t i = 0; i < r->count; i++)
+        cli_json_put(&list, AS_MESSAGE(NULL, &r->items[i]->base));
+    cli_json_put(&b, response ? AS_MESSAGE(NULL, response) : AS_TEXT(NULL, "{}"));
+    b.len--; /* reopens the object */
+    cli_json_put(&b, AS_TEXT("lost_ticks", "{"), AS_LIST("schedules", &list),
+                 AS_BOOL("complete", !r->is_incomplete), AS_STRING("command", run_command(r)));
+    must_do(buf_append_str(&b, "}}"));
+    (void) cli_print_json(&b);
+}
+
+void lost_report_stop(struct client *c, const struct cli_common *common, struct lost_selector s,
+                      const Chronos__V1__Stop *stop, const ProtobufCMessage *response) {
+    _cleanup_(lost_report_done) struct lost_report r = {.common = common, .selector = s};
+
+    lost_report_add_stop(&r, c, length(s.names) == 1 ? s.names->items[0] : NULL, stop);
+    if (common->output == CLI_TABLE)
+        lost_report_print(&r, LOST_REPORT_SHOWN_MAX);
+    else if (stop)
+        lost_report_print_json(&r, response);
+    else
+        (void) cli_print_message(response);
+}

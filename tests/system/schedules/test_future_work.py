@@ -1,0 +1,195 @@
+#!/usr/bin/env tools/python
+"""A request that removes or changes future work says what it did.
+
+Method: REPORTS has every write of the API that can do so, with the parts that check its commands. OTHERS has the remaining
+writes, so a new method fails this test until it is classified. Each part runs commands on one node, and looks for the
+facts in their output.
+"""
+import concurrent.futures
+import datetime
+import json
+import pathlib
+import re
+import sys
+
+from tests.system.lib import checks
+from tests.system.lib.checks import Checks
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.task_worker import post
+
+sys.path.insert(0, str(pathlib.Path(__file__).parents[3] / "tools" / "generate"))
+from schema import Schema  # noqa: E402
+
+WAITS = "--queue", "closed", "--", "true"  # The queue is paused, so a run stays pending.
+DROPPED = "dropped 2 ticks that were waiting"
+
+
+class World(Fixture):
+    def says(self, c, line, *facts, stdin=None, code=0, quiet=False):
+        """Checks that the output matches each fact. If quiet is true, it must not contain a warning."""
+        args = line.split() if isinstance(line, str) else line
+        got, out, err = self.cluster.cli(*args, stdin=stdin and stdin.encode())
+        c.check(" ".join(args), got == code and all(re.search(fact, out + err) for fact in facts)
+                and not (quiet and "warning" in err), (got, out, err))
+
+    def buffering(self, name):
+        """Creates a schedule with an open run and two buffered ticks."""
+        self.cli("schedule", "create", name, "--cron", "@yearly", "--overlap", "buffer_all", *WAITS)
+        self.cli("schedule", "backfill", name, "--from", "2020-01-01", "--until", "2023-01-01")
+
+
+def day(offset):
+    return str(datetime.datetime.now(datetime.UTC).date() + datetime.timedelta(offset))
+
+
+def files(**schedules):
+    return json.dumps({"source": "team", "schedules": [
+        {"name": name, "job": {"shell": "true"}, **fields} for name, fields in schedules.items()]})
+
+
+def test_calendars(c: Checks, w: World) -> None:
+    w.says(c, "calendar set days -", "3 dates", stdin=f"sat\n{day(-9)}\n{day(0)} Today\n{day(6)}\n", quiet=True)
+    w.cli("schedule", "create", "user", "--cron", "@yearly", "--skip-days", "days", "--", "true")
+    w.says(c, "calendar add days -", "2 new upcoming days, and now 4 dates", stdin=f"sun\n{day(0)}\n{day(7)}\n", quiet=True)
+    w.says(c, "calendar get days", "sat,sun", f"{day(0)}  # Today", day(6), day(7))
+    w.says(c, "calendar set days -", f"no longer skip them: sat, {day(0)}, {day(6)};", "chronos calendar add days",
+           stdin=f"sun\n{day(7)}\n")
+    found = json.loads(w.cli("calendar", "set", "days", "-", "--json", stdin=f"{day(8)}\n".encode()))
+    c.equal("the response has the days", (found["removed"], found["added"]), (["sun", day(7)], [day(8)]))
+    w.says(c, "calendar add typo -", "typo", stdin="sat\n", code=3)
+    w.says(c, "calendar delete days", "the schedule user uses", code=1)
+    dates = [day(10 + i) for i in range(24)]
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:
+        replies = list(pool.map(lambda d: post(w.node.address, "calendars/days/days", {"days": [{"date": d}]}), dates))
+    c.equal("concurrent additions each report their own date", [body.get("added") for _, body in replies],
+            [[d] for d in dates])
+    c.equal("and keep all dates", w.cli("calendar", "get", "days").split(), [day(8), *dates])
+
+
+def test_definitions(c: Checks, w: World) -> None:
+    cases = ((("--cron", "0 10 * * ? *"), 'means ".*10.*". It looks like .*EventBridge'),
+             (("--cron", "0 10 ? * 2-6 *"), "EventBridge"),
+             (("--cron", "0 0 9 ? * 2-6 *"), "Tuesday to Saturday.*Quartz"),
+             (("--every", "1d", "--tz", "America/New_York"), "America/New_York has no effect"),
+             (("--cron", "0 9 * * *", "--exclude", "0 0 25 12 *"), "matches no tick"),
+             (("--cron", "0 * * * *", "--exclude", "30 * * * *"), "matches no tick"),
+             (("--cron", "0 9 * * mon", "--exclude", "* * * * sun"), "matches no tick"),
+             (("--every", "1d", "--exclude", "* 9-17 * * *"), "matches no tick"),
+             (("--cron", "0 0 9 ? * mon-fri"), None), (("--cron", "0 9 ? * 1-5"), None),
+             (("--every", "5m", "--tz", "Europe/Berlin"), None),
+             (("--cron", "0 9 * * *", "--exclude", "* * 29 2 *"), None),
+             (("--cron", "0 9 * * *", "--exclude", "* * * 24 12 * 2150"), None))
+    for i, (options, fact) in enumerate(cases):
+        for args in ("create", f"doubt{i}", "--paused", *options, "--", "true"), ("preview", *options):
+            w.says(c, ("schedule", *args), *([fact] if fact else []), quiet=not fact)
+    w.says(c, ("schedule", "describe", "0 10 * * ? *"), "EventBridge")
+    for option in " --dry-run", "":
+        w.says(c, "schedule apply -f -" + option, "aws: .*EventBridge", stdin=files(aws={"cron": "0 10 * * ? *"}))
+
+
+def test_edits(c: Checks, w: World) -> None:
+    w.buffering("edited")
+    w.says(c, "schedule update edited --description new", "updated, next run", quiet=True)
+    w.says(c, "schedule update edited --tz Asia/Tokyo", DROPPED, "2021-01-01",
+           "from UTC to Asia/Tokyo, and the next tick moves from .*-01-01T00:00:00Z to .*-12-31T15:00:00Z")
+    w.says(c, "schedule rollback edited 1", "from Asia/Tokyo to UTC", "next run")
+    w.says(c, "schedule update edited --cron @manual", "no run is scheduled")
+    w.cli("schedule", "create", "hashed", "--cron", "H H 1 1 *", "--", "true")
+    w.says(c, "schedule rename hashed moved", "next run moves from")
+    w.says(c, "schedule rename edited still", "renamed to still", quiet=True)
+
+
+def test_deletions(c: Checks, w: World) -> None:
+    w.buffering("deleted")
+    w.cli("schedule", "pause", "deleted", "--reason", "incident")
+    w.says(c, "schedule delete deleted", DROPPED, "was paused: incident")
+    w.cli("schedule", "create", "labelled", "--cron", "@yearly", "--paused", "--label", "a=b", "--", "true")
+    w.says(c, "schedule delete --label a=b --yes", "labelled was paused", "labelled deleted")
+    yearly = {"cron": "@yearly"}
+    w.cli("schedule", "apply", "-f", "-", stdin=files(kept=yearly, pruned=yearly).encode())
+    w.cli("schedule", "pause", "pruned", "--reason", "pays twice")
+    w.says(c, "schedule apply -f - --prune", "- pruned", "paused: pays twice", r"~ kept  cron; next run .* -> ",
+           stdin=files(kept={"cron": "0 0 2 7 *"}))
+
+
+def test_imports(c: Checks, w: World) -> None:
+    crontab = w.dir / "crontab"
+    crontab.write_text("# chronos: one\n0 0 1 1 * true\n# chronos: two\n0 0 1 1 * false\n")
+    w.says(c, f"schedule import {crontab}", r"\+ one  next run")
+    crontab.write_text("# chronos: one\n0 0 2 7 * true\n")
+    w.says(c, f"schedule import {crontab} --prune", r"~ one .*next run .* -> ", "- two")
+
+
+def test_manual_runs(c: Checks, w: World) -> None:
+    w.cli("schedule", "create", "close", "--cron", "@daily", "--tz", "Europe/Berlin", "--", "true")
+    w.says(c, "schedule backfill close --from 2024-12-31 --until 2025-01-01 --dry-run",
+           r"read in UTC, so the range has the tick 2025-01-01T00:00:00\+01:00")
+    w.says(c, "schedule backfill close --from 2024-12-31T00:00:00+01:00 --until 2025-01-01T00:00:00+01:00",
+           "2024-12-30 23:00", quiet=True)
+    for name, args in ("triggered", ()), ("filled", ("--from", "2010-01-01", "--until", "2010-02-01")):
+        w.buffering(name)
+        w.cli("schedule", "update", name, "--overlap", "terminate_other")
+        w.says(c, ("schedule", "backfill" if args else "trigger", name, *args), DROPPED)
+
+
+def test_stops(c: Checks, w: World) -> None:
+    """test_lost_ticks.py checks the reports at the end of these stops."""
+    w.buffering("stopped")
+    w.says(c, "schedule pause stopped --drop-buffered", "2 buffered ticks dropped")
+    w.says(c, "schedule pause stopped --until 1h", "warning: .*pause", "chronos schedule lost .* stopped")
+    w.says(c, "schedule resume stopped", "stopped resumed")
+    w.says(c, "cluster pause", "no jobs start and no schedules fire")
+    w.says(c, "cluster resume", "has resumed")
+    w.says(c, "cluster drain 1", "no new jobs")
+    w.says(c, "cluster undrain 1", "new jobs again")
+    for task in "", " --task send":
+        w.says(c, f"queue pause mail --until 1h{task}", "paused", "chronos schedule lost --queue mail")
+        w.says(c, f"queue resume mail{task}", "mail")
+    w.says(c, "queue set mail --max-running 7", r"\b7\b")
+
+
+def test_jobs(c: Checks, w: World) -> None:
+    def submit(*options):
+        return w.cli("job", "submit", "--queue", "later", "--delay", "1h", *options, "--", "true").strip()
+    w.cli("queue", "pause", "later")
+    job = submit()
+    w.says(c, f"job run-now {job}", "1 job queued")
+    w.says(c, f"job cancel {job}", f"{job}  Cancelled")
+    w.says(c, f"job retry {job}", "is retried as")
+    submit()
+    w.says(c, "job cancel --queue later", "2 jobs .*cancelled")
+    job = submit("--unique", "key")
+    w.says(c, f"job get {job}", submit("--unique", "key", "--unique-conflict", "replace"))
+    w.cli("secret", "set", "needed", stdin=b"a long value")
+    w.cli("schedule", "create", "reader", "--cron", "@yearly", "--secret", "V=needed", "--", "true")
+    w.says(c, "secret delete needed", "reader", code=1)
+
+
+REPORTS = {
+    test_calendars: "SetCalendar AddCalendarDays DeleteCalendar",
+    test_definitions: "CreateSchedule",
+    test_edits: "UpdateSchedule RenameSchedule",
+    test_deletions: "DeleteSchedule",
+    test_imports: "",
+    test_manual_runs: "TriggerSchedule BackfillSchedule",
+    test_stops: "PauseSchedule ResumeSchedule SetWorkPause SetDrain SetQueue PauseQueue ResumeQueue PauseTask ResumeTask",
+    test_jobs: "SubmitJob SubmitJobs RunJobsNow RetryJobs CancelJob CancelJobList CancelJobs CancelMatchingJobs DeleteSecret",
+}
+# The response of each of these is the changed object or the number of affected jobs, which the test of its subject checks.
+REPORTED_ELSEWHERE = "CancelRun RerunWorkflow ApproveStep RejectStep CloseBatch DeclareWorkerLost ForgetWorker ChangeCronEntry"
+# These concern access, membership, notifications, finished jobs, or the reports of workers.
+OTHERS = """CreateToken RevokeToken CloseCluster OpenCluster CreateLoginRule DeleteLoginRule FinishSignOn ExchangeIdToken
+    CopySession SwitchSession EndSession CreateJoinToken Join LimitHost RevokeHost SetSecret RotateSecretKey AddNode RemoveNode
+    PromoteNode DemoteNode ReplaceNode TransferLeader FinalizeUpgrade SetRetention DismissJobs CreateNotifier DeleteNotifier
+    TestNotifier ChangeNotifierSecret SetNotifyRule SendBroadcast Session PollTasks ReportTasks OpenLifeline"""
+
+
+def test_list_is_complete(c: Checks) -> None:
+    c.equal("every write of the API is classified", sorted(m.name for m in Schema().methods if "write" in m.tags),
+            sorted(" ".join([*REPORTS.values(), REPORTED_ELSEWHERE, OTHERS]).split()))
+
+
+if __name__ == "__main__":
+    world = World(1)
+    world.cli("queue", "pause", "closed")
+    checks.run(test_list_is_complete, *checks.bind(world, *REPORTS), on_failure=world.cluster.print_logs)
