@@ -119,7 +119,7 @@ static const struct arg_alias shortcuts[] = {
 
 static const char *const topics[][2] = {
     {"Work", "job workflow calendar queue secret notify cron migrate-cron"},
-    {"Cluster", "setup server worker cluster check backup restore recover"},
+    {"Cluster", "setup host server worker cluster check backup restore recover"},
     {"Access", "login logout auth token audit credentials"},
     {NULL, NULL},
 };
@@ -150,15 +150,13 @@ static int dispatch(int argc, char **argv) {
     int code = EXIT_CODE_OK;
     const struct arg_command server = server_command(), worker = worker_group();
     const struct arg_command *const children[] = {
-        &cmd_dev,        &cmd_status,   &cmd_why,         &cmd_job,
-        &cmd_schedule,   &cmd_workflow, &cmd_calendar,    &cmd_queue,
-        &cmd_secret,     &cmd_notify,   &cmd_cron,        &cmd_migrate_cron,
-        &cmd_setup,      &server,       &worker,          &cmd_cluster,
-        &cmd_check,      &cmd_backup,   &cmd_restore,     &cmd_recover,
-        &cmd_login,      &cmd_logout,   &cmd_auth,        &cmd_token,
-        &cmd_login_rule, &cmd_audit,    &cmd_credentials, &cmd_inspect,
-        &bench_command,  &cmd_version,  &cmd_completion,  &cmd_manual,
-        &cmd_support,    NULL};
+        &cmd_dev,        &cmd_status,       &cmd_why,         &cmd_job,     &cmd_schedule,
+        &cmd_workflow,   &cmd_calendar,     &cmd_queue,       &cmd_secret,  &cmd_notify,
+        &cmd_cron,       &cmd_migrate_cron, &cmd_setup,       &cmd_host,    &server,
+        &worker,         &cmd_cluster,      &cmd_check,       &cmd_backup,  &cmd_restore,
+        &cmd_recover,    &cmd_login,        &cmd_logout,      &cmd_auth,    &cmd_token,
+        &cmd_login_rule, &cmd_audit,        &cmd_credentials, &cmd_inspect, &bench_command,
+        &cmd_version,    &cmd_completion,   &cmd_manual,      &cmd_support, NULL};
     const struct arg_command root = {
         .name = "chronos",
         .summary = "a distributed job scheduler",

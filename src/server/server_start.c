@@ -32,6 +32,18 @@ void server_fail(struct server *s, const char *what, int rc, const struct errtex
                        : EXIT_FAILURE;
 }
 
+/* Like server_fail(), but names the remedy if this host does not have the node's address. */
+static void fail_to_listen(struct server *s, const char *what, int rc, const struct errtext *why) {
+    struct errtext longer;
+
+    errtext_set(&longer,
+                "%.200s. If the address of this host has changed, set node.listen (and "
+                "node.peer_listen, if it is set) to the new one. If this host is a clone, run "
+                "chronos host repair-clone",
+                why->s);
+    server_fail(s, what, rc, rc == -EADDRNOTAVAIL ? &longer : why);
+}
+
 /* ---- peers ----------------------------------------------------------------------------------- */
 
 static void on_peer_message(void *ctx, uint64_t from, struct slice payload) {
@@ -109,7 +121,7 @@ static int start_peers(struct server *s) {
     memcpy(po.cluster_id, s->cluster_id, sizeof(po.cluster_id));
     rc = peer_net_new(&s->loop, &po, &s->peers, &why);
     if (rc < 0)
-        server_fail(s, "cannot listen for peers", rc, &why);
+        fail_to_listen(s, "cannot listen for peers", rc, &why);
     return rc;
 }
 
@@ -342,7 +354,7 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.closing = s->admin_token.is_pending || s->provided_admin.is_pending;
     rc = api_new(&s->loop, &ao, &s->api, &why);
     if (rc < 0)
-        server_fail(s, "cannot serve clients", rc, &why);
+        fail_to_listen(s, "cannot serve clients", rc, &why);
     return rc;
 }
 

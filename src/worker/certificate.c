@@ -69,18 +69,6 @@ static bool is_there(const char *dir) {
     return pki_dir_read(dir, PKI_CERT, &cert, &ignored) == 0;
 }
 
-/* Returns true if the stored certificate was issued by the CA that @token names. A restored cluster
- * has a new CA. */
-static bool is_of_cluster(const char *dir, const struct join_token *token) {
-    _cleanup_(cert_freep) char *cert = NULL, *ca = NULL;
-    uint8_t hash[CERT_HASH_BYTES];
-    struct errtext ignored;
-
-    return pki_dir_read(dir, PKI_CERT, &cert, &ignored) == 0 &&
-           pki_dir_read(dir, PKI_CA_CERT, &ca, &ignored) == 0 && strstr(cert, ca) &&
-           cert_hash(ca, hash, &ignored) == 0 && memcmp(hash, token->authority, sizeof(hash)) == 0;
-}
-
 static bool is_stopping(void *arg) {
     return atomic_load(&((struct certificate *) arg)->is_stopping);
 }
@@ -91,7 +79,7 @@ static int inspect(const struct certificate *c, struct errtext *reterr) {
     const int r = look_at_own(c->dir, reterr);
 
     if (c->o.token)
-        return r == 0 && !is_of_cluster(c->dir, c->o.token) ? PKI_DIR_NONE : r;
+        return r == 0 && !join_is_done(c->o.token, c->dir) ? PKI_DIR_NONE : r;
     if (r != PKI_DIR_NONE)
         return r;
     if (!is_there(c->dir))

@@ -276,15 +276,15 @@ static void add_address(struct session *s, const char *a) {
         s->addresses_count++;
 }
 
-/* Writes the addresses in @w to the nodes file, one per line, if they have changed. */
-static void save_addresses(struct session *s, const Chronos__V1__NodeWelcome *w) {
+/* Writes the @count @addresses to the nodes file, one per line, if they have changed. */
+static void save_addresses(struct session *s, char *const *addresses, size_t count) {
     char text[NODES_FILE_BYTES] = "", old[NODES_FILE_BYTES];
     size_t len = 0;
     int r;
 
-    for (size_t i = 0; i < w->n_node_addresses; i++)
-        if (len + strlen(w->node_addresses[i]) + 1 < sizeof(text))
-            len += (size_t) snprintf(text + len, sizeof(text) - len, "%s\n", w->node_addresses[i]);
+    for (size_t i = 0; i < count; i++)
+        if (len + strlen(addresses[i]) + 1 < sizeof(text))
+            len += (size_t) snprintf(text + len, sizeof(text) - len, "%s\n", addresses[i]);
     if (files_read_text(s->nodes_file, old, sizeof(old)) >= 0 && strcmp(old, text) == 0)
         return;
     r = files_replace(s->nodes_file, text);
@@ -293,21 +293,28 @@ static void save_addresses(struct session *s, const Chronos__V1__NodeWelcome *w)
                  s->nodes_file, err_name(r));
 }
 
-/* The addresses of the cluster replace those of an earlier welcome; the configured ones and the one
- * in use stay. */
-static void learn_addresses(struct session *s, const Chronos__V1__NodeWelcome *w) {
-    if (w->n_node_addresses == 0)
+/* Replaces the addresses that the cluster has sent earlier. The configured addresses and the one in
+ * use stay. */
+static void learn_addresses(struct session *s, char *const *addresses, size_t count) {
+    size_t kept = s->addresses_fixed;
+
+    if (count == 0)
         return;
-    if (s->address_index < s->addresses_fixed) {
-        while (s->addresses_count > s->addresses_fixed) {
-            s->addresses_count--;
-            free(TAKE_PTR(s->addresses[s->addresses_count]));
+    for (size_t i = kept; i < s->addresses_count; i++) {
+        char *a = TAKE_PTR(s->addresses[i]);
+
+        if (i != s->address_index) {
+            free(a);
+            continue;
         }
+        s->address_index = kept;
+        s->addresses[kept++] = a;
     }
-    for (size_t i = 0; i < w->n_node_addresses; i++)
-        add_address(s, w->node_addresses[i]);
+    s->addresses_count = kept;
+    for (size_t i = 0; i < count; i++)
+        add_address(s, addresses[i]);
     if (s->nodes_file)
-        save_addresses(s, w);
+        save_addresses(s, addresses, count);
 }
 
 static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
@@ -331,7 +338,7 @@ static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
     if (w->remaining_queues[0] != '\0')
         log_warn(s->log, "the scope of this host excludes some of its configured queues",
                  "remaining=\"%s\"", w->remaining_queues);
-    learn_addresses(s, w);
+    learn_addresses(s, w->node_addresses, w->n_node_addresses);
     (void) uv_timer_start(&s->beat, on_beat, 0, s->heartbeat_ms);
     arm(s, silence_ms(s));
     s->cb.on_welcome(s->arg, w);
@@ -346,6 +353,7 @@ static void dispatch(struct session *s, const Chronos__V1__NodeMessage *m) {
         uint64_t sequence = m->heartbeat_ack->sequence;
 
         lease_acked(&s->lease, sequence);
+        learn_addresses(s, m->heartbeat_ack->node_addresses, m->heartbeat_ack->n_node_addresses);
         arm(s, silence_ms(s)); /* so that the guard does not wake a connected worker */
         s->drain_known |= s->drain_sequence != 0 && sequence >= s->drain_sequence;
         s->cb.on_message(s->arg, m);

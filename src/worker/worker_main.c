@@ -26,6 +26,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+#include <xxhash.h>
 
 #define SLOTS_PER_CORE 4
 #define LABEL_KEY_BYTES_MAX 63
@@ -101,7 +102,6 @@ static int take_token(struct main_options *o, const struct worker_values *v, str
     if (o->w.nodes_count > 0)
         return 0;
     (void) snprintf(o->nodes_file, sizeof(o->nodes_file), "%s/pki/nodes", v->data_dir);
-    o->w.nodes_file = o->nodes_file;
     (void) snprintf(o->token_nodes, sizeof(o->token_nodes), "%s", o->token.addresses);
     return add_nodes(o, o->token_nodes, e);
 }
@@ -129,6 +129,19 @@ static int take_beside(struct main_options *o, const struct worker_values *v, st
         o->w.token_file = o->beside_token;
     o->nodes[o->w.nodes_count++] = o->beside;
     return 0;
+}
+
+/* Chooses the file in which the worker remembers the addresses of all nodes. Its name depends on
+ * --beside and --node, because other values may select another cluster. */
+static void choose_nodes_file(struct main_options *o, const struct worker_values *v) {
+    uint64_t hash = v->beside ? XXH3_64bits(v->beside, strlen(v->beside)) : 0;
+
+    for (size_t i = v->beside ? 1 : 0; i < o->w.nodes_count; i++)
+        hash = XXH3_64bits_withSeed(o->nodes[i], strlen(o->nodes[i]), hash);
+    if (!o->nodes_file[0])
+        (void) snprintf(o->nodes_file, sizeof(o->nodes_file), "%s/nodes-%016" PRIx64, v->data_dir,
+                        hash);
+    o->w.nodes_file = o->nodes_file;
 }
 
 static int add_label(struct main_options *o, char *text, struct errtext *e) {
@@ -303,6 +316,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                     "see \"chronos setup --help\"");
         r = EXIT_CODE_USAGE;
     }
+    choose_nodes_file(o, v);
     if (r == 0)
         r = set_parent(o, v, e);
     return r == 0 ? worker_edition_apply(&v->by_edition, v->join ? &o->token : NULL, &o->w, e) : r;

@@ -110,8 +110,9 @@ static int add_host(struct buf *words) {
 /* Returns the capabilities of the executors and the host name, separated by spaces. Returns "" if
  * out of memory, so that jobs that need a capability go to other workers. */
 static char *abilities(struct worker *w, struct arena *a) {
-    const uint64_t machine = identity_machine(w->inode);
-    char *text = NULL;
+    const uint64_t machine = worker_origin_hash(w->inode);
+    const struct worker_origin origin = worker_origin_read(w->data_path);
+    char *text = NULL, plain[sizeof(origin.host)];
     struct buf words = {.max = ABILITIES_BYTES_MAX};
     int r = 0;
 
@@ -130,6 +131,8 @@ static char *abilities(struct worker *w, struct arena *a) {
         r = buf_printf(&words, "machine:%" PRIx64 " ", machine);
     if (r == 0 && identity_is_copy(w->data_path))
         r = buf_append_str(&words, "copy ");
+    if (r == 0 && identity_is_borrowed(&origin, &w->o, w->id))
+        r = buf_printf(&words, "clone_of:%s ", words_plain(origin.host, plain, sizeof(plain)));
     if (r == 0 && add_host(&words) == 0)
         text = arena_printf(a, "%.*s", (int) words.len - 1, (const char *) words.data);
     buf_done(&words);
@@ -229,7 +232,11 @@ static void set_status(const struct worker *w, const char *state, const char *no
 static void note_connection(struct worker *w) {
     const bool booted = !identity_boot_is_known(w->data_path);
     const int r = booted ? identity_keep_boot(w->data_path) : 0;
+    const int origin = identity_keep_origin(w->data_path, &w->o, w->id);
 
+    if (origin < 0)
+        log_warn(w->log, "cannot write to the data directory",
+                 "file=" WORKER_ORIGIN_FILE " error=\"%s\"", err_name(origin));
     if (r < 0)
         log_warn(w->log, "cannot write to the data directory", "file=boot error=\"%s\"",
                  err_name(r));
@@ -318,6 +325,8 @@ static void cb_message(void *arg, const Chronos__V1__NodeMessage *m) {
         break;
     case CHRONOS__V1__NODE_MESSAGE__BODY_HEARTBEAT_ACK:
         tell_contact(w);
+        if (m->heartbeat_ack->n_node_addresses > 0)
+            worker_publish(w);
         worker_cron_note_index(w->cron, m->heartbeat_ack->index);
         if (!uv_is_active((uv_handle_t *) &w->exit_timer))
             worker_plan_exit(w);

@@ -95,6 +95,11 @@ cron() {
     suite "Chronos replaces cron" tests/package/replace_cron.sh
 }
 
+clones() {
+    tools/hosts.sh init "$new"/*.deb cron
+    suite "clones are reported and repaired" tests/package/clones.sh
+}
+
 reboot_cleanup() {
     tools/hosts.sh init "$new"/*.deb cron
     suite "cleanups finish at a reboot, as under cron" tests/package/reboot_cleanup.sh

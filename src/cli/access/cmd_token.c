@@ -28,7 +28,7 @@ static const char *name_in(const char *const *names, int i) {
 
 struct create_values {
     struct table_options fields;
-    bool login;
+    bool login, idempotent;
 };
 
 /* Checks that all nodes support @req. An older node would ignore the kinds and create an unlimited
@@ -70,6 +70,90 @@ static int find_addresses(struct client *c, char out[LOGIN_ADDRESS_BYTES]) {
     return r;
 }
 
+static bool has_all(char *const *list, size_t count, char *const *items, size_t items_count) {
+    for (size_t i = 0; i < items_count; i++) {
+        size_t at = 0;
+
+        while (at < count && strcmp(list[at], items[i]) != 0)
+            at++;
+        if (at == count)
+            return false;
+    }
+    return true;
+}
+
+static bool same_names(char *const *a, size_t a_count, char *const *b, size_t b_count) {
+    return has_all(a, a_count, b, b_count) && has_all(b, b_count, a, a_count);
+}
+
+/* Returns the option in which @t differs from @req, or NULL. */
+static const char *difference(const Chronos__V1__Token *t,
+                              const Chronos__V1__CreateTokenRequest *req) {
+    uint32_t rights[2] = {0}, kinds[2] = {0};
+
+    for (size_t i = 0; i < t->n_rights; i++)
+        rights[0] |= 1U << (t->rights[i] & 31);
+    for (size_t i = 0; i < req->n_rights; i++)
+        rights[1] |= 1U << req->rights[i];
+    for (size_t i = 0; i < t->n_kinds; i++)
+        kinds[0] |= 1U << (t->kinds[i] & 31);
+    for (size_t i = 0; i < req->n_kinds; i++)
+        kinds[1] |= 1U << req->kinds[i];
+    if (t->role != req->role)
+        return "role";
+    if (rights[0] != rights[1])
+        return "allow";
+    if (kinds[0] != kinds[1])
+        return "kind";
+    if (!same_names(t->queues, t->n_queues, req->queues, req->n_queues))
+        return "queue";
+    if (!same_names(t->schedules, t->n_schedules, req->schedules, req->n_schedules))
+        return "schedules";
+    return (t->expires_at_ms != 0) != (req->ttl_ms != 0) ? "ttl" : NULL;
+}
+
+/* Looks for a valid token with the name of @req. Returns 0, or the exit code if that token differs
+ * from @req or the call fails. */
+static int find_existing(const struct cli_common *common,
+                         const Chronos__V1__CreateTokenRequest *req, bool *ret_exists) {
+    const Chronos__V1__ListTokensRequest list = CHRONOS__V1__LIST_TOKENS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListTokensResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = cli_connect(common, &c);
+
+    if (r == 0)
+        r = cli_call(c, "token create", &list.base, &res);
+    for (size_t i = 0; r == 0 && i < res->n_tokens; i++) {
+        const Chronos__V1__Token *t = res->tokens[i];
+
+        if (strcmp(t->name, req->name) != 0 || t->revoked_at_ms != 0 ||
+            (t->expires_at_ms != 0 && t->expires_at_ms <= cli_now_ms()))
+            continue;
+        if (difference(t, req))
+            return cli_error("token create: token %s exists, but differs in --%s; revoke it first",
+                             req->name, difference(t, req));
+        *ret_exists = true;
+    }
+    return r;
+}
+
+/* Creates the token, and prints the JSON of an idempotent command. */
+static int create_as_json(const struct cli_common *common,
+                          const Chronos__V1__CreateTokenRequest *req) {
+    _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
+    struct cli_common silent = *common;
+    int r;
+
+    silent.output = CLI_TABLE;
+    r = cli_request(&silent, "token create", &req->base, &res);
+    if (r != 0)
+        return r;
+    r = cli_print_object(AS_STRING("token", res->token), AS_STRING("id", res->id),
+                         AS_BOOL("changed", true));
+    explicit_bzero(res->token, strlen(res->token));
+    return r;
+}
+
 /* Creates the token and prints a login string with the CA that this client trusts. */
 static int create_login(const struct create_values *v, const Chronos__V1__CreateTokenRequest *req) {
     _cleanup_(client_freep) struct client *c = NULL;
@@ -103,7 +187,8 @@ static int create_login(const struct create_values *v, const Chronos__V1__Create
     if (login_string_print(res->token, ca, addresses, text) != 0)
         r = cli_error("token create: the response contains an invalid token");
     else if (v->fields.common.output == CLI_JSON)
-        r = cli_print_object(AS_STRING("token", res->token), AS_STRING("login", text));
+        r = cli_print_object(AS_STRING("token", res->token), AS_STRING("login", text),
+                             ONLY_IF(v->idempotent, AS_BOOL("changed", true)));
     else
         puts(text);
     explicit_bzero(text, sizeof(text));
@@ -116,6 +201,7 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     Chronos__V1__CreateTokenRequest req = CHRONOS__V1__CREATE_TOKEN_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CreateTokenResponse *res = NULL;
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SIZE_MAX};
+    bool exists = false;
     int r;
 
     req.name = rest[0];
@@ -125,10 +211,19 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
             "token create: --role is required: viewer, submitter, operator, admin or worker");
     if (r == 0)
         r = check_supported(&v->fields.common, &req);
+    if (r == 0 && v->idempotent)
+        r = find_existing(&v->fields.common, &req, &exists);
     if (r != 0)
         return r;
+    if (exists) {
+        fprintf(stderr, "Token %s already exists, and cannot be shown again.\n", req.name);
+        return v->fields.common.output == CLI_JSON ? cli_print_object(AS_BOOL("changed", false))
+                                                   : 0;
+    }
     if (v->login)
         return create_login(v, &req);
+    if (v->idempotent && v->fields.common.output == CLI_JSON)
+        return create_as_json(&v->fields.common, &req);
     r = cli_request(&v->fields.common, "token create", &req.base, &res);
     if (r != 0)
         return r;
@@ -141,6 +236,8 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
 static const struct arg_option create_options[] = {
     FLAG_OPTION("login", 0, offsetof(struct create_values, login),
                 "print a string for \"chronos login\" that also contains the addresses and the CA"),
+    FLAG_OPTION("idempotent", 0, offsetof(struct create_values, idempotent),
+                "succeed without printing a token if an identical one exists"),
     CLI_COMMON_OPTIONS,
 };
 

@@ -323,6 +323,11 @@ static const char *advice(const struct client_error *e) {
     if (e->turned_away && !e->is_unclear)
         return "The port is in use, but the server closed the connection. If another user runs "
                "\"chronos dev --private\" there, start your own cluster with --base-port.\n";
+    if (e->reason == RPC_REASON_UNSENT && !e->is_unclear &&
+        access("/etc/chronos/worker.env", F_OK) == 0 && access("/etc/chronos/server.env", F_OK) < 0)
+        return "This host runs a worker, but no node. Run the command on a node, or select a "
+               "running "
+               "node with \"chronos login\".\n";
     if (e->reason == RPC_REASON_UNSENT && !e->is_unclear && access("/etc/chronos", F_OK) == 0)
         return "Check the node with \"systemctl status chronos\" on its host, or select another "
                "node with --address or \"chronos login\".\n";

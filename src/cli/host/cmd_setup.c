@@ -8,8 +8,8 @@
 #include "cli/host/setup_edition.h"
 #include "cli/host/setup_files.h"
 #include "cli/host/setup_single.h"
+#include "cli/host/setup_token.h"
 #include "common/config/config.h"
-#include "platform/crypto/join_token.h"
 #include "platform/os/own_address.h"
 
 #include <arpa/inet.h>
@@ -20,6 +20,7 @@
 
 #define FIRST_COMMAND "chronos server --bootstrap --config " SETUP_CONFIG_DIR "/chronos.yaml"
 #define CLIENT_PORT 7400
+#define STDIN_NOTE "If TOKEN is -, it is read from standard input, and appears in no process list."
 
 /* Returns true if @text is not empty and has only letters, digits and characters from @more. Such
  * text needs no escaping in systemd, shell or YAML files. */
@@ -43,20 +44,9 @@ static bool is_host(const char *text) {
     return strchr(text, ':') ? inet_pton(AF_INET6, text, &ignored) == 1 : is_plain(text, ".-");
 }
 
-static int parse_token(const char *token, struct join_token *ret) {
-    struct errtext why = {""};
-
-    if (join_token_parse(token, ret, &why) != 0)
-        return cli_usage("setup: invalid join token: %s", why.s);
-    explicit_bzero(ret->secret, sizeof(ret->secret));
-    if (!is_plain(ret->addresses, ".-_:,[]%"))
-        return cli_usage("setup: invalid join token: its addresses contain other text");
-    return 0;
-}
-
-/* Checks the options, parses @token into *ret unless it is NULL, and chooses the edition. Returns 0
+/* Checks the options, reads @token into *ret unless it is NULL, and chooses the edition. Returns 0
  * or the exit code. */
-static int check(struct setup_values *v, const char *token, struct join_token *ret) {
+static int check(struct setup_values *v, const char *token, struct setup_token *ret) {
     int r;
 
     if (v->users[0] && (!is_plain(v->users, "._-,*") || strlen(v->users) > TEXT_BYTES / 2))
@@ -67,9 +57,9 @@ static int check(struct setup_values *v, const char *token, struct join_token *r
     if (v->reset && v->replace)
         return cli_usage(
             "setup: --reset keeps the settings and --replace overwrites them; choose one");
-    r = token ? parse_token(token, ret) : 0;
+    r = token ? setup_token_read(token, ret) : 0;
     if (r == 0)
-        r = setup_edition_choose(v, token ? ret->edition : 0);
+        r = setup_edition_choose(v, token ? ret->parsed.edition : 0);
     return r == 0 && v->reset ? setup_edition_check_kept(v) : r;
 }
 
@@ -300,7 +290,7 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     _cleanup_(config_done) struct config c;
     struct setup_file files[3];
     char address[ADDRESS_BYTES];
-    struct join_token t = {0};
+    _cleanup_(setup_token_done) struct setup_token t = {0};
     bool changed;
     int r = read_settings(v, &c);
 
@@ -309,15 +299,22 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
         r = check(v, rest[0], &t);
     if (r != 0)
         return r;
-    if (config_file_sets(&c, "node.id") && c.node.id == t.replaces)
+    if (v->is_idempotent && !v->reset && !v->replace) { /* an existing file is kept */
+        struct errtext ignored;                         /* setup_files_check_free() reports it */
+
+        config_done(&c);
+        setup_files_read_settings(v->dir, &c, &ignored);
+    }
+    if (config_file_sets(&c, "node.id") && c.node.id == t.parsed.replaces)
         return cli_usage(
             "setup node: %s/chronos.yaml sets node.id to the id of the replaced node, "
             "which cannot be reused; remove that line",
             v->dir);
-    setup_files_fill_node(files, v, "", "--join ", rest[0]);
+    setup_files_fill_node(files, v, "", "");
+    setup_token_update(&files[1], v, &t);
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
     changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
-    if (r == 0 && t.replaces > 0 && changed)
+    if (r == 0 && t.parsed.replaces > 0 && changed)
         r = check_data(v, c.node.data_dir);
     if (r == 0 && v->reset)
         r = setup_edition_add_to_kept(v);
@@ -331,10 +328,10 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     if (changed)
-        say_node(v, c.node.data_dir, &t);
+        say_node(v, c.node.data_dir, &t.parsed);
     say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " SETUP_CONFIG_DIR "/chronos.yaml", "https",
-             joined_address(&c, &t, address), changed);
+             joined_address(&c, &t.parsed, address), changed);
     return 0;
 }
 
@@ -342,8 +339,7 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     struct setup_values *v = values;
     _cleanup_(config_done) struct config c;
     struct setup_file files[2];
-    char where[JOIN_TOKEN_TEXT_BYTES + 16];
-    struct join_token t = {0};
+    _cleanup_(setup_token_done) struct setup_token t = {0};
     bool changed;
     int r = read_settings(v, &c);
 
@@ -352,10 +348,9 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
         r = check(v, rest[0], &t);
     if (r != 0)
         return r;
-    (void) snprintf(where, sizeof(where), "--join %s", rest[0]);
     setup_files_fill_yaml(&files[0], v, "");
-    setup_files_fill_worker(&files[1], where);
-    setup_files_keep_worker_options(&files[1], v, rest[0]);
+    setup_files_fill_worker(&files[1], "");
+    setup_token_update(&files[1], v, &t);
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
     changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
     if (r == 0 && v->reset)
@@ -365,16 +360,15 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0)
         r = setup_files_write(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
-    explicit_bzero(where, sizeof(where));
     if (r != 0)
         return r;
     if (changed)
         fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
-    t.addresses[strcspn(t.addresses, ",")] = '\0';
+    t.parsed.addresses[strcspn(t.parsed.addresses, ",")] = '\0';
     say_next(v, "chronos-worker",
              "chronos worker --join TOKEN --config " SETUP_CONFIG_DIR
              "/chronos.yaml --data-dir " NODE_DATA_DIR "-worker",
-             "https", t.addresses, changed);
+             "https", t.parsed.addresses, changed);
     if (v->reset)
         fprintf(cli_prose(v->common.output),
                 "If the worker has already joined this cluster, it ignores the token and keeps its "
@@ -449,7 +443,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
         r = place_restored(v, &c, host);
     if (r != 0)
         return r;
-    setup_files_fill_node(files, v, c.node.listen, "", "");
+    setup_files_fill_node(files, v, c.node.listen, "");
     restore.data_dir = x.data_dir = c.node.data_dir;
     restore.node_id = c.node.id;
     restore.peer_address = c.node.advertise_peer;
@@ -543,9 +537,10 @@ static const struct arg_command node = {
     .name = "node",
     .summary = "configure a node that joins an existing cluster",
     .positional = "TOKEN",
-    .details = "To get TOKEN, run \"chronos cluster join-token\" on any node.",
+    .details = "To get TOKEN, run \"chronos cluster join-token\" on any node.\n" STDIN_NOTE,
     .examples =
         "  chronos setup node TOKEN\n"
+        "  chronos setup node - <token\n"
         "  chronos setup node TOKEN --users backup,deploy\n"
         "  chronos setup node TOKEN --reset",
     ARG_OPTIONS(other_options, struct setup_values),
@@ -555,7 +550,8 @@ static const struct arg_command worker = {
     .name = "worker",
     .summary = "configure a machine that only runs jobs",
     .positional = "TOKEN",
-    .details = "To get TOKEN, run \"chronos cluster join-token --for worker\" on any node.",
+    .details =
+        "To get TOKEN, run \"chronos cluster join-token --for worker\" on any node.\n" STDIN_NOTE,
     .examples =
         "  chronos setup worker TOKEN --users '*'\n"
         "  chronos setup worker TOKEN\n"

@@ -43,7 +43,7 @@ static bool repeats(const struct setup_values *v) {
 bool setup_files_are_done(const struct setup_values *v, const struct setup_file *files,
                           size_t count) {
     for (size_t i = 0; i < count; i++)
-        if (!exists(v, &files[i]))
+        if (!exists(v, &files[i]) || files[i].is_outdated)
             return false;
     return repeats(v);
 }
@@ -79,7 +79,7 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
     path_of(v, f, "", path);
     path_of(v, f, ".new", fresh);
     path_of(v, f, ".old", old);
-    if (((f->is_settings && v->reset) || repeats(v)) && exists(v, f))
+    if (((f->is_settings && v->reset) || (repeats(v) && !f->is_outdated)) && exists(v, f))
         return 0;
     (void) unlink(fresh);
     fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, f->mode);
@@ -98,6 +98,18 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
         return 0;
     (void) unlink(fresh);
     return fail(path, -r);
+}
+
+void setup_files_read_settings(const char *dir, struct config *ret, struct errtext *ret_problem) {
+    char path[PATH_MAX];
+
+    config_init(ret);
+    ret->node.data_dir = NODE_DATA_DIR;
+    (void) snprintf(path, sizeof(path), "%s/chronos.yaml", dir);
+    if (access(path, F_OK) < 0 || config_read_file(ret, path, ret_problem) == 0)
+        ret_problem->s[0] = '\0';
+    if (!ret->worker.data_dir || !ret->worker.data_dir[0])
+        ret->worker.data_dir = SETUP_WORKER_DIR;
 }
 
 /* New files can lead the worker to another cluster. */
@@ -156,12 +168,12 @@ void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, c
         v->users);
 }
 
-static void fill_server(struct setup_file *f, const char *how, const char *token) {
+static void fill_server(struct setup_file *f, const char *how) {
     *f = (struct setup_file){.name = "server.env", .mode = 0600};
     (void) snprintf(f->text, sizeof(f->text),
                     "# How this node joins its cluster. Only the first start uses these options.\n"
-                    "CHRONOS_SERVER_OPTIONS=\"%s%s\"\n",
-                    how, token);
+                    "CHRONOS_SERVER_OPTIONS=\"%s\"\n",
+                    how);
 }
 
 void setup_files_fill_worker(struct setup_file *f, const char *where) {
@@ -173,31 +185,16 @@ void setup_files_fill_worker(struct setup_file *f, const char *where) {
 }
 
 void setup_files_fill_node(struct setup_file files[3], const struct setup_values *v,
-                           const char *listen, const char *how, const char *token) {
+                           const char *listen, const char *how) {
     char path[PATH_MAX], old[TEXT_BYTES];
 
     setup_files_fill_yaml(&files[0], v, listen);
-    fill_server(&files[1], how, token);
+    fill_server(&files[1], how);
     setup_files_fill_worker(&files[2], "--beside " NODE_DATA_DIR);
     /* The options of a host that only ran a worker lead to the old cluster, and cannot be kept. */
     path_of(v, &files[2], "", path);
     files[2].is_settings =
         files_read_text(path, old, sizeof(old)) > 0 && !strstr(old, JOIN_TOKEN_PREFIX);
-    explicit_bzero(old, sizeof(old));
-}
-
-void setup_files_keep_worker_options(struct setup_file *f, const struct setup_values *v,
-                                     const char *token) {
-    char path[PATH_MAX], old[TEXT_BYTES - JOIN_TOKEN_TEXT_BYTES];
-    const char *at;
-
-    path_of(v, f, "", path);
-    if (!v->reset || files_read_text(path, old, sizeof(old)) < 0)
-        return;
-    at = strstr(old, JOIN_TOKEN_PREFIX);
-    if (at)
-        (void) snprintf(f->text, sizeof(f->text), "%.*s%s%s", (int) (at - old), old, token,
-                        at + strcspn(at, " \"'\n"));
     explicit_bzero(old, sizeof(old));
 }
 
@@ -208,7 +205,7 @@ int setup_files_write_first(const struct setup_values *v, const char *listen, co
     bool is_kept;
     int r;
 
-    setup_files_fill_node(files, v, listen, "--bootstrap", "");
+    setup_files_fill_node(files, v, listen, "--bootstrap");
     path_of(v, &files[0], NODE_STARTED_SUFFIX, marker);
     /* A repetition must not let a node that has lost its data create a new cluster. */
     is_kept = repeats(v) && exists(v, &files[0]);

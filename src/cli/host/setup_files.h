@@ -32,10 +32,13 @@ struct setup_values {
     bool is_idempotent;
 };
 
+struct config;
+
 struct setup_file {
     const char *name;
     mode_t mode;
     bool is_settings; /* --reset keeps an existing file */
+    bool is_outdated; /* an idempotent command replaces the existing file */
     char text[TEXT_BYTES];
 };
 
@@ -49,17 +52,16 @@ int setup_files_check_free(const struct setup_values *v, const struct setup_file
 /* Writes the files, and lists the stops that another cluster would not know. */
 int setup_files_write(const struct setup_values *v, const struct setup_file *files,
                       size_t count) _must_check_;
+/* Reads chronos.yaml in @dir as far as it is valid, with the data directories of the services as
+ * defaults. *ret_problem is empty unless the file is invalid. Call config_done() afterwards. */
+void setup_files_read_settings(const char *dir, struct config *ret, struct errtext *ret_problem);
 /* Fills chronos.yaml. @listen is empty if the machine chooses its address when it joins. */
 void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen);
 /* Fills worker.env with the options @where. */
 void setup_files_fill_worker(struct setup_file *f, const char *where);
 /* Fills the three files of a node's machine. */
 void setup_files_fill_node(struct setup_file files[3], const struct setup_values *v,
-                           const char *listen, const char *how, const char *token);
-/* With --reset, makes @f the existing worker.env with @token in place of its join token, so that
- * its other options are kept. */
-void setup_files_keep_worker_options(struct setup_file *f, const struct setup_values *v,
-                                     const char *token);
+                           const char *listen, const char *how);
 /* Writes the files of a cluster's first node. If @data_dir is empty, the node then counts as one
  * that has never run, unless its settings were kept by an idempotent command. *ret_changed may be
  * NULL. */

@@ -1,9 +1,9 @@
 #include "cli/host/setup_repeat.h"
 
 #include "base/words.h"
+#include "cli/host/setup_token.h"
 #include "cli/must.h"
 #include "common/config/config.h"
-#include "platform/crypto/join_token.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
@@ -14,7 +14,7 @@
 struct differences {
     struct buf lines;
     bool in_settings;  /* a setting differs, which the user can edit */
-    bool in_cluster;   /* the role or the join token differs */
+    bool in_cluster;   /* the role or the cluster differs */
     bool adds_edition; /* the file has no edition yet */
 };
 
@@ -68,22 +68,26 @@ static void keep_words(char *text) {
 static int compare_options(struct differences *d, const char *path, const struct setup_file *f) {
     char found[2 * TEXT_BYTES], wanted[TEXT_BYTES], *save = NULL;
     const ssize_t n = files_read_text(path, found, sizeof(found));
-    const char *word;
+    const char *word = NULL;
+    struct join_token old, given;
 
     if (n < 0)
         return cli_error("setup: %s: %s%s", path, err_name((int) n),
                          n == -EACCES ? "; run the command as root" : "");
     memcpy(wanted, f->text, sizeof(wanted));
-    keep_words(found);
-    keep_words(wanted);
-    word = strtok_r(wanted, " ", &save);
-    while (word && words_have(found, ' ', word, strlen(word)))
-        word = strtok_r(NULL, " ", &save);
-    if (word && join_token_is(word))
-        must_print(&d->lines,
-                   "  %s: it has another join token; a machine that has joined needs no new one\n",
-                   f->name);
-    else if (word)
+    if (!setup_token_find(wanted, &given)) {
+        keep_words(found);
+        keep_words(wanted);
+        word = strtok_r(wanted, " ", &save);
+        while (word && words_have(found, ' ', word, strlen(word)))
+            word = strtok_r(NULL, " ", &save);
+    } else if (!setup_token_find(found, &old)) {
+        word = "--join";
+    } else if (memcmp(old.authority, given.authority, sizeof(old.authority)) != 0) {
+        must_print(&d->lines, "  %s: it has the join token of another cluster\n", f->name);
+        d->in_cluster = true;
+    }
+    if (word)
         must_print(&d->lines, "  %s: it lacks %s, so the machine was set up in another role\n",
                    f->name, word);
     d->in_cluster |= word != NULL;

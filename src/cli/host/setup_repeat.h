@@ -1,6 +1,6 @@
 /* Compares an idempotent `chronos setup` with the files of a machine that is already set up.
  *
- * Only the choices of the command are compared: the role, the join token, and the settings that it
+ * Only the choices of the command are compared: the role, the cluster, and the settings that it
  * writes. The administrator's other settings and options are no difference. Thread: the caller's.
  */
 #pragma once

@@ -56,6 +56,22 @@ int setup_yaml_add(const char *dir, const char *line) {
     return write_yaml(path, edited, &st);
 }
 
+int setup_yaml_remove_listen(const char *dir, const char *address) {
+    char path[PATH_MAX];
+    struct stat st;
+    _cleanup_(freep) char *text = read_yaml(dir, path, &st);
+
+    for (char *at = text; (at = strstr(at, "\n  listen:")); at++) {
+        const char *end = strchrnul(at + 1, '\n');
+
+        if (memmem(at, (size_t) (end - at), address, strlen(address))) {
+            memmove(at, end, strlen(end) + 1);
+            return write_yaml(path, text, &st);
+        }
+    }
+    return 0;
+}
+
 bool setup_single_is(const char *dir) {
     char path[PATH_MAX];
     struct stat st;

@@ -17,6 +17,9 @@ bool setup_single_is(const char *dir);
  * 0, or the exit code after printing the error. */
 int setup_single_leave(const char *dir, const char *address) _must_check_;
 
+/* Removes the line of chronos.yaml in @dir that sets node.listen to @address. Returns 0, or the
+ * exit code after printing the error. */
+int setup_yaml_remove_listen(const char *dir, const char *address) _must_check_;
 /* Inserts the top-level @line before the first setting of chronos.yaml in @dir. Returns 0, or the
  * exit code after printing the error. */
 int setup_yaml_add(const char *dir, const char *line) _must_check_;

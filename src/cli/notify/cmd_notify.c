@@ -34,6 +34,7 @@ static int read_line(const char *option, const char *path, char out[LINE_BYTES_M
 struct create_values {
     struct table_options fields;
     const char *webhook, *slack, *email, *secret_file;
+    bool idempotent;
 };
 
 /* Sets the format and address in @req from the one destination option that must be given. Returns 0
@@ -89,6 +90,22 @@ static void print_created(const char *name, const char *secret, bool only_named)
             secret);
 }
 
+/* Sends @req with its flag idempotent, and prints the result if the output is JSON. Returns 0 or
+ * the exit code. */
+static int create_once(const struct cli_common *common, Chronos__V1__CreateNotifierRequest *req,
+                       Chronos__V1__CreateNotifierResponse **ret) {
+    _cleanup_(client_freep) struct client *c = NULL;
+    int r = cli_connect(common, &c);
+
+    req->idempotent = true;
+    if (r == 0)
+        r = cli_call(c, req->name, &req->base, ret);
+    if (r != 0 || common->output != CLI_JSON)
+        return r;
+    return cli_print_object(AS_BOOL("changed", !(*ret)->existed),
+                            AS_STRING("secret", (*ret)->secret));
+}
+
 static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     const struct create_values *v = values;
     Chronos__V1__CreateNotifierRequest req = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;
@@ -97,20 +114,23 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     char address[LINE_BYTES_MAX], secret[LINE_BYTES_MAX] = "";
     int r = take_address(v, &req, address);
 
-    if (r == 0 && (req.format == FORMAT(WEBHOOK) || v->secret_file))
+    if (r == 0 && ((req.format == FORMAT(WEBHOOK) && !v->idempotent) || v->secret_file))
         r = take_secret(v->secret_file, secret);
     req.name = rest[0];
     req.secret = secret;
     if (r == 0)
         r = field_options_set(&notifier_table, &v->fields, &req.base, &arena);
     if (r == 0)
-        r = cli_request(&v->fields.common, rest[0], &req.base, &res);
+        r = v->idempotent ? create_once(&v->fields.common, &req, &res)
+                          : cli_request(&v->fields.common, rest[0], &req.base, &res);
     explicit_bzero(secret, sizeof(secret));
     if (r != 0)
         return r;
     for (size_t i = 0; i < res->n_warnings; i++)
         text_warn("%s: %s", rest[0], res->warnings[i]);
-    if (v->fields.common.output == CLI_TABLE)
+    if (v->fields.common.output == CLI_TABLE && res->existed)
+        printf("Notifier %s already exists; nothing was changed.\n", rest[0]);
+    else if (v->fields.common.output == CLI_TABLE)
         print_created(rest[0], res->secret, req.only_named);
     explicit_bzero(res->secret, strlen(res->secret));
     return r;
@@ -128,6 +148,7 @@ static const struct arg_option create_options[] = {
                   "send email to this address; the nodes need notify.smtp or notify.sendmail"),
     STRING_OPTION("secret-file", 0, "FILE", AT(secret_file),
                   "read the webhook secret (whsec_...) from this file (default: generate one)"),
+    FLAG_OPTION("idempotent", 0, AT(idempotent), "succeed if an identical notifier exists"),
     CLI_COMMON_OPTIONS,
 };
 

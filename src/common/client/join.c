@@ -3,6 +3,7 @@
 #include "lib/codec/pack.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"
+#include "platform/os/clock.h"
 #include "net/rpc/rpc_client.h"
 
 #include "chronos/v1/join_service.pb-c.h"
@@ -188,6 +189,18 @@ static int keep(const struct joining *j, struct errtext *reterr) {
 static void wipe_text(char *text) {
     for (volatile char *p = text; *p; p++)
         *p = '\0';
+}
+
+bool join_is_done(const struct join_token *t, const char *dir) {
+    _cleanup_(cert_freep) char *cert = NULL, *ca = NULL;
+    uint8_t hash[CERT_HASH_BYTES];
+    struct cert_facts facts;
+    struct errtext ignored;
+
+    return pki_dir_read(dir, PKI_CERT, &cert, &ignored) == 0 &&
+           cert_read(cert, &facts, &ignored) == 0 && clock_wall().ms < facts.ends.ms &&
+           pki_dir_read(dir, PKI_CA_CERT, &ca, &ignored) == 0 && strstr(cert, ca) &&
+           cert_hash(ca, hash, &ignored) == 0 && memcmp(hash, t->authority, sizeof(hash)) == 0;
 }
 
 int join_with_token(const struct join_token *t, const char *dir, const struct join_self *self,

@@ -23,6 +23,10 @@ struct join_self {
     void *arg;
 };
 
+/* Returns true if @dir has an unexpired certificate from the CA that @t names. A restored cluster
+ * has a new CA. */
+bool join_is_done(const struct join_token *t, const char *dir);
+
 /* Tries the nodes named in @t in turn for up to a minute, and stores the certificates in @dir (see
  * pki_dir.h). Returns 0, ERR_FOREIGN if permanently rejected, -ETIMEDOUT, -ECANCELED or a file
  * error. Every error sets *reterr. */

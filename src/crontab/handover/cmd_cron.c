@@ -1,7 +1,7 @@
 /* `chronos cron`: replaces this host's cron daemon, and keeps its crontabs as the source. */
 #include "crontab/commands.h"
 
-#include "crontab/mirror/cmd_cron_status.h"
+#include "crontab/handover/cmd_cron.h"
 #include "crontab/host/cron_daemon.h"
 #include "crontab/host/cron_unit.h"
 #include "crontab/handover/cron_handover.h"
@@ -85,8 +85,7 @@ static struct progress read_progress(const char *dir) {
     return p;
 }
 
-/* Waits while the worker decides earlier minutes, which belong to the period before a handover. */
-static void await_catch_up(const char *dir) {
+void cron_await_catch_up(const char *dir) {
     int64_t reached_ms = 0;
 
     for (int stalled_s = 0; stalled_s < CATCH_UP_STALL_S; stalled_s++) {
@@ -319,8 +318,21 @@ static int check_edition(const struct mirror *x, const struct cron_values *v, bo
         running, wanted, x->feature_level < FSM_FEATURE_LEVEL_MAX ? EDITION_HOLD_NOTE : "");
 }
 
+/* Returns true if every step of the handover has already been taken. */
+static bool is_enabled(struct mirror *x, const struct cron_values *v) {
+    _cleanup_(buf_done) struct buf problems = {.max = SCHEDULE_ARENA_BYTES};
+
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
+        if (e->migrated)
+            return false;
+    return worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR &&
+           !cron_daemon_review(&problems) && problems.len == 0 && !cron_differs(x) &&
+           (!host_units_exist() || cron_daemon_is_masked()) &&
+           !(is_single(v) && cron_single_needs_notifier(x));
+}
+
 /* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
-static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
+static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool *ret_changes) {
     struct errtext why;
     int r;
 
@@ -333,8 +345,15 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new) {
     r = check_edition(x, v, is_new);
     if (r != 0)
         return r;
-    cron_print_plan(x, v->output);
+    *ret_changes = is_new || !is_enabled(x, v);
+    cron_print_plan(x, v->output, *ret_changes);
     (void) fflush(stdout);
+    if (x->lacks_notifier && !is_single(v))
+        text_warn(
+            "the cluster has no notifier, so failures and alarms are not reported; on a node, see "
+            "\"chronos notify create --help\"");
+    if (!*ret_changes && !v->dry_run)
+        return 0;
     import_warn_about_passwords(&x->m);
     r = is_new ? 0 : check(x);
     if (worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR && !cron_daemon_runs())
@@ -371,19 +390,30 @@ static int prepare(struct mirror *x, const struct cron_values *v, bool is_new) {
     return 0;
 }
 
-static int enable(struct mirror *x, const struct cron_values *v) {
+static void warn_if_held(void) {
+    if (worker_dir_is_held())
+        text_warn("the entries are still held; run \"chronos cron release\"");
+}
+
+int cron_enable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode before = worker_dir_cron_mode(v->data_dir);
     const bool is_new = !v->has_data_dir && cron_single_is_needed(v->data_dir);
     struct errtext why, second;
     int64_t minute_ms;
     char when[32];
-    int r = plan(x, v, is_new);
+    bool changes;
+    int r = plan(x, v, is_new, &changes);
 
+    if (r == 0 && !changes) {
+        fputs("Chronos already runs the entries; nothing was changed.\n", cli_prose(v->output));
+        warn_if_held();
+        return 0;
+    }
     if (r != 0 || v->dry_run)
         return r;
     if ((!v->yes && !cli_confirm("cron enable", "--yes")) || prepare(x, v, is_new) != 0)
         return EXIT_CODE_FAILED;
-    await_catch_up(v->data_dir);
+    cron_await_catch_up(v->data_dir);
     /* The worker may have restarted during the confirmation or the wait. */
     (void) cron_handover_await();
     if (fetch(x, v->data_dir, /* is_new= */ false) != 0)
@@ -409,8 +439,7 @@ static int enable(struct mirror *x, const struct cron_values *v) {
         r = restore_lines();
     fprintf(cli_prose(v->output), "Cron is stopped. Chronos runs the entries from %s on.\n",
             text_time_zoned(minute_ms + MINUTE_MS, when));
-    if (worker_dir_is_held())
-        text_warn("the entries are still held; run \"chronos cron release\"");
+    warn_if_held();
     return r;
 }
 
@@ -467,7 +496,7 @@ static void warn_about_gap(struct progress p, int64_t minute_ms) {
                 text_time_zoned(p.minute_ms + MINUTE_MS, from), text_time_zoned(minute_ms, to));
 }
 
-static int disable(struct mirror *x, const struct cron_values *v) {
+int cron_disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
     _cleanup_(buf_done) struct buf stops = {.max = SCHEDULE_ARENA_BYTES};
@@ -484,7 +513,7 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     }
     if (is_mirrored) {
         describe_stops(x, v->data_dir, &stops);
-        await_catch_up(v->data_dir);
+        cron_await_catch_up(v->data_dir);
     }
     minute_ms = begin_handover();
     progress = read_progress(v->data_dir);
@@ -500,9 +529,10 @@ static int disable(struct mirror *x, const struct cron_values *v) {
     if (is_mirrored)
         warn_about_gap(progress, minute_ms);
     r = is_mirrored ? restore_lines() : 0;
-    printf("Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
-           text_time_zoned(minute_ms + MINUTE_MS, when), (int) stops.len,
-           stops.len ? (const char *) stops.data : "");
+    fprintf(cli_prose(v->output),
+            "Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
+            text_time_zoned(minute_ms + MINUTE_MS, when), (int) stops.len,
+            stops.len ? (const char *) stops.data : "");
     return r;
 }
 
@@ -512,11 +542,11 @@ static int run_enable(void *values, _unused_ char **rest, _unused_ size_t rest_c
     struct cron_values *v = values;
 
     v->has_data_dir = v->data_dir;
-    return cron_run(v, enable);
+    return cron_run(v, cron_enable);
 }
 
 static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
-    return cron_run(values, disable);
+    return cron_run(values, cron_disable);
 }
 
 #define AT(field) offsetof(struct cron_values, field)

@@ -52,6 +52,10 @@ int cron_single_start(const char *edition) {
         why.s);
 }
 
+bool cron_single_needs_notifier(const struct mirror *x) {
+    return x->lacks_notifier && has_sendmail();
+}
+
 void cron_single_add_notifier(const struct mirror *x, FILE *out) {
     const Chronos__V1__ListNotifiersRequest list = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
     Chronos__V1__CreateNotifierRequest create = CHRONOS__V1__CREATE_NOTIFIER_REQUEST__INIT;

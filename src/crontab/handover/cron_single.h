@@ -13,3 +13,5 @@ int cron_single_start(const char *edition) _must_check_;
 /* Creates and tests a notifier for root if the host has sendmail and the cluster has no notifier.
  * @x must have fetched the schedules. A failure is only reported, because the entries still run. */
 void cron_single_add_notifier(const struct mirror *x, FILE *out);
+/* Returns true if that function would create the notifier. */
+bool cron_single_needs_notifier(const struct mirror *x);

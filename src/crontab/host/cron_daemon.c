@@ -141,6 +141,14 @@ static const char *enabled_unit(void) {
     return NULL;
 }
 
+bool cron_daemon_is_masked(void) {
+    char path[PATH_MAX];
+    struct stat st;
+
+    (void) snprintf(path, sizeof(path), HOST_UNITS_DIR "/%s", units[0]);
+    return stat(path, &st) == 0 && S_ISCHR(st.st_mode);
+}
+
 bool cron_daemon_review(struct buf *problems) {
     const char *other = cron_daemon_other(), *own = host_units_not_enabled(),
                *unit = enabled_unit();

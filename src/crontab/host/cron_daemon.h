@@ -28,3 +28,5 @@ int cron_daemon_start(const struct cron_dialect *d, struct arena *arena,
                       struct errtext *reterr) _must_check_;
 /* Keeps a daemon that starts later in this boot from running the @reboot entries again. */
 void cron_daemon_mark_booted(void);
+/* Returns true if systemd cannot start cron, as after cron_daemon_stop(). */
+bool cron_daemon_is_masked(void);

@@ -23,10 +23,12 @@ static const char harmless[] =
     "StandardOutput StandardError KillMode=process IgnoreSIGPIPE=false IgnoreSIGPIPE=no "
     "TasksMax=infinity ExecStart=/usr/sbin/cron ExecStart=/usr/sbin/crond ExecStart=/usr/bin/crond";
 
-/* Returns the assignments of the file @path, each as "\nKEY=VALUE". */
+/* Returns the assignments of the file @path, each as "\nKEY=VALUE". It omits the limits and other
+ * process settings that systemd ignores, so that an earlier assignment stays in effect. */
 static const char *read_settings(const char *path, struct arena *arena) {
     char text[FILE_BYTES_MAX] = "";
     const char *all = "";
+    bool is_in_section = false;
 
     (void) !files_read_text(path, text, sizeof(text));
     for (char *rest = text, *line; (line = strsep(&rest, "\n"));) {
@@ -40,9 +42,15 @@ static const char *read_settings(const char *path, struct arena *arena) {
         if (end[-1] == '\\' && rest) { /* the next line continues this one */
             memset(end - 1, ' ', (size_t) (rest - end + 1));
             rest = line;
+        } else if (line[0] == '[') {
+            is_in_section = strcmp(line, "[Service]") == 0 || strcmp(line, "[Manager]") == 0;
         } else if (value) {
-            all = FORMAT("%s\n%.*s=%s", all, (int) strcspn(line, " \t="), line,
-                         value + 1 + strspn(value + 1, " \t"));
+            const char *setting = FORMAT("%.*s=%s", (int) strcspn(line, " \t="), line,
+                                         value + 1 + strspn(value + 1, " \t"));
+            const size_t skip = strncmp(setting, "Default", 7) == 0 ? 7 : 0;
+
+            if (!service_setting_is_ignored(setting + skip, is_in_section))
+                all = FORMAT("%s\n%s", all, setting);
         }
     }
     return all;

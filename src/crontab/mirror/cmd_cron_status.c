@@ -102,7 +102,8 @@ static void print_rows(const struct row *rows) {
     table_done(&t);
 }
 
-static void print_json(struct mirror *x, const char *mode, const struct row *rows) {
+static void print_json(struct mirror *x, const char *mode, const struct row *rows,
+                       struct json_member more) {
     _cleanup_(buf_done) struct buf entries = {0};
     _cleanup_(buf_done) struct buf problems = {0};
     char *rest = must_have(arena_printf(&x->m.arena, "%.*s", (int) x->problems.len,
@@ -121,18 +122,18 @@ static void print_json(struct mirror *x, const char *mode, const struct row *row
     }
     cli_print_object(AS_STRING("mode", mode), AS_STRING("worker", x->worker.id),
                      AS_BOOL("cron_runs", cron_daemon_runs()), AS_LIST("entries", &entries),
-                     AS_LIST("problems", &problems));
+                     AS_LIST("problems", &problems), more);
 }
 
-void cron_print_plan(struct mirror *x, uint32_t output) {
+void cron_print_plan(struct mirror *x, uint32_t output, bool changes) {
     if (output == CLI_JSON)
-        print_json(x, "mirror", rows_of(x, /* is_plan= */ true));
+        print_json(x, "mirror", rows_of(x, /* is_plan= */ true), AS_BOOL("changed", changes));
     else
         print_rows(rows_of(x, /* is_plan= */ true));
     print_problems(x, cli_prose(output));
 }
 
-static bool differs(struct mirror *x) {
+bool cron_differs(struct mirror *x) {
     for (size_t i = 0; i < x->m.count; i++)
         if (mirror_action_of(&x->m.entries[i]) != MIRROR_KEEP)
             return true;
@@ -205,6 +206,7 @@ static int status(struct mirror *x, const struct cron_values *v) {
 
     if (cron_begin(x, v->data_dir, /* locks= */ is_in_use, /* reads= */ is_in_use, &why))
         return cli_error("cron status: %s", why.s);
+    x->ignores_rename = true; /* the worker updates the label within a minute */
     /* In any mode, an import or a restore can create a schedule for an entry that cron runs. */
     fetched = (is_in_use || mirror_read(x, &why) == 0) && mirror_fetch(x, &why) == 0;
     if (mode != CRON_MODE_MIRROR)
@@ -231,11 +233,11 @@ static int status(struct mirror *x, const struct cron_values *v) {
             "cron is not running; run \"chronos cron enable\" or \"chronos cron disable\"\n");
     if (mode == CRON_MODE_MIRROR && fetched)
         rows = rows_of(x, /* is_plan= */ false);
-    if (mode == CRON_MODE_MIRROR && !cron_daemon_review(&x->problems) && fetched && differs(x))
+    if (mode == CRON_MODE_MIRROR && !cron_daemon_review(&x->problems) && fetched && cron_differs(x))
         must_print(&x->problems,
                    "the schedules differ from the crontabs; if that lasts, see the worker's log\n");
     if (v->output == CLI_JSON) {
-        print_json(x, names[mode], rows);
+        print_json(x, names[mode], rows, (struct json_member){0});
         return x->problems.len > 0;
     }
     if (mode == CRON_MODE_MIRROR && !cron_runs)

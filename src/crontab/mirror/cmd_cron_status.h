@@ -17,5 +17,8 @@ extern const struct arg_command cmd_cron_status, cmd_cron_hold, cmd_cron_release
 int cron_run(struct cron_values *v, int (*command)(struct mirror *x, const struct cron_values *v));
 /* Starts a pass, which reads the files if @reads is true. Returns 0 or 1. */
 int cron_begin(struct mirror *x, const char *dir, bool locks, bool reads, struct errtext *reterr);
-/* Prints the changes that mirroring would make, and the problems. @output is an enum cli_output. */
-void cron_print_plan(struct mirror *x, uint32_t output);
+/* Prints the changes that mirroring would make, and the problems. @output is an enum cli_output.
+ * JSON also reports whether the command @changes anything. */
+void cron_print_plan(struct mirror *x, uint32_t output, bool changes);
+/* Returns true if the schedules differ from the crontabs. */
+bool cron_differs(struct mirror *x);

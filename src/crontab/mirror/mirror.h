@@ -35,6 +35,8 @@ struct mirror {
     struct errtext rejection; /* the first entry that the cluster has rejected, or "" */
     bool users_missing;       /* worker.users lacks the user of an entry that needs it */
     bool is_disconnected;     /* mirror_list() has failed because the worker knows no node yet */
+    bool lacks_notifier;      /* the cluster has none */
+    bool ignores_rename;      /* an earlier host name does not make a schedule out of date */
     bool awaits_worker;       /* each call waits for the worker to connect */
     uint64_t timeout_ms;      /* of a call; 0 selects MIRROR_TIMEOUT_MS */
     Chronos__Internal__V1__HostCache cache; /* the host's schedules, in the arena */

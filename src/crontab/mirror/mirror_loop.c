@@ -39,7 +39,7 @@ struct loop {
     int inotify_fd;     /* owned; -1 if there is none */
     bool is_watching;   /* every file of the last look has a watch */
     uint64_t files;     /* the hash of the metadata at the last pass */
-    uint64_t names;     /* the hash of the names in comments at the last pass */
+    uint64_t names;     /* the hash of the host's and the entries' names at the last pass */
     int64_t read_ms;    /* the time of the next pass; like the next two, on the monotonic clock */
     int64_t compare_ms; /* the time from which a pass also contacts the cluster */
     int64_t failing_since_ms; /* 0 unless the last comparison has failed */
@@ -139,7 +139,7 @@ static uint64_t hash_files(struct loop *l) {
 }
 
 static uint64_t hash_names(const struct import *m) {
-    uint64_t h = 0;
+    uint64_t h = XXH3_64bits(m->host, strlen(m->host));
 
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++)
         h = XXH3_64bits_withSeed(e->spec->name, strlen(e->spec->name), h);

@@ -68,6 +68,9 @@ static int call(struct mirror *x, const ProtobufCMessage *request, void *ret_rep
 static bool is_current(struct mirror *x, const struct import_entry *e) {
     Chronos__V1__ScheduleSpec *wanted = schedule_spec_copy(e->stored, &x->m.arena);
 
+    if (x->ignores_rename)
+        import_set_label(&x->m, e->spec, CRONTAB_HOST_LABEL,
+                         schedule_spec_label(e->stored, CRONTAB_HOST_LABEL));
     must_do(cron_entry_take(wanted, e->spec, &x->m.arena));
     wanted->job->mail_to = e->spec->job->mail_to;
     return !cron_entry_is_retired(e->stored) && strcmp(e->stored->name, wanted->name) == 0 &&
@@ -121,6 +124,7 @@ static int read_new_entry(struct mirror *x, struct errtext *reterr) {
     if (call(x, &req.base, &res, &e) == 0) {
         x->cache.new_entry = copy_start(x, res->new_entry);
         x->feature_level = res->feature_level;
+        x->lacks_notifier = res->lacks_notifier;
         return 0;
     }
     is_old = e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT;

@@ -109,8 +109,9 @@ static const struct alarm_type {
                         .advice = {MANUAL("Check the mail server of that host")}},
     [ALARM_WORKER_COPY] =
         {"worker_copy", "worker",
-         .advice = {MANUAL("On the host that is the copy, delete the worker's data directory and "
-                           "set up the worker with its own id")}},
+         .advice = {MANUAL(
+             "On the clone, run \"chronos host repair-clone TOKEN\". If it replaces the "
+             "original, run \"chronos host keep-identity\" instead")}},
     [ALARM_TOKEN] = {"token", "node",
                      .advice = {MANUAL("Give its clients a new token, and then revoke this one")}},
     [ALARM_CALENDAR] = {"calendar", "cluster", .related = "calendar", .per_object = true,

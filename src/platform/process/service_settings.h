@@ -7,3 +7,6 @@
 /* If the first word of @word is such a setting, with a value that is understood, stores it in @io
  * and returns true. */
 bool service_setting_read(const char *word, struct spawn_settings *io);
+/* Returns true if @word is such a setting, and systemd ignores it because its value is invalid or
+ * it is not in the section that the setting belongs to. */
+bool service_setting_is_ignored(const char *word, bool is_in_section);

@@ -34,10 +34,10 @@ class Etc:
         return self.yaml.read_text(encoding="utf-8")
 
 
-def make_token(edition: int, fill: bytes = b"x") -> str:
+def make_token(edition: int, fill: bytes = b"x", ca: bytes = bytes(32)) -> str:
     """Returns a token in the format that join_service.proto describes."""
     secret = fill * 24 + b"edition" + bytes([edition]) if edition else fill * 32
-    parts = (base64.urlsafe_b64encode(data).decode().rstrip("=") for data in (bytes(32), secret))
+    parts = (base64.urlsafe_b64encode(data).decode().rstrip("=") for data in (ca, secret))
     return f"chronos-join:{':'.join(parts)}@127.0.0.1:1"
 
 
@@ -83,8 +83,8 @@ def test_setup_inherits(c: checks.Checks) -> None:
         etc = Etc()
         c.equal(f"a {role} is set up twice", [etc.setup(role, make_token(2))[0] for _ in range(2)], [0, 0])
         c.check("it has the token's edition", "\nedition: 2\n" in etc.text(), etc.text())
-        code, out = etc.setup(role, make_token(2, b"y"))
-        c.check("another token is named but not shown", code == 1 and "another join token" in out
+        code, out = etc.setup(role, make_token(2, b"y", ca=b"c" * 32))
+        c.check("another cluster's token is named but not shown", code == 1 and "token of another cluster" in out
                 and "chronos-join" not in out, out)
         for token, flags, lines in ((make_token(2), ["--edition", "1"], ["edition: 1"]), (make_token(0), [], []),
                                     (make_token(0), ["--edition", "2"], ["edition: 2"])):

@@ -222,7 +222,8 @@ def test_encryption(c, w):
 
 
 def test_coverage(c, w):
-    """Every procedure that names its hosts runs here, in test_hosts.py or in test_pki.py."""
+    """Every procedure that names its hosts runs here, in test_hosts.py, in test_pki.py or in clones.sh."""
+    w.done |= {("docs/operations/cloning.md", heading) for heading in ("Preparing an image", "Repairing a clone")}
     w.done |= {(INSTALL, "On a trusted network"), (INSTALL, "Running without the services")}
     for path in sorted((ROOT / "docs/operations").iterdir()):
         page = str(path.relative_to(ROOT))

@@ -6,8 +6,10 @@ Method: a host in private namespaces has unit files, and an idle process that pa
 import email
 import email.message
 import glob
+import json
 import os
 import pathlib
+import socket
 import subprocess
 
 from tests.system.cron import test_cron_dialects
@@ -87,6 +89,31 @@ def test_unit(c: checks.Checks, w: World) -> None:
           "[Unit]\nAfter=db.service\n[Service]\nExecStart=\nExecStart=/usr/bin/ionice -c3 /usr/sbin/cron -f\n")
     lost = listed(w.cron("enable", "--dry-run")[1], "entries lose")
     c.check("a mirrored host lists an ordering and a wrapper", {"After=", "ExecStart="} <= set(lost), lost)
+
+
+def test_ignored(c: checks.Checks, w: World) -> None:
+    """Systemd ignores these assignments, so the earlier ones stay in effect."""
+    path = pathlib.Path("/etc/systemd/system/cron.service.d/70-invalid.conf")
+    before = listed(w.cron("enable", "--dry-run")[1], "entries keep")
+    write(path, "LimitCORE=1\n[Unit]\nUMask=0011\n[Service]\nNice=25\nNice=-21\nUMask=77777\nUMask=-1\n"
+                "LimitNOFILE=300:200\nLimitNPROC=1K\nLimitNICE=41\nLimitFSIZE=1k\n[Manager2]\nLimitAS=1G\n")
+    c.equal("invalid settings change nothing", listed(w.cron("enable", "--dry-run")[1], "entries keep"), before)
+    path.unlink()
+
+
+def test_repeated(c: checks.Checks, w: World) -> None:
+    enable(c, w, entry("probe", PROBE, "ann"))
+    w.set_second(46)  # A handover would wait for the next minute.
+    _, out, err = test_cron_dialects.cli("cron", "enable", "--json", "--data-dir", w.dir, stdin=b"")
+    c.check("a repetition neither asks nor waits", not json.loads(out)["changed"] and "already runs" in err
+            and "Waiting" not in err, (out, err))
+    c.check("it warns that there is no notifier", "no notifier" in err, err)
+    socket.sethostname("renamed")
+    code, out, _ = w.cron("status")
+    c.check("a new host name makes no entry out of date", code == 0 and "out of date" not in out, out)
+    c.check("and reaches the labels",
+            checks.poll_for(lambda: w.settle()["probe"]["labels"]["crontab.host"] == "renamed", 40, 1))
+    socket.sethostname("web1")
 
 
 def test_import(c: checks.Checks, w: World) -> None:
@@ -217,8 +244,8 @@ def test_large_mail(c: checks.Checks, w: World) -> None:
 
 def main() -> None:
     cron_host.enter()
-    checks.run(*checks.bind(World(), test_unit, test_import, test_upgrade, test_own_unit, test_raising, test_modules,
-                            test_cronie, test_mail, test_large_mail))
+    checks.run(*checks.bind(World(), test_unit, test_ignored, test_import, test_upgrade, test_own_unit, test_raising,
+                            test_modules, test_cronie, test_mail, test_large_mail, test_repeated))
 
 
 if __name__ == "__main__":

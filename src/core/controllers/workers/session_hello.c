@@ -34,18 +34,11 @@ static void send_welcome(struct worker_session *s, uint64_t index) {
     struct replica *r = s->replica;
     Chronos__V1__NodeWelcome w = CHRONOS__V1__NODE_WELCOME__INIT;
     char *addresses[RAFT_NODES_MAX];
-    const struct raft_config *config = raft_config_latest(replica_raft(r));
 
     w.node_id = replica_settings(r)->id;
     w.heartbeat_interval_ms = (uint32_t) (replica_settings(r)->worker_heartbeat_ns / NS_PER_MS);
     w.lease_ms = (uint32_t) (replica_settings(r)->worker_lease_ns / NS_PER_MS);
-    for (size_t i = 0; i < config->count; i++) {
-        const char *a = replica_client_address(r, config->members[i].id);
-
-        if (a && a[0])
-            /* The cast is safe because serializing the message does not modify the string. */
-            addresses[w.n_node_addresses++] = (char *) (uintptr_t) a;
-    }
+    w.n_node_addresses = worker_session_new_addresses(s, addresses);
     w.node_addresses = addresses;
     w.level = fsm_feature_level(replica_fsm(r));
     if (s->is_narrowed)
@@ -397,10 +390,9 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
     if (may_be_copy(s)) {
         worker_session_end(
             s, CODE_ABORTED,
-            "another machine has this worker's id; if this host is its copy, delete the "
-            "worker's data directory and set it up again. If it replaces that machine, delete only "
-            "the "
-            "file \"copy\" there");
+            "another machine has this worker's id. On the host that is the clone, run \"chronos "
+            "host repair-clone\". If this host replaces the other, run \"chronos host "
+            "keep-identity\" here");
         return;
     }
     if (id_in_use(s)) {

@@ -94,9 +94,14 @@ struct worker_session {
     bool blocked; /* the stream is full: assignments wait for worker_session_writable */
     struct report_batch *batches;
     size_t reports_waiting;
-    bool cron_in_flight; /* a WorkerCronReport is being recorded */
-    bool cron_changed;   /* NodeCronChanged must be sent */
+    bool cron_in_flight;     /* a WorkerCronReport is being recorded */
+    bool cron_changed;       /* NodeCronChanged must be sent */
+    uint64_t addresses_hash; /* of the nodes' addresses that the worker has received */
 };
+
+/* Stores the client addresses of the nodes in @out, for a message to the worker. Returns their
+ * number, or 0 if the worker has already received them. The strings are borrowed. */
+size_t worker_session_new_addresses(struct worker_session *s, char *out[RAFT_NODES_MAX]);
 
 struct sessions {
     struct worker_session *first; /* all */

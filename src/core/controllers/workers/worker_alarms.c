@@ -1,5 +1,6 @@
 /* Raises the alarms of workers. Every node knows which workers are lost, but only the leader knows
  * the problems that a worker reports in its heartbeats. Thread: the loop. */
+#include "base/words.h"
 #include "core/controllers/controllers.h"
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/workers/leases_internal.h"
@@ -11,6 +12,8 @@
 /* A worker that has been lost for longer than this, in addition to notify.alarm_delay, causes no
  * notification. It was lost before there was a notifier. */
 #define LOST_NEWS_MS (24 * 3600 * 1000LL)
+#define CLONE_LEVEL 8 /* an older leader would report the alarm for "clone_of:" as cleared */
+#define REJECTED ", was rejected; it receives no jobs or pauses, but still runs any crontab entries"
 
 /* Returns true if the problems of @w are expected or old, and therefore cause no notification. */
 static bool is_quiet(struct replica *r, const struct fsm_worker *w, int64_t now_ms) {
@@ -31,7 +34,7 @@ static void emit(const struct alarm_sink *out, struct alarm *x, bool quiet) {
 }
 
 /* Emits the problems that a connected worker reports about its host. */
-static void host_alarms(struct replica *r, const struct lease *l, bool quiet, bool is_overdue,
+static void host_alarms(const struct lease *l, bool quiet, bool is_overdue,
                         const struct alarm_sink *out) {
     const char *overdue = is_overdue ? "the host has not reported due entries; run \"chronos cron "
                                        "status\" there, and check its clock"
@@ -44,20 +47,38 @@ static void host_alarms(struct replica *r, const struct lease *l, bool quiet, bo
                     {ALARM_CRONTAB, l->crontab_problem ? l->crontab_problem : overdue}};
     struct alarm x;
 
-    /* Without a later heartbeat, the other process may be the worker itself after a crash. */
-    if (lease_has_copy(r, l) && l->last_beat.ns > l->copy_first.ns) {
-        alarm_set(&x, ALARM_WORKER_COPY, l->worker_id,
-                  "another worker with this id, on host %s, was rejected; it receives no jobs, but "
-                  "still runs any crontab entries",
-                  l->copy);
-        emit(out, &x, quiet);
-    }
     for (size_t i = 0; i < ARRAY_LEN(problems); i++) {
         if (!problems[i].cause)
             continue;
         alarm_set(&x, problems[i].kind, l->worker_id, "%s", problems[i].cause);
         emit(out, &x, quiet);
     }
+}
+
+/* Emits the alarm for a worker that is a clone or has one. @l may be NULL. */
+static void clone_alarm(struct replica *r, const struct fsm_worker *w, const struct lease *l,
+                        bool quiet, const struct alarm_sink *out) {
+    /* Without a later heartbeat, the other process may be the worker itself after a crash. */
+    const bool has_rival = l && lease_has_copy(r, l) && l->last_beat.ns > l->copy_first.ns;
+    char host[65], original[65];
+    struct alarm x;
+
+    if (!words_value(w->abilities, "host:", host, sizeof(host)))
+        (void) snprintf(host, sizeof(host), "unknown");
+    if (fsm_feature_level(replica_fsm(r)) >= CLONE_LEVEL &&
+        words_value(w->abilities, "clone_of:", original, sizeof(original)))
+        alarm_set(&x, ALARM_WORKER_COPY, w->id,
+                  "host %s is a clone of host %s, and uses its identity%s%s%s", host, original,
+                  has_rival ? "; another worker with this id, on host " : "",
+                  has_rival ? l->copy : "", has_rival ? REJECTED : "");
+    else if (has_rival)
+        alarm_set(&x, ALARM_WORKER_COPY, w->id,
+                  "one of two hosts is a clone: this worker is connected from host %s, and another "
+                  "worker with this id, on host %s" REJECTED,
+                  host, l->copy);
+    else
+        return;
+    emit(out, &x, quiet);
 }
 
 static void worker_alarms(struct replica *r, const struct fsm_worker *w, int64_t now_ms,
@@ -85,9 +106,11 @@ static void worker_alarms(struct replica *r, const struct fsm_worker *w, int64_t
         alarm_emit_unknown(out, ALARM_WORKER, w->id);
         alarm_emit_unknown(out, ALARM_CRONTAB, w->id);
         alarm_emit_unknown(out, ALARM_FORWARD_OUTPUT, w->id);
-    } else if (l) {
-        host_alarms(r, l, quiet, u64map_get(overdue, fsm_host_hash(slice_of_text(w->id))), out);
+        return;
     }
+    clone_alarm(r, w, l, quiet, out);
+    if (l)
+        host_alarms(l, quiet, u64map_get(overdue, fsm_host_hash(slice_of_text(w->id))), out);
 }
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {

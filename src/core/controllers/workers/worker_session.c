@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <xxhash.h>
 
 #define ANNOUNCEMENT UINT64_MAX /* the sequence number of a heartbeat from announce_workers() */
 
@@ -146,9 +147,29 @@ struct worker_session *sessions_find(struct replica *r, const char *worker_id) {
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
 
+size_t worker_session_new_addresses(struct worker_session *s, char *out[RAFT_NODES_MAX]) {
+    const struct raft_config *config = raft_config_latest(replica_raft(s->replica));
+    const uint64_t sent = s->addresses_hash;
+    size_t count = 0;
+
+    s->addresses_hash = 0;
+    for (size_t i = 0; i < config->count; i++) {
+        const char *a = replica_client_address(s->replica, config->members[i].id);
+
+        if (!a || !a[0])
+            continue;
+        out[count++] = (char *) (uintptr_t) a; /* serializing does not modify it */
+        s->addresses_hash = XXH3_64bits_withSeed(a, strlen(a), s->addresses_hash);
+    }
+    return s->addresses_hash == sent ? 0 : count;
+}
+
 static void send_heartbeat_ack(struct worker_session *s, uint64_t sequence) {
     Chronos__V1__NodeHeartbeatAck ack = CHRONOS__V1__NODE_HEARTBEAT_ACK__INIT;
+    char *addresses[RAFT_NODES_MAX];
 
+    ack.n_node_addresses = worker_session_new_addresses(s, addresses);
+    ack.node_addresses = addresses;
     ack.index = fsm_applied_index(replica_fsm(s->replica));
     ack.sequence = sequence;
     worker_session_send(s, &NODE_MESSAGE(HEARTBEAT_ACK, heartbeat_ack, &ack).base);

@@ -165,14 +165,54 @@ static bool pack(struct api_call *call, const char *name,
     return ret->data;
 }
 
+/* Returns the first property in which the opened record @rec differs from @req, or NULL. */
+static const char *difference(const Chronos__Internal__V1__NotifierRecord *rec,
+                              const Chronos__V1__CreateNotifierRequest *req) {
+    if (rec->format != (uint32_t) req->format)
+        return "format";
+    if (strcmp(rec->address, req->address) != 0)
+        return "address";
+    if (req->secret[0] && strcmp(rec->secret, req->secret) != 0)
+        return "secret";
+    return rec->only_named != req->only_named ? "value of only_named" : NULL;
+}
+
+/* Responds to the idempotent request @req, whose name is that of @n. */
+static void compare(struct api_call *call, const struct fsm_notifier *n,
+                    const Chronos__V1__CreateNotifierRequest *req) {
+    Chronos__V1__CreateNotifierResponse resp = CHRONOS__V1__CREATE_NOTIFIER_RESPONSE__INIT;
+    struct api *a = call->api;
+    Chronos__Internal__V1__NotifierRecord *rec;
+    struct errtext why;
+    int r = fsm_read_notifier(replica_fsm(a->replica), n->number, &a->scratch, &rec);
+
+    resp.existed = true;
+    resp.index = fsm_applied_index(replica_fsm(a->replica));
+    if (r != 0)
+        api_fail_read(call, "a notifier", r < 0 ? r : ERR_CORRUPT);
+    else if ((r = sealing_open_notifier(a->replica, rec, &a->scratch, &why)) != 0)
+        secret_key_fail(call, r, &why);
+    else if (difference(rec, req))
+        api_fail(call, RPC_ALREADY_EXISTS,
+                 "name: a notifier with this name has another %s; delete it first",
+                 difference(rec, req));
+    else
+        api_answer(call, &resp.base);
+}
+
 static void create(struct api_call *call, void *request) {
     const Chronos__V1__CreateNotifierRequest *req = request;
+    const struct fsm_notifier *n = fsm_notifier_find(replica_fsm(call->api->replica), req->name);
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
     Chronos__Internal__V1__NotifierRecord rec = CHRONOS__INTERNAL__V1__NOTIFIER_RECORD__INIT;
     struct kept *kept = kept_of(call);
 
     if (!kept)
         return;
+    if (n && req->idempotent) {
+        compare(call, n, req);
+        return;
+    }
     if (req->format != FORMAT(EMAIL) && call->api->o.notify_allow)
         kept->rejected = sender_guard_predict(call->api->o.notify_allow, req->address);
     rec.format = (uint32_t) req->format;
@@ -192,7 +232,7 @@ static void create(struct api_call *call, void *request) {
 void handle_create_notifier(struct api_call *call, void *request) {
     const Chronos__V1__CreateNotifierRequest *req = request;
 
-    if (check_new(call, req) != 0)
+    if (check_new(call, req) != 0 || (req->idempotent && api_look_again(call)))
         return;
     if (req->format == FORMAT(EMAIL))
         create(call, request);

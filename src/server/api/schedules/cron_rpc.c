@@ -91,6 +91,7 @@ void handle_check_cron_host(struct api_call *call, void *request) {
     new_entry = cron_report_start(f, w, NULL, NULL, queue, replica_wall(call->api->replica).ms);
     resp.new_entry = fsm_worker_starts_entries(f, w) ? &new_entry : NULL;
     resp.feature_level = fsm_feature_level(f);
+    resp.lacks_notifier = !fsm_notifier_first(f);
     resp.now_ms = replica_wall(call->api->replica).ms;
     resp.index = call->index;
     api_answer(call, &resp.base);
