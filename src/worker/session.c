@@ -44,9 +44,11 @@ struct session {
     const char *token_file;      /* borrowed; NULL: none */
     const char *node_dir;        /* borrowed; NULL: none */
     const char *nodes_file;      /* borrowed; NULL: none */
-    uint64_t warned;             /* the addresses whose failure was logged in this interval */
-    struct mono warn_from;       /* the start of this interval */
-    struct rpc_stream *stream;   /* borrowed from the client until on_end */
+    int64_t local_started; /* node_dir_started() at the last attempt to reach the local node */
+    bool has_joined_local;
+    uint64_t warned;           /* the addresses whose failure was logged in this interval */
+    struct mono warn_from;     /* the start of this interval */
+    struct rpc_stream *stream; /* borrowed from the client until on_end */
     struct rng rng;
     struct lease lease;
     struct arena arena;
@@ -330,6 +332,7 @@ static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
     s->taken = 0;
     s->sequence = s->drain_sequence = 0;
     s->is_denied = false;
+    s->has_joined_local |= s->address_index == 0;
     s->drain_known = false;
     lease_welcome(&s->lease, s->hello_sent, w->lease_ms);
     set_state(s, SESSION_ACTIVE);
@@ -342,6 +345,15 @@ static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
     (void) uv_timer_start(&s->beat, on_beat, 0, s->heartbeat_ms);
     arm(s, silence_ms(s));
     s->cb.on_welcome(s->arg, w);
+}
+
+/* At boot, the worker starts before the local node, and may join another one in the meantime. */
+static void move_to_local_node(struct session *s) {
+    if (!s->node_dir || s->has_joined_local || s->state != SESSION_ACTIVE ||
+        s->cb.draining(s->arg) || node_dir_started(s->node_dir) == s->local_started)
+        return;
+    leave(s, "moving to the local node, which has started");
+    s->address_index = 0;
 }
 
 static void dispatch(struct session *s, const Chronos__V1__NodeMessage *m) {
@@ -357,6 +369,7 @@ static void dispatch(struct session *s, const Chronos__V1__NodeMessage *m) {
         arm(s, silence_ms(s)); /* so that the guard does not wake a connected worker */
         s->drain_known |= s->drain_sequence != 0 && sequence >= s->drain_sequence;
         s->cb.on_message(s->arg, m);
+        move_to_local_node(s);
     } else {
         s->cb.on_message(s->arg, m);
     }
@@ -424,8 +437,10 @@ static int read_token(struct session *s) {
 static void follow_local_node(struct session *s) {
     char address[SESSION_ADDRESS_BYTES_MAX], *copy;
 
-    if (!s->node_dir || s->address_index != 0 ||
-        !node_dir_address(s->node_dir, address, sizeof(address)) ||
+    if (!s->node_dir || s->address_index != 0)
+        return;
+    s->local_started = node_dir_started(s->node_dir);
+    if (!node_dir_address(s->node_dir, address, sizeof(address)) ||
         strcmp(address, s->addresses[0]) == 0)
         return;
     copy = strdup(address);

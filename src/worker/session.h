@@ -90,7 +90,8 @@ struct session *session_free(struct session *s);
 void session_set_token_file(struct session *s, const char *path);
 /* Makes the first address follow the local node whose data directory is @dir: it is read again
  * before each connection to it. If that address is empty, the session waits until the node has run,
- * and then uses its certificates. @dir is borrowed for the life of the session, and may be NULL. */
+ * and then uses its certificates. A worker that starts while that node is down moves to it once it
+ * is up. @dir is borrowed for the life of the session, and may be NULL. */
 void session_set_node_dir(struct session *s, const char *dir);
 /* Adds the addresses in the file @path, and saves the cluster's addresses there whenever a node
  * reports them. After a restart, the worker then finds its cluster even if all nodes of the options

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 static bool read_line(const char *dir, const char *name, char *out, size_t bytes) {
@@ -22,6 +23,14 @@ static bool read_line(const char *dir, const char *name, char *out, size_t bytes
 
 bool node_dir_address(const char *dir, char *out, size_t bytes) {
     return read_line(dir, "server-address", out, bytes);
+}
+
+int64_t node_dir_started(const char *dir) {
+    char path[PATH_MAX];
+    struct stat st;
+
+    (void) snprintf(path, sizeof(path), "%s/server-address", dir);
+    return stat(path, &st) == 0 ? st.st_mtim.tv_sec * 1000 + st.st_mtim.tv_nsec / 1000000 : 0;
 }
 
 static bool path_of(const char *dir, const char *name, char out[PATH_MAX]) {

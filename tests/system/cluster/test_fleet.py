@@ -119,7 +119,10 @@ def test_finding(c: checks.Checks, w: Machines) -> None:
     since = len(w.log("beside"))
     w.worker("beside", "--beside", str(w.root / "node1/chronos-data"), "--await-node")
     c.check("also after a restart", checks.poll_for(lambda: joins_other("beside", since), 30), w.log("beside"))
+    w.server(1, "--worker.enabled=false")
+    c.check("it returns to its own node", checks.poll_for(lambda: "node_id=1" in w.log("beside")[since:], 30))
     w.stop("beside")
+    w.stop("node1")
     since = len(w.log("beside"))
     w.worker("beside", "--beside", str(w.root / "node1/chronos-data"), "--node", f"127.0.0.1:{w.port + 30}")
     c.check("other options discard the addresses",
