@@ -50,7 +50,7 @@ int by_source_check(const struct apply_request *request) {
     if (request->all)
         return cli_usage(
             "--all: in edition 2 and with --source-only, a prune deletes only the schedules of its "
-            "own source; delete others with \"chronos schedule delete\"");
+            "own source; delete others with \"chronos schedule delete NAME\"");
     return 0;
 }
 

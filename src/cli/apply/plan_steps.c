@@ -282,7 +282,8 @@ static int add_deletion(void *arg, const Chronos__V1__Schedule *stored) {
     if (stored->has_hidden_dependents)
         return cli_usage(
             "--prune would delete %.128s, but a schedule outside the scope of this token runs "
-            "after it; keep it, use \"chronos schedule rename\" to rename it, or ask an admin to "
+            "after it; keep it, rename it with \"chronos schedule rename NAME NEW_NAME\", or ask "
+            "an admin to "
             "change the dependent schedule",
             stored->spec->name);
     if (p->o->guard)

@@ -120,7 +120,7 @@ static void print_next_year(const struct calendar_file *file, int32_t today) {
                    last > day ? calendar_print_date(last, to) : "", label[0] ? "  " : "", label);
     }
     if (shown > SHOWN_MAX)
-        printf("  and %zu more, which \"chronos calendar get\" shows\n", shown - SHOWN_MAX);
+        printf("  and %zu more, which \"chronos calendar get NAME\" shows\n", shown - SHOWN_MAX);
 }
 
 static void warn_if_implausible(const struct calendar_file *file, int32_t today) {

@@ -344,7 +344,7 @@ static int check_followable(struct client *c, const char *name, const char *opti
     if (job && job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
         return cli_usage(
             "%s: %s runs on each worker; trigger it without %s, and use "
-            "\"chronos job logs -f\" for one of its jobs",
+            "\"chronos job logs -f JOB\" for one of its jobs",
             option, name, option);
     *ret_workflow = res->schedule->spec->n_steps > 0;
     return 0;

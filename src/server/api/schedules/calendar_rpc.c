@@ -63,7 +63,7 @@ bool calendar_rpc_check_spec(struct api_call *call, const Chronos__V1__ScheduleS
         if (!c && !api_look_again(call))
             api_fail(call, RPC_FAILED_PRECONDITION,
                      "spec.skip_days: the calendar %s does not exist; create it with \"chronos "
-                     "calendar set\"",
+                     "calendar set NAME FILE\"",
                      spec->skip_days[i]);
         return false;
     }
