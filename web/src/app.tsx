@@ -2,6 +2,7 @@
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
 import { ApiError, caller, learnCaller, logout, needsLogin, supports } from './api/api';
+import { LostTicksReport } from './schedules/lost';
 import { Banner } from './diagnosis/alarms';
 import { Cluster } from './admin/cluster';
 import { EditSchedule, SubmitJob } from './editor/editor';
@@ -164,6 +165,7 @@ function App() {
       </header>
       <main ref={main} tabIndex={-1}>
         {!needsLogin.value && <Banner />}
+        {!needsLogin.value && <LostTicksReport />}
         {needsLogin.value ? <Login /> : <Page />}
       </main>
       <footer>

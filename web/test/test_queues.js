@@ -77,8 +77,8 @@ async function failingTask() {
   await see(row('Queues', 'mail').getByText('failing'));
   assert.deepEqual(await page.getByRole('table', { name: 'Queues' }).getByRole('rowheader').allTextContents(), [
     'mail',
-    'billing',
     'video',
+    'billing',
   ]);
 }
 

@@ -134,6 +134,17 @@ async function ofSchedules() {
   await page.getByLabel('Select renamed').check();
   await twice('schedules ResumeSchedule', press('Resume', 'Resume 1 schedule'), '1 schedule resumed');
 
+  await create('often', { cron: ['@every 1s'] });
+  const from_ms = Date.now();
+  await api('PauseSchedule', { name: 'often' });
+  await until(async () => (await api('ListLostTicks', { from_ms, name: 'often' })).schedules[0]?.count);
+  await visit('schedules/often');
+  await press('Resume')();
+  const runLost = await page.getByRole('button', { name: /^Run \d+ tick/ }).innerText();
+  await twice('lost BackfillSchedule', press(runLost, runLost), '', null);
+  await page.getByLabel('Lost ticks').waitFor({ state: 'detached' }); // The report shows that the request took effect.
+  await api('DeleteSchedule', { name: 'often' });
+
   await create('flow', { job: undefined, steps: [{ name: 'only', job: { noop: {}, require: 'missing' } }] });
   await visit(`runs/${(await api('TriggerSchedule', { name: 'flow' })).outcome.run_id}`);
   await twice('run CancelRun', press('Cancel run', 'Cancel run'), 'was cancelled');

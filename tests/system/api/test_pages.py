@@ -2,7 +2,7 @@
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
 The other scripts in web/test cover workflows, batches, problems, queues, failures, incidents, edits, buttons, pauses,
-approvals and Firefox, each on its own node.
+approvals, health and Firefox, each on its own node.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
@@ -87,6 +87,10 @@ def test_approvals(c: checks.Checks) -> None:
     run_script(c, "test_approvals.js")
 
 
+def test_health(c: checks.Checks) -> None:
+    run_script(c, "test_health.js")
+
+
 def test_firefox(c):
     if not any(map(shutil.which, ("firefox-esr", "firefox"))):
         raise checks.Skip("Firefox is not installed")
@@ -101,7 +105,7 @@ def main():
         checks.skip_script("Chromium is not installed")
     checks.run(test_pages, test_workflows, test_batches, test_revisions, test_params,
                test_diagnosis, test_queues, test_failures, test_on_call, test_incident, test_edits, test_buttons,
-               test_pauses, test_checkpoints, test_approvals, test_firefox)
+               test_pauses, test_checkpoints, test_approvals, test_health, test_firefox)
 
 
 if __name__ == "__main__":

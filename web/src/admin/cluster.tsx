@@ -1,6 +1,7 @@
 /* Nodes, workers, and what is wrong with them. */
 import { Audit, Notifiers, Tokens } from './admin';
 import { Alarms } from '../diagnosis/alarms';
+import { reportStop } from '../schedules/lost';
 import { call, isScoped, may } from '../api/api';
 import { useLoad } from '../api/load';
 import { LoginRules } from './login_rules';
@@ -15,7 +16,7 @@ const REFRESH_MS = 3000;
 
 function nodeState(n: NodeStatus): [string, Tone] {
   if (!n.is_alive) return ['unreachable', 'bad'];
-  if (n.draining) return ['draining', 'warn'];
+  if (n.draining) return ['draining', 'paused'];
   return n.role === 'leader' ? ['leader', 'ok'] : [n.role || 'unknown', 'ok'];
 }
 
@@ -30,9 +31,10 @@ function Drain(props: {
   const text = `${who} no new jobs. Jobs that still run after the drain timeout are stopped and requeued.`;
   const act = async (): Promise<void> => {
     if (!isDraining && !(await ask({ title: `Drain ${name}?`, text, label: 'Drain', isDanger: true }))) return;
-    await call('SetDrain', { ...props.target, on: !isDraining });
+    const { stop } = await call('SetDrain', { ...props.target, on: !isDraining });
     tell(`The drain of ${name} has ${isDraining ? 'ended' : 'started'}.`);
     props.reload();
+    await reportStop({ stop }, { hosts: stop?.hosts });
   };
   return may('SetDrain') && status.value?.leader_id !== 0 ? (
     <Act label={isDraining ? 'Undrain' : 'Drain'} about={name} act={act} />
@@ -64,7 +66,7 @@ function Nodes({ s, reload }: { s: ClusterStatus; reload: () => void }) {
 
 const workerTones: Record<string, Tone> = {
   live: 'ok',
-  draining: 'warn',
+  draining: 'paused',
   held_off: 'bad',
   unreachable: 'bad',
   lost: 'bad',

@@ -8,7 +8,7 @@ import type { LoginRule, Methods } from '../api/types';
 import type { Field } from '../forms/fields';
 import { MessageDialog } from '../forms/form';
 import { Act, ask, Empty, Shown, Table, tell } from '../ui/ui';
-import { countText, elapsedText, plain, warningsText } from '../ui/words';
+import { countText, elapsedText, plain } from '../ui/words';
 
 /* The schema describes the fields of a grant as those of a token. */
 const changes: Record<string, Partial<Field>> = {
@@ -40,9 +40,7 @@ function Editor({ rule, onClose }: { rule?: LoginRule; onClose: () => void }) {
   const name = rule?.grant?.name;
   const save = async (request: Methods['CreateLoginRule'][0]): Promise<void> => {
     const { warning } = await call('CreateLoginRule', { ...request, replace: Boolean(rule) });
-    tell(`Login rule ${request.grant?.name ?? ''} was saved.${warningsText(warning ? [warning] : [])}`, {
-      isError: Boolean(warning),
-    });
+    tell(`Login rule ${request.grant?.name ?? ''} was saved.`, { warnings: warning ? [warning] : [] });
   };
   return (
     <MessageDialog

@@ -1,13 +1,16 @@
 /* The alarms of the cluster: a banner above every page, and the full list on the Cluster page. */
 import type { ComponentChildren } from 'preact';
-import { silentSince } from '../api/api';
+import { call, may, silentSince } from '../api/api';
+import { useLoad } from '../api/load';
+import { coversQueue } from '../api/rights';
+import { TaskButton } from '../queues/settings';
 import { severityStyle } from './explanation';
 import { route } from '../ui/route';
 import { status, statusError } from '../ui/status';
 import { objectLink, Related, suggestion, Suggestions } from './suggestions';
-import type { Alarm, ClusterStatus, VerdictCause } from '../api/types';
+import type { Alarm, ClusterStatus, ObjectRef, VerdictCause } from '../api/types';
 import { Command, State } from '../ui/ui';
-import { capitalized, plain, timeText } from '../ui/words';
+import { bySeverity, capitalized, plain, timeText } from '../ui/words';
 import { Message } from '../ui/message';
 
 /* Returns the alarms, the critical ones first. A node before release 0.5.0 sends only texts, which are shown as they are. */
@@ -71,15 +74,16 @@ export function Banner() {
       </p>
     );
   if (!s || ['cluster', 'overview'].includes(route.value.path.join('/'))) return null;
-  const [first, ...more] = [
-    s.leader_id === 0 && ['The cluster has no quorum.', 'bad'],
-    s.work_paused && ['All work is paused.', 'warn', ` ${s.work_pause_reason}`],
-    ...otherCauses(s).map((cause) => [`${capitalized(cause.text)}.`, severityStyle(cause.severity)]),
+  const problems: ([style: string, text: string, reason?: string] | false)[] = [
+    s.leader_id === 0 && ['bad', 'The cluster has no quorum.'],
+    s.work_paused && ['warn', 'All work is paused.', ` ${s.work_pause_reason}`],
+    ...otherCauses(s).map((cause): [string, string] => [severityStyle(cause.severity), `${capitalized(cause.text)}.`]),
     ...alarmsOf(s)
       .filter((alarm) => !isOfQueue(alarm))
-      .map((alarm) => [alarmText(alarm), severityStyle(alarm.severity)]),
-  ].filter((item) => item !== false);
-  const [text = '', style = '', reason = ''] = first ?? [];
+      .map((alarm): [string, string] => [severityStyle(alarm.severity), alarmText(alarm)]),
+  ];
+  const [first, ...more] = bySeverity(problems.filter((item) => item !== false));
+  const [style = '', text = '', reason = ''] = first ?? [];
   return (
     <>
       {first && (
@@ -128,41 +132,73 @@ export function Alarms({ s, reload }: { s: ClusterStatus; reload: () => void }) 
     <section aria-labelledby="alarms-title">
       <h2 id="alarms-title">Alarms</h2>
       <ul class="alarms">
-        <AlarmItems s={s} reload={reload} />
+        {bySeverity(alarmItems(s, reload)).map(([, item]) => item)}
         {s.open_change && <Item text={`Membership change in progress: ${s.open_change}`} style="" />}
       </ul>
     </section>
   );
 }
 
-/* Returns the items of a list for the first @limit alarms. */
-export function AlarmItems({ s, limit, reload }: { s: ClusterStatus; limit?: number; reload: () => void }) {
-  return (
-    <>
-      {s.leader_id === 0 && (
-        <Item text="The cluster has no quorum" style="bad">
-          <p>
-            Start the nodes that are down. To see the state of one node: <Command text="chronos status --local" />
-          </p>
-        </Item>
-      )}
-      {s.work_paused && (
-        <Item text="All work is paused" style="warn">
+/* Pauses or resumes the task of an alarm. */
+function TaskPause({ of: { id, queue }, reload }: { of: ObjectRef; reload: () => void }) {
+  const loaded = useLoad(`${queue} ${id}`, () => call('GetQueue', { name: queue, period: 'ACTIVITY_PERIOD_HOUR' }), 0);
+  const paused = Boolean(loaded.data?.queue.tasks.find((a) => a.task === id)?.paused);
+  const after = (): void => {
+    loaded.reload();
+    reload();
+  };
+  return <TaskButton queue={queue} of={{ task: id, paused }} reload={after} />;
+}
+
+/* The tone of a problem, and its item in a list. */
+export type ProblemItem = [string, ComponentChildren];
+
+/* Returns the causes of the verdict that concern the cluster, and the first @limit alarms. */
+export function alarmItems(s: ClusterStatus, reload: () => void, limit?: number): ProblemItem[] {
+  const item = (text: string, style: string, name: string, children?: ComponentChildren, key = name || text): ProblemItem => [
+    style,
+    <Item {...{ text, style, name }} key={key}>
+      {children}
+    </Item>,
+  ];
+  return [
+    s.leader_id === 0 &&
+      item(
+        'The cluster has no quorum',
+        'bad',
+        '',
+        <p>
+          Start the nodes that are down. To see the state of one node: <Command text="chronos status --local" />
+        </p>,
+      ),
+    s.work_paused &&
+      item(
+        'All work is paused',
+        'warn',
+        '',
+        <>
           <p>No jobs start and no schedules fire.{s.work_pause_reason && ` Reason: ${plain(s.work_pause_reason)}`}</p>
           <Suggestions actions={[suggestion('ACTION_KIND_RESUME_WORK')]} reload={reload} />
-        </Item>
-      )}
-      {otherCauses(s).map(({ name, text, severity }) => (
-        <Item key={name} text={capitalized(text)} style={severityStyle(severity)} name={name} />
-      ))}
-      {alarmsOf(s)
-        .slice(0, limit)
-        .map((alarm, i) => (
-          <Item key={i} text={alarmText(alarm)} style={severityStyle(alarm.severity)} name={alarm.name}>
+        </>,
+      ),
+    ...otherCauses(s).map(({ name, text, severity }) => item(capitalized(text), severityStyle(severity), name)),
+    ...alarmsOf(s)
+      .slice(0, limit)
+      .map((alarm, i) =>
+        item(
+          alarmText(alarm),
+          severityStyle(alarm.severity),
+          alarm.name,
+          <>
             <Related objects={alarm.related.filter((object) => object.kind !== 'node')} />
-            <Suggestions actions={alarm.actions} reload={reload} />
-          </Item>
-        ))}
-    </>
-  );
+            <Suggestions actions={alarm.actions} reload={reload}>
+              {alarm.subject.kind === 'task' && may('PauseTask') && coversQueue(alarm.subject.queue) && (
+                <TaskPause of={alarm.subject} reload={reload} />
+              )}
+            </Suggestions>
+          </>,
+          String(i),
+        ),
+      ),
+  ].filter((x) => x !== false);
 }

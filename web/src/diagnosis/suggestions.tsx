@@ -1,5 +1,6 @@
 /* Shows the suggested actions of an alarm or explanation as links and buttons. An action is omitted if the user's token does not
  * allow it. If the dashboard cannot perform an action, its command is shown instead. */
+import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { actionKindLabels } from '../../generated/labels';
 import { cancel, resume, runAgain, runJobNow, testNotifier } from '../ui/acts';
@@ -12,6 +13,7 @@ import { Act, ask, Command, tell } from '../ui/ui';
 import { plain } from '../ui/words';
 import { coversQueue } from '../api/rights';
 import { resumeTask } from '../queues/settings';
+import { reportStop } from '../schedules/lost';
 import { Message } from '../ui/message';
 
 /* Returns the page of an object, or '' if it has none. */
@@ -75,18 +77,18 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
     method: 'ResumeSchedule',
     isGlobal: true,
     effect: 'Schedules run again from their next tick, except those that were paused individually.',
-    act: () => call('ResumeSchedule', {}),
+    act: () => call('ResumeSchedule', {}).then(reportStop),
   },
   ACTION_KIND_RAISE_WORKER_LIMIT: { method: 'UpdateSchedule', href: ({ id }) => link('schedules', id, 'edit') },
   ACTION_KIND_RESUME_WORK: {
     method: 'SetWorkPause',
     effect: 'Pending jobs start, and schedules fire again.',
-    act: () => call('SetWorkPause', { on: false }),
+    act: () => call('SetWorkPause', { on: false }).then(reportStop),
   },
   ACTION_KIND_RESUME_QUEUE: {
     method: 'ResumeQueue',
     effect: 'Its circuits close, and its pending jobs start as its limits allow.',
-    act: (name) => call('ResumeQueue', { name }),
+    act: (name) => call('ResumeQueue', { name }).then((response) => reportStop(response, { queue: name })),
   },
   ACTION_KIND_RESUME_TASK: { method: 'ResumeTask', act: (task, _, queue) => resumeTask(queue, task) },
   ACTION_KIND_RAISE_QUEUE_LIMIT: editQueue,
@@ -168,8 +170,14 @@ function Control({ action, reload }: { action: SuggestedAction; reload: () => vo
   );
 }
 
-/* Links to the page @here are omitted. */
-export function Suggestions({ actions, here = '', reload }: { actions: SuggestedAction[]; here?: string; reload: () => void }) {
+/* Links to the page @here are omitted. @children are further buttons. */
+export function Suggestions(props: {
+  actions: SuggestedAction[];
+  here?: string;
+  reload: () => void;
+  children?: ComponentChildren;
+}) {
+  const { actions, here = '', reload, children } = props;
   const links = new Set([here]);
   const controls = actions.filter((action) => {
     const handler = handlers[action.kind];
@@ -196,11 +204,12 @@ export function Suggestions({ actions, here = '', reload }: { actions: Suggested
             )}
           </p>
         ))}
-      {controls.length > 0 && (
+      {(controls.length > 0 || children) && (
         <div class="acts">
           {controls.map((action) => (
             <Control key={`${action.kind} ${action.target?.id ?? ''}`} action={action} reload={reload} />
           ))}
+          {children}
         </div>
       )}
     </>

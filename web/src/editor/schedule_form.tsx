@@ -10,9 +10,14 @@ import { Instants } from '../schedules/schedule';
 import { type ScheduleEditor, useScheduleEditor } from './schedule_state';
 import { StepEditor } from './step_editor';
 import type { Schedule, ScheduleSpec } from '../api/types';
-import { plain, timeText } from '../ui/words';
+import { plain, timeText, warningsText } from '../ui/words';
 
 const inWords = ({ checked }: ScheduleEditor): string => (checked?.preview ? `Runs ${checked.preview.description}` : '');
+
+function Warnings({ editor }: { editor: ScheduleEditor }) {
+  const text = warningsText(editor.checked?.preview?.warnings);
+  return text ? <p class="why warn">{plain(text)}</p> : null;
+}
 
 function Definition({ editor }: { editor: ScheduleEditor }) {
   const { texts, errors, rejected, source, sourceError, edit, editYaml, showForm, showYaml } = editor.definition;
@@ -73,6 +78,7 @@ function Preview({ editor }: { editor: ScheduleEditor }) {
       <p class="why" role="status">
         {checked ? plain(inWords(editor)) || noPreview : 'Checking...'}
       </p>
+      <Warnings editor={editor} />
       {checked?.preview && checked.preview.instants.length > 0 && (
         <Instants title="Next runs" instants={checked.preview.instants} timeZone={after['time_zone'] ?? 'UTC'} />
       )}
@@ -109,6 +115,7 @@ function Review({ editor }: { editor: ScheduleEditor }) {
         </div>
       )}
       <Changes before={before} after={after} />
+      <Warnings editor={editor} />
       {base && <Managed s={base} />}
       {!base && <Checkbox label="Create the schedule paused" value={paused} set={setPaused} />}
     </FormDialog>

@@ -111,14 +111,16 @@ export function useScheduleEditor(initial: Texts, stored: Schedule | undefined, 
     if (source !== undefined) setSource(toYaml(next));
     return isSaved ? [] : undefined;
   };
-  const rename = async ({ spec: { name }, created_at_ms }: Schedule): Promise<void> => {
+  /* Returns the node's warnings. */
+  const rename = async ({ spec: { name }, created_at_ms }: Schedule): Promise<string[]> => {
     try {
-      await call('RenameSchedule', { name, new_name: spec.name });
+      return (await call('RenameSchedule', { name, new_name: spec.name })).warnings;
     } catch (e) {
       // If the response to an earlier rename was lost, the schedule already has the new name.
       if (!(e instanceof ApiError && e.status === 404)) throw e;
       const found = await call('GetSchedule', { name: spec.name }).catch(() => undefined);
       if (found?.schedule.created_at_ms !== created_at_ms) throw e;
+      return [];
     }
   };
   /* After an unknown outcome, the review stays open and shows the error. */
@@ -127,7 +129,7 @@ export function useScheduleEditor(initial: Texts, stored: Schedule | undefined, 
     try {
       warnings = base ? await update(base) : (await call('CreateSchedule', { spec, paused })).warnings;
       if (!warnings) return;
-      if (base && base.spec.name !== spec.name) await rename(base);
+      if (base && base.spec.name !== spec.name) warnings = [...new Set([...warnings, ...(await rename(base))])];
     } catch (e) {
       if (e instanceof UnknownOutcome) throw e;
       const notRenamed = `The schedule was not renamed, but any other changes were saved. ${messageOf(e)}`;
@@ -136,7 +138,7 @@ export function useScheduleEditor(initial: Texts, stored: Schedule | undefined, 
     }
     draft.drop();
     location.hash = link('schedules', spec.name);
-    tell([`${spec.name} was ${base ? 'saved' : 'created'}.`, ...warnings].join(' '), { isError: warnings.length > 0 });
+    tell(`${spec.name} was ${base ? 'saved' : 'created'}.`, { warnings });
   };
   const showYaml = (): void => {
     if (source !== undefined) return;

@@ -2,6 +2,7 @@
 import { call } from '../api/api';
 import type { Activity, Queue } from '../api/types';
 import { scan } from '../ui/list';
+import { status } from '../ui/status';
 
 /* The label of each kind of unfinished job, its value of the filter "state", and its count. */
 export const unfinished = [
@@ -21,6 +22,17 @@ export async function loadQueues(): Promise<Queue[]> {
   }, Infinity);
   return items;
 }
+
+/* Returns true if the queue, or its task with the activity @a, has jobs that could start if a worker accepted them. */
+export const lacksWorker = (q: Queue, a?: Activity): boolean =>
+  !q.scaling && !q.paused && Boolean(a?.ready && !a.workers && !a.paused);
+
+/* Like lacksWorker for any work of the queue. The node's alarm also covers the jobs that require labels. */
+export const queueLacksWorker = (q: Queue): boolean =>
+  [q.activity, ...q.tasks].some((a) => lacksWorker(q, a)) ||
+  (status.value?.active_alarms ?? []).some(
+    (x) => x.name === 'no_worker' && x.related.some((o) => o.kind === 'queue' && o.id === q.name),
+  );
 
 /* Adds up one count over the queues, or over the given queue and task. */
 export const countOf = (queues: Queue[], count: keyof Activity, queue = '', task = ''): number =>

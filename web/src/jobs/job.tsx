@@ -282,7 +282,7 @@ export function JobOutput({
           jobId={job.id}
           attempt={attempt}
           bytes={job.earlier_attempts.find((x) => x.attempt === attempt)?.output_bytes ?? job.output_bytes}
-          isOpen={!hasEnded(job.state) && attempt === job.attempt}
+          isOpen={job.state === 'JOB_STATE_RUNNING' && attempt === job.attempt}
           onEnd={reload}
         />
       ) : (

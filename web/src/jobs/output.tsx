@@ -61,7 +61,15 @@ export function Output(props: Props) {
       {/* A scrollable region must be reachable with the keyboard. */}
       <pre ref={box} class={isWrapped ? '' : 'unwrapped'} tabIndex={0} role="region" aria-label={`Output of job ${jobId}`} />
       {seen.bytes === 0 && !seen.hasGap && (
-        <p class="quiet nothing">{seen.hasEnded ? 'The job produced no output.' : isOpen ? 'No output yet.' : 'Loading...'}</p>
+        <p class="quiet nothing">
+          {seen.hasEnded
+            ? 'The job produced no output.'
+            : isOpen
+              ? 'No output yet.'
+              : isBroken
+                ? 'No output of this attempt is available.'
+                : 'Loading...'}
+        </p>
       )}
     </section>
   );

@@ -1,10 +1,12 @@
-/* Assigns the causes of the node's verdict to the parts of the cluster. Only those causes determine the state of a part. */
+/* Assigns the causes of the node's verdict to the parts of the cluster. Only those causes determine the state of a part, except
+ * that a queue without a worker is shown before the node has raised its alarm. */
 import { healthReasonLabels } from '../../generated/labels';
 import type { Alarm, ApprovalStatus, ClusterStatus, HealthReason, Queue, Schedule, Severity, VerdictCause } from '../api/types';
 import { alarmsOf } from '../diagnosis/alarms';
+import { queueLacksWorker } from '../jobs/counts';
 import type { Groups } from '../jobs/failures';
 import type { Found } from '../ui/list';
-import { countText, labelOf, type Tone } from '../ui/words';
+import { bySeverity, countText, labelOf, type Tone } from '../ui/words';
 
 export interface Work {
   unwell: Found<Schedule>;
@@ -19,7 +21,7 @@ export interface Area {
   title: string;
   href: string;
   tone: Tone; // "quiet" if the state is unknown
-  problems: string[]; // the causes of the verdict
+  problems: string[]; // the most severe first
   notes: string[]; // other facts that may be of interest
   summary: string;
 }
@@ -34,16 +36,19 @@ const ofCluster: Record<string, [string, string]> = {
   no_live_worker: ['worker', 'no live worker'],
 };
 
-/* Returns one text for each kind of problem of schedules, such as "2 failing". */
-function scheduleProblems(causes: VerdictCause[]): string[] {
-  const counts = new Map<string, number>();
-  for (const { name, count } of causes) {
+type Problem = [Tone, string];
+
+/* Returns one problem for each kind of problem of schedules, such as "2 failing". */
+function scheduleProblems(causes: VerdictCause[]): Problem[] {
+  const counts = new Map<string, [Tone, number]>();
+  for (const { name, count, severity } of causes) {
     if (name === 'schedules_over_1000') continue; // The other causes count those schedules.
     const reason = name.replace('schedule_', 'health_reason_').toUpperCase() as HealthReason;
     const word = labelOf(healthReasonLabels, reason, name === 'schedules_unchecked' ? 'not checked' : 'unhealthy');
-    counts.set(word, (counts.get(word) ?? 0) + count);
+    const [tone, earlier] = counts.get(word) ?? ['warn', 0];
+    counts.set(word, [tone === 'bad' ? tone : toneOf(severity), earlier + count]);
   }
-  return [...counts].map(([word, count]) => `${count.toLocaleString('en')} ${word}`);
+  return [...counts].map(([word, [tone, count]]) => [tone, `${count.toLocaleString('en')} ${word}`]);
 }
 
 function areaOf({ name, subject }: Alarm): string {
@@ -57,22 +62,31 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
   const causes = s.verdict?.causes ?? [];
   const isJudged = s.verdict && s.leader_id > 0; // Without a leader, the node reports no other cause.
   const ofSchedules = causes.filter((c) => c.source === 'VERDICT_SOURCE_SCHEDULES');
+  const queues = work?.queues ?? [];
+  const unserved = queues.filter(queueLacksWorker).length;
   const area = (kind: string, title: string, href: string, summary: string, notes: (string | false)[] = []): Area => {
     const alarms = alarmsOf(s).filter((alarm) => areaOf(alarm) === kind);
     const own = causes.filter((c) => c.source === 'VERDICT_SOURCE_CLUSTER' && (ofCluster[c.name]?.[0] ?? 'node') === kind);
     const unhealthy = kind === 'schedule' ? ofSchedules : [];
-    const tones = [...alarms, ...own, ...unhealthy].map((x) => toneOf(x.severity));
-    const problems = [
-      ...own.map((c) => ofCluster[c.name]?.[1] ?? c.text),
+    const found = [
+      ...own.map((c): Problem => [toneOf(c.severity), ofCluster[c.name]?.[1] ?? c.text]),
       ...scheduleProblems(unhealthy),
-      ...(alarms.length > 0 ? [countText(alarms.length, 'alarm')] : []),
     ];
-    const tone = tones.includes('bad') ? 'bad' : tones.includes('warn') ? 'warn' : isJudged ? 'ok' : 'quiet';
+    if (kind === 'queue' && unserved > 0) found.push(['warn', `${countText(unserved, 'queue')} without a worker`]);
+    if (alarms[0]) found.push([toneOf(alarms[0].severity), countText(alarms.length, 'alarm')]);
+    const tones = [...found.map(([tone]) => tone), ...unhealthy.map((x) => toneOf(x.severity))];
+    const problems = bySeverity(found).map(([, text]) => text);
+    const tone = tones.includes('bad')
+      ? 'bad'
+      : tones.includes('warn')
+        ? 'warn'
+        : isJudged && (work || kind !== 'queue')
+          ? 'ok'
+          : 'quiet';
     return { title, href, tone, problems, notes: notes.filter((note) => note !== false), summary };
   };
   const note = (count: number | undefined, noun: string, suffix = ''): string | false =>
     Boolean(count) && countText(count ?? 0, noun) + suffix;
-  const queues = work?.queues ?? [];
   const tasks = new Set(queues.flatMap((q) => q.tasks.map((a) => a.task)));
   const workers = s.workers.filter((w) => w.state === 'live' || w.state === 'draining');
   const reachable = s.nodes.filter((n) => n.is_alive).length;

@@ -4,7 +4,7 @@ import { type Area, areasOf, toneOf, type Work } from './areas';
 import { call, may, supports } from '../api/api';
 import { useLoad } from '../api/load';
 import type { ApprovalStatus, ClusterStatus, Schedule } from '../api/types';
-import { AlarmItems, alarmsOf } from '../diagnosis/alarms';
+import { alarmItems, alarmsOf, type ProblemItem } from '../diagnosis/alarms';
 import { countOf, loadQueues, unfinished } from '../jobs/counts';
 import { type Groups, loadGroups, membersLink, RETRYING, runRetries } from '../jobs/failures';
 import { Charts, numberText } from '../queues/charts';
@@ -13,7 +13,7 @@ import { scan } from '../ui/list';
 import { link, stepLink } from '../ui/route';
 import { loadStatus } from '../ui/status';
 import { Act, Command, Heading, Shape, Shown, State, Time, Trouble } from '../ui/ui';
-import { countText, now, plain, scheduleState, shorten, type Tone } from '../ui/words';
+import { bySeverity, countText, now, plain, scheduleState, shorten, type Tone } from '../ui/words';
 import { listApprovals } from '../workflows/approvals';
 
 const REFRESH_MS = 5000;
@@ -44,10 +44,11 @@ async function loadWork(): Promise<Work> {
 function verdictOf(areas: Area[], { verdict }: ClusterStatus): [string, Tone] {
   if (!verdict) return ['This node is too old to report a verdict', 'quiet'];
   const tone = toneOf(verdict.severity);
-  const notes = areas.flatMap((area) => area.notes);
+  const problems = areas.flatMap((area) => area.problems); // These precede their alarm if the verdict is OK.
+  const notes = [...problems, ...areas.flatMap((area) => area.notes)];
   return [
     tone !== 'ok' ? 'Needs attention' : notes.length > 0 ? `No alarms, but ${notes.join(', ')}` : 'Nothing needs attention',
-    tone,
+    tone === 'ok' && problems.length > 0 ? 'warn' : tone,
   ];
 }
 
@@ -57,7 +58,7 @@ const Areas = ({ areas }: { areas: Area[] }) => (
       <a key={title} href={href} class={tone}>
         <span>{title}</span>{' '}
         <strong class={`state ${tone}`}>
-          <Shape tone={tone === 'warn' ? 'alert' : tone} />
+          <Shape tone={tone} />
           {problems[0] ?? (tone !== 'ok' ? 'Unknown' : notes.length > 0 ? 'No alarms' : 'OK')}
         </strong>{' '}
         <span class="quiet">{[...problems.slice(1), ...notes].join(', ') || summary}</span>
@@ -146,33 +147,32 @@ const approvalRow = ({ job_id, run_id, schedule, step, prompt, expires_at_ms }: 
   </li>
 );
 
-/* Lists the first alarms and unhealthy schedules, with links to the rest. */
+/* Lists the first alarms and unhealthy schedules, the most severe first, with links to the rest. */
 function Problems({ s, unwell, reload }: { s: ClusterStatus; unwell: Schedule[]; reload: () => void }) {
   const alarms = alarmsOf(s).length;
   if (alarms + unwell.length === 0 && !s.verdict?.causes.length) return null;
-  const isCritical = (x: Schedule): number => Number(scheduleState(x)[1] === 'bad');
+  const schedules = bySeverity(unwell.map((x) => [scheduleState(x)[1], x] as const))
+    .slice(0, ROWS)
+    .map(([tone, x]): ProblemItem => [
+      tone,
+      <li key={`schedule ${x.spec.name}`} class={`why ${tone}`}>
+        <p class="bar">
+          <strong>
+            Schedule <a href={link('schedules', x.spec.name)}>{x.spec.name}</a>
+          </strong>
+          <State state={scheduleState(x)} />
+        </p>
+        <Why s={x} />
+      </li>,
+    ]);
   return (
     <ul class="alarms" aria-label="Problems">
-      <AlarmItems s={s} limit={ROWS} reload={reload} />
+      {bySeverity([...alarmItems(s, reload, ROWS), ...schedules]).map(([, item]) => item)}
       {alarms > ROWS && (
         <li>
           <a href="#/cluster">Show all {alarms} alarms</a>
         </li>
       )}
-      {[...unwell]
-        .sort((a, b) => isCritical(b) - isCritical(a))
-        .slice(0, ROWS)
-        .map((x) => (
-          <li key={x.spec.name} class={`why ${scheduleState(x)[1]}`}>
-            <p class="bar">
-              <strong>
-                Schedule <a href={link('schedules', x.spec.name)}>{x.spec.name}</a>
-              </strong>
-              <State state={scheduleState(x)} />
-            </p>
-            <Why s={x} />
-          </li>
-        ))}
       {unwell.length > ROWS && (
         <li>
           <a href="#/schedules?state=unwell">Show all schedules that need attention</a>
@@ -263,7 +263,7 @@ export function Overview() {
     <div class="overview">
       <Heading title="Overview">
         <p role="status" class={`verdict state ${tone ?? ''}`}>
-          {tone && <Shape tone={tone === 'warn' ? 'alert' : tone} />}
+          {tone && <Shape tone={tone} />}
           {verdict}
         </p>
       </Heading>

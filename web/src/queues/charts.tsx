@@ -6,7 +6,10 @@ import { elapsedText, offsetAt, timeText } from '../ui/words';
 
 export const numberText = (n: number): string => n.toLocaleString('en');
 
-function add(a: ActivityCounts, b: ActivityCounts): ActivityCounts {
+/* The backlog is -1 if the node has no sample. */
+type Interval = ActivityCounts & { backlog: number };
+
+function add(a: Interval, b: ActivityCounts & { backlog?: number }): Interval {
   const started = a.started + b.started;
   return {
     start_ms: a.start_ms,
@@ -16,14 +19,21 @@ function add(a: ActivityCounts, b: ActivityCounts): ActivityCounts {
     started,
     wait_mean_ms: (a.wait_mean_ms * a.started + b.wait_mean_ms * b.started) / Math.max(started, 1),
     wait_max_ms: Math.max(a.wait_max_ms, b.wait_max_ms),
+    backlog: Math.max(a.backlog, b.backlog ?? -1),
   };
 }
 
+/* A task has no samples, and a node of release 0.7.0 or earlier omits the field. */
+const samplesOf = ({ backlog = [] }: Partial<ActivityHistory>): number[] => backlog;
+
 /* Returns every interval of the period, with the sums over @histories. They must come from one response. */
-function intervalsOf(histories: [ActivityHistory, ...ActivityHistory[]]): ActivityCounts[] {
+function intervalsOf(histories: [ActivityHistory, ...ActivityHistory[]]): Interval[] {
   const [{ start_ms, interval_ms, interval_count }] = histories;
   const zeros = { completed: 0, failed: 0, retried: 0, started: 0, wait_mean_ms: 0, wait_max_ms: 0 };
-  const all = Array.from({ length: interval_count }, (_, i) => ({ ...zeros, start_ms: start_ms + i * interval_ms }));
+  const all = Array.from({ length: interval_count }, (_, i) => {
+    const samples = histories.map((h) => samplesOf(h)[i] ?? -1).filter((n) => n >= 0);
+    return { ...zeros, start_ms: start_ms + i * interval_ms, backlog: samples.length > 0 ? samples.reduce((a, b) => a + b) : -1 };
+  });
   for (const counts of histories.flatMap((h) => h.intervals)) {
     const i = (counts.start_ms - start_ms) / interval_ms;
     if (all[i]) all[i] = add(all[i], counts);
@@ -34,42 +44,38 @@ function intervalsOf(histories: [ActivityHistory, ...ActivityHistory[]]): Activi
 interface Series {
   word: string;
   style: string;
-  value: (c: ActivityCounts) => number;
-  top?: (c: ActivityCounts) => number; // the top of its bar, if it is stacked on the previous series
+  value: (c: Interval) => number;
+  top?: (c: Interval) => number; // the top of its bar, if it is stacked on the previous series
 }
 
 const completed: Series = { word: 'completed', style: 'ok', value: (c) => c.completed };
 const failed: Series = { word: 'failed', style: 'bad', value: (c) => c.failed };
-const finished: [Series, Series] = [completed, { ...failed, top: (c) => c.completed + c.failed }];
-const failures: [Series, Series] = [
+const finished: [Series, Series?] = [completed, { ...failed, top: (c) => c.completed + c.failed }];
+const failures: [Series, Series?] = [
   failed,
-  { word: 'attempts retried', style: 'off', value: (c) => c.retried, top: (c) => c.failed + c.retried },
+  { word: 'attempts retried', style: 'warn', value: (c) => c.retried, top: (c) => c.failed + c.retried },
 ];
-const waits: [Series, Series] = [
-  { word: 'on average', style: 'run', value: (c) => c.wait_mean_ms },
-  { word: 'at most', style: 'run faint', value: (c) => c.wait_max_ms },
+const backlog: [Series] = [{ word: 'ready at most', style: 'idle', value: (c) => c.backlog }];
+const waits: [Series, Series?] = [
+  { word: 'on average', style: 'idle', value: (c) => c.wait_mean_ms },
+  { word: 'at most', style: 'idle faint', value: (c) => c.wait_max_ms },
 ];
 
-const topOf = (s: Series, c: ActivityCounts): number => (s.top ?? s.value)(c);
-const highest = (intervals: ActivityCounts[], s: Series): number => Math.max(...intervals.map((c) => topOf(s, c)));
+const topOf = (s: Series, c: Interval): number => (s.top ?? s.value)(c);
+const highest = (intervals: Interval[], [lower, upper = lower]: [Series, Series?]): number =>
+  Math.max(0, ...intervals.map((c) => topOf(upper, c)));
 
 /* Draws the upper series behind the lower one. A value that is not zero always has a visible height. */
-function Shapes({
-  intervals,
-  series: [lower, upper],
-  most,
-}: {
-  intervals: ActivityCounts[];
-  series: [Series, Series];
-  most: number;
-}) {
+function Shapes({ intervals, series: [lower, upper], most }: { intervals: Interval[]; series: [Series, Series?]; most: number }) {
   const height = (n: number): number => (n > 0 ? Math.max((100 * n) / most, 3) : 0);
-  const path = (of: (c: ActivityCounts) => number): string =>
+  const path = (of: (c: Interval) => number): string =>
     intervals.map((c, i) => (of(c) > 0 ? `M${String(i)}.1 100h.8v-${of(c).toFixed(1)}h-.8z` : '')).join('');
-  const low = (c: ActivityCounts): number => height(lower.value(c));
+  const low = (c: Interval): number => height(lower.value(c));
   return (
     <>
-      <path class={upper.style} d={path((c) => (upper.value(c) > 0 ? low(c) + height(topOf(upper, c) - lower.value(c)) : 0))} />
+      {upper && (
+        <path class={upper.style} d={path((c) => (upper.value(c) > 0 ? low(c) + height(topOf(upper, c) - lower.value(c)) : 0))} />
+      )}
       <path class={lower.style} d={path(low)} />
     </>
   );
@@ -87,7 +93,7 @@ export function Trend({ history }: { history: ActivityHistory }) {
       role="img"
       aria-label={label}
     >
-      <Shapes intervals={intervals} series={finished} most={highest(intervals, finished[1])} />
+      <Shapes intervals={intervals} series={finished} most={highest(intervals, finished)} />
     </svg>
   );
 }
@@ -110,17 +116,18 @@ function timesOf({ start_ms, interval_ms, interval_count }: ActivityHistory): [n
 interface ChartProps {
   title: string;
   unit: string; // the meaning of the scale
-  intervals: ActivityCounts[];
+  intervals: Interval[];
   times: [number, string][];
-  series: [Series, Series];
+  series: [Series, Series?];
 }
 
 /* The legend has the figures of the whole period, and the tip has those of the selected interval. */
 function Chart({ title, unit, intervals, times, series }: ChartProps) {
   const [pointed, point] = useState(-1);
   const [format, scaleOf] = series === waits ? [elapsedText, durationScale] : [numberText, countScale];
-  const scale = scaleOf(highest(intervals, series[1]));
-  const textsOf = (counts: ActivityCounts): string[] => series.map((s) => `${format(s.value(counts))} ${s.word}`);
+  const scale = scaleOf(highest(intervals, series));
+  const shown = series.filter((s) => s !== undefined);
+  const textsOf = (c: Interval): string[] => shown.map((s) => (s.value(c) < 0 ? 'no sample' : `${format(s.value(c))} ${s.word}`));
   const totals = textsOf(intervals.reduce(add));
   const selected = intervals[pointed];
   return (
@@ -129,7 +136,7 @@ function Chart({ title, unit, intervals, times, series }: ChartProps) {
         {title} <span class="quiet">{unit}</span>
       </figcaption>
       <p class="legend">
-        {series.map((s, i) => (
+        {shown.map((s, i) => (
           <span key={s.word}>
             <svg class="bars" viewBox="0 0 8 10" aria-hidden="true">
               <rect class={s.style} width={8} height={10} rx={1} />
@@ -160,6 +167,9 @@ export function Charts({ histories: [first, ...more] }: { histories: ActivityHis
     <div class="charts">
       <Chart title="Throughput" series={finished} unit={`jobs ${unit}`} {...shared} />
       <Chart title="Failures" series={failures} unit={unit} {...shared} />
+      {[first, ...more].some((h) => samplesOf(h).length > 0) && (
+        <Chart title="Backlog" series={backlog} unit="jobs that could start" {...shared} />
+      )}
       <Chart title="Waiting time" series={waits} unit="before a start" {...shared} />
     </div>
   );

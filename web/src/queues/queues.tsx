@@ -2,6 +2,7 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { call, may } from '../api/api';
+import { lacksWorker, queueLacksWorker } from '../jobs/counts';
 import { Charts, numberText, Trend } from './charts';
 import { Pager, usePages } from '../ui/list';
 import { useLoad } from '../api/load';
@@ -28,22 +29,30 @@ const isUnhealthy = (a?: Activity): boolean => Boolean(a?.unhealthy_since_ms);
 /* If the jobs that are not tasks fail, the activity of the queue has a problem, but no timestamp. */
 const hasProblem = (q: Queue): boolean => Boolean(q.activity?.problem) || q.tasks.some(isUnhealthy);
 
-function queueState(q: Queue): [string, Tone] {
-  if (q.paused) return ['paused', 'warn'];
-  if (q.open_circuits > 0) return ['circuit open', 'warn'];
-  if (isUnhealthy(q.activity)) return ['stalled', 'warn'];
-  return hasProblem(q) ? ['failing', 'warn'] : ['active', 'ok'];
+/* These two return the most severe problem, or ''. */
+function queueProblem(q: Queue): string {
+  if (queueLacksWorker(q)) return 'no worker';
+  if (q.open_circuits > 0) return 'circuit open';
+  return isUnhealthy(q.activity) ? 'stalled' : hasProblem(q) ? 'failing' : '';
 }
+const taskProblem = (q: Queue, a: Activity): string => (lacksWorker(q, a) ? 'no worker' : isUnhealthy(a) ? 'failing' : '');
 
-function taskState(q: Queue, a: Activity): [string, Tone] {
-  if (a.paused) return ['paused', 'warn'];
-  if (isUnhealthy(a)) return ['failing', 'warn'];
-  if (a.ready && !a.workers) return q.scaling ? ['scaling', 'quiet'] : ['no worker', 'warn'];
-  return a.history ? ['ok', 'ok'] : ['unknown', 'quiet'];
-}
+const taskState = (q: Queue, a: Activity): [string, Tone] =>
+  a.ready && !a.workers ? [q.scaling ? 'scaling' : 'waiting', 'quiet'] : a.history ? ['ok', 'ok'] : ['unknown', 'quiet'];
 
-function Paused({ of }: { of: Queue | Activity }) {
-  return of.paused ? <span class="quiet problem">{plain(pauseText(of.pause_reason, of.paused_until_ms))}</span> : null;
+/* Shows a problem and a pause, so that neither hides the other. @normal is the state without them. */
+function States({ of, problem, normal }: { of: Queue | Activity; problem: string; normal: [string, Tone] }) {
+  return (
+    <>
+      {problem ? <State state={[problem, 'warn']} /> : !of.paused && <State state={normal} />}{' '}
+      {of.paused && (
+        <>
+          <State state={['paused', 'paused']} />
+          <span class="quiet problem">{plain(pauseText(of.pause_reason, of.paused_until_ms))}</span>
+        </>
+      )}
+    </>
+  );
 }
 
 function Problem({ of }: { of?: Activity | undefined }) {
@@ -57,7 +66,8 @@ function Problem({ of }: { of?: Activity | undefined }) {
 const figureColumns = ['Waiting', 'Running', 'Oldest', 'Workers', 'Completed', 'Failed', 'Avg. wait', 'Finished jobs'];
 
 /* Returns the cells of figureColumns. */
-function figures({ name: queue, scaling }: Queue, a?: Activity): ComponentChildren[] {
+function figures(q: Queue, a?: Activity): ComponentChildren[] {
+  const queue = q.name;
   if (!a) return figureColumns.map(() => '-');
   const { task, history } = a;
   const jobs = (state: string): string => link('jobs') + queryOf({ queue, task, state: `JOB_STATE_${state}` });
@@ -80,7 +90,7 @@ function figures({ name: queue, scaling }: Queue, a?: Activity): ComponentChildr
     </>,
     count(a.running, 'running', jobs('RUNNING')),
     a.ready > 0 ? elapsedText(Math.max(now.value - a.oldest_ready_ms, 0)) : '-',
-    a.workers === 0 && a.ready > 0 ? <State state={['none', scaling ? 'quiet' : 'warn']} /> : a.workers,
+    a.workers === 0 && a.ready > 0 ? <State state={['none', lacksWorker(q, a) ? 'warn' : 'quiet']} /> : a.workers,
     count(history?.total.completed, 'completed', jobs('COMPLETED')),
     count(history?.total.failed, 'failed', failuresLink(queue, task)),
     history?.total.started ? elapsedText(history.total.wait_mean_ms) : '-',
@@ -100,8 +110,7 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
           {limitsOf(q) && <span class="quiet problem">Limits: {limitsOf(q)}</span>}
         </>,
         <>
-          <State state={queueState(q)} />
-          <Paused of={q} />
+          <States of={q} problem={queueProblem(q)} normal={['active', 'ok']} />
           {q.paused_tasks > 0 && <span class="quiet problem">{countText(q.paused_tasks, 'task')} paused</span>}
           <Problem of={q.activity} />
           <Circuits queue={q} />
@@ -122,11 +131,11 @@ function QueueTable({ queues, edit, reload }: { queues: Queue[]; edit: (queue: Q
   );
 }
 
-/* Lists the tasks of @queues, or only the task @only. Failing tasks come first. */
+/* Lists the tasks of @queues, or only the task @only. Tasks with a problem come first. */
 function TaskTable({ queues, only, reload }: { queues: Queue[]; only: string; reload: () => void }) {
   const tasks = queues
     .flatMap((q) => q.tasks.filter((a) => !only || a.task === only).map((a) => ({ q, a })))
-    .sort((x, y) => Number(isUnhealthy(y.a)) - Number(isUnhealthy(x.a)));
+    .sort((x, y) => Number(!taskProblem(x.q, x.a)) - Number(!taskProblem(y.q, y.a)));
   const omitted = queues.reduce((n, q) => n + q.omitted_tasks, 0);
   if (tasks.length === 0) return null;
   return (
@@ -138,8 +147,7 @@ function TaskTable({ queues, only, reload }: { queues: Queue[]; only: string; re
           `${q.name} ${a.task}`,
           <a href={pageOf(q.name, a.task)}>{plain(a.task)}</a>,
           <>
-            <State state={taskState(q, a)} />
-            <Paused of={a} />
+            <States of={a} problem={taskProblem(q, a)} normal={taskState(q, a)} />
             <Problem of={a} />
           </>,
           <span class="place">{plain(q.name)}</span>,
@@ -160,7 +168,7 @@ async function load(
 ): Promise<{ queues: Queue[]; next: string; isIncomplete?: boolean }> {
   if (name) return { queues: [(await call('GetQueue', { name, period })).queue], next: '' };
   const page = await call('ListQueues', { period, page_size: ROWS, page_token });
-  const rank = (q: Queue): number => Number(!hasProblem(q));
+  const rank = (q: Queue): number => Number(!queueProblem(q));
   const queues = [...page.queues, ...page.idle_queues].sort((a, b) => rank(a) - rank(b) || (a.name < b.name ? -1 : 1));
   return { queues, next: page.next_page_token, isIncomplete: page.idle_queues_incomplete };
 }

@@ -3,9 +3,10 @@ import { queueFields } from '../../generated/forms';
 import { call } from '../api/api';
 import { base, type Field, textsOf } from '../forms/fields';
 import { MessageDialog } from '../forms/form';
+import { reportStop } from '../schedules/lost';
 import type { Activity, Queue } from '../api/types';
 import { Act, ask, askToPause, tell, Time } from '../ui/ui';
-import { countText, elapsedText, plain, warningsText } from '../ui/words';
+import { countText, elapsedText, plain } from '../ui/words';
 
 export function limitsOf({ settings: s }: Queue): string {
   const limits = [
@@ -106,13 +107,14 @@ export function QueueButtons({ queue, edit, reload }: { queue: Queue; edit: () =
     const text = 'Its jobs do not start during the pause. Running jobs continue, and new jobs are still accepted.';
     await askToPause({ title: `Pause queue ${name}?`, text, label: 'Pause' }, async (how) => {
       const { warnings } = await call('PauseQueue', { name, ...how });
-      if (warnings.length > 0) tell(`Queue ${name} is paused.${warningsText(warnings)}`, { isError: true });
+      if (warnings.length > 0) tell(`Queue ${name} is paused.`, { warnings });
     });
     reload();
   };
   const resume = async (): Promise<void> => {
     const text = `Its pending jobs (${String(pending)}) start as its limits allow.`;
-    if (pending === 0 || (await ask({ title: `Resume ${name}?`, text, label: 'Resume' }))) await call('ResumeQueue', { name });
+    if (pending === 0 || (await ask({ title: `Resume ${name}?`, text, label: 'Resume' })))
+      await reportStop(await call('ResumeQueue', { name }), { queue: name });
     reload();
   };
   return (
@@ -126,19 +128,20 @@ export function QueueButtons({ queue, edit, reload }: { queue: Queue; edit: () =
   );
 }
 
-/* Resumes a task, and reports the node's warnings. */
+/* Resumes a task, and reports the node's warnings and the lost ticks. */
 export async function resumeTask(name: string, task: string): Promise<void> {
-  const { warnings } = await call('ResumeTask', { name, task });
-  tell(`Task ${task} was resumed.${warningsText(warnings)}`, { isError: warnings.length > 0 });
+  const { warnings, stop } = await call('ResumeTask', { name, task });
+  tell(`Task ${task} was resumed.`, { warnings });
+  await reportStop({ stop }, { queue: name });
 }
 
-export function TaskButton(props: { queue: string; of: Activity; reload: () => void }) {
+export function TaskButton(props: { queue: string; of: Pick<Activity, 'task' | 'paused'>; reload: () => void }) {
   const [name, { task, paused }] = [props.queue, props.of];
   const text = `Its jobs in queue ${name} do not start during the pause. Running jobs and the queue's other tasks continue.`;
   const pause = (): Promise<unknown> =>
     askToPause({ title: `Pause task ${task}?`, text, label: 'Pause' }, async (how) => {
       const { warnings } = await call('PauseTask', { name, task, ...how });
-      tell(`Task ${task} is paused.${warningsText(warnings)}`, { isError: warnings.length > 0 });
+      tell(`Task ${task} is paused.`, { warnings });
     });
   return (
     <Act

@@ -37,8 +37,8 @@ function Editor({ calendar, taken, onClose }: { calendar?: Calendar; taken: stri
   const [dates, setDates] = useState(datesText(calendar));
   const submit = async (): Promise<void> => {
     if (taken.includes(name)) throw new Error(`A calendar named ${name} already exists. Edit it, or choose another name.`);
-    await call('SetCalendar', { name, weekdays, days: parseDates(dates, calendar?.days) });
-    tell(`Calendar ${name} was saved.`);
+    const { warnings } = await call('SetCalendar', { name, weekdays, days: parseDates(dates, calendar?.days) });
+    tell(`Calendar ${name} was saved.`, { warnings });
     onClose();
   };
   return (

@@ -65,7 +65,7 @@ export function Revisions({ s, reload, children }: { s: Schedule; reload: () => 
           label="Roll back"
           submit={async () => {
             const { warnings } = await call('UpdateSchedule', { spec: chosen.spec, version: chosen.base.version });
-            tell([`${name} was rolled back.`, ...warnings].join(' '), { isError: warnings.length > 0 });
+            tell(`${name} was rolled back.`, { warnings });
             close();
           }}
           onClose={close}

@@ -79,11 +79,11 @@ function Backfill({ spec: { name, overlap }, onClose }: { spec: ScheduleSpec; on
     (count.data ?? 0) > 1 && !ignore_overlap && overlap !== 'OVERLAP_POLICY_ALLOW' && overlap !== 'OVERLAP_POLICY_BUFFER_ALL';
   const submit = async (): Promise<void> => {
     if (!count.data) throw new Error('Choose a range that has ticks to run.');
-    const { outcomes } = await call('BackfillSchedule', request());
+    const { outcomes, warnings } = await call('BackfillSchedule', request());
     const skipped = outcomes.filter((o) => !o.fired);
     tell(
       `${countText(outcomes.length - skipped.length, 'run')} started or queued.${skipped[0] ? ` ${String(skipped.length)} skipped: ${reasonText(skipped[0])}.` : ''}`,
-      { isError: skipped.length > 0 },
+      { isError: skipped.length > 0, warnings },
     );
     onClose();
   };
@@ -140,9 +140,9 @@ function Delete({ s, onClose }: { s: Schedule; onClose: () => void }) {
   const [cancel_open_runs, setCancel] = useState(false);
   const name = s.spec.name;
   const submit = async (): Promise<void> => {
-    await call('DeleteSchedule', { name, version, cancel_open_runs });
+    const { warnings } = await call('DeleteSchedule', { name, version, cancel_open_runs });
     location.hash = '#/schedules';
-    tell(`${name} was deleted.`);
+    tell(`${name} was deleted.`, { warnings });
   };
   return (
     <FormDialog title={`Delete ${name}?`} label="Delete schedule" isDanger submit={submit} onClose={onClose}>
@@ -284,11 +284,7 @@ function TickRow({ t }: { t: TickOutcome }) {
         )}
       </th>
       <td>
-        {t.run ? (
-          <State state={runState(t.run)} />
-        ) : (
-          <State state={[outcomeText(t), t.waiting ? 'warn' : t.fired ? 'quiet' : 'off']} />
-        )}
+        {t.run ? <State state={runState(t.run)} /> : <State state={[outcomeText(t), t.waiting || t.fired ? 'quiet' : 'off']} />}
       </td>
       <td>
         <Message text={reasonText(t)} />
@@ -529,7 +525,7 @@ export function SchedulePage({ name }: { name: string }) {
       ]);
       const hasTicks = schedule.spec.cron.length > 0 && !schedule.finished;
       const next = hasTicks ? await call('PreviewSchedule', { name, count: NEXT }) : undefined;
-      const needsExplanation = isUnwell(schedule) || scheduleState(schedule)[1] === 'warn';
+      const needsExplanation = isUnwell(schedule) || scheduleState(schedule)[1] !== 'quiet';
       const why = needsExplanation ? await call('Explain', { schedule: name }) : undefined;
       return { s: schedule, why, ticks, instants: next?.instants ?? [] };
     },

@@ -7,6 +7,7 @@ import { Bars, Legend, recentBars, runLink, summary } from '../ui/bars';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
 import { currentFilter, type Filter, FilterForm, type Found, isLabel, Pager, pairsOf, periods, scan, usePages } from '../ui/list';
 import { useLoad } from '../api/load';
+import { reportStop } from './lost';
 import { link } from '../ui/route';
 import { placesText, status, workersOf } from '../ui/status';
 import type { Schedule } from '../api/types';
@@ -107,7 +108,7 @@ function Totals() {
       `#/schedules?state=${state}`,
       label,
       data?.items.filter((x) => problemOf(x) === state).length,
-      'bad',
+      data?.items.some((x) => problemOf(x) === state && scheduleState(x)[1] === 'bad') ? 'bad' : 'warn',
       data?.next ? '+' : '',
     );
   return (
@@ -140,7 +141,10 @@ const bulkActions: BulkAction<Schedule>[] = [
     effect: 'They run again from their next tick.',
     applies: (s) => s.paused && mayControl(s.spec),
     batch: 1,
-    run: ([name]) => call('ResumeSchedule', { name }).then(() => []),
+    run: ([name]) =>
+      call('ResumeSchedule', { name })
+        .then((response) => reportStop(response, { name }))
+        .then(() => []),
   },
 ];
 
@@ -151,7 +155,7 @@ function LastRun({ s }: { s: Schedule }) {
     return (
       <>
         <a href={runLink(s, id)}>
-          <State state={s.running_jobs > 0 ? ['Running', 'run'] : ['Waiting', 'warn']} />
+          <State state={s.running_jobs > 0 ? ['Running', 'run'] : ['Waiting', s.waiting_reason ? 'warn' : 'quiet']} />
         </a>
         <span class="quiet">
           {s.running_jobs === 0 && !isStalled(s) ? (

@@ -2,20 +2,23 @@
 import { signal } from '@preact/signals';
 import { call, may } from '../api/api';
 import { checkCancel, isSettled } from '../jobs/celery';
+import { reportStop } from '../schedules/lost';
 import { tickLink } from './bars';
 import { link } from './route';
 import { placesText, placeText } from './status';
 import type { ExplainResponse, Job, JobSpec, Methods, Notifier, ScheduleSpec, TickOutcome } from '../api/types';
 import { ask, askToPause, tell, tellError } from './ui';
-import { commandText, countText, hasEnded, isJobId, isWorkflow, reasonText, warningsText } from './words';
+import { commandText, countText, hasEnded, isJobId, isWorkflow, reasonText } from './words';
 
-function tellOutcome(name: string, o: TickOutcome): void {
+function tellOutcome(name: string, o: TickOutcome, warnings: string[]): void {
   const noun = o.run_id ? 'run' : 'job';
-  if (o.fired && !o.waiting) tell(`${name} started as ${noun} ${o.job_id}.`, { link: { href: tickLink(o), text: `View ${noun}` } });
-  else if (o.waiting) tell(`${name} will run when job ${o.job_id} has finished.`);
+  if (o.fired && !o.waiting)
+    tell(`${name} started as ${noun} ${o.job_id}.`, { warnings, link: { href: tickLink(o), text: `View ${noun}` } });
+  else if (o.waiting) tell(`${name} will run when job ${o.job_id} has finished.`, { warnings });
   else
     tell(`${name} was not run: ${reasonText(o)}.`, {
       isError: true,
+      warnings,
       link: o.job_id ? { href: link('jobs', o.job_id), text: `Job ${o.job_id}` } : undefined,
     });
 }
@@ -50,14 +53,14 @@ function askToTrigger(title: string, spec: ScheduleSpec): Promise<boolean> {
 
 /* Triggers a schedule. Returns the page of the new run, or '' if none was created. */
 export async function runNow(name: string, other?: OtherValues): Promise<string> {
-  const { outcome } = await call('TriggerSchedule', {
+  const { outcome, warnings } = await call('TriggerSchedule', {
     name,
     ignore_overlap: other?.ignoreOverlap ?? false,
     env: other?.env ?? {},
     args: other?.args ?? [],
     params: other?.params ?? {},
   });
-  tellOutcome(name, outcome);
+  tellOutcome(name, outcome, warnings);
   return outcome.fired && !outcome.waiting ? tickLink(outcome) : '';
 }
 
@@ -86,16 +89,17 @@ export async function pause(name: string, after: () => void): Promise<void> {
   let warnings: string[] = [];
   if (!(await askToPause(question, async (how) => (warnings = await pauseSchedule({ name, ...how }))))) return;
   tell(
-    `${name} is paused. Its ticks will be skipped.${warningsText(warnings)}`,
-    warnings.length > 0 ? { isError: true } : { undo: () => void resume(name, after).catch(tellError) },
+    `${name} is paused. Its ticks will be skipped.`,
+    warnings.length > 0 ? { warnings } : { undo: () => void resume(name, after).catch(tellError) },
   );
   after();
 }
 
 export async function resume(name: string, after: () => void): Promise<void> {
-  await call('ResumeSchedule', { name });
+  const response = await call('ResumeSchedule', { name });
   tell(`${name} was resumed.`);
   after();
+  await reportStop(response, { name });
 }
 
 const WAITING_SHOWN = 20;
@@ -162,7 +166,7 @@ export async function endWaits(request: Methods['RunJobsNow'][0]): Promise<{ cou
 export async function runWaiting(what: string, code: string, request: Methods['RunJobsNow'][0]): Promise<void> {
   if (!(await ask({ title: `Run ${what} now?`, text: RUN_NOW_EFFECT, code, label: 'Run now' }))) return;
   const { count, warnings } = await endWaits(request);
-  tell(`${countText(count, 'job')} queued.${warningsText(warnings)}`, { isError: warnings.length > 0 });
+  tell(`${countText(count, 'job')} queued.`, { warnings });
 }
 
 export const runJobNow = (job: Job): Promise<void> => runWaiting(`job ${job.id}`, commandText(job.spec), { job_id: job.id });

@@ -3,7 +3,7 @@ import { useState } from 'preact/hooks';
 import { mapLimited, messageOf, REST_ONLY, unconfirmedRest, UnknownOutcome } from '../api/api';
 import type { Found } from './list';
 import { Act, ask, askToPause, type Pause, tell } from './ui';
-import { countText, warningsText } from './words';
+import { countText } from './words';
 
 const ITEMS_MAX = 10000;
 const NAMES_SHOWN = 50;
@@ -104,10 +104,10 @@ async function perform<T>(
   setRest(unknown.length > 0 ? unknown.sort() : undefined);
   const problems =
     (failures.length > 0 ? ` ${String(failures.length)} failed, such as ${failures[0] ?? ''}` : '') +
-    (unknown.length > 0 ? ` ${String(unknown.length)} not confirmed. ${cause}` : '') +
-    warningsText([...warnings]);
+    (unknown.length > 0 ? ` ${String(unknown.length)} not confirmed. ${cause}` : '');
   tell(`${countText(ids.length - failures.length - unknown.length, noun)} ${action.done}.${problems}`, {
     isError: problems !== '',
+    warnings: [...warnings],
   });
   return unknown.length === 0;
 }

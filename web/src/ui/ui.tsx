@@ -5,21 +5,21 @@ import { useEffect, useId, useLayoutEffect, useRef, useState } from 'preact/hook
 import { type ApiError, messageOf, takeRepeatedAt } from '../api/api';
 import type { Loaded } from '../api/load';
 import { Message } from './message';
-import { plain, relativeText, timeText, type Tone } from './words';
+import { plain, relativeText, timeText, type Tone, warningsText } from './words';
 
 /* ---- state: a shape, a word and a colour, so that none is needed alone ------------------------- */
 
-const shapes: Record<Tone | 'alert', JSX.Element> = {
-  alert: <path d="M8 3v6M8 12.5v.5" />,
+const shapes: Record<Tone, JSX.Element> = {
+  warn: <path d="M8 3v6M8 12.5v.5" />,
   ok: <path d="M3.5 8.5l3 3 6-7" />,
   bad: <path d="M4 4l8 8M12 4l-8 8" />,
-  warn: <path d="M5.5 3.5v9M10.5 3.5v9" />,
+  paused: <path d="M5.5 3.5v9M10.5 3.5v9" />,
   run: <path d="M5 3.5l7 4.5-7 4.5z" />,
   off: <path d="M3.5 8h9" />,
   quiet: <circle cx="8" cy="8" r="2" />,
 };
 
-export const Shape = ({ tone }: { tone: keyof typeof shapes }) => (
+export const Shape = ({ tone }: { tone: Tone }) => (
   <svg viewBox="0 0 16 16" aria-hidden="true">
     {shapes[tone]}
   </svg>
@@ -51,6 +51,7 @@ export function Time({ ms, exact = false }: { ms: number; exact?: boolean }) {
 interface Note {
   text: string;
   isError: boolean;
+  warnings?: string[]; // of the node; like an error, a note with warnings stays until it is closed
   link?: { href: string; text: string };
   undo?: () => void;
 }
@@ -61,9 +62,9 @@ let noteTimer = 0;
 export function tell(text: string, more: Partial<Note> = {}): void {
   const at = takeRepeatedAt();
   const repeated = at > 0 ? ` This repeated your unconfirmed request of ${timeText(at)}, which takes effect only once.` : '';
-  note.value = { text: text + repeated, isError: false, ...more };
+  note.value = { text: text + warningsText(more.warnings) + repeated, isError: false, ...more };
   clearTimeout(noteTimer);
-  if (!more.isError) noteTimer = window.setTimeout(() => (note.value = undefined), 10000);
+  if (!more.isError && !more.warnings?.length) noteTimer = window.setTimeout(() => (note.value = undefined), 10000);
 }
 
 export function Notes() {
@@ -71,7 +72,7 @@ export function Notes() {
   return (
     <div class="notes" role="status">
       {n && (
-        <div class={n.isError ? 'note bad' : 'note'}>
+        <div class={n.isError ? 'note bad' : n.warnings?.length ? 'note warn' : 'note'}>
           <span>
             <Message text={n.text} />
           </span>

@@ -106,10 +106,13 @@ export const isJobId = (text: string): boolean =>
 export const capitalized = (text: string): string => (/^j\d/.test(text) ? text : text.charAt(0).toUpperCase() + text.slice(1));
 export const countText = (n: number, noun: string): string => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`;
 
-/* Joins the first warnings of a node as sentences, each after a space. */
-export const warningsText = (warnings: string[]): string =>
+const WARNINGS_SHOWN = 8;
+
+/* Joins the first warnings of a node as sentences, each after a space. An older node may omit the list. */
+export const warningsText = (warnings: string[] = []): string =>
   warnings
-    .slice(0, 3)
+    .slice(0, WARNINGS_SHOWN)
+    .concat(warnings.length > WARNINGS_SHOWN ? `not shown: ${countText(warnings.length - WARNINGS_SHOWN, 'more warning')}` : [])
     .map((text) => ` ${capitalized(text).replace(/\.?$/, '.')}`)
     .join('');
 
@@ -156,11 +159,19 @@ export const pauseText = (reason: string, untilMs: number): string =>
 
 /* ---- jobs ------------------------------------------------------------------------------------ */
 
-export type Tone = 'ok' | 'bad' | 'warn' | 'run' | 'off' | 'quiet';
+/* Each tone has one icon and one meaning: healthy or completed, failed or critical, needs attention, running, paused or drained,
+ * cancelled or not run, and waiting or idle. */
+export type Tone = 'ok' | 'bad' | 'warn' | 'run' | 'paused' | 'off' | 'quiet';
+
+/* Returns the items in the order of the tones that start them: critical problems, then warnings, then the rest. */
+export function bySeverity<T extends readonly [string, ...unknown[]]>(items: T[]): T[] {
+  const rank = ([tone]: T): number => ['warn', 'bad'].indexOf(tone);
+  return [...items].sort((a, b) => rank(b) - rank(a));
+}
 
 const jobTones: Record<JobState, Tone> = {
   JOB_STATE_UNSPECIFIED: 'quiet',
-  JOB_STATE_PENDING: 'warn',
+  JOB_STATE_PENDING: 'quiet',
   JOB_STATE_RUNNING: 'run',
   JOB_STATE_COMPLETED: 'ok',
   JOB_STATE_FAILED: 'bad',
@@ -322,7 +333,7 @@ export const isUnwell = (s: Schedule): boolean => healthReason(s) !== 'HEALTH_RE
 /* Follows the same rules as schedule_state() of the command line. */
 export function scheduleState(s: Schedule): [string, Tone] {
   if (s.finished) return ['finished', 'quiet'];
-  if (s.paused && !s.alarm) return ['paused', 'warn'];
+  if (s.paused && !s.alarm) return ['paused', 'paused'];
   if (isUnwell(s)) return [healthLabel(s), s.health?.status === 'HEALTH_STATUS_WARNING' ? 'warn' : 'bad'];
   return s.waiting_reason && s.running_jobs === 0 ? ['waiting', 'warn'] : ['active', 'quiet'];
 }
