@@ -3,7 +3,8 @@
 
 Their `sh` blocks run on hosts in network namespaces, and lib/services.py stands in for apt and systemd.
 Where a procedure shows `chronos status`, the test waits until all nodes are live voters. After each
-procedure it checks the members, the cluster id, and that no acknowledged job is missing.
+procedure it checks the members, the cluster id, that no acknowledged job is missing, that new jobs run, and that
+`chronos check` reports no problem.
 """
 import json
 import re
@@ -20,6 +21,25 @@ from tests.system.lib.services import Servers  # noqa: E402
 INSTALL, MEMBERSHIP, UPGRADE, BACKUP, TLS = (f"docs/operations/{name}.md" for name in (
     "install", "membership", "upgrade", "backup-and-restore", "tls"))
 ADMIN = ("ca.crt", "admin.crt", "admin.key")
+# The procedures that other tests follow: the file of the test, and its function or command. system.examples runs all
+# `console` blocks.
+ELSEWHERE = {
+    "On a trusted network": ("system/cluster/test_hosts.py", "On a trusted network"),
+    "Running without the services": ("system/security/test_pki.py", "Running without the services"),
+    "Containers": ("image/test_image.py", "test_single"),
+    "Three nodes with Compose": ("image/test_image.py", "test_compose"),
+    "Kubernetes": ("system/cluster/test_kubernetes.py", "test_first_start"),
+    "Replacing a node that lost its volume": ("system/cluster/test_kubernetes.py", "test_lost_volume"),
+    "Connecting applications": ("image/test_kubelet.sh", "chronos token create"),
+    "Scaling from zero": ("image/test_kubelet.sh", "scale_from_zero"),
+    "Preparing an image": ("package/clones.sh", "prepare-image"),
+    "Repairing a clone": ("package/clones.sh", "repair-clone"),
+    "CI jobs": ("system/security/test_sign_on.py", "test_ci"),
+    "A node has lost its data": ("package/replace_cron.sh", "chronos setup first --reset"),
+    "No state has a majority": ("system/health/test_alarm_advice.py", "test_no_majority"),
+    "Reporting a bug": ("system/security/test_support_bundle.py", "test_bundle"),
+    "Downgrade": ("package/held_upgrade.sh", "dpkg -i"),
+}
 
 
 class Runbooks(Servers):
@@ -65,6 +85,11 @@ class Runbooks(Servers):
             return [str(self.data(host) / "pki" / file) for file in ("ca.crt", "machine.crt", "machine.key")]
         return [str(self.home(1) / file) for file in ADMIN if (self.home(1) / file).exists()]
 
+    def admin(self):
+        """Returns the variables for the client certificate, if a procedure has created one."""
+        return " ".join(f"CHRONOS_TLS_{kind}={self.home(1) / file}" for kind, file in zip(("CA", "CERT", "KEY"), ADMIN)
+                        if (self.home(1) / "admin.crt").exists())
+
     def verify(self, c, name, addresses, new_cluster=False):
         """Checks that the voters are at 10.0.0.N for N in addresses, have all jobs, and run new ones."""
         clients = {f"10.0.0.{n}:7400": rpc.Client(f"10.0.0.{n}:7400", self.credentials(1)) for n in addresses}
@@ -82,10 +107,20 @@ class Runbooks(Servers):
                 [(j.id, j.state, j.worker_id) for j in first.list() if j.state not in rpc.TERMINAL][:5])
         for client in clients.values():
             client.close()
+        check = f"{self.admin()} chronos check"
+        c.check(f"{name}: check is healthy", checks.poll_for(lambda: self.run(1, check)[0] == 0, 15, 0.5),
+                self.run(1, check)[1])
 
     def procedure(self, c, page, heading, addresses, new_cluster=False, instead=None):
         self.follow(c, page, heading, len(addresses), instead=instead)
         self.verify(c, heading, addresses, new_cluster)
+
+    def remove_workers(self, c, page, heading, *lost):
+        """Runs the commands that the prose of a section gives for the workers of machines that do not return."""
+        for host in lost:
+            for command in re.findall(r"`(chronos worker [^`]+)`", manual.section(page, heading)):
+                line = command.replace("WORKER", f"worker-server{host}")
+                c.check(f"{heading}: {line}", checks.poll_for(lambda: self.run(1, line)[0] == 0, 30, 0.5))
 
     def lose(self, *lost):
         for host in lost:
@@ -186,7 +221,9 @@ def test_failures(c, w):
     w.start_over()
     w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
     w.lose_for_good(c, 3)
-    w.procedure(c, MEMBERSHIP, "Replacing a failed node", [1, 2, 6], instead={3: 6})
+    w.follow(c, MEMBERSHIP, "Replacing a failed node", 3, instead={3: 6})
+    w.remove_workers(c, MEMBERSHIP, "Replacing a failed node", 3)
+    w.verify(c, "Replacing a failed node", [1, 2, 6])
     w.procedure(c, MEMBERSHIP, "Replacing a node on the same machine", [1, 2, 6])
     c.equal("the new nodes have new ids", [n["id"] for n in w.status(1)["nodes"]], [1, 4, 5])
     c.check("the tokens of the old nodes are revoked", checks.poll_for(
@@ -196,7 +233,9 @@ def test_failures(c, w):
     w.wait_for_worker(c, 6)
     w.procedure(c, MEMBERSHIP, "Stopping the whole cluster", [1, 2, 16])
     w.lose(2, 6)
-    w.procedure(c, BACKUP, "Recovering from the loss of quorum", [1, 4, 5], new_cluster=True)
+    w.follow(c, BACKUP, "Recovering from the loss of quorum", 3)
+    w.remove_workers(c, BACKUP, "Recovering from the loss of quorum", 2, 6)
+    w.verify(c, "Recovering from the loss of quorum", [1, 4, 5], new_cluster=True)
 
 
 def test_encryption(c, w):
@@ -207,7 +246,6 @@ def test_encryption(c, w):
         w.etc(host).mkdir()
         (w.etc(host) / "chronos.yaml").write_text(settings)
     w.procedure(c, INSTALL, "With a fixed member list", [1, 2, 3], new_cluster=True)
-    admin = " ".join(f"CHRONOS_TLS_{kind}={w.home(1) / file}" for kind, file in zip(("CA", "CERT", "KEY"), ADMIN))
 
     def follow_prose(host, command):
         if command.startswith("for "):
@@ -215,22 +253,27 @@ def test_encryption(c, w):
                 for file in ("ca.crt", f"node{n}.crt", f"node{n}.key"):
                     shutil.copy(w.home(1) / file, w.etc(n))
         if command.startswith("chronos server"):
-            w.wait_for_voters(c, host, 3, admin)
+            w.wait_for_voters(c, host, 3, w.admin())
 
     w.follow(c, TLS, "Encrypting a running cluster", 3, follow_prose)
     w.verify(c, "Encrypting a running cluster", [1, 2, 3])
 
 
 def test_coverage(c, w):
-    """Every procedure that names its hosts runs here, in test_hosts.py, in test_pki.py or in clones.sh."""
-    w.done |= {("docs/operations/cloning.md", heading) for heading in ("Preparing an image", "Repairing a clone")}
-    w.done |= {(INSTALL, "On a trusted network"), (INSTALL, "Running without the services")}
+    """Every section with a script that calls `chronos` runs here, or in the test that ELSEWHERE names."""
+    def is_procedure(text):
+        scripts = "".join(manual.blocks(text, "sh") + manual.blocks(text, "text"))
+        return "# On 10." in text or re.search(r"\bchronos [a-z]", scripts)
+
+    for heading, (file, name) in ELSEWHERE.items():
+        c.check(f"the test of {heading} exists", name in (ROOT / "tests" / file).read_text(encoding="utf-8"))
     for path in sorted((ROOT / "docs/operations").iterdir()):
         page = str(path.relative_to(ROOT))
         prose = re.sub(r"```.*?```", "", path.read_text(encoding="utf-8"), flags=re.S)
         c.equal(f"untested procedures in {page}", [
             heading for heading in re.findall(r"^#+ (.*)$", prose, re.M)
-            if "# On 10." in manual.section(page, heading) and (page, heading) not in w.done], [])
+            if is_procedure(manual.section(page, heading)) and (page, heading) not in w.done
+            and heading not in ELSEWHERE], [])
 
 
 if __name__ == "__main__":

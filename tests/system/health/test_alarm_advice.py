@@ -1,0 +1,487 @@
+#!/usr/bin/env tools/python
+"""Goal: an operator who does what an alarm says ends with running work and a healthy `check`.
+
+Method: each part causes an alarm on real nodes and workers, in virtual time. It takes the commands from the output of
+`check`, and performs the manual steps that the alarm describes. test_coverage fails for a kind of alarm without a part.
+"""
+import base64
+import contextlib
+import functools
+import json
+import os
+import re
+import select
+import shutil
+import signal
+import subprocess
+import tarfile
+
+from tests.system.cron.generated_world import STATE, enter
+from tests.system.health import generated_world
+from tests.system.health.advice_world import World
+from tests.system.health.generated_world import Machine, address_of
+from tests.system.lib import checks, golden, manual
+from tests.system.lib.cluster import BIN, ROOT
+from tests.system.lib.cron_host import OUT, SENDMAIL, write
+
+RECEIVER = "http://127.0.0.1:7601/"
+PARTS, FOLLOWED = [], set()
+# The kinds that no part raises: the file and the function of the test that does, and the reason.
+ELSEWHERE = {
+    "SCRUB": ("tests/system/storage/test_scrub.py", "damage_log", "That test follows it until no alarm remains."),
+    "RETENTION_BEHIND": ("tests/unit/core/controllers/test_node_retention.c", "ALARM_RETENTION_BEHIND",
+                         "Work takes no virtual time, so the removal cannot lag."),
+    "RATE_KEYS_FULL": ("tests/unit/core/controllers/queues/test_node_queue_health.c", "test_rate_keys_full",
+                       "It needs 100,000 started jobs."),
+}
+# The kinds without a test of their advice, and the reason.
+NOT_FOLLOWED = {
+    "NONE": "It is not an alarm.",
+    "FOREIGN": "It is the text of another release.",
+    "KEYS_SHARED": "It needs a feature level below 5 and a full table, whose limit cannot be lowered at that level.",
+    "SECRET_KEY_FIPS": "It needs OpenSSL's FIPS provider.",
+}
+machine = functools.cache(Machine)
+
+
+def follows(*kinds):
+    """Makes a part from a function that takes a World, and records the kinds of alarm that it follows."""
+    def decorate(function):
+        @functools.wraps(function)
+        def part(c):
+            with contextlib.closing(World(c, machine())) as w:
+                function(w)
+        PARTS.append(part)
+        FOLLOWED.update(kinds)
+        return part
+    return decorate
+
+
+def fill(directory, left_bytes=0):
+    space = shutil.disk_usage(directory).free
+    with open(directory / "filler", "wb") as f:
+        os.posix_fallocate(f.fileno(), 0, space - left_bytes)
+    return directory / "filler"
+
+
+def post(w, path, body):
+    connection = w.send(1, f"/v1/{path}", body)
+    w.await_true(lambda: select.select([connection.sock], [], [], 0)[0], path)
+    with contextlib.closing(connection):
+        return json.load(connection.getresponse())
+
+
+def submit_with_keys(w, count):
+    post(w, "jobs/batch", {"jobs": [{"spec": {"noop": {}}, "idempotency_key": f"k{i}"} for i in range(count)]})
+
+
+# ---- nodes ----
+
+@follows("DEAD")
+def test_dead_node(w):
+    w.three()
+    w.end("node 3")
+    w.environment["CHRONOS_ADDRESS"] = f"{address_of(1)},{address_of(2)}"
+    w.follow(w.alarm("dead"), "cluster replace", NEW_ID=4, PEER_ADDRESS="127.0.0.1:7442")
+    w.node(4, first=f"--join {address_of(1)}")
+    w.expect_health("dead")
+    w.c.equal("the voters", [n["id"] for n in w.status()["nodes"] if n["membership"] == "voter"], [1, 2, 4])
+
+
+@follows("DEAD")
+def test_dead_node_with_certificates(w):
+    w.node(1, "--tls.automatic")
+    w.pass_time(60)
+    w.environment |= {"CHRONOS_TLS_CA": f"{STATE}/1/pki/ca.crt", "CHRONOS_TOKEN_FILE": f"{STATE}/1/admin-token"}
+
+    def token_in(output):
+        return max(output.split(), key=len)
+
+    for number in 2, 3:
+        w.node(number, first=f"--join {token_in(w.command('cluster join-token'))}")
+        w.pass_time(60)
+    w.spawn("web1", BIN, "worker", "--join", token_in(w.command("cluster join-token --for worker")), "--id", "web1",
+            "--data-dir", STATE / "web1")
+    w.expect_health("before the loss")
+    w.end("node 3")
+    w.node(4, first=f"--join {token_in(w.follow(w.alarm('dead'), 'cluster join-token'))}")
+    w.expect_health("dead")
+    w.c.equal("the voters", [n["id"] for n in w.status()["nodes"] if n["membership"] == "voter"], [1, 2, 4])
+
+
+@follows("DISK_FULL")
+def test_disk_full(w):
+    disk = w.small_disk("1", "400m")
+    w.single("--storage.reserve_bytes 64MiB")
+    filler = fill(disk, 10 << 20)
+    w.alarm("disk_full", "Free disk space")
+    filler.unlink()
+    w.expect_health("disk_full")
+
+
+def start_diverged(w, name):
+    """Starts the golden nodes of system.divergence, whose stored configuration has these addresses."""
+    archives = [ROOT / f"tests/golden/diverged/{name}/node{n}.tar.xz" for n in (1, 2, 3)]
+    with tarfile.open(archives[0]) as t:
+        w.clock.reset(1000 * (max(int(member.mtime) for member in t) + 60))
+    w.environment["CHRONOS_ADDRESS"] = ",".join(f"127.87.62.1:231{i}0" for i in range(3))
+    for i, archive in enumerate(archives):
+        golden.unpack(archive, STATE / str(i + 1))
+        w.node(i + 1, f"--cluster.name diverged --node.listen 127.87.62.1:231{i}0 "
+               f"--node.peer_listen 127.87.62.1:231{i}2", first="")
+
+
+def finish_repair(w, number):
+    report = w.follow(w.alarm("state_repaired"), "inspect state", DATA_DIR=STATE / str(number))
+    w.c.check("the report has the digest", "digest" in report.lower(), report)
+    for worker in w.status()["workers"]:  # The embedded workers of the golden nodes do not run here.
+        w.command(f"worker declare-lost {worker['id']}")
+        w.pass_time(100)
+        w.try_command(f"worker forget {worker['id']}")
+    w.command("job cancel --state pending")
+    w.worker()
+    w.expect_health("state_repaired", 900)
+
+
+@follows("DIVERGED", "REPAIRED")
+def test_diverged(w):
+    """The alarm `diverged` asks for nothing unless it persists, and the repair ends it."""
+    start_diverged(w, "minority")
+    w.ready()
+    finish_repair(w, 3)
+
+
+@follows("NO_MAJORITY")
+def test_no_majority(w):
+    start_diverged(w, "all-different")
+    w.ready()
+    heading = re.search(r"as '(.*)' in the troubleshooting guide", w.alarm("diverged_no_majority"))[1]
+    for line in manual.blocks(manual.section("docs/operations/troubleshooting.md", heading), "sh")[0].splitlines():
+        if line.startswith("# Wait until"):
+            w.c.require("both nodes are repaired", w.within(300, lambda: len(
+                re.findall(r"node [13] diverged", w.command("status --timeout 100s"))) == 2), w.command("status"))
+        elif line.startswith("chronos "):
+            w.command(line.partition("#")[0].removeprefix("chronos ").replace("10.0.0.1:7400", "127.87.62.1:23100")
+                      .replace("node1.backup", f"{STATE}/node1.backup") + " --timeout 100s")
+            w.pass_time(20)
+    finish_repair(w, 1)
+
+
+@follows("CLOCK_SUSPECT")
+def test_clock(w):
+    w.single()
+    for step_ms in 3_600_000, -3_600_000:  # The second step is the correction.
+        w.clock.set_wall(w.clock.wall + step_ms)
+        w.alarm("clock_suspect", "time synchronization")
+    w.expect_health("clock_suspect", 900)
+
+
+@follows("CERTIFICATE")
+def test_certificate(w):
+    def issue(days):
+        subprocess.run(["openssl", "req", "-x509", "-key", STATE / "key", "-out", STATE / "cert", "-days", str(days),
+                        "-subj", "/CN=node", "-addext", "subjectAltName=IP:127.0.0.1"], check=True)
+        with open(STATE / "ca", "ab") as trusted:
+            trusted.write((STATE / "cert").read_bytes())
+
+    subprocess.run(["openssl", "ecparam", "-genkey", "-name", "prime256v1", "-out", STATE / "key"], check=True)
+    issue(3)
+    w.environment["CHRONOS_TLS_CA"] = str(STATE / "ca")
+    w.single(f"--tls.cert {STATE}/cert --tls.key {STATE}/key")
+    w.alarm("certificate", "SIGHUP")
+    (STATE / "ca").unlink()
+    issue(90)
+    w.programs["node 1"].send_signal(signal.SIGHUP)
+    w.expect_health("certificate")
+
+
+@follows("BACKUP_FAILED")
+def test_failed_backup(w):
+    disk = w.small_disk("backups", "16m")
+    w.single(f"--backup.schedule '*/5 * * * *' --backup.dir {disk}")
+    filler = fill(disk)
+    w.follow(w.alarm("backup_failed", "free space", 600), "backup create", FILE=STATE / "manual.backup")
+    filler.unlink()
+    w.expect_health("backup_failed", 900)
+
+
+@follows("SETTINGS", "BACKUP_OVERDUE")
+def test_overdue_backup(w):
+    (STATE / "backups").mkdir()
+    backups = f"--backup.schedule '* * * * *' --backup.dir {STATE}/backups"
+    w.three(backups, backups)
+    w.command("cluster transfer-leader --to 3 --timeout 100s")
+    w.alarm("settings", "Copy the settings")
+    w.follow(w.alarm("backup_overdue", "backup settings"), "backup create", FILE=STATE / "manual.backup")
+    w.node(3, backups, first="")
+    w.ready()
+    w.expect_health("settings and backup_overdue", 300)
+
+
+@follows("MAIL_SERVER")
+def test_mail_server(w):
+    mail = "--notify.smtp smtp://127.0.0.1:7625 --notify.mail_from chronos@example.com"
+    w.three(mail, mail)
+    w.command("cluster transfer-leader --to 1 --timeout 100s")  # A leader raises the alarm `notify` instead.
+    w.command("notify create ops --email ops@example.com --only-named")
+    w.alarm("mail_server", "Copy the notify settings")
+    w.node(3, mail, first="")
+    w.ready()
+    w.expect_health("mail_server")
+
+
+@follows("SECRET_KEY", "SECRET_KEY_UNUSED")
+def test_secret_key(w):
+    w.single()
+    w.command(f"notify create ops --webhook {RECEIVER} --only-named")  # Its URL is encrypted.
+    write(STATE / "key", base64.b64encode(bytes(range(32))).decode(), 0o600)
+    w.node(1, f"--secrets.key_file {STATE}/key")
+    w.follow(w.alarm("secret_key", "rotate the key"), "secret rotate-key")
+    w.expect_health("an unused key file")
+    w.node(1)
+    w.alarm("secret_key", "the same key file")
+    w.node(1, f"--secrets.key_file {STATE}/key")
+    w.expect_health("a missing key file")
+
+
+@follows("TOKEN")
+def test_token(w):
+    def create(arguments):
+        return re.search(r"chr_\w+", w.command(f"token create {arguments}"))[0]
+
+    w.node(1)
+    w.ready()
+    admin = w.environment["CHRONOS_TOKEN"] = re.search(r"chr_[\w-]+", w.command("auth enable"))[0]
+    write(STATE / "token", create("web1 --role worker"), 0o600)
+    w.worker(flags=f"--token-file {STATE}/token")
+    old = create("old --role admin --ttl 20m")
+    w.pass_time(16 * 60)
+    w.environment["CHRONOS_TOKEN"] = old
+    w.alarm("token", "revoke", 120)
+    w.environment["CHRONOS_TOKEN"] = admin
+    w.command("token revoke old")
+    w.expect_health("token", 60)
+
+
+# ---- workers ----
+
+@follows("WORKER")
+def test_worker(w):
+    disk = w.small_disk("web1", "400m")
+    w.single()
+    filler = fill(disk)
+    w.command("job submit -- seq 100000")
+    w.alarm("worker", "Fix the cause")
+    filler.unlink()
+    w.expect_health("worker")
+
+
+@follows("WORKER_LOST", "IDLE_WORKER_LOST")
+def test_lost_worker(w):
+    w.single()
+    job = w.command(f"job submit --no-timeout --shell '[ -e {OUT}/again ] || sleep 100000'").split()[-1]
+    w.pass_time(5)
+    w.machine.kill(w.programs["node 1"])
+    write(OUT / "again", "")
+    w.worker("web2")
+    w.follow(w.alarm("worker_lost", "still assigned"), "worker declare-lost")
+    w.command(f"job wait {job}")
+    w.follow(w.alarm("worker_lost"), "worker forget")
+    w.expect_health("worker_lost")
+
+
+@follows("NO_WORKER")
+def test_no_worker(w):
+    w.single()
+    w.command("job submit --require gpu=true -- true")
+    w.follow(w.alarm("no_worker"), "job cancel")
+    w.expect_health("no_worker, cancelled")
+    job = w.command("job submit --require gpu=true -- true").split()[-1]
+    w.alarm("no_worker", "Start a matching worker")
+    w.worker("gpu1", "--label gpu=true")
+    w.command(f"job wait {job}")
+    w.expect_health("no_worker, started")
+
+
+@follows("QUEUE_NO_WORKER")
+def test_queue_without_worker(w):
+    """Only the queue's recipients get this alarm, so its advice comes from their notification."""
+    w.single(worker_flags="--queues default")
+    w.command(f"notify create team --webhook http://{generated_world.RECEIVER}/notify/team --only-named")
+    w.command("queue set mail --notify-to team")
+    job = w.command("job submit --queue mail -- true").split()[-1]
+    sent = w.within(300, lambda: [n["data"] for n in w.notifications() if n["data"].get("alarm") == "no_worker"])
+    w.c.require("the team is notified", sent, w.notifications())
+    shown = w.follow(sent[0]["why"], "queue get")
+    w.c.check("it shows that the queue has no worker", re.search(r"^Workers +(0|none)", shown, re.M), shown)
+    w.worker("mail1", "--queues mail")
+    w.command(f"job wait {job}")
+    w.expect_health("no_worker of a queue")
+
+
+@follows("WORKER_COPY")
+def test_worker_copy(w):
+    w.single()
+    w.worker(directory="copy")
+    w.alarm("worker_copy", "copy")
+    w.end("copy")
+    shutil.rmtree(STATE / "copy")
+    w.worker("web2", directory="copy")
+    w.expect_health("worker_copy", 600)
+
+
+@follows("FORWARD_OUTPUT")
+def test_forward_output(w):
+    disk = w.small_disk("collector", "1m")
+    w.single(worker_flags=f"--forward-output {disk}/output")
+    filler = fill(disk)
+    w.command("job submit --wait -- echo forwarded")
+    w.alarm("forward_output", "free disk space")
+    filler.unlink()
+    w.expect_health("forward_output")
+    w.c.check("the output has arrived", "forwarded" in (disk / "output").read_text())
+
+
+@follows("CRONTAB", "SENDMAIL")
+def test_crontab(w):
+    w.single()
+    write("/etc/cron.d/report", "* * * * * root echo report\n")
+    w.pass_time(20)
+    w.command(f"cron enable --yes --data-dir {STATE}/web1")
+    write("/etc/cron.d/typo", "61 * * * * root true\n")
+    advice = re.search(r'"chronos (cron status)"', w.alarm("crontab"))[1]
+    details = w.try_command(f"{advice} --data-dir {STATE}/web1")[1]
+    w.c.require("the command names the line", "/etc/cron.d/typo" in details, details)
+    os.unlink("/etc/cron.d/typo")
+    w.expect_health("crontab")
+    write("/usr/sbin/sendmail", "#!/bin/sh\nexit 1\n", 0o755)
+    try:
+        w.alarm("sendmail", "mail server")
+    finally:
+        write("/usr/sbin/sendmail", SENDMAIL, 0o755)
+    w.expect_health("sendmail", 180)
+
+
+# ---- work ----
+
+@follows("KEYS_FULL")
+def test_keys_full(w):
+    w.single()
+    w.command("cluster retention --max-keys 1000")
+    submit_with_keys(w, 1000)
+    w.follow(w.alarm("keys_full"), "cluster retention", N=5000)
+    w.expect_health("keys_full")
+
+
+@follows("RETENTION_EXCEEDED")
+def test_retention(w):
+    w.single()
+    w.command("cluster retention --max-jobs 100")
+    submit_with_keys(w, 300)
+    w.follow(w.alarm("retention"), "cluster retention --", N=1000)
+    w.expect_health("retention")
+
+
+@follows("CALENDAR")
+def test_calendar(w):
+    w.single()
+    write(STATE / "days", "2030-07-04\n")
+    w.command(f"calendar set holidays {STATE}/days")
+    w.command("schedule create report --cron @daily --skip-days holidays -- true")
+    write(STATE / "days", "2031-07-04\n")
+    w.follow(w.alarm("calendar"), "calendar", NAME="holidays", FILE=STATE / "days")
+    w.expect_health("calendar")
+    days = w.command("calendar get holidays")
+    w.c.check("the earlier holiday remains", "2030-07-04" in days and "2031-07-04" in days, days)
+
+
+@follows("TASK_FAILING", "QUEUE_FAILING")
+def test_failing(w):
+    w.single()
+    for kind, name in ("task", "task_failing"), ("command", "queue_failing"):
+        w.break_work(kind)
+        w.submit(kind, 6)
+        w.submit(kind, 2, retrying=True)
+        message = w.alarm(name)
+        for listing, count in ("job list --state failed", 6), ("job list --waiting retrying", 2):
+            errors = w.follow(message, listing)
+            w.c.check(f"it shows the {count} jobs", re.search(rf"^\w+ +{count} ", errors, re.M), errors)
+        w.repair(kind)
+        w.command(f"job retry --failed --queue {kind}")
+        w.command(f"job run-now --waiting retrying --queue {kind}")
+        w.expect_health(name, 300)
+
+
+@follows("QUEUE_STALLED")
+def test_stalled(w):
+    w.single()
+    w.command("queue set mail --max-running 1")
+    for command in "sleep 100000", *["true"] * 20:
+        w.command(f"job submit --queue mail -- {command}")
+    shown = w.follow(w.alarm("queue_stalled", seconds=2400), "queue get")
+    w.c.check("it shows the limit", re.search(r"^Running +1 of 1$", shown, re.M), shown)
+    w.command("queue set mail --max-running 10")
+    w.expect_health("queue_stalled")
+
+
+@follows("TASK_SHARED")
+def test_shared_task(w):
+    def poll(app, queue, **more):
+        return post(w, "workers/poll", {"tasks": ["clear"], "queues": [queue], "labels": {"chronos.app": app},
+                                        "no_wait": True, **more})["cursor"]
+
+    w.single()
+    poll("shop", "default", cursor=poll("shop", "default"))
+    cursor = poll("blog", "default", cursor=poll("blog", "default"))
+    w.alarm("task_shared", "different queues")
+    poll("blog", "default", cursor=cursor, leaving=True)
+    poll("blog", "blog", cursor=poll("blog", "blog"))
+    w.expect_health("task_shared", 0)
+
+
+# ---- notifications ----
+
+@follows("NOTIFY")
+def test_notify(w):
+    w.single()
+    w.command(f"notify create ops --webhook {RECEIVER}")
+    w.try_command("job submit --wait -- false")
+    message = w.alarm("notify")
+    w.receiver()
+    w.follow(message, "notify test")
+    w.expect_health("notify")
+
+
+@follows("NOTIFY_LOST")
+def test_lost_notifications(w):
+    w.single()
+    w.command(f"notify create ops --webhook {RECEIVER}")
+    w.receiver(410)
+    for _ in range(2):
+        w.try_command("job submit --wait -- false")
+    message = w.alarm("notify_lost")
+    w.receiver()
+    w.follow(message, "notify test")
+    w.expect_health("notify_lost")
+
+
+@follows("HEARTBEAT")
+def test_heartbeat(w):
+    w.single(f"--notify.heartbeat {RECEIVER}")
+    w.alarm("heartbeat")
+    w.receiver()
+    w.expect_health("heartbeat")
+
+
+def test_coverage(c):
+    header = (ROOT / "src/lib/diagnosis/alarm.h").read_text()
+    declaration = re.search(r"enum alarm_kind {(.*?)ALARM_KINDS", header, re.S)
+    c.equal("each kind of alarm is in exactly one table", sorted([*FOLLOWED, *ELSEWHERE, *NOT_FOLLOWED]),
+            sorted(re.findall(r"^ +ALARM_(\w+)", declaration[1], re.M)))
+    for kind, (file, name, _) in ELSEWHERE.items():
+        c.check(f"the test of {kind} exists", name in (ROOT / file).read_text())
+
+
+if __name__ == "__main__":
+    enter()
+    checks.run(test_coverage, *PARTS)
