@@ -23,6 +23,7 @@ ALLOWED = {
     "src/cli/view/run_view.c": 1,
     # The detail of an audit record is a value, not a sentence.
     "src/cli/access/cmd_audit.c": 1,
+    "src/server/api/stop.c": 1,
     # The text comes from a job.
     "src/server/api/jobs/explain_job.c": 2,
     "sdk/python/chronos_tasks/django/backend.py": 1,

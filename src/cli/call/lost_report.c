@@ -159,65 +159,71 @@ void lost_report_advise(const struct cli_common *common, struct lost_selector s,
     _cleanup_(lost_report_done) struct lost_report r = {
         .common = common, .selector = s, .from_ms = from_ms, .until_ms = until_ms};
 
+    (void) fflush(stdout);
     if (common->output == CLI_TABLE && until_ms > from_ms)
-        printf("To list the ticks that this pause has cost when it is over:\n  %s\n",
-               command(&r, "lost", /* with_unrecorded= */ false));
+        fprintf(stderr, "To list the ticks that this pause has cost when it is over:\n  %s\n",
+                command(&r, "lost", /* with_unrecorded= */ false));
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static void print_item(const Chronos__V1__LostTicks *x) {
+static void print_item(const Chronos__V1__LostTicks *x, FILE *out) {
     const uint32_t all = x->count + x->unrecorded + x->undecided;
     _cleanup_(freep) char *name = text_line(x->name), *host = text_line(x->host);
     _cleanup_(freep) char *obstacle = text_line(x->obstacle);
     char when[32];
 
-    printf("  %s%s%s: %s%u tick%s, %s", name, host[0] ? " on " : "", host,
-           all > COUNTED_MAX ? "at least " : "", all, all == 1 ? "" : "s",
-           text_time_zoned(x->first_tick_ms, when));
+    fprintf(out, "  %s%s%s: %s%u tick%s, %s", name, host[0] ? " on " : "", host,
+            all > COUNTED_MAX ? "at least " : "", all, all == 1 ? "" : "s",
+            text_time_zoned(x->first_tick_ms, when));
     if (all > 1)
-        printf(" to %s", text_time_zoned(x->last_tick_ms, when));
+        fprintf(out, " to %s", text_time_zoned(x->last_tick_ms, when));
     if (x->unrecorded > 0)
-        printf("; %u may have run", x->unrecorded);
+        fprintf(out, "; %u may have run", x->unrecorded);
     if (x->undecided > 0)
-        printf("; %u not recorded yet", x->undecided);
-    printf("%s%s%s\n", x->still_stopped ? "; still paused or drained" : "",
-           obstacle[0] ? "\n    Cannot be run with the others: " : "", obstacle);
+        fprintf(out, "; %u not recorded yet", x->undecided);
+    fprintf(out, "%s%s%s\n", x->still_stopped ? "; still paused or drained" : "",
+            obstacle[0] ? "\n    Cannot be run with the others: " : "", obstacle);
 }
 
-void lost_report_print(struct lost_report *r, size_t shown_max) {
+void lost_report_print(struct lost_report *r, size_t shown_max, FILE *out) {
     size_t stopped = 0, undecided = 0, shown = 0;
     const char *run = run_command(r);
 
+    (void) fflush(stdout);
     if (r->count > 0)
-        printf("%s%zu schedule%s lost ticks:\n", r->is_incomplete ? "At least " : "", r->count,
-               r->count == 1 ? " has" : "s have");
+        fprintf(out, "%s%zu schedule%s lost ticks:\n", r->is_incomplete ? "At least " : "",
+                r->count, r->count == 1 ? " has" : "s have");
     for (int late = 0; late < 2; late++) /* those that are still stopped come last */
         for (size_t i = 0; i < r->count; i++)
             if (r->items[i]->still_stopped == late && shown++ < shown_max)
-                print_item(r->items[i]);
+                print_item(r->items[i], out);
     for (size_t i = 0; i < r->count; i++) {
         stopped += r->items[i]->still_stopped != 0;
         undecided += r->items[i]->undecided > 0 && !r->items[i]->still_stopped;
     }
     if (r->count > shown_max || r->is_incomplete)
-        printf("%s To list all lost ticks:\n  %s\n",
-               r->is_incomplete ? "Not all schedules were checked." : "The others are not shown.",
-               command(r, "lost", /* with_unrecorded= */ false));
+        fprintf(out, "%s To list all lost ticks:\n  %s\n",
+                r->is_incomplete ? "Not all schedules were checked." : "The others are not shown.",
+                command(r, "lost", /* with_unrecorded= */ false));
     if (!run)
         return;
     if (r->lacks_level)
-        puts(
-            "The next command needs feature level 8. Until then, use a backfill of each schedule.");
+        fputs(
+            "The next command needs feature level 8. Until then, use a backfill of each "
+            "schedule.\n",
+            out);
     if (has_unrecorded(r))
-        puts("Some ticks may have run without a record. To skip them, omit --include-unrecorded.");
+        fputs(
+            "Some ticks may have run without a record. To skip them, omit --include-unrecorded.\n",
+            out);
     if (undecided > 0)
-        puts("A tick can run when it has been recorded. The command is safe to repeat.");
-    printf("To run these ticks%s:\n  %s\n",
-           stopped == 0          ? ""
-           : stopped == r->count ? " after the remaining pause or drain has ended"
-                                 : ", except those of schedules that are still stopped",
-           run);
+        fputs("A tick can run when it has been recorded. The command is safe to repeat.\n", out);
+    fprintf(out, "To run these ticks%s:\n  %s\n",
+            stopped == 0          ? ""
+            : stopped == r->count ? " after the remaining pause or drain has ended"
+                                  : ", except those of schedules that are still stopped",
+            run);
 }
 
 void lost_report_print_json(struct lost_report *r, const ProtobufCMessage *response) {
@@ -240,7 +246,7 @@ void lost_report_stop(struct client *c, const struct cli_common *common, struct 
 
     lost_report_add_stop(&r, c, length(s.names) == 1 ? s.names->items[0] : NULL, stop);
     if (common->output == CLI_TABLE)
-        lost_report_print(&r, LOST_REPORT_SHOWN_MAX);
+        lost_report_print(&r, LOST_REPORT_SHOWN_MAX, stderr);
     else if (stop)
         lost_report_print_json(&r, response);
     else

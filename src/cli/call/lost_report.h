@@ -1,5 +1,6 @@
 /* Reports the ticks that a stop has cost, with the command that runs them. A report never changes
- * the exit code of the command that has ended the stop. Thread: the caller's. */
+ * the exit code of the command that has ended the stop, or its text on standard output. Thread: the
+ * caller's. */
 #pragma once
 
 #include "cli/call/schedule_calls.h"
@@ -34,7 +35,7 @@ int lost_report_search(struct lost_report *r, struct client *c, const char *name
 void lost_report_add_stop(struct lost_report *r, struct client *c, const char *name,
                           const Chronos__V1__Stop *stop);
 /* Prints at most @shown_max schedules and the command, or nothing if no tick was lost. */
-void lost_report_print(struct lost_report *r, size_t shown_max);
+void lost_report_print(struct lost_report *r, size_t shown_max, FILE *out);
 /* Prints the JSON of @response, which may be NULL, with the report as its member "lost_ticks". */
 void lost_report_print_json(struct lost_report *r, const ProtobufCMessage *response);
 /* Reports the @stop that @response has ended, in the format that @common selects. With JSON, it

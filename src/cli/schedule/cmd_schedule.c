@@ -236,7 +236,7 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
         names = (struct arg_list){.items = (void *) lost, .count = p.lost.count};
         p.lost.selector.labels = NULL;
     }
-    lost_report_print(&p.lost, LOST_REPORT_SHOWN_MAX);
+    lost_report_print(&p.lost, LOST_REPORT_SHOWN_MAX, stderr);
     lost_report_done(&p.lost);
     return r;
 }

@@ -61,7 +61,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     else if (code == 0 && r.count == 0)
         puts("No ticks were lost in this range.");
     else if (code == 0)
-        lost_report_print(&r, SIZE_MAX);
+        lost_report_print(&r, SIZE_MAX, stdout);
     return code;
 }
 

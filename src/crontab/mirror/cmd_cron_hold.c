@@ -112,7 +112,7 @@ static int release(struct mirror *x, const struct cron_values *v) {
     if (v->output == CLI_JSON)
         lost_report_print_json(&lost, /* response= */ NULL);
     else
-        lost_report_print(&lost, SIZE_MAX);
+        lost_report_print(&lost, SIZE_MAX, stderr);
     return 0;
 }
 

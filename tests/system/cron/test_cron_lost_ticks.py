@@ -11,7 +11,8 @@ from tests.system.lib import checks, cron_host
 
 
 def follow(c: checks.Checks, w: World, what: str, out: str) -> None:
-    c.check(f"{what} names both entries", all(re.search(f"{name} on web1: 1 tick,", out) for name in ("one", "two")), out)
+    c.check(f"{what} names both entries",
+            all(re.search(f"{name} on web1: 1 tick,", out) for name in ("one", "two")), out)
     (command,) = re.findall("^  chronos (schedule run-lost .*)", out, re.M)
     checks.wait_for(lambda: [s["count"] for s in json.loads(w.must(
         *command.replace("run-lost", "lost").split(), "--json"))["lost_ticks"]["schedules"]] == [1, 1], 20, 0.1)
@@ -23,8 +24,9 @@ def follow(c: checks.Checks, w: World, what: str, out: str) -> None:
 def test_hold(c: checks.Checks, w: World) -> None:
     w.cron("hold")
     c.equal("a held host starts nothing", w.minute(0), [])
-    follow(c, w, "cron release", w.cron("release")[1])
-    c.equal("a second release reports nothing", json.loads(w.cron("release", "--json")[1])["lost_ticks"]["schedules"], [])
+    follow(c, w, "cron release", w.cron("release")[2])
+    c.equal("a second release reports nothing",
+            json.loads(w.cron("release", "--json")[1])["lost_ticks"]["schedules"], [])
 
 
 def test_cluster_stops(c: checks.Checks, w: World) -> None:
@@ -35,7 +37,7 @@ def test_cluster_stops(c: checks.Checks, w: World) -> None:
         c.equal(f"{stop} starts nothing", w.minute(0), [])
         w.await_clock_step()
         with w.learning():
-            out = w.must(*end.split())
+            out = w.cluster.cli(*end.split())[2]
         follow(c, w, end, out)
 
 

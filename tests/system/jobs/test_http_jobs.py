@@ -589,7 +589,8 @@ def test_level_6_workflows(c):
         w.cli("cluster", "finalize")
         warned = [define("kept"), define("edited", "--dry-run", description="new"), define("edited", description="new"),
                   define("edited", description="newer"), define("new")]
-        c.equal(f"level {level}: only the edit that ends the rule warns", warned, [False, level == 6, level == 6, False, False])
+        c.equal(f"level {level}: only the edit that ends the rule warns",
+                warned, [False, level == 6, level == 6, False, False])
         w.cli("queue", "resume", "edited")
         c.equal(f"level {level}: an unchanged definition and an open run keep their rule when the level rises",
                 [outcome(trigger("kept")), outcome(open_run)], [expected] * 2)

@@ -1,9 +1,9 @@
 #!/usr/bin/env tools/python
 """A request that removes or changes future work says what it did.
 
-Method: REPORTS has every write of the API that can do so, with the parts that check its commands. OTHERS has the remaining
-writes, so a new method fails this test until it is classified. Each part runs commands on one node, and looks for the
-facts in their output.
+Method: REPORTS has every write of the API that can do so, with the parts that check its commands. OTHERS has the
+remaining writes, so a new method fails this test until it is classified. Each part runs commands on one node, and
+looks for the facts in their output.
 """
 import concurrent.futures
 import datetime
@@ -50,7 +50,8 @@ def files(**schedules):
 def test_calendars(c: Checks, w: World) -> None:
     w.says(c, "calendar set days -", "3 dates", stdin=f"sat\n{day(-9)}\n{day(0)} Today\n{day(6)}\n", quiet=True)
     w.cli("schedule", "create", "user", "--cron", "@yearly", "--skip-days", "days", "--", "true")
-    w.says(c, "calendar add days -", "2 new upcoming days, and now 4 dates", stdin=f"sun\n{day(0)}\n{day(7)}\n", quiet=True)
+    w.says(c, "calendar add days -", "2 new upcoming days, and now 4 dates",
+           stdin=f"sun\n{day(0)}\n{day(7)}\n", quiet=True)
     w.says(c, "calendar get days", "sat,sun", f"{day(0)}  # Today", day(6), day(7))
     w.says(c, "calendar set days -", f"no longer skip them: sat, {day(0)}, {day(6)};", "chronos calendar add days",
            stdin=f"sun\n{day(7)}\n")
@@ -172,16 +173,20 @@ REPORTS = {
     test_deletions: "DeleteSchedule",
     test_imports: "",
     test_manual_runs: "TriggerSchedule BackfillSchedule",
-    test_stops: "PauseSchedule ResumeSchedule SetWorkPause SetDrain SetQueue PauseQueue ResumeQueue PauseTask ResumeTask",
-    test_jobs: "SubmitJob SubmitJobs RunJobsNow RetryJobs CancelJob CancelJobList CancelJobs CancelMatchingJobs DeleteSecret",
+    test_stops: "PauseSchedule ResumeSchedule SetWorkPause SetDrain SetQueue PauseQueue "
+                "ResumeQueue PauseTask ResumeTask",
+    test_jobs: "SubmitJob SubmitJobs RunJobsNow RetryJobs CancelJob CancelJobList CancelJobs "
+               "CancelMatchingJobs DeleteSecret",
 }
-# The response of each of these is the changed object or the number of affected jobs, which the test of its subject checks.
-REPORTED_ELSEWHERE = "CancelRun RerunWorkflow ApproveStep RejectStep CloseBatch DeclareWorkerLost ForgetWorker ChangeCronEntry"
+# These return the changed object or the number of affected jobs, which the tests of their subjects check.
+REPORTED_ELSEWHERE = """CancelRun RerunWorkflow ApproveStep RejectStep CloseBatch DeclareWorkerLost ForgetWorker
+    ChangeCronEntry"""
 # These concern access, membership, notifications, finished jobs, or the reports of workers.
-OTHERS = """CreateToken RevokeToken CloseCluster OpenCluster CreateLoginRule DeleteLoginRule FinishSignOn ExchangeIdToken
-    CopySession SwitchSession EndSession CreateJoinToken Join LimitHost RevokeHost SetSecret RotateSecretKey AddNode RemoveNode
-    PromoteNode DemoteNode ReplaceNode TransferLeader FinalizeUpgrade SetRetention DismissJobs CreateNotifier DeleteNotifier
-    TestNotifier ChangeNotifierSecret SetNotifyRule SendBroadcast Session PollTasks ReportTasks OpenLifeline"""
+OTHERS = """CreateToken RevokeToken CloseCluster OpenCluster CreateLoginRule DeleteLoginRule FinishSignOn
+    ExchangeIdToken CopySession SwitchSession EndSession CreateJoinToken Join LimitHost RevokeHost SetSecret
+    RotateSecretKey AddNode RemoveNode PromoteNode DemoteNode ReplaceNode TransferLeader FinalizeUpgrade SetRetention
+    DismissJobs CreateNotifier DeleteNotifier TestNotifier ChangeNotifierSecret SetNotifyRule SendBroadcast Session
+    PollTasks ReportTasks OpenLifeline"""
 
 
 def test_list_is_complete(c: Checks) -> None:

@@ -1,9 +1,9 @@
 #!/usr/bin/env tools/python
 """The end of every stop names the schedules that have lost ticks, and its command runs exactly those ticks, once.
 
-Method: one node whose clock the test advances while the node is down. The schedules are hourly, and each run appends its
-tick to a ledger. Each part runs the printed command in a shell, and compares the ledger with the hours of the stop.
-test_cron_offline.py covers crontab entries, and test_team_scopes.py covers tokens.
+Method: one node whose clock the test advances while the node is down. The schedules are hourly, and each run appends
+its tick to a ledger. Each part runs the printed command in a shell, and compares the ledger with the hours of the
+stop. test_cron_offline.py covers crontab entries, and test_team_scopes.py covers tokens.
 """
 import concurrent.futures
 import datetime
@@ -29,6 +29,13 @@ class World(Fixture):
         CLOCK.set(self.hour * 3600 + 600 - time.time())
         super().__init__(1)
         self.names = []
+
+    def report(self, *args, **options):
+        """Returns the standard error of a command, which has its report."""
+        code, out, err = self.cluster.cli(*args, **options)
+        if code != 0 or "lost" in out:
+            raise checks.Abort(f"{args}: {code} {out} {err}")
+        return err
 
     def job(self, name):
         """The job fails if another run of its schedule is in progress."""
@@ -94,12 +101,12 @@ def test_cluster_pause(c: Checks, w: World) -> None:
     w.names.append("flow")
     w.cli("cluster", "pause")
     w.advance(1)
-    c.check("one lost tick is named", "plain: 1 tick," in w.cli("cluster", "resume"))
+    c.check("one lost tick is named", "plain: 1 tick," in w.report("cluster", "resume"))
     w.cli("cluster", "pause")
     c.equal("a pause without a tick reports no earlier one", counts(w.json("cluster", "resume")), {})
     w.cli("cluster", "pause")
     hours = w.advance(4)
-    out = w.cli("cluster", "resume")
+    out = w.report("cluster", "resume")
     c.check("the resume names the schedules", "plain: 4 ticks" in out and "flow: 4 ticks" in out
             and re.search("off: 4 ticks.*still paused", out), out)
     with concurrent.futures.ThreadPoolExecutor() as pool:
@@ -123,7 +130,7 @@ def test_schedule_pauses(c: Checks, w: World) -> None:
     w.create("other")
     w.cli("schedule", "pause", "first", "second", "other")
     hours = w.advance(3)
-    command = command_in(w.cli("schedule", "resume", "--label", label))
+    command = command_in(w.report("schedule", "resume", "--label", label))
     report = w.json("schedule", "resume", "other")
     w.shell(command)
     c.equal("the command for a label", [w.ran(name) for name in w.names], [hours, hours, []])
@@ -142,7 +149,7 @@ def test_schedule_pauses(c: Checks, w: World) -> None:
 
 def test_timed_pause(c: Checks, w: World) -> None:
     w.create("timed", "--overlap", "buffer_all")
-    command = command_in(w.cli("schedule", "pause", "timed", "--until", "2h"), "lost")
+    command = command_in(w.report("schedule", "pause", "timed", "--until", "2h"), "lost")
     hours = w.advance(3)
     c.equal("the tick after the pause runs", w.ran("timed"), hours[2:])
     w.shell(command_in(w.shell(command)))
@@ -153,7 +160,7 @@ def test_timed_pause(c: Checks, w: World) -> None:
 def test_apply(c: Checks, w: World) -> None:
     def apply(paused):
         schedule = {"name": "filed", "cron": "0 * * * *", "paused": paused, "job": {"shell": w.job("filed")}}
-        return w.cli("schedule", "apply", "-f", "-", stdin=json.dumps({"schedules": [schedule]}).encode())
+        return w.report("schedule", "apply", "-f", "-", stdin=json.dumps({"schedules": [schedule]}).encode())
     apply(True)
     w.names.append("filed")
     hours = w.advance(3)
@@ -167,8 +174,7 @@ def test_imported_entry(c: Checks, w: World) -> None:
     w.cli("schedule", "import", str(w.dir / "crontab"), "--paused")
     w.names.append("moved")
     w.advance(2)
-    c.equal("the ticks that cron has run before a migration are not lost", w.cli("schedule", "resume", "moved"),
-            "moved resumed\n")
+    c.equal("the ticks that cron has run before a migration are not lost", w.report("schedule", "resume", "moved"), "")
     w.clear()
 
 
@@ -184,7 +190,7 @@ def test_waiting_runs(c: Checks, w: World) -> None:
         hours = w.advance(2)
         w.cli(*stop.split())
         hours += w.advance(2)
-        out = w.cli(*end.split())
+        out = w.report(*end.split())
         c.check(f"{end} names only its schedule", "1 schedule has" in out and re.search("waits.*: 3 ticks", out), out)
         w.shell(command_in(out))
         c.equal("and its command runs the skipped ticks", w.ran("waits"), hours)
@@ -199,7 +205,7 @@ def test_obstacles(c: Checks, w: World) -> None:
     w.advance(3, recorded=["edited"])
     checks.wait_for(lambda: counts(w.json("schedule", "lost", "often")).get("often", 0) > 1000, 20)
     w.cli("schedule", "update", "edited", "--cron", "30 * * * *")
-    out = w.cli("cluster", "resume")
+    out = w.report("cluster", "resume")
     w.cli("schedule", "delete", w.names.pop())
     c.check("ticks that cannot be run are named with the reason, and without a command", "run-lost" not in out
             and re.search("edited: 3 ticks.*\n.*no longer be computed", out) and "more ticks than" in out, out)
@@ -216,7 +222,7 @@ def test_spread(c: Checks, w: World) -> None:
     w.create(name, "--spread", "59m")
     w.cli("cluster", "pause")
     hours = w.advance(1, recorded=[])
-    out = w.cli("cluster", "resume")
+    out = w.report("cluster", "resume")
     c.check("a tick without an outcome is named", "1 not recorded yet" in out, out)
     c.check("the command says so", "repeat this command later" in w.shell(command_in(out)))
     w.advance(1, recorded=[])
@@ -234,7 +240,7 @@ def test_paused_restore(c: Checks, w: World) -> None:
     w.cli("backup", "create", str(w.dir / "backup"))
     outage = w.advance(3, restore)
     pause = w.advance(1)
-    out = w.cli("cluster", "resume")
+    out = w.report("cluster", "resume")
     c.check("the resume includes the outage", re.search("kept: 4 ticks.*3 may have run", out), out)
     w.shell(command_in(out).replace(" --include-unrecorded", ""))
     c.equal("those ticks run only on request", w.ran("kept"), pause)
@@ -255,6 +261,6 @@ def test_usage(c: Checks, w: World) -> None:
 if __name__ == "__main__":
     with mock.patch.dict(os.environ, CLOCK.environment):
         world = World()
-        checks.run(*checks.bind(world, test_usage, test_cluster_pause, test_schedule_pauses, test_timed_pause, test_apply,
-                                test_imported_entry, test_waiting_runs, test_obstacles, test_spread, test_paused_restore),
-                   on_failure=world.cluster.print_logs)
+        checks.run(*checks.bind(world, test_usage, test_cluster_pause, test_schedule_pauses, test_timed_pause,
+                                test_apply, test_imported_entry, test_waiting_runs, test_obstacles, test_spread,
+                                test_paused_restore), on_failure=world.cluster.print_logs)

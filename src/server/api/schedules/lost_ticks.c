@@ -2,7 +2,6 @@
 #include "server/api/schedules/lost_ticks.h"
 
 #include "core/fsm/cluster/numbers.h"
-#include "core/fsm/record.h"
 #include "lib/cron/civil.h"
 #include "server/api/schedules/tick_history.h"
 
@@ -36,7 +35,7 @@ static bool is_manual(const Chronos__Internal__V1__TickRecord *l) {
 static int is_stopped(struct search *x, size_t i) {
     const Chronos__Internal__V1__TickRecord *l = x->history.lines[i];
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
-    struct record_job job;
+    Chronos__Internal__V1__JobRecord *job;
     int r;
 
     if (is_manual(l) || l->fired)
@@ -44,8 +43,9 @@ static int is_stopped(struct search *x, size_t i) {
     if (l->reason != TICK_REASON(OVERLAP) || l->awaited_approval)
         return l->reason == TICK_REASON(PAUSED) || l->reason == TICK_REASON(HELD) ||
                l->reason == TICK_REASON(UNRECORDED) || tick_was_dropped_by_pause(l) || l->confirmed;
-    r = fsm_read_job_flat(replica_fsm(x->api->replica), l->job_seq, &arena, &job);
-    return r != 0 ? MIN(r, 0) : job.attempt == 0 || job.started_at_ms > l->tick_s * 1000;
+    r = fsm_read_job(replica_fsm(x->api->replica), l->job_seq, &arena, &job);
+    return r != 0 ? MIN(r, 0)
+                  : job->attempt == 0 || schedule_rpc_first_start_ms(job) > l->tick_s * 1000;
 }
 
 static void note_time(Chronos__V1__LostTicks *s, int64_t tick_s) {

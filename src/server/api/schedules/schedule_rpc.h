@@ -116,6 +116,8 @@ int schedule_rpc_failure_text(struct api_call *call,
 uint64_t schedule_rpc_job_of_run(const struct fsm *f,
                                  const Chronos__Internal__V1__ScheduleRecord *rec,
                                  const Chronos__Internal__V1__TickRecord *tick);
+/* Returns the time at which the first attempt of the job @rec started, or 0. */
+int64_t schedule_rpc_first_start_ms(const Chronos__Internal__V1__JobRecord *rec);
 /* Describes the run that @tick started, and its parameters. out->run stays NULL if its outcome is
  * no longer known. Returns 0, -ENOMEM or a store error. */
 int schedule_rpc_view_run(struct api_call *call, const Chronos__Internal__V1__ScheduleRecord *rec,

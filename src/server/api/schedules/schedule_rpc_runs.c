@@ -280,7 +280,7 @@ int schedule_rpc_failure_text(struct api_call *call,
     return *io ? 0 : -ENOMEM;
 }
 
-static int64_t first_start_ms(const Chronos__Internal__V1__JobRecord *rec) {
+int64_t schedule_rpc_first_start_ms(const Chronos__Internal__V1__JobRecord *rec) {
     if (rec->earlier && rec->earlier->n_items > 0 && rec->earlier->items[0]->started_at_ms > 0)
         return rec->earlier->items[0]->started_at_ms;
     return rec->started_at_ms;
@@ -296,7 +296,7 @@ static Chronos__V1__RunOutcome *of_job(uint64_t seq, const Chronos__Internal__V1
         return NULL;
     o->tick_ms = rec->tick_s * 1000;
     o->state = rec->state;
-    o->started_at_ms = first_start_ms(rec);
+    o->started_at_ms = schedule_rpc_first_start_ms(rec);
     o->ended_at_ms = rec->finished_at_ms;
     if (rec->started_at_ms > 0 && rec->finished_at_ms > rec->started_at_ms)
         o->duration_ms = rec->finished_at_ms - rec->started_at_ms;
@@ -319,8 +319,9 @@ static int extend_to_run(struct fsm *f, uint64_t first, struct arena *arena,
     if (r != 0)
         return MIN(r, 0);
     o->jobs = job->run_jobs;
-    if (job->started_at_ms > 0 && (o->started_at_ms == 0 || first_start_ms(job) < o->started_at_ms))
-        o->started_at_ms = first_start_ms(job);
+    if (job->started_at_ms > 0 &&
+        (o->started_at_ms == 0 || schedule_rpc_first_start_ms(job) < o->started_at_ms))
+        o->started_at_ms = schedule_rpc_first_start_ms(job);
     if (!job->run_summary) {
         o->state = o->started_at_ms > 0 ? STATE(RUNNING) : o->state;
         return 0;
