@@ -44,9 +44,10 @@ const taskState = (q: Queue, a: Activity): [string, Tone] =>
 function States({ of, problem, normal }: { of: Queue | Activity; problem: string; normal: [string, Tone] }) {
   return (
     <>
-      {problem ? <State state={[problem, 'warn']} /> : !of.paused && <State state={normal} />}{' '}
+      {problem ? <State state={[problem, 'warn']} /> : !of.paused && <State state={normal} />}
       {of.paused && (
         <>
+          {problem && ' '}
           <State state={['paused', 'paused']} />
           <span class="quiet problem">{plain(pauseText(of.pause_reason, of.paused_until_ms))}</span>
         </>
