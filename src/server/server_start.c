@@ -346,6 +346,7 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.request_bytes_max = c->limits.message_bytes;
     ao.jobs_per_call_max = c->limits.jobs_per_call;
     ao.watches_max = c->limits.watches;
+    ao.follows_crash = crash_has_happened(c->node.data_dir);
     ao.metric_schedules_max = c->limits.metric_schedules;
     ao.logs_max = c->limits.log_streams;
     ao.lists_max = c->limits.lists;

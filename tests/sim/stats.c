@@ -66,6 +66,7 @@ static const char *const names[] = {
     [SIM_STAT_NOTICES_LOST] = "events that a notifier lost",
     [SIM_STAT_NOTICES_ALARM_RAISED] = "alarms reported as raised",
     [SIM_STAT_NOTICES_ALARM_CLEARED] = "alarms reported as cleared",
+    [SIM_STAT_NOTICES_ALARM_OF_QUEUE] = "alarms reported to further recipients of their queue",
     [SIM_STAT_JOINS_ADMITTED] = "machines admitted by a join token",
     [SIM_STAT_UNIQUE_CONFLICTS] = "submits whose unique key was held",
     [SIM_STAT_UNIQUE_IN_OTHER_SCOPE] = "unique keys held only in another scope",

@@ -66,8 +66,7 @@ async function failingTask() {
   await open('');
   await page.reload();
   const banner = page.getByRole('status').filter({ hasText: 'Queue warning' });
-  // The share is 76% if the 12 completed jobs still count fully, and more as they age.
-  await see(banner.getByText(/Task send in queue mail: failing since .* (7[6-9]|[89]\d|100)% of its recent jobs have failed/));
+  await see(banner.getByText(/Task send in queue mail: failing since .* its last 40 attempts have failed/));
   await banner.getByRole('link', { name: 'Details' }).click();
   await see(heading('Task send'));
   await see(row('Tasks', 'send').locator('.warn').getByText('failing', { exact: true }));

@@ -227,7 +227,7 @@ static void look_at_verdict(struct check *c,
 
         if (alarm_is_of_idle_worker(x))
             add(c, status, must_have(arena_printf(&a, "worker %s", x->subject->id)), "%s",
-                x->cause);
+                strstr(must_have(alarm_line(x, &a)), ": ") + 2); /* the line after its subject */
         else
             add(c, status, alarm_queue(x)[0] ? "queues" : "cluster", "%s",
                 (char *) must_have(alarm_line(x, &a)));
@@ -275,14 +275,16 @@ static bool ask_cluster(struct check *c) {
 
 /* ---- output --------------------------------------------------------------------------------- */
 
-/* Returns the first problem with the worst status, or NULL. */
-static const struct problem *worst(const struct check *c) {
-    const struct problem *p = NULL;
+/* Moves the most severe problems to the start. Equally severe ones keep their order. */
+static void sort_problems(struct check *c) {
+    for (size_t i = 1; i < c->count; i++) {
+        const struct problem p = c->problems[i];
+        size_t at = i;
 
-    for (size_t i = 0; i < c->count; i++)
-        if (!p || weights[c->problems[i].status] > weights[p->status])
-            p = &c->problems[i];
-    return p;
+        for (; at > 0 && weights[c->problems[at - 1].status] < weights[p.status]; at--)
+            c->problems[at] = c->problems[at - 1];
+        c->problems[at] = p;
+    }
 }
 
 static void print_numbers(const struct check *c) {
@@ -339,7 +341,8 @@ static int run(void *values, char **rest, size_t rest_count) {
         look_at_all(&c);
     for (size_t i = 0; i < rest_count; i++)
         look_at_name(&c, rest[i]);
-    first = worst(&c);
+    sort_problems(&c);
+    first = c.count > 0 ? c.problems : NULL;
     status = first ? first->status : FINE;
     if (common->output == CLI_JSON)
         print_json(&c, status);

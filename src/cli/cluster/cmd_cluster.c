@@ -205,24 +205,44 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
     }
 }
 
-static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list) {
-    for (size_t i = 0; i < list->n_schedules; i++) {
+/* Prints the critical schedules of @list, or the others. *@shown counts them. A hint follows the
+ * last one that is shown. */
+static void print_unhealthy(const Chronos__V1__ListSchedulesResponse *list, bool critical,
+                            size_t *shown) {
+    for (size_t i = 0; list && i < list->n_schedules && *shown < UNHEALTHY_SHOWN; i++) {
         const Chronos__V1__Schedule *s = list->schedules[i];
         char failures[SCHEDULE_FAILURES_BYTES];
         const char *name = s->spec ? s->spec->name : "";
         const bool is_critical =
-            s->health && s->health->status == CHRONOS__V1__HEALTH_STATUS__HEALTH_STATUS_CRITICAL;
+            schedule_is_broken(s) ||
+            (s->health && s->health->status == CHRONOS__V1__HEALTH_STATUS__HEALTH_STATUS_CRITICAL);
 
+        if (is_critical != critical)
+            continue;
+        ++*shown;
         if (!schedule_is_broken(s))
             text_fieldf(is_critical ? "Critical" : "Warning", "schedule %s: %s", name,
                         s->health ? s->health->message : "is unhealthy");
         else
             text_fieldf("Failing", "schedule %s: %s", name, schedule_failures_text(s, failures));
+        if (*shown < MIN(list->n_schedules, (size_t) UNHEALTHY_SHOWN))
+            continue;
+        if (list->next_page_token[0] || list->n_schedules > *shown)
+            text_field("", "more schedules are unhealthy; to list them: chronos check");
+        else
+            text_field("", "to see the cause: chronos why SCHEDULE");
     }
-    if (list->next_page_token[0])
-        text_field("", "more schedules are unhealthy; to list them: chronos check");
-    else if (list->n_schedules > 0)
-        text_field("", "to see the cause: chronos why SCHEDULE");
+}
+
+/* Prints the critical alarms of @s, or the others, until *@shown reaches @max. */
+static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s, bool critical, size_t max,
+                         size_t *shown, struct arena *a) {
+    for (size_t i = 0; i < s->n_active_alarms && *shown < max; i++) {
+        if ((s->active_alarms[i]->severity == SEVERITY(CRITICAL)) != critical)
+            continue;
+        ++*shown;
+        text_field("Alarm", must_have(alarm_line(s->active_alarms[i], a)));
+    }
 }
 
 /* @unhealthy is NULL if the schedules could not be read. */
@@ -230,6 +250,7 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
                          const Chronos__V1__ListSchedulesResponse *unhealthy, size_t alarms_max) {
     Chronos__V1__GetClusterStatusResponse completed = *received, *s = &completed;
     _cleanup_(arena_done) struct arena a = {0};
+    size_t alarms = 0, schedules = 0;
     struct verdict storage;
     char when[32];
     bool ok;
@@ -244,19 +265,19 @@ static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
     for (size_t i = 0; i < s->verdict->n_causes; i++)
         if (strcmp(s->verdict->causes[i]->name, "work_paused") != 0) /* it has its own lines */
             text_field("Problem", s->verdict->causes[i]->text);
+    print_alarms(s, /* critical= */ true, alarms_max, &alarms, &a);
+    print_unhealthy(unhealthy, /* critical= */ true, &schedules);
     if (s->work_paused)
         text_fieldf(
             "Paused",
             "since %s: no jobs start and no schedules fire until \"chronos cluster resume\"",
             text_time(s->work_paused_ms, when));
     text_field("Reason", s->work_paused ? s->work_pause_reason : "");
-    for (size_t i = 0; i < MIN(s->n_active_alarms, alarms_max); i++)
-        text_field("Alarm", must_have(alarm_line(s->active_alarms[i], &a)));
+    print_alarms(s, /* critical= */ false, alarms_max, &alarms, &a);
     if (s->n_active_alarms > alarms_max)
         text_fieldf("", "%zu more alarms; to list them: chronos status --verbose",
                     s->n_active_alarms - alarms_max);
-    if (unhealthy)
-        print_unhealthy(unhealthy);
+    print_unhealthy(unhealthy, /* critical= */ false, &schedules);
     if (!ok)
         putchar('\n');
 }
@@ -278,7 +299,7 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
     if (r != 0 || v->common.output == CLI_JSON)
         return r != 0 ? r : cli_print_message(&s->base);
     list.only_unwell = true;
-    list.page_size = UNHEALTHY_SHOWN;
+    list.page_size = VERDICT_UNHEALTHY_MAX; /* the critical ones need not be the first */
     list.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
     print_health(
         s, s->leader_id > 0 && cli_try(c, &list.base, &unhealthy, &ignored) == 0 ? unhealthy : NULL,

@@ -30,6 +30,7 @@ const struct controller *const controllers_all[] = {
     &settings_controller,
     &reseal_controller,
     &history_controller,
+    &backlog_history_controller,
     &queue_health_controller,
     &calendar_expiry_controller,
     &alarms_controller,

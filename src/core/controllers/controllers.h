@@ -34,6 +34,7 @@ extern const struct controller calendar_expiry_controller;
 extern const struct controller indexing_controller;
 extern const struct controller unmatched_controller;
 extern const struct controller history_controller;
+extern const struct controller backlog_history_controller;
 extern const struct controller queue_health_controller;
 extern const struct controller heartbeat_controller;
 extern const struct controller rollups_controller;

@@ -4,7 +4,12 @@
  * complete scan is a "round". If every round for a minute has found a job that no worker matches,
  * the alarm is raised and names the oldest such job. The scan sees only ready jobs, and a unique
  * key that keeps being replaced with a delay is rarely or never ready, so one such key is followed
- * separately. So are queues whose workers start on demand. Thread: the loop. */
+ * separately. So are queues whose workers start on demand. The scan also needs a worker with a free
+ * slot, so a round then examines the oldest ready job of each task and of each queue's commands.
+ *
+ * Each affected queue also has its own alarm, with its own minute. Thread: the loop. */
+#include "core/controllers/unmatched.h"
+
 #include "base/words.h"
 #include "core/controllers/controllers.h"
 #include "core/controllers/notify/alarms.h"
@@ -13,6 +18,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #define LOOK_EACH_MS 1000
@@ -20,10 +26,22 @@
 #define ALARM_AFTER_MS 60000
 #define SHOWN_BYTES_MAX 100
 #define QUEUES_BYTES 2048
+#define QUEUES_MAX 200        /* that have their own alarm */
+#define EXAMINE_AFTER_MS 3000 /* a backlog whose oldest job is younger is not examined */
+
+/* A queue in which the last round, or this one, has found an unmatched job. */
+struct unmatched_queue {
+    uint64_t first; /* the oldest such job in this round, or 0 */
+    struct mono raise_at;
+    struct alarm alarm;
+};
 
 struct unmatched {
     struct mono look_at;                  /* time of the next check */
     struct fsm_requirement_cursor cursor; /* position in this round */
+    bool is_scanned;                      /* the round has reached the backlogs */
+    size_t queue_pos;                     /* its position among the queues */
+    struct u64map by_queue;               /* the queue's hash -> struct unmatched_queue, owned */
     /* The oldest unmatched job, and the number of unmatched jobs, found in this round. */
     uint64_t first, count;
     uint64_t debounced; /* a delayed replacement that no worker matches, or 0 */
@@ -42,14 +60,19 @@ static struct unmatched *unmatched_of(const struct replica *r) {
 
 static void begin_round(struct unmatched *u) {
     u->cursor = (struct fsm_requirement_cursor){0};
-    u->first = u->count = 0;
+    u->first = u->count = u->queue_pos = 0;
+    u->is_scanned = false;
     u->queues[0] = '\0';
     u->has_more_queues = false;
 }
 
 static void forget(struct replica *r) {
     struct unmatched *u = unmatched_of(r);
+    const struct u64map_slot *slot;
 
+    for (size_t pos = 0; (slot = u64map_next(&u->by_queue, &pos));)
+        free(slot->value);
+    u64map_done(&u->by_queue);
     *u = (struct unmatched){.raise_at = MONO_NEVER};
     begin_round(u);
 }
@@ -71,27 +94,111 @@ static void add_queue(struct unmatched *u, const struct fsm_job *j) {
         u->has_more_queues = true;
 }
 
-/* Sets the alarm, such as "job j2x8 needs a worker with 'gpu=true': ...". */
-static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
-    char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], near[256] = "", more[64] = "";
+/* Sets @ret to an alarm such as "job j2x8 needs a worker with 'gpu=true': ...". @near describes
+ * what is missing, and @others is the number of other unmatched jobs. */
+static void describe(enum alarm_kind kind, const struct fsm_job *j, const char *near,
+                     uint64_t others, struct alarm *ret) {
+    char id[JOB_ID_BYTES_MAX], text[FSM_REQUIRE_BYTES_MAX], more[64] = "";
     char asked[SHOWN_BYTES_MAX], needed[2 * SHOWN_BYTES_MAX] = "a worker", missing[SHOWN_BYTES_MAX];
     const char *all = fsm_requires(j, text);
 
-    if (!fsm_nobody_fits(f, j, near, sizeof(near)))
-        return;
     job_id_format(j->seq, id);
-    if (u->count > 1)
-        (void) snprintf(more, sizeof(more), "; %" PRIu64 " other job%s no worker", u->count - 1,
-                        u->count == 2 ? " also has" : "s also have");
+    if (others > 0)
+        (void) snprintf(more, sizeof(more), "; %" PRIu64 " other job%s no worker", others,
+                        others == 1 ? " also has" : "s also have");
     if (!all || fsm_job_eligibility(j).len > 0)
         (void) fsm_needed_worker(j, needed, sizeof(needed));
-    alarm_set(&u->alarm, ALARM_NO_WORKER, id, "job %s needs %s%s%s%s: %s%s", id, needed,
-              all ? " with '" : "", words_plain(all ? all : "", asked, sizeof(asked)),
-              all ? "'" : "", words_plain(near, missing, sizeof(missing)), more);
+    alarm_set(ret, kind, kind == ALARM_NO_WORKER ? id : j->lane->queue->name,
+              "job %s needs %s%s%s%s: %s%s", id, needed, all ? " with '" : "",
+              words_plain(all ? all : "", asked, sizeof(asked)), all ? "'" : "",
+              words_plain(near, missing, sizeof(missing)), more);
+}
+
+/* Sets the alarm of the cluster. */
+static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
+    char near[256] = "";
+
+    if (!fsm_nobody_fits(f, j, near, sizeof(near)))
+        return;
+    describe(ALARM_NO_WORKER, j, near, u->count - MIN(u->count, (uint64_t) 1), &u->alarm);
     add_queue(u, j);
     memcpy(u->alarm_queues, u->queues, sizeof(u->queues));
     u->alarm.queues = u->has_more_queues ? NULL : u->alarm_queues;
 }
+
+/* ---- the alarms of single queues ------------------------------------------------------------- */
+
+static bool is_any_connected(const struct fsm *f) {
+    const struct fsm_worker *w = fsm_worker_first(f);
+
+    while (w && !fsm_worker_is_connected(f, w))
+        w = w->next;
+    return w;
+}
+
+static bool is_paused(struct replica *r, const struct fsm_job *j) {
+    return fsm_queue_paused(j->lane->queue, replica_wall(r).ms) || fsm_backlog_of(j)->paused;
+}
+
+/* Records that this round has found the unmatched job @j. */
+static void note_queue(struct unmatched *u, struct replica *r, const struct fsm_job *j) {
+    const struct fsm_queue *q = j->lane->queue;
+    struct unmatched_queue *x = u64map_get(&u->by_queue, q->commands.hash);
+    struct fsm_work_pause work;
+    struct alarm own;
+
+    fsm_work_pause(replica_fsm(r), &work);
+    if (work.paused || is_paused(r, j) || (!x && u->by_queue.count == QUEUES_MAX))
+        return;
+    if (x) {
+        x->first = x->first == 0 ? j->seq : MIN(j->seq, x->first);
+        return;
+    }
+    x = calloc(1, sizeof(*x));
+    if (!x || u64map_put(&u->by_queue, q->commands.hash, x) < 0) {
+        free(x); /* the next round tries again */
+        return;
+    }
+    alarm_set(&own, ALARM_QUEUE_NO_WORKER, q->name, "unknown");
+    alarm_set_queue(&own, q->name, fsm_job_task(j));
+    x->first = j->seq;
+    x->raise_at =
+        mono_add_ms(replica_iteration_at(r), alarms_has_notified(r, &own) ? 0 : ALARM_AFTER_MS);
+}
+
+/* Sets the alarms that are due, and forgets the queues in which the round has found no job. */
+static void end_queues_round(struct unmatched *u, struct replica *r) {
+    const struct u64map_slot *slot;
+    uint64_t served[QUEUES_MAX];
+    size_t count = 0;
+
+    for (size_t pos = 0; (slot = u64map_next(&u->by_queue, &pos));) {
+        struct unmatched_queue *x = slot->value;
+        const struct fsm_job *j = x->first != 0 ? fsm_job_find(replica_fsm(r), x->first) : NULL;
+        char near[256];
+
+        if (x->first == 0)
+            served[count++] = slot->key;
+        x->first = 0;
+        if (!j || !mono_reached(replica_iteration_at(r), x->raise_at))
+            continue;
+        if (!fsm_nobody_fits(replica_fsm(r), j, near, sizeof(near)))
+            (void) snprintf(near, sizeof(near), "no worker is connected"); /* any would do */
+        describe(ALARM_QUEUE_NO_WORKER, j, near, 0, &x->alarm);
+        alarm_set_queue(&x->alarm, j->lane->queue->name, fsm_job_task(j));
+    }
+    while (count > 0)
+        free(u64map_del(&u->by_queue, served[--count]));
+}
+
+void unmatched_queues(struct replica *r, const struct alarm_sink *out) {
+    const struct u64map_slot *slot;
+
+    for (size_t pos = 0; (slot = u64map_next(&unmatched_of(r)->by_queue, &pos));)
+        alarm_emit(out, &((const struct unmatched_queue *) slot->value)->alarm);
+}
+
+/* ---- rounds ---------------------------------------------------------------------------------- */
 
 /* A replacement is created directly before the replaced job is cancelled. */
 static void applied(struct replica *r, const struct fsm_output *out) {
@@ -116,12 +223,19 @@ static const struct fsm_job *follow_debounced(struct unmatched *u, struct replic
     const struct fsm_job *j = u->debounced > 0 ? fsm_debounced_job(f, u->debounced) : NULL;
     char near[256];
 
-    if (j && (fsm_queue_paused(j->lane->queue, replica_wall(r).ms) || fsm_backlog_of(j)->paused ||
-              j->lane->queue->limits.scale_up_within_ms > 0 ||
+    if (j && (is_paused(r, j) || j->lane->queue->limits.scale_up_within_ms > 0 ||
               !fsm_nobody_fits(f, j, near, sizeof(near))))
         j = NULL;
     u->debounced = j ? j->seq : 0;
     return j;
+}
+
+/* Adds an unmatched job that the scan may have counted already. */
+static void add_again(struct unmatched *u, struct replica *r, const struct fsm_job *j) {
+    u->first = u->count == 0 ? j->seq : MIN(j->seq, u->first);
+    u->count += u->count == 0;
+    if (history_now_ms(r) - j->ready_ms >= ALARM_AFTER_MS)
+        add_queue(u, j);
 }
 
 /* Adds the oldest job of each queue whose workers are overdue. The scan needs a free worker. */
@@ -139,10 +253,40 @@ static void add_overdue(struct unmatched *u, struct replica *r) {
         u->is_settled = u->is_settled && !j;
         if (!j || queue_health_is_scaling(r, q) || !fsm_nobody_fits(f, j, near, sizeof(near)))
             continue;
-        u->first = u->count == 0 ? j->seq : MIN(j->seq, u->first);
-        u->count += u->count == 0; /* the scan may have counted the job already */
+        add_again(u, r, j);
         add_queue(u, j);
+        note_queue(u, r, j);
     }
+}
+
+/* Examines the oldest job of the backlogs of the next queues. Returns true after the last queue.
+ * If no worker is connected, the verdict reports that instead of the alarm of the cluster. A pinned
+ * job is left to the alarm of its worker. */
+static bool examine_backlogs(struct unmatched *u, struct replica *r) {
+    const struct fsm *f = replica_fsm(r);
+    const int64_t before_ms = history_now_ms(r) - EXAMINE_AFTER_MS;
+    const bool has_workers = is_any_connected(f);
+    const struct fsm_queue *q = NULL;
+    const struct fsm_backlog *b;
+    struct fsm_work_pause work;
+    size_t examined = 0;
+    char near[256];
+
+    fsm_work_pause(f, &work);
+    while (!work.paused && examined < LOOK_REQUIREMENTS && (q = fsm_queue_next(f, &u->queue_pos)))
+        for (size_t pos = 0; !q->limits.scale_up_within_ms && (b = fsm_backlog_next(q, &pos));) {
+            const struct fsm_job *j = b->first;
+
+            if (!j || j->ready_ms > before_ms || is_paused(r, j) || fsm_job_is_pinned(j))
+                continue;
+            examined++;
+            if (has_workers && !fsm_nobody_fits(f, j, near, sizeof(near)))
+                continue;
+            if (has_workers)
+                add_again(u, r, j);
+            note_queue(u, r, j);
+        }
+    return !q;
 }
 
 static void end_round(struct unmatched *u, struct replica *r) {
@@ -152,8 +296,11 @@ static void end_round(struct unmatched *u, struct replica *r) {
 
     add_overdue(u, r);
     j = u->count > 0 ? fsm_job_find(replica_fsm(r), u->first) : debounced;
-    if (debounced)
+    if (debounced) {
         add_queue(u, debounced);
+        note_queue(u, r, debounced);
+    }
+    end_queues_round(u, r);
     alarm_clear(&u->alarm);
     if (!j)
         u->raise_at = MONO_NEVER;
@@ -174,22 +321,26 @@ static void iterate(struct replica *r) {
     if (!replica_leads(r) || !mono_reached(replica_iteration_at(r), u->look_at))
         return;
     u->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
-    for (size_t i = 0; i < LOOK_REQUIREMENTS && (j = fsm_unmatched_next(f, &u->cursor)); i++) {
+    for (size_t i = 0;
+         !u->is_scanned && i < LOOK_REQUIREMENTS && (j = fsm_unmatched_next(f, &u->cursor)); i++) {
         if (queue_health_expects_worker(r, j) || !fsm_nobody_fits(f, j, near, sizeof(near)))
             continue;
         u->first = u->count == 0 ? j->seq : MIN(j->seq, u->first);
         u->count += j->group->requirement->ready;
         if (replica_wall(r).ms - fsm_clock_steps_ms(f) - j->ready_ms >= ALARM_AFTER_MS)
             add_queue(u, j);
+        note_queue(u, r, j);
     }
-    if (!j)
+    u->is_scanned = !j;
+    if (u->is_scanned && examine_backlogs(u, r))
         end_round(u, r);
 }
 
 static struct mono deadline(const struct replica *r) {
     struct fsm_requirement_cursor start = {0};
     const struct unmatched *u = unmatched_of(r);
-    bool idle = u->raise_at.ns == MONO_NEVER.ns && !fsm_unmatched_next(replica_fsm(r), &start) &&
+    bool idle = u->raise_at.ns == MONO_NEVER.ns && u->by_queue.count == 0 &&
+                !fsm_unmatched_next(replica_fsm(r), &start) &&
                 (u->is_settled || fsm_ready_count(replica_fsm(r)) == 0);
 
     return replica_leads(r) && !idle ? u->look_at : MONO_NEVER;
@@ -201,6 +352,7 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 
 const struct controller unmatched_controller = {.state_bytes = sizeof(struct unmatched),
                                                 .init = init,
+                                                .free = forget,
                                                 .iterate = iterate,
                                                 .applied = applied,
                                                 .deadline = deadline,

@@ -45,6 +45,7 @@
 #define FSM_RECEIPT_LEVEL 8     /* polling workers can confirm their assignments */
 #define FSM_APPROVAL_LEVEL 8    /* a step can wait for an approval */
 #define FSM_LOST_TICKS_LEVEL 8  /* lost ticks run once; additions to calendars lose no day */
+#define FSM_QUEUE_ALARM_LEVEL 8 /* the recipients of a queue are notified of its alarms */
 #define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */

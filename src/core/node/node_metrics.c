@@ -1,6 +1,7 @@
 /* See node_metrics.h. */
 #include "core/node/node_metrics.h"
 
+#include "core/node/membership_internal.h"
 #include "core/node/replica_internal.h"
 
 /* Starts timing the commit of the entries just appended, up to @last_index. If too many batches are
@@ -67,6 +68,8 @@ void replica_metrics(const struct replica *r, struct replica_metrics *ret) {
         .verified_index = r->divergence.verified_index,
         .repairs = r->divergence.record.repair.count,
         .repaired_ms = r->divergence.record.repair.at_ms,
+        .level_max = features_max(r),
+        .hold_level = features_hold_of(r, r->o.id),
     };
     count_nodes(r, ret);
 }

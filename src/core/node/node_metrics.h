@@ -19,6 +19,8 @@ struct replica_metrics {
     uint64_t verified_index;  /* newest index at which the state matched the majority's */
     uint64_t repairs;         /* repairs of a diverged state since the data directory was created */
     int64_t repaired_ms;      /* time of the most recent repair */
+    uint32_t level_max;       /* the highest feature level that this node supports */
+    uint32_t hold_level;      /* the level at which it holds the cluster, or 0 */
 };
 
 void replica_metrics(const struct replica *r, struct replica_metrics *ret);

@@ -83,8 +83,9 @@ static const struct alarm_type {
         {"keys_full", "cluster",
          .advice = {MANUAL("Finish the upgrade, after which automatic keys have their own limit")}},
     [ALARM_RETENTION_EXCEEDED] = {"retention", "cluster",
-                                  .advice = {{ACTION(CHANGE_RETENTION),
-                                              "Use fewer keys, or raise the limit"}}},
+                                  .advice = {{ACTION(CHANGE_RETENTION), "To see the limits"},
+                                             MANUAL("Use fewer keys, or raise a limit, as with "
+                                                    "\"chronos cluster retention --max-jobs N\"")}},
     [ALARM_RETENTION_BEHIND] =
         {"retention", "cluster",
          .advice = {MANUAL("Unless a rule was just tightened, check the load and the disks")}},
@@ -94,7 +95,9 @@ static const struct alarm_type {
     [ALARM_NOTIFY_LOST] = {"notify_lost", "cluster", "notifier",
                            .advice = {{ACTION(TEST_NOTIFIER),
                                        "Check its receiver, and clear this alarm with a test"}}},
-    [ALARM_HEARTBEAT] = {.name = "heartbeat", .subject = "cluster"},
+    [ALARM_HEARTBEAT] = {"heartbeat", "cluster",
+                         .advice = {MANUAL(
+                             "Check notify.heartbeat and the service that it names")}},
     [ALARM_SECRET_KEY] = {"secret_key", "node", .lasting = true,
                           .advice = {MANUAL("Give every node the same key file")}},
     [ALARM_SECRET_KEY_UNUSED] = {"secret_key", "node",
@@ -115,8 +118,9 @@ static const struct alarm_type {
     [ALARM_TOKEN] = {"token", "node",
                      .advice = {MANUAL("Give its clients a new token, and then revoke this one")}},
     [ALARM_CALENDAR] = {"calendar", "cluster", .related = "calendar", .per_object = true,
-                        .advice = {MANUAL("Add later dates with \"chronos calendar set\", or "
-                                          "remove the calendar from its schedules")}},
+                        .advice = {MANUAL(
+                            "Add later dates with \"chronos calendar add NAME FILE\", or "
+                            "remove the calendar from its schedules")}},
     [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",
                               .advice = {MANUAL(
                                   "Check the log collector and the free disk space of that host")}},
@@ -138,6 +142,9 @@ static const struct alarm_type {
                              .advice = {{ACTION(LIST_QUEUE_FAILURES), "To see the errors"},
                                         {ACTION(LIST_QUEUE_RETRIES),
                                          "To see those of retrying jobs"}}},
+    [ALARM_QUEUE_NO_WORKER] = {"no_worker", "queue",
+                               .advice = {MANUAL("Start a matching worker"),
+                                          {ACTION(SHOW_QUEUE), "To see the queue's workers"}}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */
@@ -158,6 +165,12 @@ void alarm_set(struct alarm *x, enum alarm_kind kind, const char *object, const 
     (void) vsnprintf(x->cause, sizeof(x->cause), fmt, ap);
     va_end(ap);
     utf8_repair(x->cause, strlen(x->cause)); /* truncation may have split a character */
+}
+
+void alarm_set_queue(struct alarm *x, const char *queue, struct slice task) {
+    (void) snprintf(x->queue, sizeof(x->queue), "%s", queue);
+    (void) snprintf(x->task, sizeof(x->task), "%.*s", (int) task.len,
+                    task.len > 0 ? (const char *) task.data : "");
 }
 
 void alarm_clear(struct alarm *x) {
@@ -425,9 +438,21 @@ char *alarm_line(const Chronos__V1__Alarm *m, struct arena *a) {
                                    : line;
 }
 
+static void move_critical_first(Chronos__V1__Alarm **all, size_t count) {
+    for (size_t i = 0, critical = 0; i < count; i++) {
+        Chronos__V1__Alarm *m = all[i];
+
+        if (m->severity != SEVERITY(CRITICAL))
+            continue;
+        memmove(all + critical + 1, all + critical, (i - critical) * sizeof(Chronos__V1__Alarm *));
+        all[critical++] = m;
+    }
+}
+
 bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
     const size_t list_bytes = (s->n_active_alarms + 1) * sizeof(char *);
 
+    move_critical_first(s->active_alarms, s->n_active_alarms);
     s->n_alarms = 0;
     s->alarms = arena_alloc(a, list_bytes);
     if (!s->alarms)

@@ -5,6 +5,7 @@
  * rendered from these parts. replica_alarms() lists the alarms of a cluster. Pure. Thread: any. */
 #pragma once
 
+#include "base/bytes.h"
 #include "lib/diagnosis/diagnosis.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -51,6 +52,7 @@ enum alarm_kind {
     ALARM_SECRET_KEY_FIPS,
     ALARM_RATE_KEYS_FULL,
     ALARM_QUEUE_FAILING,
+    ALARM_QUEUE_NO_WORKER, /* the part of ALARM_NO_WORKER for one queue; see unmatched.h */
     ALARM_KINDS
 };
 
@@ -78,6 +80,7 @@ struct alarm {
     /* The queue that it concerns, if any. Only tokens for that queue see the alarm. Nodes do not
      * send this field to each other, so the leader must raise such an alarm itself. */
     char queue[129];
+    char task[129]; /* with a queue, the task that is affected most, if there is one */
     char cause[448];
     /* For an alarm of the cluster, the affected queues, each followed by a space. It is borrowed
      * from the leader's controller, and NULL if they are not all known. */
@@ -93,6 +96,8 @@ struct alarm_sink {
 
 void alarm_set(struct alarm *x, enum alarm_kind kind, const char *object, const char *fmt, ...)
     _printf_(4, 5);
+/* Records that @x concerns @queue, and there especially @task, which may be empty. */
+void alarm_set_queue(struct alarm *x, const char *queue, struct slice task);
 void alarm_clear(struct alarm *x);
 /* Sets @x from a line such as "disk_full: ...". This is the only code that parses an alarm's text.
  * It serves nodes of older releases, and kinds that this release does not know. */
@@ -147,8 +152,9 @@ char *alarm_line(const Chronos__V1__Alarm *m, struct arena *a) _must_check_;
 /* Adds @x to s->active_alarms, unless its state is ALARM_UNKNOWN. */
 bool alarms_add(Chronos__V1__GetClusterStatusResponse *s, const struct alarm *x,
                 struct arena *a) _must_check_;
-/* Sets the string fields of @s and of its nodes from s->active_alarms. Moves the alarms that have
- * no line to the end, because older clients pair lines and alarms by position. */
+/* Sets the string fields of @s and of its nodes from s->active_alarms. Moves the critical alarms
+ * to the start. Moves those without a line to the end, because older clients pair lines and alarms
+ * by position. */
 bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;
 /* Completes s->active_alarms from the other fields, if @s is from or for an older release. */
 bool alarms_upgrade(Chronos__V1__GetClusterStatusResponse *s, int64_t now_ms,

@@ -112,13 +112,24 @@ int crash_pthread_create(pthread_t *ret, const pthread_attr_t *attr, void *(*run
     return r;
 }
 
+static const char *marker_of(const char *dir, char out[PATH_MAX]) {
+    (void) snprintf(out, PATH_MAX, "%s/running", dir);
+    return out;
+}
+
+bool crash_has_happened(const char *dir) {
+    char path[PATH_MAX];
+
+    return access(marker_of(dir, path), F_OK) == 0;
+}
+
 void crash_track(const char *dir, bool is_start, const struct logger *log) {
     char path[PATH_MAX];
 
-    (void) snprintf(path, sizeof(path), "%s/running", dir);
+    (void) marker_of(dir, path);
     if (!is_start)
         (void) unlink(path);
-    else if (access(path, F_OK) == 0)
+    else if (crash_has_happened(dir))
         log_warn(log, "the previous process crashed, failed or was killed", "dir=\"%s\"", dir);
     else
         (void) close(open(path, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));

@@ -42,6 +42,7 @@ struct api_options {
     size_t request_bytes_max;               /* Default 4 MiB */
     size_t stream_queue_bytes_max; /* unsent bytes of one stream before it waits. Default 1 MiB */
     size_t jobs_per_call_max;      /* SubmitJobs; at most and default FSM_ITEMS_MAX */
+    bool follows_crash;            /* the previous process of this node did not stop in order */
     size_t metric_schedules_max;   /* schedules that have their own series. Default 1,000 */
     size_t watches_max;            /* WatchJobs streams of this node. Default 1,000 */
     size_t logs_max;               /* GetJobLogs streams of this node. Default 1,000 */

@@ -72,15 +72,20 @@ static struct jm_rule inherit(struct jm_rule own, struct jm_rule wider) {
                             .remind_ms = own.remind_ms ? own.remind_ms : wider.remind_ms};
 }
 
-struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash) {
-    const struct jm_rule standard = {.when = JM_EVENT(BROKEN) | JM_EVENT(FIXED) | JM_EVENT(ALARM),
-                                     .after = 1};
+/* Returns the rule of a queue, with the fields that it inherits from its pattern. */
+static struct jm_rule rule_of_queue(const struct job_model *m, uint64_t queue_hash) {
     const struct jm_queue *q = jm_find_queue(m, queue_hash);
     const bool is_default = m->notify_default.exists && queue_hash == jm_text_hash("default");
 
-    own =
-        inherit(q ? inherit(own, q->notify) : own, is_default ? m->notify_default : m->notify_any);
-    return inherit(inherit(own, m->notify), standard);
+    return inherit(q ? q->notify : (struct jm_rule){0},
+                   is_default ? m->notify_default : m->notify_any);
+}
+
+struct jm_rule jm_rule_for(const struct job_model *m, struct jm_rule own, uint64_t queue_hash) {
+    const struct jm_rule standard = {.when = JM_EVENT(BROKEN) | JM_EVENT(FIXED) | JM_EVENT(ALARM),
+                                     .after = 1};
+
+    return inherit(inherit(inherit(own, rule_of_queue(m, queue_hash)), m->notify), standard);
 }
 
 bool jm_rule_reports_failures(const struct jm_rule *rule) {
@@ -303,16 +308,46 @@ static bool alarms_wanted(const struct job_model *m) {
            recipients(m, &m->notify) != 0;
 }
 
-int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem *x) {
-    uint64_t key = jm_alarm_key(x->name, x->subject);
-    unsigned to = alarms_wanted(m) ? recipients(m, &m->notify) : 0;
+/* The part of a raised alarm that selects its recipients. */
+struct jm_alarm {
+    uint64_t queue_hash; /* 0 if it has no queue */
+    bool queue_only;
+};
 
-    if ((x->raised != 0) == (u64map_get(&m->alarms, key) != NULL) || (x->raised && to == 0))
+/* The recipients that a queue's rule or pattern names get its alarms like failures and recoveries.
+ */
+static unsigned alarm_recipients(const struct job_model *m, struct jm_alarm x, bool raised) {
+    const unsigned events = JM_EVENT(ALARM) | (raised ? JM_EVENT(BROKEN) : JM_EVENT(FIXED));
+    const struct jm_rule rule = jm_rule_for(m, (struct jm_rule){0}, x.queue_hash);
+    unsigned to = !x.queue_only && alarms_wanted(m) ? recipients(m, &m->notify) : 0;
+
+    if (x.queue_hash != 0 && rule_of_queue(m, x.queue_hash).to != 0 && rule.when & events)
+        to |= recipients(m, &rule);
+    return to;
+}
+
+int jm_set_alarm(struct job_model *m, const Chronos__Internal__V1__SetAlarmsItem *x) {
+    const uint64_t key = jm_alarm_key(x->name, x->subject);
+    struct jm_alarm *known = u64map_get(&m->alarms, key), alarm = {0};
+    unsigned to;
+
+    if (known)
+        alarm = *known;
+    else if (m->level >= FSM_QUEUE_ALARM_LEVEL)
+        alarm = (struct jm_alarm){x->queue[0] ? jm_text_hash(x->queue) : 0, x->queue_only};
+    to = alarm_recipients(m, alarm, x->raised);
+    if ((x->raised != 0) == (known != NULL) || (x->raised && to == 0))
         return FSM_OK;
-    if (!x->raised)
-        (void) u64map_del(&m->alarms, key);
-    else if (u64map_put(&m->alarms, key, m) < 0)
+    if (known) {
+        free(u64map_del(&m->alarms, key));
+    } else if ((known = malloc(sizeof(*known))) && u64map_put(&m->alarms, key, known) == 0) {
+        *known = alarm;
+    } else {
+        free(known);
         m->no_memory = true;
+    }
+    m->stats[SIM_STAT_NOTICES_ALARM_OF_QUEUE] +=
+        to != alarm_recipients(m, (struct jm_alarm){.queue_only = alarm.queue_only}, x->raised);
     m->stats[x->raised ? SIM_STAT_NOTICES_ALARM_RAISED : SIM_STAT_NOTICES_ALARM_CLEARED]++;
     for (unsigned i = 0; i < JM_NOTIFIERS; i++)
         if (to & 1U << i)
@@ -420,6 +455,10 @@ void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleN
 }
 
 void jm_free_notifiers(struct job_model *m) {
+    const struct u64map_slot *slot;
+
+    for (size_t pos = 0; (slot = u64map_next(&m->alarms, &pos));)
+        free(slot->value);
     u64map_done(&m->alarms);
     for (unsigned i = 0; i < JM_NOTIFIERS; i++) {
         free(m->notifiers[i].due);

@@ -107,6 +107,12 @@ void sim_alarms_flap(struct sim_node *n) {
         items[i]->name = sim_text("invented");
         items[i]->subject = sim_format(w, "thing %u", (unsigned) rng_below(&w->rng, 4));
         items[i]->raised = rng_chance(&w->rng, 500);
+        if (sim_level(n) < FSM_QUEUE_ALARM_LEVEL || i % 4 == 3)
+            continue;
+        /* The end of an alarm can name another queue, which must be ignored. */
+        items[i]->queue = sim_text(i % 4 == 2 ? "elsewhere" : "default");
+        items[i]->task = sim_text(i % 3 == 0 ? "invented" : "");
+        items[i]->queue_only = (i + body.n_items) % 3 == 0;
     }
     command.body_case = SIM_BODY(SET_ALARMS);
     command.set_alarms = &body;

@@ -105,6 +105,9 @@ def test_leader_is_killed(c, w):
     c.equal("30 and the held one were submitted", total(w.read(), "chronos_jobs_submitted_total"), 31)
     leader.start()
     c.require("the old leader is back", w.cluster.wait_ready(20))
+    pages = {n.id: parse(get(n)[1]) for n in w.cluster.nodes}
+    c.equal("only that node reports a crash",
+            [i for i, p in pages.items() if total([p], "chronos_crash_restart_timestamp_seconds") > 0], [leader.id])
     c.equal("what it applies again does not count",
             total([parse(get(leader)[1])], "chronos_jobs_finished_total"), 0)
 
@@ -148,6 +151,9 @@ def test_page(c, w):
             checks.poll_for(lambda: troubles() == want, 10), troubles())
     for line in ('chronos_queue_limit{queue="slow",state="running"} 7', 'chronos_queue_paused{queue="slow"} 1'):
         c.check(line, f"\n{line}\n" in "".join(texts))
+    for labels in ('queue="default",cause="task_failing",severity="warning"',
+                   'queue="default",cause="schedule",severity="critical"'):
+        c.check(labels, f"\nchronos_queue_health_causes{{{labels}}} 1\n" in "".join(texts))
     for text in texts:
         code, out, err = processes.run(["promtool", "check", "metrics"], stdin=text.encode())
         c.equal("promtool takes the page", (code, out, err), (0, "", ""))
@@ -200,9 +206,21 @@ def test_closed(c, w):
     c.check("a viewer does", status == 200 and "chronos_node_leader" in text, (status, text[:200]))
 
 
+def test_hold(c):
+    cluster = Cluster(1, flags=["--cluster.hold_level", "7"])
+    c.require("the node is ready", cluster.wait_ready(20))
+
+    def levels():
+        return [total([parse(get(cluster.nodes[0])[1])], f"chronos_feature_level{name}") for name in ("", "_hold")]
+    c.check("a node holds the level", checks.poll_for(lambda: levels() == [7, 7], 20), levels())
+    cluster.must("cluster", "finalize")
+    highest = total([parse(get(cluster.nodes[0])[1])], "chronos_feature_level_supported")
+    c.check("until it is finalized", highest > 7 and checks.poll_for(lambda: levels() == [highest, 0], 20), levels())
+
+
 def main():
     checks.run(*checks.bind(Watched(), test_counts, test_leader_is_killed, test_page, test_schedule_series,
-                            test_closed))
+                            test_closed), test_hold)
 
 
 if __name__ == "__main__":

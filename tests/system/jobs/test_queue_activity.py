@@ -92,6 +92,8 @@ def test_figures(c: Checks, w: Cluster) -> None:
             (["limited"], ["batch", "mail", "video"]))
     history = page["idle_queues"][2]["activity"]["history"]
     c.equal("cancellations are not failures", (history["total"]["completed"], history["total"]["failed"]), (1, 0))
+    c.equal("each interval has a backlog, which is unknown before the queue existed",
+            (len(history["backlog"]), history["backlog"][0]), (history["interval_count"], -1))
     c.equal("the period is a week", history["interval_ms"] * history["interval_count"], 7 * 86400000)
     c.equal("paging finds all queues", list(listed(w.live()[0].address, page_size=1)),
             ["batch", "limited", "mail", "video"])
@@ -104,7 +106,8 @@ def test_failing_task(c: Checks, w: Cluster) -> None:
     w.must("notify", "create", "ops", "--webhook", receiver.url + "/ops")
     run(w, "mail", "send", 30, "FAILED")
     code, out, _ = w.cli("check")
-    c.check("check warns", code == 1 and "task send in queue mail: failing since" in out and "81%" in out, out)
+    c.check("check warns", code == 1 and "task send in queue mail: failing since" in out and
+            "its last 30 attempts have failed" in out, out)
     c.check("and names the next commands", all(f"{jobs} --group-by error --queue mail --task send" in out
                                                for jobs in ("--state failed", "--waiting retrying")), out)
     c.check("queue list shows it", re.search(r"^send +mail +failing ", w.must("queue", "list"), re.M))

@@ -4,12 +4,13 @@
  * reported. If a difference lasts for notify.alarm_delay, the leader proposes SetAlarms. A restart
  * is shorter than that, so it causes no notification. A new leader starts all delays again. If the
  * leader cannot observe an alarm, as for the disk of an unreachable node, the alarm keeps its
- * state. Thread: the loop. */
+ * state. The recipients of a queue also get the alarms of unmatched_queues(). Thread: the loop. */
 #include "core/controllers/notify/alarms.h"
 
 #include "base/map.h"
 #include "core/controllers/backups.h"
 #include "core/controllers/controllers.h"
+#include "core/controllers/unmatched.h"
 #include "core/fsm/command.h"
 
 #include <inttypes.h>
@@ -36,7 +37,9 @@ struct tracked {
     bool was_reported; /* at the previous look */
     /* The remaining fields are valid during one look. */
     bool reported, unknown;
-    const char *text; /* NULL if it is not observed */
+    const char *text;   /* NULL if it is not observed */
+    char *queue, *task; /* these three are the fields of SetAlarmsItem; the strings may be NULL */
+    bool queue_only;
 };
 
 struct alarms {
@@ -82,19 +85,11 @@ static struct tracked *find(struct look *k, const char *name, const char *subjec
     return NULL;
 }
 
-bool alarms_is_notified(struct replica *r, enum alarm_kind kind) {
-    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_ARENA_BYTES_MAX};
-    Chronos__Internal__V1__AlarmsRecord *notified;
-
-    if (fsm_read_alarms(replica_fsm(r), &arena, &notified) != 0)
-        return false;
-    for (size_t i = 0; i < notified->n_alarms; i++)
-        if (strcmp(notified->alarms[i]->name, alarm_kind_name(kind)) == 0)
-            return true;
-    return false;
-}
-
 /* ---- observing ------------------------------------------------------------------------------- */
+
+static bool notifies_queues(const struct replica *r) {
+    return fsm_feature_level(replica_fsm(r)) >= FSM_QUEUE_ALARM_LEVEL;
+}
 
 static void keep_all_of(struct look *k, const char *subject) {
     const struct bytesmap_slot *slot;
@@ -118,6 +113,29 @@ static const char *subject_of(const struct alarm *x, char out[ALARM_TEXT_BYTES])
     return out;
 }
 
+bool alarms_has_notified(struct replica *r, const struct alarm *x) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LOOK_ARENA_BYTES_MAX};
+    Chronos__Internal__V1__AlarmsRecord *notified;
+    char subject[ALARM_TEXT_BYTES];
+
+    if (fsm_read_alarms(replica_fsm(r), &arena, &notified) != 0)
+        return false;
+    (void) subject_of(x, subject);
+    for (size_t i = 0; i < notified->n_alarms; i++)
+        if (strcmp(notified->alarms[i]->name, x->name) == 0 &&
+            strcmp(notified->alarms[i]->subject, subject) == 0)
+            return true;
+    return false;
+}
+
+bool alarms_is_notified(struct replica *r, enum alarm_kind kind) {
+    struct alarm x;
+
+    alarm_set(&x, kind, "", "unknown");
+    ASSERT(alarm_is_of_cluster(&x));
+    return alarms_has_notified(r, &x);
+}
+
 static void observe(void *arg, const struct alarm *alarm) {
     char subject[ALARM_TEXT_BYTES], text[ALARM_TEXT_BYTES];
     const bool raised = alarm->state == ALARM_RAISED;
@@ -135,6 +153,12 @@ static void observe(void *arg, const struct alarm *alarm) {
         k->failed = k->failed || !x->text;
     } else if (x) {
         x->unknown = true;
+    }
+    if (x && raised && alarm->queue[0] && notifies_queues(k->replica)) {
+        x->queue = arena_strdup(&k->arena, alarm->queue);
+        x->task = arena_strdup(&k->arena, alarm->task);
+        x->queue_only = alarm->kind == ALARM_QUEUE_NO_WORKER;
+        k->failed = k->failed || !x->queue || !x->task;
     }
 }
 
@@ -161,13 +185,17 @@ static void observe_all(struct look *k) {
         struct tracked *x =
             find(k, reported->alarms[i]->name, reported->alarms[i]->subject, /* create= */ true);
 
-        if (x)
+        if (x) {
             x->reported = true;
+            x->unknown = is_new && reported->alarms[i]->queue_only;
+        }
     }
     for (enum alarm_kind kind = ALARM_NONE; is_new && kind < ALARM_KINDS; kind++)
         if (alarm_kind_is_slow(kind))
             alarm_emit_unknown(&sink, kind, "");
     replica_alarms(r, &sink);
+    if (notifies_queues(r))
+        unmatched_queues(r, &sink);
     /* The missing member may be the only one that has the backup settings. */
     for (size_t i = 0; rc == 0 && k->lacks_report && i < reported->n_alarms; i++)
         if (awaits_backup(r, reported->alarms[i]))
@@ -190,6 +218,12 @@ static bool is_due(struct replica *r, struct tracked *x, bool wanted) {
            mono_reached(replica_iteration_at(r), mono_add_ns(x->since, delay_ns));
 }
 
+/* Returns true if a notifier would receive the observed alarm @x. */
+static bool is_wanted(struct look *k, const struct tracked *x, bool by_cluster) {
+    return (by_cluster && !x->queue_only) ||
+           (x->queue && fsm_queue_alarms_wanted(replica_fsm(k->replica), x->queue, &k->arena));
+}
+
 static void proposed(void *arg, const struct replica_proposed *res) {
     struct replica *r = arg;
 
@@ -210,7 +244,8 @@ static void propose_changes(struct look *k) {
         Chronos__Internal__V1__SetAlarmsItem *item = items + body.n_items;
         struct tracked *x = slot->value;
 
-        if (!is_due(k->replica, x, wanted) || body.n_items == CHANGES_MAX)
+        if (!is_due(k->replica, x, !x->reported && is_wanted(k, x, wanted)) ||
+            body.n_items == CHANGES_MAX)
             continue;
         chronos__internal__v1__set_alarms_item__init(item);
         item->name = x->key.name;
@@ -218,6 +253,11 @@ static void propose_changes(struct look *k) {
         item->raised = !x->reported;
         if (item->raised)
             item->text = (char *) (uintptr_t) x->text; /* packing does not modify it */
+        if (item->raised && x->queue) {
+            item->queue = x->queue;
+            item->task = x->task;
+            item->queue_only = x->queue_only;
+        }
         pointers[body.n_items++] = item;
     }
     if (body.n_items > 0)

@@ -24,6 +24,7 @@ struct draft {
     const notice *x;
     struct notice_words words; /* for grouped events, the headline includes their number */
     const char *command;       /* the job's command, as one line */
+    struct slice output;       /* the job's output, without terminal escape sequences */
     struct arena *arena;
 };
 
@@ -100,7 +101,8 @@ static void write_details(const struct draft *d, struct buf_writer *b) {
                              d->words.run_id, x->step);
     } else if (x->schedule[0]) {
         BUF_WRITER_PRINT(b, "details: chronos schedule get %s\n", x->schedule);
-    } else if (x->circuit) {
+    } else if (x->circuit || (x->alarm[0] && x->queue[0])) {
+        write_line(b, "task", x->task);
         BUF_WRITER_PRINT(b, "details: chronos queue get %s\n", x->queue);
     } else if (x->alarm[0]) {
         write_line(b, "details", "chronos status");
@@ -122,7 +124,9 @@ static char *subject_of(const struct draft *d) {
                         d->command[shown] ? "..." : "");
 }
 
-static void write_output(const notice *x, struct buf_writer *b) {
+static void write_output(const struct draft *d, struct buf_writer *b) {
+    const notice *x = d->x;
+
     if (x->event != (int32_t) FSM_NOTICE_OUTPUT)
         BUF_WRITER_PRINT(b, "\nLast lines of output:\n\n");
     else if (x->output_bytes <= x->output.len)
@@ -130,7 +134,7 @@ static void write_output(const notice *x, struct buf_writer *b) {
     else
         BUF_WRITER_PRINT(b, "\nThe last %zu of %" PRIu64 " bytes of output:\n\n", x->output.len,
                          x->output_bytes);
-    BUF_WRITER_DO(b, buf_append(&b->buf, x->output.data, x->output.len));
+    BUF_WRITER_DO(b, buf_append(&b->buf, d->output.data, d->output.len));
 }
 
 static void write_mail(const struct draft *d, struct buf_writer *b) {
@@ -139,7 +143,7 @@ static void write_mail(const struct draft *d, struct buf_writer *b) {
     write_details(d, b);
     write_line(b, "dashboard", d->words.url);
     if (d->x->output.len > 0)
-        write_output(d->x, b);
+        write_output(d, b);
     write_members(d, b);
 }
 
@@ -205,8 +209,7 @@ static void write_chat(const struct draft *d, struct buf_writer *text) {
     write_members(d, &part);
     BUF_WRITER_DO(text, part.error);
     write_escaped(text, "```\n", slice_of(part.buf.data, part.buf.len), "```\n");
-    write_escaped(text, "```\n",
-                  fsm_notice_last_lines(slice_of(d->x->output.data, d->x->output.len)), "\n```");
+    write_escaped(text, "```\n", fsm_notice_last_lines(d->output), "\n```");
 }
 
 static void write_slack(const struct draft *d, struct buf_writer *b) {
@@ -242,7 +245,8 @@ static int begin_draft(struct draft *d) {
         d->words.headline =
             arena_printf(d->arena, "%s (%" PRIu64 " times)", d->words.headline, x->more + 1);
     d->command = r == 0 ? notice_one_line(d->words.command, d->arena) : NULL;
-    return r == 0 && d->words.headline && d->command ? 0 : -ENOMEM;
+    d->output = notice_without_escapes(slice_of(x->output.data, x->output.len), d->arena);
+    return r == 0 && d->words.headline && d->command && d->output.data ? 0 : -ENOMEM;
 }
 
 int notice_write(const struct notice_origin *origin, const Chronos__Internal__V1__NotifierRecord *n,

@@ -159,8 +159,10 @@ static void put_member(const struct notice_origin *origin, const notice *x, stru
         put_text(b, "step", x->step);
         put_text(b, "run_id", w.run_id);
     }
-    if (x->circuit)
+    if (x->circuit || x->alarm[0])
         put_text(b, "queue", x->queue);
+    if (x->alarm[0])
+        put_text(b, "task", x->task);
     put_text(b, "limit_key", x->limit_key);
     put_text(b, "host", w.host);
     put_number(b, "exit_code", x->exit_code);

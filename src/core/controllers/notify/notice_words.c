@@ -14,18 +14,53 @@
 #include <string.h>
 
 #define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
+#define ESCAPE '\033'
 #define WORKER_PREFIX "worker-" /* a worker's default id is this and its host name */
 
 bool notice_is_rollup(const notice *x) {
-    return x->task[0] && !x->schedule[0] && x->more > 0 && notice_members_count(x) == 0;
+    return x->task[0] && !x->schedule[0] && !x->alarm[0] && x->more > 0 &&
+           notice_members_count(x) == 0;
 }
 
 bool notice_is_still_failing(const notice *x) {
     return x->event == (int32_t) FSM_NOTICE_FIXED && x->stall == (int32_t) HEALTH_REASON(FAILED);
 }
 
+/* Returns the length of the terminal escape sequence that starts @text (ECMA-48). A sequence that
+ * lacks its end stops before the first byte that cannot belong to it. */
+static size_t escape_length(struct slice text) {
+    const uint8_t *p = text.data + 1, *end = text.data + text.len;
+    const bool is_control = p < end && *p == '[';
+
+    if (p < end && (*p == ']' || *p == 'P' || *p == '_')) { /* a string, such as a link's URL */
+        while (p < end && *p != '\a' && *p != ESCAPE && *p != '\n')
+            p++;
+        return (size_t) (p - text.data) + (p < end && *p == '\a');
+    }
+    p += is_control;
+    while (p < end && *p >= ' ' && *p < (is_control ? '@' : '0'))
+        p++;
+    return (size_t) (p - text.data) + (p<end && * p> ' ' && *p <= '~');
+}
+
+struct slice notice_without_escapes(struct slice text, struct arena *a) {
+    uint8_t *out = arena_alloc(a, text.len + 1);
+    size_t len = 0;
+
+    if (!out)
+        return (struct slice){0};
+    for (size_t i = 0; i < text.len;)
+        if (text.data[i] == ESCAPE)
+            i += escape_length(slice_of(text.data + i, text.len - i));
+        else
+            out[len++] = text.data[i++];
+    out[len] = '\0';
+    return slice_of(out, len);
+}
+
 char *notice_one_line(const char *text, struct arena *a) {
-    char *line = text ? arena_strdup(a, text) : NULL;
+    char *line =
+        text ? (char *) (uintptr_t) notice_without_escapes(slice_of_text(text), a).data : NULL;
 
     for (char *c = line; c && *c; c++)
         if ((unsigned char) *c < ' ' || *c == 0x7f)
@@ -148,7 +183,7 @@ static const char *host_of(const notice *x) {
     return strncmp(worker, WORKER_PREFIX, prefix) == 0 && worker[prefix] ? worker + prefix : worker;
 }
 
-/* The names of schedules and the ids of jobs need no escaping in a URL. */
+/* The names of schedules, queues and tasks and the ids of jobs need no escaping in a fragment. */
 static const char *url_of(const char *base, const notice *x, struct arena *a) {
     int len = base ? (int) strlen(base) : 0;
     char id[JOB_ID_BYTES_MAX];
@@ -164,7 +199,10 @@ static const char *url_of(const char *base, const notice *x, struct arena *a) {
         return arena_printf(a, "%.*s/#/schedules/%s", len, base, x->schedule);
     if (x->circuit)
         return arena_printf(a, "%.*s/#/queues", len, base);
-    if (notice_is_rollup(x)) /* the characters of these names need no escaping in a fragment */
+    if (x->alarm[0] && x->queue[0])
+        return arena_printf(a, "%.*s/#/queues/%s%s%s", len, base, x->queue,
+                            x->task[0] ? "?task=" : "", x->task);
+    if (notice_is_rollup(x))
         return arena_printf(a, "%.*s/#/jobs?queue=%s&task=%s", len, base, x->queue, x->task);
     if (x->job_seq == 0)
         return arena_printf(a, "%.*s/#/cluster", len, base);

@@ -31,6 +31,9 @@ bool notice_is_still_failing(const notice *x);
 const char *notice_param(const notice *x, size_t i, struct arena *a);
 /* Returns a copy of @text in which control characters are spaces, or NULL if out of memory. */
 char *notice_one_line(const char *text, struct arena *a);
+/* Returns a copy of @text in @a, without terminal escape sequences and followed by a NUL. Its data
+ * is NULL if out of memory. */
+struct slice notice_without_escapes(struct slice text, struct arena *a);
 
 static inline size_t notice_members_count(const notice *x) {
     return x->members ? x->members->n_events : 0;

@@ -105,16 +105,12 @@ void history_free_rows(struct history *h) {
 
 /* ---- intervals ------------------------------------------------------------------------------- */
 
-/* Returns the position of the interval of @p that contains @at_ms. */
-static size_t position(const struct history_period *p, int64_t at_ms) {
-    return p->first + (size_t) (at_ms / p->interval_ms % p->count);
-}
-
 const uint64_t *history_interval(const struct history_row *row, const struct history_period *p,
                                  int64_t at_ms) {
     const int64_t age = row->used_ms / p->interval_ms - at_ms / p->interval_ms;
 
-    return at_ms >= 0 && age >= 0 && age < p->count ? row->intervals[position(p, at_ms)] : NULL;
+    return at_ms >= 0 && age >= 0 && age < p->count ? row->intervals[history_position(p, at_ms)]
+                                                    : NULL;
 }
 
 static void advance(struct history_row *row, int64_t now_ms) {
@@ -123,9 +119,9 @@ static void advance(struct history_row *row, int64_t now_ms) {
         const int64_t passed = now_ms / p->interval_ms - row->used_ms / p->interval_ms;
 
         for (int64_t k = 0; k < MIN(passed, p->count); k++)
-            memset(row->intervals[position(p, now_ms - k * p->interval_ms)], 0,
+            memset(row->intervals[history_position(p, now_ms - k * p->interval_ms)], 0,
                    sizeof(row->intervals[0]));
-        row->current[i] = position(p, now_ms);
+        row->current[i] = history_position(p, now_ms);
     }
     row->current_until_ms = (now_ms / MINUTE_MS + 1) * MINUTE_MS;
 }

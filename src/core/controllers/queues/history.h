@@ -88,6 +88,10 @@ struct history_row {
     struct task_health health;
     struct backlog_watch watch;
     uint64_t intervals[HISTORY_INTERVALS][HISTORY_COUNTERS];
+    /* For a queue, its highest backlog in each interval plus 1, or 0 without a sample. These rings
+     * end with the interval of sampled_ms (backlog_history.c). */
+    uint32_t backlog[HISTORY_INTERVALS];
+    int64_t sampled_ms;
 };
 
 struct history {
@@ -112,6 +116,10 @@ struct history_row *history_next(const struct history *h, size_t *pos);
 size_t history_sorted(const struct history *h, const struct history_row *ret[2 * HISTORY_ROWS_MAX]);
 /* Marks @row as used at @now_ms. This moves the end of its rings, and delays its removal. */
 void history_keep(struct history_row *row, int64_t now_ms);
+/* Returns the position of the interval of @p that contains @at_ms. */
+static inline size_t history_position(const struct history_period *p, int64_t at_ms) {
+    return p->first + (size_t) (at_ms / p->interval_ms % p->count);
+}
 /* Returns the counters of the interval of @p that contains @at_ms, or NULL if @row lacks it. */
 const uint64_t *history_interval(const struct history_row *row, const struct history_period *p,
                                  int64_t at_ms);

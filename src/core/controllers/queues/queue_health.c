@@ -392,6 +392,13 @@ bool queue_health_is_undecided(const struct history_row *row) {
     return !row->task[0] && !row->watch.decided && !row->watch.is_young;
 }
 
+/* Returns true if jobs have completed earlier, but all fail now. A share of the recent jobs would
+ * then suggest that some still complete. */
+static bool is_total_outage(const struct task_health *x) {
+    return x->completed > 0 && (x->in_a_row >= FAILURES_IN_A_ROW ||
+                                (x->in_a_row >= FAILURES_MIN && x->in_a_row_ms <= x->failing_ms));
+}
+
 int64_t queue_health_failing(struct replica *r, const struct history_row *row, struct alarm *ret) {
     const struct fsm *f = replica_fsm(r);
     const struct task_health *x = &row->health;
@@ -405,9 +412,9 @@ int64_t queue_health_failing(struct replica *r, const struct history_row *row, s
     if (outage_ms != 0 && x->failed <= x->completed)
         (void) snprintf(cause, sizeof(cause),
                         "no job has completed, and %" PRId64 " needed a retry", x->retrying);
-    else if (x->failed * 3 <= x->completed)
+    else if (x->failed * 3 <= x->completed || is_total_outage(x))
         (void) snprintf(cause, sizeof(cause), "its last %" PRId64 " attempts have failed",
-                        MAX(x->in_a_row, x->open));
+                        is_total_outage(x) ? x->in_a_row : MAX(x->in_a_row, x->open));
     else
         (void) snprintf(cause, sizeof(cause), "%" PRId64 "%% of its recent jobs have failed",
                         100 * x->failed / (x->failed + x->completed));
@@ -415,7 +422,7 @@ int64_t queue_health_failing(struct replica *r, const struct history_row *row, s
     alarm_set(ret, row->task[0] ? ALARM_TASK_FAILING : ALARM_QUEUE_FAILING,
               row->task[0] ? row->task : row->queue, "failing since %s; %s",
               civil_print_utc(since_ms / 1000, since), cause);
-    (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
+    alarm_set_queue(ret, row->queue, slice_of_text(row->task));
     return since_ms;
 }
 
@@ -423,12 +430,14 @@ int64_t queue_health_stalled(struct replica *r, const struct history_row *row, s
     const struct order_node *blocker = stuck_blocker(r, row);
     int64_t since_ms = blocker ? blocker->at : row->watch.stalled_ms;
     char since[CIVIL_TEXT_BYTES], id[JOB_ID_BYTES_MAX];
+    const struct fsm_job *oldest;
 
     if (since_ms == 0)
         return 0;
     since_ms += fsm_clock_steps_ms(replica_fsm(r));
     (void) civil_print_utc(since_ms / 1000, since);
     if (blocker) {
+        oldest = fsm_job_find(replica_fsm(r), blocker->tie);
         job_id_format(blocker->tie, id);
         alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
                   "job %s has blocked the later jobs with its unique key since %s; see \"chronos "
@@ -436,15 +445,17 @@ int64_t queue_health_stalled(struct replica *r, const struct history_row *row, s
                   id, since, id);
     } else {
         const struct fsm_queue *q = fsm_queue_find(replica_fsm(r), row->queue);
-        const uint64_t ready =
-            q ? fsm_backlog_total(q, /* with_paused= */ false).ready - q->rate_limited : 0;
+        const struct fsm_backlog total =
+            q ? fsm_backlog_total(q, /* with_paused= */ false) : (struct fsm_backlog){0};
+        const uint64_t ready = q ? total.ready - q->rate_limited : 0;
 
+        oldest = total.first;
         alarm_set(ret, ALARM_QUEUE_STALLED, row->queue,
                   "its backlog has not drained since %s; %" PRIu64 " job%s ready and %" PRIu32
                   " running",
                   since, ready, ready == 1 ? " is" : "s are", q ? q->running : 0);
     }
-    (void) snprintf(ret->queue, sizeof(ret->queue), "%s", row->queue);
+    alarm_set_queue(ret, row->queue, oldest ? fsm_job_task(oldest) : (struct slice){0});
     return since_ms;
 }
 

@@ -119,6 +119,7 @@ static bool report(const struct offer *x, const struct offer *y, struct reported
               "the applications " APP_SHOWN " and " APP_SHOWN
               " both serve it, so each can run the other's jobs",
               a, b);
+    (void) snprintf(alarm.task, sizeof(alarm.task), "%s", x->task);
     (void) snprintf(alarm.queue, sizeof(alarm.queue), "%.*s", (int) queue.len,
                     (const char *) queue.data);
     alarm_emit(out, &alarm);

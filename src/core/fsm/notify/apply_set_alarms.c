@@ -2,10 +2,15 @@
  *
  * Alarms are observed by the leader and are not replicated. The state only remembers which alarms
  * were reported, so that a new leader neither repeats them nor forgets to report their end. An
- * alarm that no notifier would receive is not recorded, so it is reported once there is one. */
+ * alarm that no notifier would receive is not recorded, so it is reported once there is one.
+ *
+ * From level 8 on, the alarm of a queue also goes to the recipients that the rule of that queue, or
+ * of its pattern, names. They get it like a failure, and its end like a recovery. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"
+
+#include "chronos/generated/schema_limits.h"
 
 #define ALARMS_RAISED_MAX (2 * FSM_WORKERS_MAX + 1000)
 
@@ -18,17 +23,51 @@ int fsm_read_alarms(struct fsm *f, struct arena *arena, Chronos__Internal__V1__A
                              (ProtobufCMessage **) (void *) ret);
 }
 
+/* Returns true if the finished @rule sends one of the @events to at least one notifier. */
+static bool sends(const struct fsm *f, const struct notify_rule *rule, unsigned events) {
+    if (!(rule->when & events) || notify_rule_names(rule, "none"))
+        return false;
+    for (const struct fsm_notifier *n = f->notify.first; n; n = n->following)
+        if (notify_rule_selects(f, rule, n))
+            return true;
+    return false;
+}
+
 /* Gets the cluster's rule. Returns true if it sends alarms to at least one notifier. */
 static bool rule_for_alarms(const struct fsm *f, struct notify_rule *ret) {
     if (!notify_rule_read(fsm_notify_rule(f), ret))
         return false;
     notify_rule_finish(ret);
-    if (!(ret->when & 1U << FSM_NOTICE_ALARM) || notify_rule_names(ret, "none"))
+    return sends(f, ret, 1U << FSM_NOTICE_ALARM);
+}
+
+/* Completes @rule, which is the own rule of @queue. Returns true if it sends the start or the end
+ * of an alarm to at least one notifier. Recipients are not inherited from the cluster's rule. */
+static bool rule_for_queue(const struct fsm *f, struct slice queue, bool raised,
+                           struct notify_rule *rule) {
+    struct notify_rule next;
+
+    if (notify_rule_read(queue_rules_find(f, queue), &next))
+        notify_rule_inherit(rule, &next);
+    if (rule->to_count == 0)
         return false;
-    for (const struct fsm_notifier *n = f->notify.first; n; n = n->following)
-        if (notify_rule_selects(f, ret, n))
-            return true;
-    return false;
+    if (notify_rule_read(fsm_notify_rule(f), &next))
+        notify_rule_inherit(rule, &next);
+    notify_rule_finish(rule);
+    return sends(f, rule,
+                 1U << FSM_NOTICE_ALARM | 1U << (raised ? FSM_NOTICE_BROKEN : FSM_NOTICE_FIXED));
+}
+
+bool fsm_queue_alarms_wanted(struct fsm *f, const char *queue, struct arena *arena) {
+    const struct fsm_queue *q = fsm_queue_find(f, queue);
+    Chronos__Internal__V1__QueueRecord *rec;
+    struct notify_rule rule = {0};
+
+    if (q && q->limits.notifies &&
+        (fsm_read_queue(f, queue, arena, &rec) != 0 ||
+         !notify_rule_read(slice_of(rec->notify.data, rec->notify.len), &rule)))
+        return false;
+    return rule_for_queue(f, slice_of_text(queue), /* raised= */ true, &rule);
 }
 
 bool fsm_alarms_wanted(const struct fsm *f) {
@@ -54,8 +93,8 @@ static int put_alarm(struct buf *out, struct slice encoded) {
 /* The raised alarms, divided into the one that an item names and the others. */
 struct split {
     bool found;
-    int64_t since_ms;
-    struct buf others; /* an encoded AlarmsRecord */
+    struct record_raised_alarm alarm; /* if found; it borrows from the record */
+    struct buf others;                /* an encoded AlarmsRecord */
     size_t others_count;
 };
 
@@ -71,7 +110,7 @@ static int split(struct slice record, const struct item_set_alarms *s, struct sp
             return ERR_CORRUPT;
         if (slice_equal(one.name, s->name) && slice_equal(one.subject, s->subject)) {
             ret->found = true;
-            ret->since_ms = one.since_ms;
+            ret->alarm = one;
             continue;
         }
         ret->others_count++;
@@ -82,20 +121,45 @@ static int split(struct slice record, const struct item_set_alarms *s, struct sp
     return r == WIRE_END ? 0 : ERR_CORRUPT;
 }
 
+/* Returns the record of the alarm that @s raises. */
+static struct record_raised_alarm raised_by(const struct fsm *f, const struct apply *a,
+                                            const struct item_set_alarms *s) {
+    struct record_raised_alarm x = {.name = s->name, .subject = s->subject, .since_ms = a->now_ms};
+
+    if (f->feature_level >= FSM_QUEUE_ALARM_LEVEL) {
+        x.queue = text_cut(s->queue, FSM_QUEUE_BYTES_MAX);
+        x.task = text_cut(s->task, SCHEMA_TASK_NAME_BYTES_MAX);
+        x.queue_only = s->queue_only;
+    }
+    return x;
+}
+
 static int change(struct fsm *f, struct apply *a, const struct item_set_alarms *s,
                   struct overlay_entry *e, struct split *now) {
-    const struct record_raised_alarm raised = {
-        .name = s->name, .subject = s->subject, .since_ms = a->now_ms};
+    const struct record_raised_alarm raised = s->raised ? raised_by(f, a, s) : now->alarm;
     struct record_notice x = {.event = s->raised ? FSM_NOTICE_ALARM : FSM_NOTICE_ALARM_CLEARED,
                               .alarm = s->name,
                               .alarm_subject = s->subject,
+                              .queue = raised.queue,
+                              .task = raised.task,
                               .message = text_cut(s->text, FSM_MESSAGE_BYTES_MAX),
-                              .broken_since_ms = now->since_ms};
-    struct notify_rule rule;
-    bool wanted = rule_for_alarms(f, &rule);
-    int r = 0;
+                              .broken_since_ms = now->alarm.since_ms};
+    struct notify_rule of_cluster, of_queue;
+    const struct notify_rule *rules[2];
+    size_t count = 0;
+    int r = x.queue.len > 0 ? fsm_detach(f, &x.queue) : 0;
 
-    if (s->raised && (!wanted || now->others_count >= ALARMS_RAISED_MAX))
+    if (r == 0 && x.task.len > 0)
+        r = fsm_detach(f, &x.task);
+    if (r == 0)
+        r = notices_queue_rule(f, a, x.queue, &of_queue);
+    if (r < 0)
+        return r;
+    if (!raised.queue_only && rule_for_alarms(f, &of_cluster))
+        rules[count++] = &of_cluster;
+    if (rule_for_queue(f, x.queue, s->raised, &of_queue))
+        rules[count++] = &of_queue;
+    if (s->raised && (count == 0 || now->others_count >= ALARMS_RAISED_MAX))
         return 0;
     if (s->raised)
         r = record_encode(&record_shape_raised_alarm, &raised, &f->encode);
@@ -105,8 +169,8 @@ static int change(struct fsm *f, struct apply *a, const struct item_set_alarms *
         store_delete(f, e);
     else if (r == 0)
         r = store_put(f, e, slice_of(now->others.data, now->others.len));
-    if (r == 0 && wanted)
-        r = notices_send(f, a, &rule, &x);
+    if (r == 0 && count > 0)
+        r = notices_queue_by_rules(f, a, rules, count, /* owner= */ NULL, &x);
     return MIN(r, 0);
 }
 

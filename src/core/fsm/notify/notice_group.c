@@ -168,7 +168,8 @@ int notice_join_group(struct fsm *f, struct record_notice *group, const struct r
                                          .single_run = x->single_run,
                                          .started_by = x->single_run ? x->started_by : none,
                                          .params = x->single_run ? x->params : none,
-                                         .queue = x->circuit ? x->queue : none,
+                                         .queue = x->circuit || x->alarm.len > 0 ? x->queue : none,
+                                         .task = x->alarm.len > 0 ? x->task : none,
                                          .limit_key = x->limit_key};
     int r = record_encode(&record_shape_notice, &member, &f->encode);
     uint8_t *end;

@@ -13,9 +13,8 @@
 
 /* ---- rules ----------------------------------------------------------------------------------- */
 
-/* Reads the rule of the queue @name. The rule is copied into the arena, because the record is only
- * borrowed from the store. */
-static int queue_rule(struct fsm *f, struct apply *a, struct slice name, struct notify_rule *ret) {
+/* The rule is copied into the arena, because the record is only borrowed from the store. */
+int notices_queue_rule(struct fsm *f, struct apply *a, struct slice name, struct notify_rule *ret) {
     const struct fsm_queue *q = name.len > 0 ? bytesmap_get(&f->queues, name) : NULL;
     struct overlay_entry *e;
     struct record_queue rec;
@@ -52,7 +51,7 @@ int notices_rule(struct fsm *f, struct apply *a, struct slice queue, struct slic
 
     if (!notify_rule_read(schedule_rule, ret))
         return ERR_CORRUPT;
-    r = queue_rule(f, a, queue, &next);
+    r = notices_queue_rule(f, a, queue, &next);
     if (r < 0)
         return r;
     notify_rule_inherit(ret, &next);

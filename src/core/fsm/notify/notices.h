@@ -117,6 +117,9 @@ int fsm_read_alarms(struct fsm *f, struct arena *arena,
                     Chronos__Internal__V1__AlarmsRecord **ret) _must_check_;
 /* Returns true if the cluster's rule sends alarms to at least one notifier. */
 bool fsm_alarms_wanted(const struct fsm *f);
+/* Returns true if the rule of @queue, or of its pattern, sends the queue's alarms to at least one
+ * notifier. Uses @arena to read that rule. */
+bool fsm_queue_alarms_wanted(struct fsm *f, const char *queue, struct arena *arena);
 /* Returns true if notifiers exist and the effective rule asks for failures, but selects none of
  * them. @of_schedule and @of_queue are encoded chronos.v1.NotifyRules, and may be empty. */
 bool fsm_failures_lack_recipient(const struct fsm *f, struct slice of_schedule,

@@ -43,6 +43,10 @@ bool notify_rule_selects(const struct fsm *f, const struct notify_rule *r,
 bool notify_rule_sends_output(const struct fsm *f, const struct notify_rule *r,
                               const struct fsm_notifier *n);
 
+/* Reads the rule of the queue @name, without inherited fields. Returns 0 or a negative error. */
+int notices_queue_rule(struct fsm *f, struct apply *a, struct slice name,
+                       struct notify_rule *ret) _must_check_;
+
 /* ---- notifiers.c -------------------- */
 
 /* Reads the record of @n. Its strings point into *ret_entry and are valid until the record is next

@@ -3,6 +3,7 @@
 #include "server/api/jobs/queue_activity.h"
 
 #include "base/patterns.h"
+#include "core/controllers/queues/backlog_history.h"
 #include "core/controllers/queues/queue_health.h"
 #include "server/api/api_impl.h"
 
@@ -111,6 +112,18 @@ static Chronos__V1__ActivityHistory *history_view(struct activity_reader *x,
     return m;
 }
 
+/* Adds the backlog of a queue to its history @m. Returns false if out of memory. */
+static bool add_backlog(struct activity_reader *x, const struct history_row *row,
+                        Chronos__V1__ActivityHistory *m) {
+    const int64_t start_ms = m->start_ms - fsm_clock_steps_ms(replica_fsm(x->api->replica));
+
+    m->backlog = allocate(x, m->interval_count * sizeof(*m->backlog));
+    for (int64_t i = 0; m->backlog && i < m->interval_count; i++)
+        m->backlog[m->n_backlog++] =
+            backlog_history_at(row, x->period, start_ms + i * m->interval_ms);
+    return m->backlog;
+}
+
 /* @row and @b may be NULL. Returns NULL if out of memory. */
 static Chronos__V1__Activity *activity_of(struct activity_reader *x, const char *task,
                                           const struct history_row *row,
@@ -146,7 +159,7 @@ static Chronos__V1__Activity *activity_of(struct activity_reader *x, const char 
     if (m->unhealthy_since_ms != 0 || queue_health_failing(r, row, &alarm) != 0)
         m->problem = arena_strdup(&x->api->scratch, alarm.cause);
     m->history = history_view(x, row);
-    return m->history && m->problem ? m : NULL;
+    return m->history && m->problem && (task[0] || add_backlog(x, row, m->history)) ? m : NULL;
 }
 
 /* ---- tasks and workers ----------------------------------------------------------------------- */

@@ -45,6 +45,16 @@ static void put_consensus(const struct api *a, struct metrics_text *t,
     metrics_buckets(t, NULL, &f->sync, &buckets_short);
 }
 
+static void put_levels(const struct api *a, struct metrics_text *t,
+                       const struct replica_metrics *f) {
+    metrics_begin(t, "chronos_feature_level");
+    metrics_value(t, NULL, fsm_feature_level(replica_fsm(a->replica)));
+    metrics_begin(t, "chronos_feature_level_supported");
+    metrics_value(t, NULL, f->level_max);
+    metrics_begin(t, "chronos_feature_level_hold");
+    metrics_value(t, NULL, f->hold_level);
+}
+
 static void put_divergence(struct metrics_text *t, const struct replica_metrics *f) {
     metrics_begin(t, "chronos_state_verified_index");
     metrics_value(t, NULL, f->verified_index);
@@ -117,6 +127,7 @@ static void put_alarms(const struct api *a, struct metrics_text *t) {
 
         metrics_value(t, METRICS_LABELS("cause", x->name, "severity", level), x->count);
     }
+    metrics_queue_causes(a, t);
 }
 
 static void put_certificates(const struct api *a, struct metrics_text *t) {
@@ -164,6 +175,8 @@ static void put_process(const struct api *a, struct metrics_text *t,
     metrics_ms(t, NULL, (int64_t) replica_own_wall_ms(a->replica) - replica_wall(a->replica).ms);
     metrics_begin(t, "process_start_time_seconds");
     metrics_ms(t, NULL, a->began_ms);
+    metrics_begin(t, "chronos_crash_restart_timestamp_seconds");
+    metrics_ms(t, NULL, a->o.follows_crash ? a->began_ms : 0);
     metrics_begin(t, "process_resident_memory_bytes");
     metrics_value(t, NULL, resident);
     metrics_begin(t, "process_cpu_seconds_total");
@@ -186,6 +199,7 @@ int metrics_write(struct api *a, struct buf *out) {
     metrics_begin(&t, "chronos_build_info");
     metrics_value(&t, METRICS_LABELS("version", version ? version : ""), 1);
     put_consensus(a, &t, &f);
+    put_levels(a, &t, &f);
     put_divergence(&t, &f);
     put_storage(&t, &f);
     put_alarms(a, &t);

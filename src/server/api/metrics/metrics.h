@@ -84,3 +84,4 @@ bool metrics_queues_full(const struct fsm *f, const struct metrics_schedules *al
 
 void metrics_jobs(struct api *a, const struct metrics_schedules *all, struct metrics_text *t);
 void metrics_cluster(struct api *a, const struct metrics_schedules *all, struct metrics_text *t);
+void metrics_queue_causes(const struct api *a, struct metrics_text *t);

@@ -8,6 +8,12 @@ const struct metric metrics_table[] = {
     {"chronos_build_info", "version", "gauge", METRIC_NODE,
      "Always 1. The label is the node's software version."},
     {"chronos_node_leader", "", "gauge", METRIC_NODE, "1 on the leader, and 0 on the other nodes."},
+    {"chronos_feature_level", "", "gauge", METRIC_NODE,
+     "The cluster's feature level, as this node knows it."},
+    {"chronos_feature_level_supported", "", "gauge", METRIC_NODE,
+     "The highest feature level that this node's release supports."},
+    {"chronos_feature_level_hold", "", "gauge", METRIC_NODE,
+     "The level at which this node holds the cluster until \"chronos cluster finalize\", or 0."},
     {"chronos_raft_elections_total", "", "counter", METRIC_NODE,
      "Elections in which this node was a candidate. Frequent elections under low load indicate a "
      "slow disk or network."},
@@ -47,6 +53,9 @@ const struct metric metrics_table[] = {
      "How far this node's clock is ahead of the cluster's time."},
     {"process_start_time_seconds", "", "gauge", METRIC_NODE,
      "Time at which the server process started to serve."},
+    {"chronos_crash_restart_timestamp_seconds", "", "gauge", METRIC_NODE,
+     "Time at which the server process started, if the previous one crashed, failed or was killed. "
+     "Otherwise it is 0."},
     {"process_resident_memory_bytes", "", "gauge", METRIC_NODE,
      "Resident memory of the server process."},
     {"process_cpu_seconds_total", "", "counter", METRIC_NODE, "CPU time of the server process."},
@@ -141,6 +150,9 @@ const struct metric metrics_table[] = {
      "The verdict, as the exit code of \"chronos check\": 0 OK, 1 warning, 2 critical."},
     {"chronos_health_causes", "cause,severity", "gauge", METRIC_LEADER,
      "Problems of each kind that affect the verdict. It is absent for a kind without problems."},
+    {"chronos_queue_health_causes", "queue,cause,severity", "gauge", METRIC_LEADER,
+     "Problems of each kind that belong to the queue. The cause is the name of an alarm, or "
+     "schedule for unhealthy schedules, of which up to 1,000 are counted."},
     {"chronos_cluster_alarms", "name", "gauge", METRIC_LEADER,
      "Alarms that \"chronos status\" lists, including those of workers, queues and tasks."},
     {"chronos_notifications_waiting", "notifier", "gauge", METRIC_LEADER,

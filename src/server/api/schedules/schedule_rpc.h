@@ -130,6 +130,10 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
                              Chronos__V1__Schedule *out) _must_check_;
 /* Adds the unhealthy schedules that @token, which may be NULL, can see to @v. */
 void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, struct verdict *v);
+/* Calls @take for each unhealthy schedule, up to VERDICT_UNHEALTHY_MAX. Returns 0 or -ENOMEM. */
+int schedule_rpc_each_unhealthy(struct replica *r,
+                                void (*take)(void *arg, const char *queue, Chronos__V1__Severity),
+                                void *arg) _must_check_;
 /* If the job @job_seq is unfinished and is not running on a reachable worker, stores a sentence
  * with the reason in *ret, in the API's scratch arena. Returns 0 or a negative error. */
 int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **ret) _must_check_;

@@ -109,6 +109,43 @@ int schedule_rpc_view_health(struct api_call *call, const struct fsm_schedule *s
     return schedule_rpc_waiting_reason(call, waiting, &out->waiting_reason);
 }
 
+static Chronos__V1__HealthReason reason_of(const struct overdue_rule *rule, bool is_possible,
+                                           const struct fsm_schedule *s) {
+    const struct overdue overdue = is_possible ? overdue_of(rule, s) : (struct overdue){0};
+
+    return overdue.since_ms != 0 ? overdue.reason : (Chronos__V1__HealthReason) s->health;
+}
+
+static Chronos__V1__Severity severity_of(Chronos__V1__HealthReason reason) {
+    return (Chronos__V1__Severity) (SEVERITY(INFO) + (int) health_status(reason));
+}
+
+int schedule_rpc_each_unhealthy(struct replica *r,
+                                void (*take)(void *arg, const char *queue, Chronos__V1__Severity),
+                                void *arg) {
+    const struct overdue_rule rule = overdue_rule_of(r);
+    const bool is_possible = overdue_is_possible(&rule);
+    _cleanup_(u64map_done) struct u64map set = {0};
+    struct fsm *f = replica_fsm(r);
+    const struct u64map_slot *slot;
+
+    if (is_possible && overdue_set_fill(&rule, &set) < 0)
+        return -ENOMEM;
+    for (size_t pos = 0, reads = 0;
+         reads < VERDICT_UNHEALTHY_MAX &&
+         (slot = u64map_next(is_possible ? &set : fsm_schedules_unwell(f), &pos));) {
+        const Chronos__V1__HealthReason reason = reason_of(&rule, is_possible, slot->value);
+        struct fsm_trouble x;
+
+        if (reason == HEALTH_REASON(NONE))
+            continue;
+        reads++;
+        if (fsm_schedule_trouble(f, slot->value, &x) == 0)
+            take(arg, x.queue, severity_of(reason));
+    }
+    return 0;
+}
+
 void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, struct verdict *v) {
     const struct overdue_rule rule = overdue_rule_of(r);
     const bool is_possible = overdue_is_possible(&rule);
@@ -124,8 +161,7 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
     for (size_t pos = 0, reads = 0;
          (slot = u64map_next(is_possible ? &set : fsm_schedules_unwell(f), &pos));) {
         const struct fsm_schedule *s = slot->value;
-        const struct overdue overdue = is_possible ? overdue_of(&rule, s) : (struct overdue){0};
-        const uint8_t reason = overdue.since_ms != 0 ? (uint8_t) overdue.reason : s->health;
+        const uint8_t reason = (uint8_t) reason_of(&rule, is_possible, s);
         Chronos__Internal__V1__ScheduleRecord *rec;
 
         arena_clear(&arena);
@@ -137,14 +173,13 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
             verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_unchecked", SEVERITY(WARNING), 1);
     }
     for (int i = 1; i <= UINT8_MAX; i++) {
-        const int status = (int) health_status((Chronos__V1__HealthReason) i);
         char name[sizeof("schedule_") + METRICS_WORD_BYTES] = "schedule_";
 
         if (counts[i] == 0)
             continue;
         metrics_word(&chronos__v1__health_reason__descriptor, i, name + strlen(name));
-        verdict_add(v, VERDICT_SOURCE(SCHEDULES), name,
-                    (Chronos__V1__Severity) (SEVERITY(INFO) + status), counts[i]);
+        verdict_add(v, VERDICT_SOURCE(SCHEDULES), name, severity_of((Chronos__V1__HealthReason) i),
+                    counts[i]);
         unhealthy += counts[i];
     }
     if (unhealthy > VERDICT_UNHEALTHY_MAX)

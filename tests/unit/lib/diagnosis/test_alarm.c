@@ -29,13 +29,18 @@ static int tear_down(void **state) {
     return 0;
 }
 
-/* Goal: the text for older peers has the same name, and is the line of the cluster status. */
+/* Goal: the text for older peers has the same name, and is the line of the cluster status. The
+ * critical alarms come first. */
 static void test_every_kind(void **state) {
+    size_t critical = 0;
+
     (void) state;
     for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++) {
         char text[ALARM_TEXT_BYTES];
         struct alarm x, parsed;
 
+        if (kind == ALARM_QUEUE_NO_WORKER) /* it is neither listed nor sent to peers */
+            continue;
         alarm_set(&x, kind, "x1", "%0*d", 1000, 0);
         alarm_parse(&parsed, alarm_text(&x, text));
         assert_true(x.name[0] != '\0' && alarm_is(&parsed, kind));
@@ -43,9 +48,15 @@ static void test_every_kind(void **state) {
         assert_true(strlen(text) < sizeof(text) - 1); /* no action is cut off */
         x.node_id = node.id;
         assert_true(alarms_add(&status, &x, &arena) && alarms_render(&status, &arena));
+        critical += alarm_severity(&x) == SEVERITY(CRITICAL);
         if (kind != ALARM_IDLE_WORKER_LOST)
-            assert_string_equal(node.alarms[node.n_alarms - 1], text);
+            assert_string_equal(
+                node.alarms[(alarm_severity(&x) == SEVERITY(CRITICAL) ? critical : node.n_alarms) -
+                            1],
+                text);
     }
+    for (size_t i = 0; i < status.n_active_alarms; i++)
+        assert_int_equal(status.active_alarms[i]->severity == SEVERITY(CRITICAL), i < critical);
 }
 
 static void test_parts(void **state) {

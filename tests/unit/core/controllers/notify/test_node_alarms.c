@@ -4,6 +4,7 @@
  * failover, and a rolling restart is not reported. Method: three replicas in simulated time. They
  * have no sender, so the notifications stay in the queue, where the test reads them. */
 #include "unit/core/fsm/fsm_fixture.h"
+#include "unit/core/fsm/log_commands.h"
 #include "unit/core/node/node_stream.h"
 #include "unit/core/node/node_world.h"
 
@@ -44,10 +45,11 @@ static unsigned begin(struct node_world *w) {
     return node_world_lead(w);
 }
 
-/* Checks the queued notifications, each written as "+NAME;" if raised or as "-NAME;" if cleared. */
-static void assert_queue(struct node_world *w, const char *expected) {
+/* Checks the notifications that are queued for the notifier @name. Each is written as "+NAME;" if
+ * raised or as "-NAME;" if cleared, with " QUEUE/TASK" after the name if it has a queue. */
+static void assert_queue_of(struct node_world *w, const char *name, const char *expected) {
     struct fsm *f = replica_fsm(leader(w));
-    const struct fsm_notifier *n = fsm_notifier_first(f);
+    const struct fsm_notifier *n = fsm_notifier_find(f, name);
     char text[256] = "";
     struct arena a;
 
@@ -56,11 +58,16 @@ static void assert_queue(struct node_world *w, const char *expected) {
         Chronos__Internal__V1__NoticeRecord *x;
 
         assert_int_equal(fsm_read_notice(f, n->number, i, &a, &x), 0);
-        (void) snprintf(text + strlen(text), sizeof(text) - strlen(text), "%c%s;",
-                        x->event == FSM_NOTICE_ALARM ? '+' : '-', x->alarm);
+        (void) snprintf(text + strlen(text), sizeof(text) - strlen(text), "%c%s%s%s%s%s;",
+                        x->event == FSM_NOTICE_ALARM ? '+' : '-', x->alarm, x->queue[0] ? " " : "",
+                        x->queue, x->queue[0] ? "/" : "", x->task);
     }
     arena_done(&a);
     assert_string_equal(text, expected);
+}
+
+static void assert_queue(struct node_world *w, const char *expected) {
+    assert_queue_of(w, "ops", expected);
 }
 
 static void list_names(void *arg, enum replica_status status, struct slice bytes) {
@@ -337,6 +344,98 @@ static void test_loss_raises_an_alarm(void **state) {
     node_world_close(&w);
 }
 
+/* Adds the notifier "team" for the queue "mail", and a task that no worker has. Returns that job.
+ */
+static uint64_t strand_team(struct node_world *w, const char *cluster_to) {
+    Chronos__Internal__V1__SetNotifier set = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    Chronos__V1__NotifyRule rule = CHRONOS__V1__NOTIFY_RULE__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
+    char *to = pb_text(cluster_to);
+    uint8_t packed[64];
+
+    rule.n_to = 1;
+    rule.to = &to;
+    propose(w, cmd_set_notifier(FSM_NOTIFIER_CREATE, "team", NULL, 0));
+    propose(w, cmd_set_notifier(FSM_NOTIFIER_RULE, "", &rule, 0));
+    to = pb_text("team");
+    set.action = FSM_NOTIFIER_RULE;
+    set.queue = pb_text("mail");
+    set.rule = (ProtobufCBinaryData){chronos__v1__notify_rule__pack(&rule, packed), packed};
+    propose(w, COMMAND(SET_NOTIFIER, set, 0));
+    task.name = pb_text("send");
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+    spec.task = &task;
+    item.queue = spec.queue = pb_text("mail");
+    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
+    item.max_attempts = 1;
+    propose(w, COMMAND_OF(SUBMIT_JOB, SubmitJob, item, 0));
+    return fsm_next_seq(replica_fsm(leader(w))) - 1;
+}
+
+static void restart_leader(struct node_world *w) {
+    const unsigned slot = node_world_lead(w);
+
+    node_world_stop(w, slot);
+    node_world_run(w, 3000);
+    start(w, slot);
+}
+
+/* A team hears once of each alarm of its queue and of its end, although the leader changes. That
+ * does not depend on the cluster's rule, whose recipients get the same alarms as before. */
+static void test_alarms_of_a_team(void **state) {
+    (void) state;
+    for (int has_ops = 0; has_ops < 2; has_ops++) {
+        struct node_world w;
+        uint64_t job;
+
+        (void) begin(&w);
+        job = strand_team(&w, has_ops ? "ops" : "none");
+        node_world_run(&w, 85000);
+        assert_queue_of(&w, "team", "");
+        node_world_run(&w, 15000);
+        assert_queue_of(&w, "team", "+no_worker mail/send;");
+        for (int i = 0; i < 2; i++) {
+            restart_leader(&w);
+            node_world_run(&w, 150000);
+        }
+        assert_queue_of(&w, "team", "+no_worker mail/send;+queue_stalled mail/send;");
+        propose(&w, log_cancel(job));
+        restart_leader(&w);
+        node_world_run(&w, 150000);
+        assert_queue_of(&w, "team",
+                        "+no_worker mail/send;+queue_stalled mail/send;"
+                        "-queue_stalled mail/send;-no_worker mail/send;");
+        assert_queue(&w, has_ops ? "+queue_stalled mail/send;-queue_stalled mail/send;" : "");
+        node_world_close(&w);
+    }
+}
+
+/* The scheduler looks for unmatched jobs only while a worker has a free slot. */
+static void test_no_worker_while_the_others_are_busy(void **state) {
+    struct node_world w;
+    struct stream worker;
+
+    (void) state;
+    (void) begin(&w);
+    stream_open(&worker, leader(&w));
+    stream_hello(&worker, "w", 1, 1);
+    node_world_run(&w, 1000);
+    propose(&w, log_submit(slice_of("", 0), ""));
+    node_world_run(&w, 1000);
+    assert_int_equal(fsm_worker_find(replica_fsm(leader(&w)), "w")->running, 1);
+    (void) strand_team(&w, "ops");
+    for (unsigned second = 1; second <= 100; second++) {
+        stream_beat(&worker, second);
+        node_world_run(&w, 1000);
+    }
+    assert_queue(&w, "+no_worker;");
+    assert_queue_of(&w, "team", "+no_worker mail/send;");
+    stream_close(&worker);
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rolling_restart),
@@ -349,6 +448,8 @@ int main(void) {
         cmocka_unit_test(test_backup_alarms_without_a_report),
         cmocka_unit_test(test_report_of_a_dead_leader),
         cmocka_unit_test(test_maintenance),
+        cmocka_unit_test(test_alarms_of_a_team),
+        cmocka_unit_test(test_no_worker_while_the_others_are_busy),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

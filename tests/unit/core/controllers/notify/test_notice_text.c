@@ -270,12 +270,62 @@ static void test_json_quote(void **state) {
     buf_done(&b);
 }
 
+/* Chat and mail get plain text, and a webhook gets the job's own bytes. */
+static void test_terminal_escapes(void **state) {
+    static const char output[] =
+        "\033[1;31mERROR\033(B\033[m: \033]8;;http://x/\033\\disk\033]8;;\a "
+        "\033[?25lfull\033[2K\n\033]0;title\nend\033[3";
+    Chronos__Internal__V1__NoticeRecord x = failed();
+    struct env_message m;
+    struct arena a;
+    json_t *body;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    x.output = (ProtobufCBinaryData){sizeof(output) - 1, (uint8_t *) text(output)};
+    x.message = text("\033[31mred\033[0m");
+    assert_null(write_as(FORMAT(EMAIL), &x, &a, &m));
+    assert_true(has(m.body, "\nERROR: disk full\n\nend") && has(m.body, ": red\n"));
+    assert_false(has(m.body, "\033") || has(m.body, "[3"));
+    body = write_as(FORMAT(SLACK), &x, &a, &m);
+    assert_non_null(strstr(member(body, "text"), "```\nERROR: disk full\n\nend\n```"));
+    json_decref(body);
+    body = write_as(FORMAT(WEBHOOK), &x, &a, &m);
+    assert_string_equal(member(json_object_get(body, "data"), "output"), output);
+    json_decref(body);
+    arena_done(&a);
+}
+
+/* The count of an alarm that has changed several times does not make it a rollup of its task. */
+static void test_alarm_of_a_queue(void **state) {
+    Chronos__Internal__V1__NoticeRecord x = CHRONOS__INTERNAL__V1__NOTICE_RECORD__INIT;
+    struct env_message m;
+    struct arena a;
+
+    (void) state;
+    arena_init(&a, 1 << 20);
+    x.event = FSM_NOTICE_ALARM;
+    x.alarm = text("no_worker");
+    x.alarm_subject = text("queue mail");
+    x.queue = text("mail");
+    x.task = text("send");
+    x.more = 1;
+    assert_null(write_as(FORMAT(EMAIL), &x, &a, &m));
+    assert_true(has(m.body, "alarm no_worker was raised for queue mail (2 times)\n"));
+    assert_true(has(m.body,
+                    "\ntask: send\ndetails: chronos queue get mail\n"
+                    "dashboard: https://example.com/cron/#/queues/mail?task=send\n"));
+    arena_done(&a);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_webhook),
                                        cmocka_unit_test(test_slack),
                                        cmocka_unit_test(test_mail),
                                        cmocka_unit_test(test_chat_markup),
                                        cmocka_unit_test(test_group),
+                                       cmocka_unit_test(test_terminal_escapes),
+                                       cmocka_unit_test(test_alarm_of_a_queue),
                                        cmocka_unit_test(test_json_quote),
                                        cmocka_unit_test(test_passwords_are_hidden)};
 

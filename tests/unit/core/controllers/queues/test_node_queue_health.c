@@ -8,6 +8,7 @@
 #include "unit/core/node/node_snapshot_fixture.h"
 #include "unit/core/node/node_stream.h"
 
+#include "core/controllers/queues/backlog_history.h"
 #include "core/controllers/queues/queue_health.h"
 #include "core/node/replica_internal.h"
 #include "core/storage/io.h"
@@ -141,6 +142,39 @@ static void test_snapshot(void **state) {
     assert_int_equal(completed_at(&w, l.follower), 7);
     assert_memory_equal(row_at(&w, l.follower)->intervals, row_at(&w, l.leader)->intervals,
                         sizeof(row_at(&w, 0)->intervals));
+    node_world_close(&w);
+}
+
+static int32_t backlog_at(struct node_world *w, size_t period, int64_t ago_ms) {
+    return backlog_history_at(row_at(w, 0), &history_periods[period],
+                              history_now_ms(leader(w)) - ago_ms);
+}
+
+/* The samples continue while the log has no entries, and survive a restart. */
+static void test_backlog(void **state) {
+    struct node_world w;
+    uint64_t first;
+
+    (void) state;
+    (void) node_world_begin(&w, 1);
+    first = submit(&w, 3);
+    node_world_run(&w, 4 * MINUTE);
+    (void) propose(&w, log_cancel(first));
+    node_world_run(&w, 3 * MINUTE);
+    (void) propose(&w, log_cancel(first)); /* a flush needs a new entry */
+    replica_snapshot_now(leader(&w));
+    node_world_settle(&w);
+    node_world_crash(&w, 0, SIM_DISK_KEEP_NONE, 0);
+    node_world_run(&w, 4 * MINUTE);
+    node_world_restart(&w, 0);
+    node_world_run(&w, MINUTE + 10000);
+    assert_int_equal(backlog_at(&w, 0, MINUTE), 2);
+    assert_int_equal(backlog_at(&w, 0, 3 * MINUTE), -1);
+    assert_int_equal(backlog_at(&w, 0, 6 * MINUTE + 30000), 2);
+    assert_int_equal(backlog_at(&w, 0, 10 * MINUTE), 3);
+    assert_int_equal(backlog_at(&w, 0, 14 * MINUTE), -1);
+    assert_int_equal(backlog_at(&w, 0, 70 * MINUTE), -1);
+    assert_int_equal(backlog_at(&w, 2, 10 * MINUTE), 3);
     node_world_close(&w);
 }
 
@@ -610,6 +644,7 @@ static void test_outage_with_an_open_circuit(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_replay),
                                        cmocka_unit_test(test_snapshot),
+                                       cmocka_unit_test(test_backlog),
                                        cmocka_unit_test(test_stuck),
                                        cmocka_unit_test(test_draining_and_growing),
                                        cmocka_unit_test(test_bursts),

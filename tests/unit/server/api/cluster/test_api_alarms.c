@@ -65,6 +65,7 @@ static const struct alarm_case {
     [ALARM_SECRET_KEY_FIPS] = {"secret_key", .subject = "node 1"},
     [ALARM_RATE_KEYS_FULL] = {"rate_keys_full", .subject = ""},
     [ALARM_QUEUE_FAILING] = {"queue_failing", .subject = "queue x", .queue = "x"},
+    [ALARM_QUEUE_NO_WORKER] = {"no_worker", .subject = "queue x", .queue = "x"},
 };
 
 static struct api_client *client;
@@ -252,6 +253,8 @@ static void test_every_kind(_unused_ void **state) {
     for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++) {
         if (!cases[kind].name)
             fail_msg("the alarm %s has no case", alarm_kind_name(kind));
+        if (kind == ALARM_QUEUE_NO_WORKER) /* it is not listed; see test_node_alarms.c */
+            continue;
         raise_alarm(kind, "x");
         assert_agreement(&cases[kind], true);
         alarm_clear(&emitted);
