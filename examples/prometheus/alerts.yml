@@ -2,6 +2,7 @@
 #
 # A critical alert means that work has stopped or soon will. A warning needs attention within a day. Adjust the
 # durations and thresholds to your own requirements. docs/reference/metrics.md lists all metrics.
+# An alert about a queue, a task or a schedule has the label queue, and alertmanager.yml routes it to its team.
 #
 # Only the leader reports the state of the cluster, and Prometheus scrapes the nodes at different times. After a
 # failover, an evaluation can therefore find that state on no node. keep_firing_for prevents the alerts from resolving
@@ -27,33 +28,43 @@ groups:
             be running.
 
       # These two follow the verdict of "chronos check", so they cover every problem that it reports. The later rules name
-      # single objects, and have the label queue where a team is responsible.
+      # single objects. The first term finds the problems that belong to a queue, if the leader runs 0.8.0 or later.
       # The reason of a schedule changes during one incident, so these two rules combine the reasons into one cause.
       - alert: ChronosHealthCritical
         expr: >-
-          max by (job, cause) (chronos_health_causes{severity="critical",cause!~"schedule_.*"}) > 0
-          or label_replace(sum by (job) (
-            max by (job, cause) (chronos_health_causes{severity="critical",cause=~"schedule_.*"})
-          ) > 0, "cause", "schedule", "", "")
+          max by (job, cause, queue) (chronos_queue_health_causes{severity="critical"}) > 0
+          or on (job, cause) (
+            max by (job, cause) (chronos_health_causes{severity="critical",cause!~"schedule_.*"}) > 0
+            or label_replace(sum by (job) (
+              max by (job, cause) (chronos_health_causes{severity="critical",cause=~"schedule_.*"})
+            ) > 0, "cause", "schedule", "", "")
+          )
         for: 2m
         keep_firing_for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "Cluster {{ $labels.job }} has {{ $value }} critical problem(s) of the kind {{ $labels.cause }}"
+          summary: >-
+            {{ if $labels.queue }}Queue {{ $labels.queue }}{{ else }}Cluster {{ $labels.job }}{{ end }} has
+            {{ $value }} critical problem(s) of the kind {{ $labels.cause }}
           description: >-
             "chronos check" lists them, as does the overview of the dashboard.
 
       - alert: ChronosHealthWarning
         expr: >-
-          max by (job, cause) (chronos_health_causes{severity="warning",cause!~"schedule_.*"}) > 0
-          or label_replace(sum by (job) (
-            max by (job, cause) (chronos_health_causes{severity="warning",cause=~"schedule_.*"})
-          ) > 0, "cause", "schedule", "", "")
+          max by (job, cause, queue) (chronos_queue_health_causes{severity="warning"}) > 0
+          or on (job, cause) (
+            max by (job, cause) (chronos_health_causes{severity="warning",cause!~"schedule_.*"}) > 0
+            or label_replace(sum by (job) (
+              max by (job, cause) (chronos_health_causes{severity="warning",cause=~"schedule_.*"})
+            ) > 0, "cause", "schedule", "", "")
+          )
         for: 15m
         keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "Cluster {{ $labels.job }} has {{ $value }} warning(s) of the kind {{ $labels.cause }}"
+          summary: >-
+            {{ if $labels.queue }}Queue {{ $labels.queue }}{{ else }}Cluster {{ $labels.job }}{{ end }} has
+            {{ $value }} warning(s) of the kind {{ $labels.cause }}
           description: >-
             "chronos check" lists them, as does the overview of the dashboard.
 
@@ -65,7 +76,8 @@ groups:
         annotations:
           summary: "The leader cannot reach {{ $value }} node(s)"
           description: >-
-            "chronos status" lists them. Restart them, or replace them with "chronos cluster replace".
+            "chronos status" lists them. Restart them, or replace one that is permanently lost with
+            "chronos cluster join-token --replace ID".
 
       # The join adds the label queue, for routing. The last line covers a leader that is older than 0.6.0.
       - alert: ChronosScheduleBroken
@@ -102,7 +114,7 @@ groups:
         annotations:
           summary: "Schedule {{ $labels.schedule }} has missed {{ $value }} tick(s) since its last success"
           description: >-
-            "chronos schedule history {{ $labels.schedule }}" lists them, and "chronos schedule backfill" runs them.
+            "chronos schedule missed {{ $labels.schedule }}" lists them, and prints the command that runs them.
 
       - alert: ChronosSchedulesOmitted
         expr: max by (job) (chronos_schedules_omitted) > 0
@@ -131,7 +143,8 @@ groups:
         annotations:
           summary: "About {{ $value | humanize }} schedule runs were skipped: {{ $labels.reason }}"
           description: >-
-            "chronos schedule missed" lists the schedules, and "chronos schedule backfill" runs the missed ticks.
+            "chronos check" lists the schedules. "chronos schedule missed NAME" lists the ticks of one, and prints the
+            command that runs them.
 
       - alert: ChronosTaskFailing
         expr: max by (job, queue, task) (chronos_task_failing_since_timestamp_seconds) > 0
@@ -155,6 +168,16 @@ groups:
             "chronos job list --state failed --group-by error --queue {{ $labels.queue }}" shows the errors, and
             "chronos job list --waiting retrying --group-by error --queue {{ $labels.queue }}" those of retrying jobs.
 
+      # The node has waited for a minute already. A new leader waits again, which keep_firing_for covers.
+      - alert: ChronosQueueNoWorker
+        expr: max by (job, queue) (chronos_queue_health_causes{cause="no_worker"}) > 0
+        keep_firing_for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Jobs in queue {{ $labels.queue }} are waiting, and no connected worker can run them"
+          description: >-
+            Start a matching worker. "chronos queue get {{ $labels.queue }}" shows the workers of each task.
+
       - alert: ChronosQueueStalled
         expr: max by (job, queue) (chronos_queue_stalled_since_timestamp_seconds) > 0
         for: 1m
@@ -175,8 +198,8 @@ groups:
         annotations:
           summary: "A job in queue {{ $labels.queue }} has been waiting for {{ $value | humanizeDuration }}"
           description: >-
-            "chronos job list --state pending" lists the waiting jobs, and "chronos why ID" explains why one has not
-            started.
+            "chronos job list --state pending --queue {{ $labels.queue }}" lists the waiting jobs, and "chronos why ID"
+            explains why one has not started.
 
       - alert: ChronosQueuePaused
         expr: max by (job, queue, task) (chronos_queue_paused or chronos_task_paused) == 1
@@ -228,8 +251,13 @@ groups:
             Clients of this node may have received wrong responses. Keep the file diverged.backup from its data
             directory and report the incident; see "A node has diverged" in docs/operations/troubleshooting.md.
 
+      # The first term repeats the alarm no_worker for each affected queue.
       - alert: ChronosAlarm
-        expr: chronos_alarm{name!~"disk_full|diverged|diverged_no_majority|state_repaired"} == 1
+        expr: >-
+          max without (cause, severity) (chronos_queue_health_causes{cause="no_worker"})
+            * on (job, instance) group_left (name) (chronos_alarm{name="no_worker"} == 1)
+          or on (job, instance, name)
+            chronos_alarm{name!~"disk_full|diverged|diverged_no_majority|state_repaired"} == 1
         for: 10m
         labels: {severity: warning}
         annotations:

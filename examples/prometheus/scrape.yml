@@ -3,9 +3,15 @@
 
 global:
   scrape_interval: 15s
+  evaluation_interval: 15s
 
 rule_files:
   - alerts.yml
+
+alerting:
+  alertmanagers:                    # alertmanager.yml is an example of its configuration
+    - static_configs:
+        - targets: [127.0.0.1:9093]
 
 scrape_configs:
   - job_name: chronos               # use one job per cluster; the alerts group by this label

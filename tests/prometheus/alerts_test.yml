@@ -172,6 +172,87 @@ tests:
               summary: Queue p has been paused for an hour
               description: '"chronos queue get p" shows the reason and the end of the pause.'
 
+  # check_alerts.py passes the alerts of the next two cases to Alertmanager's routes.
+  - name: every problem of a team
+    interval: 1m
+    input_series:
+      - {series: 'chronos_node_leader{job="c", instance="a"}', values: &always '1x70'}
+      - {series: 'chronos_alarm{job="c", instance="a", name="no_worker"}', values: *always}
+      - {series: 'chronos_health_causes{job="c", instance="a", cause="schedule_failed", severity="critical"}', values: *always}
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="billing", cause="schedule", severity="critical"}'
+        values: *always
+      - {series: 'chronos_health_causes{job="c", instance="a", cause="schedule_missed", severity="warning"}', values: *always}
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="billing", cause="schedule", severity="warning"}'
+        values: *always
+      - {series: 'chronos_health_causes{job="c", instance="a", cause="no_worker", severity="warning"}', values: *always}
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="mail", cause="no_worker", severity="warning"}'
+        values: *always
+      - {series: 'chronos_health_causes{job="c", instance="a", cause="queue_stalled", severity="warning"}', values: *always}
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="mail", cause="queue_stalled", severity="warning"}'
+        values: *always
+      - {series: 'chronos_health_causes{job="c", instance="a", cause="task_failing", severity="warning"}', values: *always}
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="billing.eu", cause="task_failing", severity="warning"}'
+        values: *always
+      - {series: 'chronos_health_causes{job="c", instance="a", cause="queue_failing", severity="warning"}', values: *always}
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="hooks", cause="queue_failing", severity="warning"}'
+        values: *always
+      - series: 'chronos_queue_health_causes{job="c", instance="a", queue="hooks", cause="schedule", severity="critical"}'
+        values: *always
+      - {series: 'chronos_schedules_info{job="c", schedule="s", queue="billing"}', values: *always}
+      - {series: 'chronos_schedule_broken_since_timestamp_seconds{job="c", schedule="s"}', values: *always}
+      - {series: 'chronos_schedule_late{job="c", schedule="s"}', values: *always}
+      - {series: 'chronos_schedule_missed_ticks{job="c", schedule="s", queue="billing"}', values: *always}
+      - {series: 'chronos_task_failing_since_timestamp_seconds{job="c", queue="billing.eu", task="t"}', values: *always}
+      - {series: 'chronos_queue_failing_since_timestamp_seconds{job="c", queue="hooks"}', values: *always}
+      - {series: 'chronos_queue_stalled_since_timestamp_seconds{job="c", queue="mail"}', values: *always}
+      - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="mail"}', values: *always}
+      - {series: 'chronos_queue_paused{job="c", queue="hooks"}', values: *always}
+    promql_expr_test:
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="ChronosHealthCritical", queue="billing", severity="critical"}', value: 1}
+          - {labels: '{alertname="ChronosHealthCritical", queue="hooks", severity="critical"}', value: 1}
+          - {labels: '{alertname="ChronosHealthWarning", queue="billing", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosHealthWarning", queue="billing.eu", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosHealthWarning", queue="hooks", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosHealthWarning", queue="mail", severity="warning"}', value: 2}
+          - {labels: '{alertname="ChronosScheduleBroken", queue="billing", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosScheduleLate", queue="billing", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosScheduleMissed", queue="billing", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosTaskFailing", queue="billing.eu", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosQueueFailing", queue="hooks", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosQueuePaused", queue="hooks", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosQueueStalled", queue="mail", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosQueueWaits", queue="mail", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosQueueNoWorker", queue="mail", severity="warning"}', value: 1}
+          - {labels: '{alertname="ChronosAlarm", queue="mail", severity="warning"}', value: 1}
+
+  - name: problems of the platform, while a team's schedule fails
+    interval: 1m
+    input_series:
+      - {series: 'chronos_node_leader{job="c", instance="a"}', values: *always}
+      - {series: 'chronos_alarm{job="c", instance="a", name="scrub"}', values: *always}
+      - {series: 'chronos_health_causes{job="c", cause="no_live_worker", severity="critical"}', values: *always}
+      - {series: 'chronos_health_causes{job="c", cause="schedule_failed", severity="critical"}', values: *always}
+      - {series: 'chronos_queue_health_causes{job="c", queue="mail", cause="schedule", severity="critical"}', values: *always}
+    promql_expr_test:
+      - expr: count by (alertname, queue, severity) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ChronosHealthCritical", severity="critical"}', value: 1}
+          - {labels: '{alertname="ChronosHealthCritical", queue="mail", severity="critical"}', value: 1}
+          - {labels: '{alertname="ChronosAlarm", severity="warning"}', value: 1}
+
+  - name: a new leader needs a minute to find a queue without a worker again
+    interval: 1m
+    input_series:
+      - {series: 'chronos_queue_health_causes{job="c", queue="mail", cause="no_worker"}', values: '1 1 stale _ 1 stale'}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ChronosQueueNoWorker", alertstate="firing"})', eval_time: 0m, exp_samples: [{value: 1}]}
+      - {expr: 'count(ALERTS{alertname="ChronosQueueNoWorker", alertstate="firing"})', eval_time: 3m, exp_samples: [{value: 1}]}
+      - {expr: 'ALERTS{alertname="ChronosQueueNoWorker"}', eval_time: 8m, exp_samples: []}
+
   - name: a bad day
     interval: 1m
     input_series:

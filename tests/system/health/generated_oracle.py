@@ -6,6 +6,8 @@ Quiet:    check is OK while nothing is wrong, even if a job fails occasionally, 
           incident, it reports no problem of a part that is certainly healthy.
 Steady:   an alarm for failing work stays until a job succeeds or an operator closes the failures.
 Notified: the last notification about a schedule, a task or an alarm matches its state, and has the right recipient.
+Routed:   the alarms of a queue reach its team, and every alert about a queue or a schedule has the label queue.
+Ordered:  check and status list the critical problems first.
 Usable:   every suggested command exists, errors name a lost quorum, and an alarm does not contradict itself.
 """
 import collections
@@ -169,7 +171,8 @@ def notified(moment):
     seen, last = moment.seen, {}
     for n in seen.notifications:
         for event in [n["data"] | member for member in n["data"].get("members", [{}])]:
-            subject = event.get("schedule") or event.get("task") or (event.get("alarm"), event.get("subject"))
+            subject = (event.get("alarm"), event.get("subject"))
+            subject = subject if subject[0] else event.get("schedule") or event.get("task") or subject
             last[subject] = n["type"]
     if seen.is_final:
         for subject, kind in last.items():
@@ -188,12 +191,50 @@ def notified(moment):
         yield "Notified: the recipient of a schedule has not heard of its failure", "payout"
 
 
+def routed(moment):
+    seen, last = moment.seen, {}
+    for labels in seen.alert_labels:
+        about = " ".join(labels.get(name, "") for name in ("alertname", "cause", "name"))
+        if re.search(r"Schedule|Queue|Task| schedule |queue_|task_| no_worker", about) and "queue" not in labels:
+            yield "Routed: an alert about a queue or a schedule lacks the label queue", str(labels)
+    if "quorum" not in seen.facts or "paused work" in seen.facts:  # Notifications wait.
+        return
+    for n in seen.notifications:
+        for event in [n["data"] | member for member in n["data"].get("members", [{}])]:
+            if n["to"] == "team" and "alarm" in event:
+                last[event["alarm"], event.get("queue"), event.get("task")] = n["type"]
+    expected = [("task_failing", kind, "invoice") if kind == "task" else ("queue_failing", kind, None)
+                for kind in KINDS if any(moment.failing_work(kind)) and f"retrying {kind}" not in seen.facts]
+    for alarm in expected + [("no_worker", "abandoned", "print")] * ("abandoned" in seen.facts):
+        if last.get(alarm) != "alarm.raised":
+            yield f"Routed: the team has not heard of the alarm {alarm[0]}", f"{alarm}: {last}"
+    if seen.is_final and "alarm.raised" in last.values():
+        yield "Routed: the team has not heard of the end of an alarm", str(last)
+
+
+def ordered(seen):
+    if re.search(r"^WARNING: .*^CRITICAL: ", seen.check_text, re.M | re.S):
+        yield "Ordered: check lists a warning before a critical problem", seen.check_text
+    if re.search(r"^(Paused|Warning|Alarm) .*^(Problem|Critical|Failing) ", seen.status_text, re.M | re.S):
+        yield "Ordered: status lists a warning before a critical problem", seen.status_text
+
+
+def shares(moment):
+    """A node counts consecutive failures only since its start."""
+    for kind in KINDS:
+        is_outage = len(moment.failures_in_a_row(kind)) >= 20 and f"retrying {kind}" not in moment.seen.facts
+        if is_outage and moment.last("kill node") < 0 and \
+                re.search(rf"queue {kind}: failing [^;]*; \d\d?%", moment.seen.check_text):
+            yield "Usable: all jobs fail, but the alarm reports a share", moment.seen.check_text
+
+
 def violations(record):
     found = [("Usable: a suggested command is invalid", f"{word} in {command}")
              for command, word in record.invalid_commands.items()]
     for before, seen in zip([None, *record.inspections], record.inspections):
         moment = Moment(record, seen)
-        found += [*agreed(seen), *compare_causes(moment), *notified(moment)]
+        found += [*agreed(seen), *compare_causes(moment), *notified(moment), *routed(moment), *ordered(seen),
+                  *shares(moment)]
         found += steady(before, moment) if before else ()
         if " 0% of its recent jobs" in seen.check_text:
             found.append(("Usable: work is failing, but the alarm reports no failure", seen.check_text))

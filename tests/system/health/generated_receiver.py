@@ -1,4 +1,4 @@
-"""Receives the notifications and the HTTP jobs of a generated sequence: generated_receiver.py PORT DIRECTORY.
+"""Receives the notifications and the HTTP jobs of a generated sequence: generated_receiver.py PORT DIRECTORY LEDGER.
 
 It is a process of its own, so that virtual time stands still while it handles a request.
 """
@@ -7,7 +7,7 @@ import json
 import pathlib
 import sys
 
-DIRECTORY = pathlib.Path(sys.argv[2])
+DIRECTORY, LEDGER = map(pathlib.Path, sys.argv[2:])
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -15,7 +15,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         kind, _, name = self.path[1:].partition("/")
         fails = kind == "job" and (DIRECTORY / f"broken-{name}").exists()
-        with open(DIRECTORY / ("ledger" if kind == "job" else "notifications"), "a", encoding="utf-8") as f:
+        with open(LEDGER if kind == "job" else DIRECTORY / "notifications", "a", encoding="utf-8") as f:
             print(f"http {int(fails)}" if kind == "job" else json.dumps({"to": name, **json.loads(body)}), file=f)
         self.send_response(500 if fails else 204)
         self.send_header("Content-Length", "0")

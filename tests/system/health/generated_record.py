@@ -27,6 +27,7 @@ class Inspection:
     metric: "int | None" = OK  # chronos_health
     metric_causes: dict = dataclasses.field(default_factory=dict)  # chronos_health_causes by (cause, severity)
     alerts: dict = dataclasses.field(default_factory=dict)  # The severity of each pending or firing alert.
+    alert_labels: list = dataclasses.field(default_factory=list)  # The labels of those alerts.
     errors: list = dataclasses.field(default_factory=list)  # Without a quorum, the messages of other commands.
     notifications: list = dataclasses.field(default_factory=list)  # All webhook bodies so far, with the key "to".
     is_final: bool = False  # Every cause has been removed, and every failed job has been retried or dismissed.

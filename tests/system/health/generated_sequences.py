@@ -75,4 +75,6 @@ def generate(rng):
         sequence += episode[:count]
         del episode[:count]
         episodes = [rest for rest in episodes if rest]
+    if rng.random() < 0.2:
+        sequence.insert(rng.randint(0, len(sequence)), "abandon")
     return sequence

@@ -54,19 +54,19 @@ class Prometheus:
                 for labels, samples in found if labels}
 
     def alerts(self, scrapes, path):
-        """Returns the severities of the alerts that are pending or firing at each of these scrapes."""
+        """Returns the labels of the alerts that are pending or firing at each of these scrapes."""
         series = [{"series": name, "values": " ".join(samples.get(i, "stale") for i in range(self.scrapes))}
                   for name, samples in self.series.items()]
         # promtool has no query command for such series. It prints the result of a query that was expected to be empty.
-        queries = [{"expr": f"count by (alertname, severity) (ALERTS) * 0 + {i}", "eval_time": f"{i * SCRAPE_S}s"}
-                   for i in scrapes]
+        queries = [{"expr": f"count by (alertname, severity, cause, name, queue) (ALERTS) * 0 + {i}",
+                    "eval_time": f"{i * SCRAPE_S}s"} for i in scrapes]
         path.write_text(json.dumps({"rule_files": [str(RULES)], "evaluation_interval": f"{SCRAPE_S}s", "tests": [
             {"interval": f"{SCRAPE_S}s", "input_series": series, "promql_expr_test": queries}]}))
         code, out, err = processes.run(["promtool", "test", "rules", path], seconds=120)
-        found = re.findall(r'{alertname="(\w+)", severity="(\w+)"} (\S+?),?(?:\s|$)', out + err)
+        found = re.findall(r'{(alertname=[^}]*)} (\S+?),?(?:\s|$)', out + err)
         if bool(found) != (code != 0):
             raise checks.Abort(f"promtool: {out}{err}")
-        return [{name: severity for name, severity, at in found if float(at) == i} for i in scrapes]
+        return [[dict(re.findall(r'(\w+)="(.*?)"', labels)) for labels, at in found if float(at) == i] for i in scrapes]
 
 
 class Overview:

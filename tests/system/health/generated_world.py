@@ -1,4 +1,4 @@
-"""A cluster with a worker, an application and two notifiers, on which a generated sequence runs in virtual time.
+"""A cluster with a worker, an application and three notifiers, on which a generated sequence runs in virtual time.
 
 Each method that is marked as an operation does nothing and returns False if it does not apply to the current state.
 """
@@ -64,7 +64,7 @@ class Machine(cron_world.Machine):
         self.clock.advance(int(time.clock_gettime(time.CLOCK_BOOTTIME) + 30 * 86400) * 1000)
         write("/var/spool/job", JOB, 0o755)
         self.receiver = processes.start([sys.executable, pathlib.Path(__file__).with_name("generated_receiver.py"),
-                                         RECEIVER[-4:], OUT])
+                                         RECEIVER[-4:], OUT, LEDGER])
 
     def kill(self, *spared):
         super().kill(self.overview.process, self.receiver, *spared)
@@ -220,6 +220,9 @@ class World:
         self.await_leader()
         self.command(f"notify create ops --webhook http://{RECEIVER}/notify/ops")
         self.command(f"notify create owner --webhook http://{RECEIVER}/notify/owner --only-named")
+        self.command(f"notify create team --webhook http://{RECEIVER}/notify/team --only-named")
+        for kind in KINDS:
+            self.command(f"notify rule --queue {kind} --to team")
         self.launch("worker")
         self.pass_time(5)
 
@@ -231,6 +234,9 @@ class World:
             self.perform(fact.replace("paused", "resume"))
         for path in list(OUT.glob("broken-*")):
             self.perform(f"repair {path.name.removeprefix('broken-')}")
+        if "abandoned" in self.facts:
+            self.command("job cancel --queue abandoned")
+            self.facts.remove("abandoned")
         self.pass_time(35)
         for kind in KINDS:
             if f"retrying {kind}" in self.facts:
@@ -253,7 +259,7 @@ class World:
             self.poll.close()
         for seen, alerts in zip(self.record.inspections,
                                 self.prometheus.alerts(self.inspected_scrapes, STATE / "series.json")):
-            seen.alerts = alerts
+            seen.alerts, seen.alert_labels = {x["alertname"]: x["severity"] for x in alerts}, alerts
             self.trace.append(f"{seen.time:7.1f} alerts: {alerts}")
         notifications = self.notifications()
         self.trace += [f"{n['timestamp']} to {n['to']}: {n['type']}: {n['data']['text']}" for n in notifications]
@@ -300,6 +306,15 @@ class World:
     @operation
     def stop(self, name):
         return self.kill(name, number=signal.SIGTERM)
+
+    @operation
+    def abandon(self):
+        """Submits a task in a queue whose application has gone."""
+        if "abandoned" in self.facts:
+            return False
+        self.facts.add("abandoned")
+        self.command("notify rule --queue abandoned --to team")
+        return self.command("job submit --queue abandoned --task print")
 
     @operation
     def forget(self):

@@ -10,7 +10,12 @@ from tests.system.health import generated_oracle, generated_sequences, generated
 from tests.system.lib import generated
 
 SEEDS = 1, 5, 10, 14, 32, 117, 125, 138, 177, 259  # Each draws another kind of incident.
-FIXED = ["pause work; kill worker; inspect"]  # A critical cause must not hide a warning.
+FIXED = [
+    "pause work; kill worker; inspect",  # A critical cause must not hide a warning.
+    "abandon; add report; break_work report; trigger report; inspect",
+    "kill worker; abandon; inspect",  # The team hears of its queue although no worker is connected.
+    "submit http 30; break_work http; submit http 21; wait 70; submit http 21; inspect",
+]
 
 
 def execute(machine, sequence):

@@ -24,7 +24,7 @@ PROBLEMS = {
 
 def reports(*problems):
     """Returns the views that name these problems."""
-    rows = [PROBLEMS[problem] for problem in problems]
+    rows = sorted((PROBLEMS[problem] for problem in problems), key=lambda row: -row[0])
     lines = [f"{'CRITICAL' if severity == CRITICAL else 'WARNING'}: {line}" for severity, _, line in rows]
     return {"check_text": "\n".join([f"CHRONOS {lines[0]} | schedules=1", *(lines if len(lines) > 1 else ())]),
             "metric_causes": collections.Counter((name, severity) for severity, name, _ in rows)}
@@ -33,7 +33,10 @@ def reports(*problems):
 def judge(verdict, operations=(), outcomes=(), facts=("quorum", "worker"), **views):
     """Returns the rules that are broken. All views show the verdict, unless `views` has another value."""
     fields = {"status_text": "Health  OK" if verdict == OK else "Health  needs attention", "overview": verdict,
-              "metric": verdict, "alerts": ALERTS[verdict]}
+              "metric": verdict, "alerts": ALERTS[verdict],
+              "notifications": [*notifications("alarm.raised", to="team", alarm="queue_failing", queue="http"),
+                                *notifications("alarm.raised", to="team", alarm="queue_failing", queue="command")]
+              if outcomes else []}
     record = Record(list(enumerate(operations)), [Outcome(100 + 5 * i, *x) for i, x in enumerate(outcomes)],
                     [Inspection(1000, frozenset(facts), verdict, **fields | views)])
     return [violation.kind.partition(":")[0] for violation in generated_oracle.violations(record)]
@@ -97,6 +100,19 @@ def test_notified(c):
                 expected)
 
 
+def test_routed_and_ordered(c):
+    failing = WARNING, ["break_work http"], [("http", True)] * 20
+    c.equal("the team has not heard", judge(*failing, **reports("http"), notifications=[]), ["Routed"])
+    for labels, expected in ({"queue": "http"}, []), ({}, ["Routed"]):
+        alerts = [{"alertname": "ChronosHealthWarning", "cause": "queue_failing", **labels}]
+        c.equal(f"an alert with {labels}", judge(*failing, **reports("http"), alert_labels=alerts), expected)
+    views = reports("http")
+    views["check_text"] = views["check_text"].replace("12:00", "12:00; 62% of its recent jobs have failed")
+    c.equal("a total outage as a share", judge(*failing, **views), ["Usable"])
+    c.equal("a warning comes first", judge(CRITICAL, ["stop worker"], facts=["quorum"], **reports("no worker"),
+                                           status_text="Health  no\nAlarm  a\nFailing  b"), ["Ordered"])
+
+
 def test_usable(c):
     for text, expected in ("no leader", []), ("Connection refused", ["Usable"]):
         c.equal(text, judge(CRITICAL, ["kill node 2"], facts=[], metric=None, errors=[text], **reports("no leader")),
@@ -106,4 +122,5 @@ def test_usable(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_agreed, test_noticed_and_quiet, test_each_cause, test_notified, test_usable)
+    checks.run(test_agreed, test_noticed_and_quiet, test_each_cause, test_notified, test_routed_and_ordered,
+               test_usable)
