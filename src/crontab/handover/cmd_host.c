@@ -123,7 +123,7 @@ static int remove_file(const char *dir, const char *name, bool *io_changed) {
 /* Removes the join tokens and the node's place in its cluster from the configuration. */
 static int remove_configuration(const struct host *h, bool *io_changed) {
     static const char *const files[] = {"server.env", "server.env.old", "worker.env",
-                                        "worker.env.old", "chronos.yaml" NODE_STARTED_SUFFIX};
+                                        "worker.env.old", ("chronos.yaml" NODE_STARTED_SUFFIX)};
     static const char *const settings[] = {"node.id", "node.advertise", "node.peer_listen",
                                            "node.advertise_peer"};
     int r = 0;

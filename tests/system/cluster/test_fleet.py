@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""Every step of an installation can be repeated, no step needs a secret on a command line, and workers find the cluster.
+"""Every step of an installation can be repeated, without a secret on a command line, and workers find the cluster.
 
 Method: nodes and workers join on loopback, with the files that `setup` writes to temporary directories.
 """
@@ -71,7 +71,8 @@ def test_objects(c: checks.Checks, w: Machines) -> None:
     token = "token", "create", "ci", "--role", "submitter", "-q", "a"
     first = run(*token, "-q", "b", "--allow", "shell")
     c.check("a token is created", first["changed"] and first["token"].startswith("chr_"), first)
-    c.equal("and only once", run("token", "create", "ci", "-q", "b", *token[3:], "--allow", "shell"), {"changed": False})
+    c.equal("and only once", run("token", "create", "ci", "-q", "b", *token[3:], "--allow", "shell"),
+            {"changed": False})
     for args, says in ((("--allow", "shell"), "--queue"), (("-q", "b"), "--allow"),
                        (("-q", "b", "--allow", "shell", "--ttl", "1h"), "--ttl")):
         c.check(f"a difference is named: {says}", f"differs in {says}" in str(run(*token, *args)), run(*token, *args))
