@@ -83,6 +83,7 @@ ok "and so is that of the node's host" follow 'Repairing a clone' 4
 ok "a repetition is rejected" refuses 'not a clone' on 3 chronos host repair-clone "$(token)" --yes
 next_minute
 ok "the cluster is healthy" within 90 on 1 chronos check
+ok "no job has failed" no says Failed on 1 chronos job list --state failed
 for host in 1 2 3 4; do
     ok "host $host has its own id" says "server$host" on 1 "chronos job submit --host worker-server$host --follow -- hostname"
     ok "and its own schedules" on $host chronos cron status

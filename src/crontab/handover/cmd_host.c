@@ -75,13 +75,23 @@ static bool is_in_use(const char *dir, const char *name) {
     return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0;
 }
 
-/* Stops the services, and gives the crontabs to cron without contacting the cluster, in which a
- * clone would end the schedules of its original. Returns 0 or the exit code. */
-static int stop(const struct host *h) {
+/* Returns true if the worker's id, and therefore its schedules, cannot be those of another host. */
+static bool has_own_id(const struct host *h) {
+    return h->origin.is_same_machine || (h->origin.is_known && strcmp(h->id, h->origin.id) != 0);
+}
+
+/* Stops the services, and gives the crontabs to cron. A worker that may have the id of its original
+ * does not contact the cluster, where it would end the original's schedules. @output is an enum
+ * cli_output. Returns 0 or the exit code. */
+static int stop(const struct host *h, uint32_t output) {
+    struct cron_values cron = {.output = output, .if_enabled = true};
     const char *dir = h->config.worker.data_dir;
+    const int r = has_own_id(h) ? cron_run(&cron, cron_disable) : 0;
     const bool is_mirrored = worker_dir_cron_mode(dir) == CRON_MODE_MIRROR;
     struct errtext why;
 
+    if (r != 0)
+        return r;
     if (is_mirrored) {
         cron_await_catch_up(dir);
         (void) cron_handover_await();
@@ -161,7 +171,6 @@ static int empty(const char *dir, bool *io_changed) {
 
 static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct host_values *v = values;
-    struct cron_values cron = {.output = v->output, .if_enabled = true};
     _cleanup_(host_done) struct host h = {0};
     FILE *out = cli_prose(v->output);
     bool changed = false;
@@ -180,10 +189,7 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
             v->delete_node_data ? h.config.node.data_dir : "");
     if (!v->yes && !cli_confirm(h.command, "--yes"))
         return EXIT_CODE_FAILED;
-    if (h.origin.is_same_machine) /* the schedules are this host's own, and must end */
-        r = cron_run(&cron, cron_disable);
-    if (r == 0)
-        r = stop(&h);
+    r = stop(&h, v->output);
     if (r == 0 && host_units_exist())
         (void) host_units_run(SYSTEMCTL, "disable", WORKER_UNIT);
     if (r == 0)
@@ -195,12 +201,12 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
     if (r != 0)
         return r;
     fputs("This machine has no identity. On each copy of it, run \"chronos setup\".\n", out);
-    if (h.origin.is_same_machine)
+    if (has_own_id(&h))
         fprintf(out,
                 "Unless this machine joins again, remove its worker on a node:\n"
                 "  chronos worker forget %s\n",
-                h.origin.id);
-    return report(v, changed, h.id);
+                h.id);
+    return report(v, changed, has_own_id(&h) ? h.id : "");
 }
 
 /* ---- repair-clone ---------------------------------------------------------------------------- */
@@ -283,7 +289,7 @@ static int run_repair(void *values, char **rest, _unused_ size_t rest_count) {
             id);
     if (!v->yes && !cli_confirm(h.command, "--yes"))
         return EXIT_CODE_FAILED;
-    r = stop(&h);
+    r = stop(&h, v->output);
     if (r == 0)
         r = setup_data_set_aside(h.config.node.data_dir, out);
     if (r == 0)
