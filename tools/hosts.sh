@@ -8,6 +8,7 @@
 #   tools/hosts.sh outside PROGRAM...      run a program of this machine on the hosts' network, at 10.0.0.254
 #   tools/hosts.sh is-off N                succeed if the host has finished shutting down
 #   tools/hosts.sh kill N...               cut the power; `up` boots the host again
+#   tools/hosts.sh clone N M               copy the disk of a host that is off to a new host, with its own name and address
 #   tools/hosts.sh destroy N...            also erase the disk
 #   tools/hosts.sh down                    destroy all hosts and the network
 #
@@ -139,20 +140,38 @@ boot() {
     done
 }
 
+check_number() { [[ $1 =~ ^[1-9][0-9]?$ ]] || fail "$1: a host is a number from 1 to 99"; }
+
+# Writes the name and the address of the host $1 to its disk, which is created if necessary.
+name_disk() {
+    local disk=$state/$1/disk
+    mkdir -p "$disk"/{etc/systemd/network,root} "$state/$1"/{work,root}
+    echo "server$1" >"$disk/etc/hostname"
+    echo "127.0.0.1 localhost server$1" >"$disk/etc/hosts"
+    printf '[Match]\nName=host0\n[Network]\nAddress=10.0.0.%s/24\nLinkLocalAddressing=no\nIPv6AcceptRA=no\n' "$1" \
+        >"$disk/etc/systemd/network/10-host0.network"
+}
+
+clone() {
+    check_number "$1"
+    check_number "${2:-}"
+    ! pid_of "$state/$1/pid" >/dev/null || fail "host $1 is running; power it off first"
+    [[ ! -e $state/$2 ]] || fail "host $2 exists; destroy it first"
+    mkdir "$state/$2"
+    cp -a "$state/$1/disk" "$state/$2/"
+    name_disk "$2"
+}
+
 up() {
     local n disk
     for n; do
-        [[ $n =~ ^[1-9][0-9]?$ ]] || fail "$n: a host is a number from 1 to 99"
+        check_number "$n"
         disk=$state/$n/disk
         ! init_of "$n" >/dev/null || continue
         power_off "$n"
         if [[ ! -d $disk ]]; then
-            mkdir -p "$disk"/{etc/systemd/network,root} "$state/$n"/{work,root}
+            name_disk "$n"
             cp "$state"/*.deb "$disk/root/"
-            echo "server$n" >"$disk/etc/hostname"
-            echo "127.0.0.1 localhost server$n" >"$disk/etc/hosts"
-            printf '[Match]\nName=host0\n[Network]\nAddress=10.0.0.%s/24\nLinkLocalAddressing=no\nIPv6AcceptRA=no\n' "$n" \
-                >"$disk/etc/systemd/network/10-host0.network"
         fi
         outside setsid --fork unshare --mount "$self" boot "$n" </dev/null >"$state/$n/boot.log" 2>&1
     done
@@ -204,7 +223,7 @@ for program in mmdebstrap systemd-nspawn; do
 done
 case ${1:-} in
 down) "$@" ;;
-archive | plain | init | fetch | up | run | outside | boot) [[ $# -ge 2 ]] || fail "$1 needs an argument"; "$@" ;;
+archive | plain | init | fetch | clone | up | run | outside | boot) [[ $# -ge 2 ]] || fail "$1 needs an argument"; "$@" ;;
 is-off) ! pid_of "$state/${2:?}/pid" >/dev/null ;;
 kill) for n in "${@:2}"; do power_off "$n"; done ;;
 destroy) for n in "${@:2}"; do power_off "$n"; rm -rf --one-file-system "${state:?}/${n:?}"; done ;;

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # tools/lint.sh files FILE...   runs every linter that applies to these files
 # tools/lint.sh LINTER          runs one linter on the whole tree (`make lint` runs them all):
-#                               clang-format, tidy, cppcheck, flake8, mypy or shellcheck
+#                               clang-format, tidy, cppcheck, flake8, mypy, shellcheck or ansible-lint
 # tools/lint.sh LINTER COMMIT   runs it only on the files that differ from COMMIT, if the rules are the same
 # tools/lint.sh format          rewrites the C files according to .clang-format
 #
@@ -54,6 +54,10 @@ lint() { # LINTER
     shellcheck)
         on_new '\.sh$|^\.ci/run$|^packaging/debian/p' shellcheck --external-sources
         ;;
+    ansible-lint)
+        [[ -z $(on_all '^examples/ansible/' echo) ]] ||
+            (cd examples/ansible && ansible-lint --offline --strict -q --project-dir . ./*.yml roles </dev/null 2>&1 | cat)
+        ;;
     *)
         sed -n '2,6s/^# //p' "$0" >&2
         return 2
@@ -68,7 +72,7 @@ if [[ ${1:-} == files ]]; then
         files+=("$(realpath -s --relative-to=. "$file")")
     done
     status=0
-    for linter in clang-format tidy cppcheck flake8 mypy shellcheck; do
+    for linter in clang-format tidy cppcheck flake8 mypy shellcheck ansible-lint; do
         lint "$linter" || status=1
     done
     exit "$status"

@@ -44,7 +44,7 @@ NEED_QUIET_DISK = ("large_batch", "leader_freeze", "long_outage", "malformed", "
 # These system tests are too slow for CI, but their subject has no other test. The test sample.NAME runs some parts.
 SAMPLES = {"system.pages": ("test_incident", "test_queues")}
 SYSTEM_TARGETS = ("chronos", "interop_server", "cron_next_lines")
-LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck")
+LINTERS = ("tidy", "cppcheck", "clang-format", "flake8", "mypy", "shellcheck", "ansible-lint")
 
 
 class Load(enum.Enum):

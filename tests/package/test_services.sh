@@ -74,6 +74,11 @@ runbooks() {
     suite "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
 }
 
+ansible() {
+    tools/hosts.sh init "$new"/*.deb cron openssh-server python3 python3-apt sudo
+    suite "Ansible manages a fleet" tools/hosts.sh outside tests/package/test_ansible.py
+}
+
 # 0.4.0 is the last release that cannot mirror crontabs, so a downgrade to it must return them to cron.
 downgrade() {
     tools/hosts.sh init "$old"/*.deb cron

@@ -18,7 +18,7 @@ class Server(http.server.ThreadingHTTPServer):
 class Receiver:
     """Remembers all requests. Each path is answered with 204 until answer() says otherwise."""
 
-    def __init__(self):
+    def __init__(self, address="127.0.0.1"):
         receiver = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -45,9 +45,9 @@ class Receiver:
         self.requests = []
         self.answers = {}
         self.held = {}
-        self.server = Server(("127.0.0.1", 0), Handler)
+        self.server = Server((address, 0), Handler)
         self.server.daemon_threads = True
-        self.url = f"http://127.0.0.1:{self.server.server_address[1]}"
+        self.url = f"http://{address}:{self.server.server_address[1]}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
 
     def __str__(self):

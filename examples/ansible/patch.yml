@@ -1,0 +1,26 @@
+---
+# If a step fails, the host stays drained, and no other host is touched.
+- name: Patch and reboot the hosts, one at a time
+  hosts: chronos_nodes:chronos_workers
+  become: true
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  tasks:
+    - name: Check the cluster, and drain the host
+      ansible.builtin.import_role:
+        name: chronos
+        tasks_from: drain
+
+    - name: Upgrade the system's packages
+      ansible.builtin.apt:
+        update_cache: true
+        upgrade: safe
+
+    - name: Reboot
+      ansible.builtin.reboot:
+
+    - name: Wait for the host, and undrain it
+      ansible.builtin.import_role:
+        name: chronos
+        tasks_from: undrain

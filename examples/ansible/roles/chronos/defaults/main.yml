@@ -1,0 +1,30 @@
+---
+# The Debian package, as a path on the control machine. It is installed only on hosts that lack Chronos.
+chronos_package: ""
+
+# The address at which the other machines reach a node, without a port. Every node needs one.
+chronos_address: ""
+
+# The users that jobs may run as, besides chronos-jobs. Crontab entries do not need this.
+chronos_users: []
+
+# Other settings for /etc/chronos/chronos.yaml, such as {worker: {slots: 16}}.
+chronos_settings: {}
+
+# The notifiers by name. Each has one of the keys webhook, slack and email. A webhook can also have a secret.
+chronos_notifiers: {}
+
+# If true, Chronos runs the host's crontabs in place of cron. If false, the role does not change who runs them.
+chronos_replace_cron: false
+
+# The id of the lost node that a new node replaces.
+chronos_replaces: 0
+
+# How long a drain lets jobs run before it stops them.
+chronos_drain_timeout: 10m
+
+# The alarms that do not stop a patch night, such as [task_failing].
+chronos_ignored_alarms: []
+
+# How long to wait for a host or for the cluster to become healthy.
+chronos_wait_seconds: 180

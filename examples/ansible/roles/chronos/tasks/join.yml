@@ -1,0 +1,63 @@
+---
+# Only new hosts run these tasks. A join token travels on standard input, and each task that handles one has no_log.
+# Such a task does not fail, because its error would be hidden. The task after it shows the error.
+- name: Check that a new node does not have a member's address
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_holders | length == 0 or chronos_replaces | int in chronos_holders
+    fail_msg: >-
+      Node {{ chronos_holders | join(', ') }} has the address {{ chronos_listen }}. If that node is lost, repeat the
+      run with "--limit {{ inventory_hostname }} -e chronos_replaces={{ chronos_holders | join(', ') }}".
+  vars:
+    chronos_holders: "{{ chronos_members | selectattr('client_address', '==', chronos_listen) | map(attribute='id') | list }}"
+  when: chronos_is_node
+
+- name: Create a token for each node
+  ansible.builtin.command: >-
+    chronos cluster join-token {{ '--replace %d' % chronos_replaces | int if chronos_replaces | int else '' }}
+  delegate_to: "{{ chronos_seed }}"
+  register: chronos_node_token
+  no_log: true
+  changed_when: true
+  failed_when: false
+  when: chronos_is_node
+
+# A token admits at most 50 machines, and a cluster has at most 32 unused tokens.
+- name: Create a token for each 50 workers
+  ansible.builtin.command: chronos cluster join-token --for worker --uses {{ [50, chronos_new_workers | length - chronos_place | int] | min }}
+  delegate_to: "{{ chronos_seed }}"
+  register: chronos_worker_token
+  no_log: true
+  changed_when: true
+  failed_when: false
+  when: not chronos_is_node and chronos_place | int % 50 == 0
+
+- name: Check that the token was created
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_token.rc == 0
+    fail_msg: "{{ chronos_token.stderr }}"
+
+- name: Set up the host
+  ansible.builtin.command:
+    argv: [chronos, setup, "{{ 'node' if chronos_is_node else 'worker' }}", "-", --edition, "2",
+           --users, "{{ chronos_users | join(',') }}", --output, json]
+    stdin: "{{ chronos_token.stdout }}"
+  register: chronos_setup
+  no_log: true
+  changed_when: chronos_setup.rc == 0 and (chronos_setup.stdout | from_json).changed
+  failed_when: false
+
+- name: Check that the host was set up
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_setup.rc == 0
+    fail_msg: "{{ chronos_setup.stderr }}"
+
+# After an interrupted run, a service may still be trying an expired token.
+- name: Start the services
+  ansible.builtin.systemd:
+    name: "{{ item }}"
+    enabled: true
+    state: restarted
+  loop: "{{ chronos_services }}"

@@ -1,0 +1,109 @@
+---
+- name: Check the variables
+  ansible.builtin.assert:
+    quiet: true
+    that:
+      - groups.chronos_nodes | default([]) | length > 0
+      - chronos_is_node != (inventory_hostname in groups.chronos_workers | default([]))
+      - not chronos_is_node or chronos_address != ''
+      - chronos_users is not string
+      - chronos_settings.edition is undefined
+      - chronos_settings.node.listen is undefined
+      - chronos_settings.node.data_dir is undefined
+      - chronos_settings.worker.users is undefined
+      - chronos_notifiers is mapping
+    fail_msg: >-
+      Put each host into either chronos_nodes or chronos_workers, and give each node a chronos_address. chronos_users
+      is a list, and chronos_notifiers is a dictionary. chronos_settings cannot set edition, node.listen, node.data_dir
+      or worker.users.
+
+- name: Examine the host
+  ansible.builtin.shell: |
+    if command -v chronos >/dev/null; then echo installed; fi
+    if test -e {{ '/etc/chronos/chronos.yaml.started' if chronos_is_node else '/var/lib/chronos-worker/pki/machine.crt' }}
+    then echo joined; fi
+    if test -e /etc/chronos/chronos.yaml && ! grep -qxF {{ chronos_header | quote }} /etc/chronos/chronos.yaml
+    then echo unmanaged; fi
+    if test -e /etc/chronos/chronos.yaml.started; then echo node; fi
+    if test "$(systemctl show --value -p ActiveState chronos)" = active; then echo serving; fi
+  register: chronos_host
+  changed_when: false
+  check_mode: false
+
+- name: Check that the role may configure the host
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_obstacle == ''
+    fail_msg: "{{ chronos_obstacles[chronos_obstacle] | default('none') }}"
+  vars:
+    chronos_obstacle: >-
+      {{ 'unmanaged' if 'unmanaged' in chronos_host.stdout_lines
+         else 'node' if 'node' in chronos_host.stdout_lines and not chronos_is_node
+         else 'package' if 'installed' not in chronos_host.stdout_lines and chronos_package == '' else '' }}
+    chronos_obstacles:
+      unmanaged: >-
+        This role did not write /etc/chronos/chronos.yaml. Copy its settings to chronos_settings and chronos_users,
+        and delete the file. The host then gets edition 2.
+      node: This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
+      package: Chronos is not installed. Set chronos_package to the path of the Debian package.
+
+- name: Install the package
+  when: "'installed' not in chronos_host.stdout_lines"
+  block:
+    - name: Copy the package
+      ansible.builtin.copy:
+        src: "{{ chronos_package }}"
+        dest: /var/cache/apt/archives/
+        mode: "0644"
+
+    - name: Install the package and its dependencies
+      ansible.builtin.apt:
+        deb: /var/cache/apt/archives/{{ chronos_package | basename }}
+        update_cache: true
+      when: not ansible_check_mode
+
+- name: Apply the settings
+  ansible.builtin.import_tasks: settings.yml
+
+- name: Find or create the cluster
+  ansible.builtin.import_tasks: cluster.yml
+
+- name: List the new worker hosts
+  ansible.builtin.set_fact:
+    chronos_new_workers: >-
+      {{ ansible_play_batch | difference(groups.chronos_nodes) | map('extract', hostvars)
+         | rejectattr('chronos_host.stdout', 'search', 'joined') | map(attribute='inventory_hostname') | list }}
+  run_once: true
+
+- name: Add the new hosts
+  ansible.builtin.include_tasks: join.yml
+  when:
+    - "'joined' not in chronos_host.stdout_lines"
+    - not (chronos_is_new and inventory_hostname == chronos_seed)
+    - not ansible_check_mode
+
+- name: Report that the host would join
+  ansible.builtin.debug:
+    msg: The host would be set up as a {{ 'node' if chronos_is_node else 'worker' }}.
+  changed_when: true
+  when: "'joined' not in chronos_host.stdout_lines and ansible_check_mode"
+
+- name: Check that the hosts are in the cluster
+  ansible.builtin.include_tasks: verify.yml
+  when: "'joined' in chronos_host.stdout_lines or not ansible_check_mode"
+
+- name: Create the notifiers
+  ansible.builtin.include_tasks: notifier.yml
+  loop: "{{ chronos_notifiers | list }}"
+  loop_control:
+    loop_var: chronos_notifier_name
+  when: inventory_hostname == ansible_play_batch[0]
+
+- name: Replace cron
+  ansible.builtin.command: chronos cron enable {{ '--dry-run' if ansible_check_mode else '--yes' }} --output json
+  register: chronos_cron
+  changed_when: chronos_cron.rc == 0 and (chronos_cron.stdout | from_json).changed
+  check_mode: false
+  when:
+    - chronos_replace_cron | bool
+    - "'joined' in chronos_host.stdout_lines or not ansible_check_mode"

@@ -1,0 +1,42 @@
+---
+- name: Check the notifier {{ chronos_notifier_name }}
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_notifiers[chronos_notifier_name] | list | sort in [['email'], ['slack'], ['webhook'], ['secret', 'webhook']]
+    fail_msg: A notifier has one of the keys webhook, slack and email. Only a webhook can also have a secret.
+
+# The URL and the secret travel on standard input. The result can contain a generated secret.
+- name: Create the notifier {{ chronos_notifier_name }}
+  ansible.builtin.shell:
+    cmd: |
+      read -r target; read -r secret
+      chronos notify create {{ chronos_notifier_name | quote }} --idempotent --output json \
+        --{{ chronos_kind }} {{ '"$target"' if chronos_kind == 'email' else '-' }} \
+        ${secret:+--secret-file /dev/fd/3} <<<"$target" 3<<<"$secret"
+    executable: /bin/bash
+    stdin: "{{ chronos_notifier[chronos_kind] | trim }}\n{{ chronos_notifier.secret | default('') | trim }}"
+  vars:
+    chronos_notifier: "{{ chronos_notifiers[chronos_notifier_name] }}"
+    chronos_kind: "{{ chronos_notifier | reject('==', 'secret') | first }}"
+  delegate_to: "{{ chronos_seed }}"
+  register: chronos_created
+  no_log: true
+  changed_when: chronos_created.rc == 0 and (chronos_created.stdout | from_json).changed
+  failed_when: false
+  when: not ansible_check_mode
+
+- name: Check the result for the notifier {{ chronos_notifier_name }}
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_created.rc == 0
+    fail_msg: "{{ chronos_created.stderr }}"
+  when: not ansible_check_mode
+
+- name: Report if the cluster lacks the notifier {{ chronos_notifier_name }}
+  ansible.builtin.shell: command -v chronos && chronos notify get {{ chronos_notifier_name | quote }}
+  delegate_to: "{{ chronos_seed }}"
+  register: chronos_found
+  changed_when: chronos_found.rc != 0
+  failed_when: false
+  check_mode: false
+  when: ansible_check_mode
