@@ -222,6 +222,30 @@ def test_patched_resolver(c, w):
         c.equal("a client works if getaddrinfo() has the arguments of eventlet's", client.demand("empty"), 0)
 
 
+def test_lowered_level(c, w):
+    """The node's responses are altered, as if the cluster had been restored from a backup with level 7."""
+    with w.app.connection_for_write() as connection:
+        broker = connection.transport.broker
+    for code in "INVALID_ARGUMENT", "FAILED_PRECONDITION":
+        session = transport._session.Session(broker, "restored", {}, receive=print, cancel=print, kill=print,
+                                             upkeep=unittest.mock.AsyncMock(), upkeep_interval=SECONDS)
+        rejections = []
+
+        async def exchange(node, path, body, timeout, original=session._exchange, code=code, rejections=rejections):
+            if b"confirms_receipt" in body:
+                rejections.append(code)
+                raise sdk.ApiError(code, "the field is too new")
+            return {**await original(node, path, body, timeout), **({"level": 7} if rejections else {})}
+
+        session._exchange, session.confirms_receipt = exchange, True
+        session.offer(["add"], ["restored"], 1)
+        session.await_registration()
+        c.equal(f"after {code}, a worker polls without confirms_receipt",
+                (rejections, session.worker_id in [x["id"] for x in w.call("GetClusterStatus")["workers"]]),
+                ([code], True))
+        session.leave()
+
+
 def test_outage(c):
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s"]),
               f"edition=2&{PATIENT}&lost_after=4")
@@ -316,5 +340,6 @@ if __name__ == "__main__":
                   f"edition=2&{PATIENT}")
     checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics,
                             test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
-                            test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver),
+                            test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
+                            test_lowered_level),
                test_outage, test_failed_host, test_use_ssl, on_failure=world.print_logs)

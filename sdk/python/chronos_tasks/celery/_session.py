@@ -45,6 +45,7 @@ OFFER_PAUSE = 0.02  # Celery adds its queues one by one, so an offer is sent whe
 SURPLUS_WAIT = 0.5  # An attempt beyond the worker's limit is returned if it has not started within this many seconds.
 NAMES_MAX, NAMES_BYTES, QUEUES_MAX = 1000, 32 << 10, 100  # The limits of PollTasksRequest.
 RECEIPT_LEVEL = 8  # PollTasksRequest.confirms_receipt needs this feature level.
+TOO_NEW = "INVALID_ARGUMENT", "FAILED_PRECONDITION"  # An old node and a low level reject a new field in these ways.
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
@@ -337,7 +338,7 @@ class Session:
             body = to_json({**self._identity, **sent_work, **receipt, "cursor": r.cursor, "running": running,
                             "no_wait": is_urgent or self._failures > 0 or r.registered is not sent_work})
             timeout = r.heartbeat + max((r.lease - r.heartbeat) / 3, 1.0) if r.cursor else TRY_TIMEOUT
-            poll = r.poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout))
+            poll = r.poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout, r if receipt else None))
             await asyncio.wait([poll])
             if not poll.cancelled() and (response := poll.result()):
                 if r.cursor:
@@ -453,14 +454,20 @@ class Session:
         self.report(attempt, "RELEASED", None, started=attempt.started,
                     message="the worker lost contact with the cluster")
 
-    async def _send(self, path: str, body: bytes, timeout: float) -> dict[str, Any] | None:
-        """Sends a request once. Returns None after a temporary error and a pause, and raises ApiError after others."""
+    async def _send(self, path: str, body: bytes, timeout: float,
+                    level_of: Registration | None = None) -> dict[str, Any] | None:
+        """Sends a request once. Returns None after a temporary error and a pause, and raises ApiError after others.
+
+        If the body relies on the level of a registration, a rejection resets that level, which a restore can lower.
+        """
         node = self._endpoints.current
         try:
             response = await self._exchange(node, path, body, timeout)
         except (OSError, ApiError) as cause:
             error = connection_error(node, cause) if isinstance(cause, OSError) else cause
-            if error.code in FATAL:
+            if level_of and error.code in TOO_NEW:
+                level_of.level = 0
+            elif error.code in FATAL:
                 raise
             self._endpoints.failed(node)
             self._failures += 1
