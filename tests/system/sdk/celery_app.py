@@ -90,12 +90,22 @@ def flaky(self):
     return self.request.retries
 
 
-@app.task(name="patient", bind=True)
-def patient(self, key):
+def retry_once(self, key):
     hold(key)
     if not self.request.retries:
         raise self.retry(countdown=0)
     return key
+
+
+patient = app.task(name="patient", bind=True)(retry_once)
+late_patient = app.task(name="late_patient", bind=True, acks_late=True)(retry_once)
+
+
+@signals.task_postrun.connect
+def note_return(args, **_):
+    """With APP_NOTE_RETURNS, notes that a task has ended, including its attempts to send the next one."""
+    if os.environ.get("APP_NOTE_RETURNS"):
+        note("returned", args[0])
 
 
 @app.task(name="soft", soft_time_limit=1)

@@ -271,6 +271,33 @@ def test_outage(c):
     stop(worker)
 
 
+def test_sends_of_tasks(c):
+    """No process of the pool has sent a task before the outage."""
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
+    node, keys = w.cluster.nodes[0], ("retry", "chain", "early")
+    workers = [w.start("long", "-P", "solo", "-Q", "long", APP_BROKER=w.url().replace(PATIENT, "timeout=10")),
+               w.start("short", "-c", "3", APP_BROKER=w.url().replace(PATIENT, "timeout=1"), APP_NOTE_RETURNS="1")]
+    retried, early = w.tasks.late_patient.delay("retry"), w.tasks.patient.delay("early")
+    chained = (w.tasks.late.s("chain") | w.tasks.size.s()).delay()
+    brief = w.tasks.patient.apply_async(("brief",), queue="long")
+    for key in *keys, "brief":
+        w.await_start(key)
+    node.kill()
+    for key in keys:
+        w.open(key)
+    checks.wait_for(lambda: all(w.ledger("returned", key) for key in keys), SECONDS, 0.1)
+    w.open("brief")
+    time.sleep(12)  # The outage must outlast the first try of that task's send.
+    node.start()
+    c.equal("tasks with acks_late whose sends have failed run again, and continue",
+            (w.job(retried, "completed").state, value(retried), w.job(chained, "completed").state, value(chained)),
+            ("completed", "retry", "completed", 5))
+    c.equal("a task without acks_late fails", (w.job(early).state, len(w.ledger("start", "early"))), ("failed", 1))
+    c.equal("the first send of a process is retried", w.job(brief, "completed", "failed").state, "completed")
+    for worker in workers:
+        stop(worker)
+
+
 def test_failed_host(c):
     """A frozen worker keeps its connections open, like one whose host has failed."""
     lease = f"{round(5 * checks.patience())}s"
@@ -342,4 +369,4 @@ if __name__ == "__main__":
                             test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
                             test_lowered_level),
-               test_outage, test_failed_host, test_use_ssl, on_failure=world.print_logs)
+               test_outage, test_sends_of_tasks, test_failed_host, test_use_ssl, on_failure=world.print_logs)

@@ -15,7 +15,7 @@ import uuid
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from celery._state import _get_active_apps
+from celery._state import _get_active_apps, get_current_worker_task
 from celery.exceptions import ImproperlyConfigured
 from celery.worker.consumer import Mingle
 from kombu.common import maybe_declare
@@ -90,6 +90,7 @@ class Channel(virtual.Channel):
         is_task = bool(message["headers"].get("task"))
         if not is_task and self.connection.carries_events(exchange):
             return _events.send(self.connection.broker, exchange, routing_key, message)
+        self.connection.check()
         keys, deferred = message["properties"].setdefault(KEYS, ({}, set()))
         body = message["body"]
         encoded, encoding = (body, None) if isinstance(body, str) else self.encode_body(body, "base64")
@@ -178,6 +179,7 @@ class Transport(virtual.Transport):
         self.broker: Broker = broker_of(self._url, self._token, _options.files_of(client.ssl, self._url))
         self._inboxes: dict[int, Inbox] = {}
         self._hub: Any = None
+        self._is_checked = False
         self.monitors: dict[str, _events.Monitor] = {}  # The key is the queue that a receiver of events has declared.
         self._event_exchanges: set[str] = set()
 
@@ -196,8 +198,16 @@ class Transport(virtual.Transport):
         return exchange in self._event_exchanges
 
     def establish_connection(self) -> Any:
-        self.broker.check()
+        self._is_checked = False
+        if not get_current_worker_task():  # Kombu does not retry a slow connection, so a task checks when it publishes.
+            self.check()
         return super().establish_connection()
+
+    def check(self) -> None:
+        """Checks the cluster once for each connection. See Broker.check()."""
+        if not self._is_checked:
+            self.broker.check()
+            self._is_checked = True
 
     def watch(self, inbox: Inbox) -> None:
         """Makes this connection's loop run an inbox."""

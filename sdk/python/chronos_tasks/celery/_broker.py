@@ -9,7 +9,7 @@ import time
 import zlib
 from typing import Any, cast
 
-from celery.exceptions import ImproperlyConfigured
+from celery.exceptions import ImproperlyConfigured, Reject
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.exceptions import OperationalError
 from kombu.utils import json
@@ -39,6 +39,8 @@ URL = re.compile(r"(https?)://([^@/?]+)(/[^?]*)?(?:\?(.*))?")
 # fit into that time, and so do not multiply the timeout.
 PROBING_SECONDS = 3.0
 PROBE_TIMEOUT = 0.25
+# Kombu replaces Disconnected with its own error, and a pool process passes on no cause, so only the text identifies it.
+OUTAGE = "the Chronos broker is unavailable"
 
 
 class Disconnected(ConnectionError):
@@ -64,6 +66,7 @@ class Broker:
         self._keep_ms = 1000 * _options.seconds(options["keep"])
         self.kills_worker = options["kill_worker"] == "true"
         self.confirms_receipt = options["confirm_receipt"] == "true"
+        self.requeues_on_outage = options["requeue_on_outage"] == "true"
         self.has_amqp_topics = options["topics"] == "amqp"
         self.priority_sign = -1 if options["first_priority"] == "lowest" else 1
         addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]
@@ -121,7 +124,7 @@ class Broker:
         try:
             return self._client._run(calls._send("POST", path, to_json(request), wait_ms / 1000))
         except Unavailable as error:
-            raise Disconnected(error.message) from None
+            raise Disconnected(f"{OUTAGE}: {error.message}") from None
         except ApiError as error:
             raise Rejected(error.code, error.message, error.reason) from None
 
@@ -137,6 +140,11 @@ class Broker:
             items += page[field]
             if not (token := page["next_page_token"]):
                 return items
+
+
+def is_outage(error: BaseException) -> bool:
+    """Returns True if a task has raised an error because it could not reach the cluster. retry() raises Reject."""
+    return isinstance(error, (OperationalError, Disconnected, Reject)) and OUTAGE in str(error)
 
 
 broker_of = functools.cache(Broker)  # Kombu creates many short-lived connections, which share one client.
