@@ -4,7 +4,7 @@
 
 route:
   receiver: platform-chat           # everything that no route below matches
-  group_by: [job, queue]
+  group_by: [job, queue, alertname] # a new alert does not wait for the group_interval of another
   group_wait: 10s
   routes:                           # the first route that matches applies
     - receiver: billing-team
