@@ -33,8 +33,6 @@ ELSEWHERE = {
                          "Work takes no virtual time, so the removal cannot lag."),
     "RATE_KEYS_FULL": ("tests/unit/core/controllers/queues/test_node_queue_health.c", "test_rate_keys_full",
                        "It needs 100,000 started jobs."),
-    "QUEUE_NO_WORKER": ("tests/unit/core/controllers/notify/test_node_alarms.c", "test_alarms_of_a_team",
-                        "It is the notification of NO_WORKER for one queue, and is not listed."),
 }
 # The kinds without a test of their advice, and the reason.
 NOT_FOLLOWED = {
