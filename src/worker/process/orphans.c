@@ -20,15 +20,13 @@
 #define ROUNDS_MAX 200
 #define ROUND_MS 10
 #define SPARE_WAIT_MS 2000
-#define ANCESTORS_MAX 1000
 #define ENVIRON_BYTES_MAX (2U << 20)
 
 /* --- what a process says of itself --- */
 
 enum mark { MARK_NONE, MARK_BLANK, MARK_ATTEMPT };
 
-/* Reads the attempt from the entry "NAME=<instance>/<key>" of the process's environment that starts
- * with @prefix. */
+/* The attempt that stands behind @prefix in an entry of the process's environment. */
 static enum mark read_mark(pid_t pid, const char *prefix, struct ref *ret) {
     size_t len = strlen(prefix);
     _cleanup_(freep) char *env = malloc(ENVIRON_BYTES_MAX + 1);
@@ -37,12 +35,9 @@ static enum mark read_mark(pid_t pid, const char *prefix, struct ref *ret) {
 
     (void) snprintf(path, sizeof(path), "/proc/%d/environ", (int) pid);
     used = env ? files_read_text(path, env, ENVIRON_BYTES_MAX + 1) : -ENOMEM;
-    for (size_t at = 0; (ssize_t) at < used; at += strlen(env + at) + 1) {
-        const char *slash = strncmp(env + at, prefix, len) == 0 ? strchr(env + at, '/') : NULL;
-
-        if (slash)
-            return ref_from_key_text(slash + 1, ret) == 0 ? MARK_ATTEMPT : MARK_BLANK;
-    }
+    for (size_t at = 0; (ssize_t) at < used; at += strlen(env + at) + 1)
+        if (strncmp(env + at, prefix, len) == 0)
+            return ref_from_key_text(env + at + len, ret) == 0 ? MARK_ATTEMPT : MARK_BLANK;
     return MARK_NONE;
 }
 
@@ -147,29 +142,11 @@ static bool session_valid(const struct orphan_session *s) {
     return ids.start_ticks == s->start_time;
 }
 
-/* Returns true if the process descends from a keeper of the attempt @ref, of any data directory. A
- * keeper is a subreaper, so it remains an ancestor of all processes of its attempt. */
-static bool is_supervised(const struct procstat_ids *process, const struct ref *ref) {
-    struct procstat_ids ids = *process;
-
-    for (int step = 0; step < ANCESTORS_MAX && ids.ppid > 1; step++) {
-        struct ref kept;
-
-        if (read_mark(ids.ppid, KEEPER_ENV "=", &kept) == MARK_ATTEMPT &&
-            memcmp(&kept, ref, sizeof(kept)) == 0)
-            return true;
-        /* If the ancestor has just exited, start again, because its children have a new parent. */
-        if (procstat_read_ids(ids.ppid, &ids) < 0 && procstat_read_ids(process->pid, &ids) < 0)
-            return false;
-    }
-    return false;
-}
-
 static bool in_session(const struct kill_search *s, const struct procstat_ids *ids) {
     for (size_t i = 0; i < s->count; i++)
         if (ids->session == s->sessions[i].pid && ids->start_ticks >= s->sessions[i].start_time &&
             session_valid(&s->sessions[i]))
-            return !s->sessions[i].ref || !is_supervised(ids, s->sessions[i].ref);
+            return true;
     return false;
 }
 

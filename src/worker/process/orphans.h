@@ -28,9 +28,6 @@ bool orphans_keeper_lives(const struct orphan_keeper *k);
 struct orphan_session {
     pid_t pid;           /* of the main process */
     uint64_t start_time; /* clock ticks since boot; 0 = unknown, then not used */
-    /* If this is set, the processes that descend from a keeper of this attempt are spared. A copy
-     * of a data directory lists the sessions of the original, whose keepers it cannot adopt. */
-    const struct ref *ref;
 };
 
 /* SIGKILL for each process that bears the mark of an attempt of @instance, unless @is_kept says

@@ -111,8 +111,7 @@ static int kill_orphans(const struct process_host *h, struct previous *p, struct
         const struct journal_entry *e = &p->entries[i];
 
         if (e->state == JOURNAL_STARTED && !has_keeper(p, &e->ref))
-            sessions[n++] =
-                (struct orphan_session){.pid = e->pid, .start_time = e->start_time, .ref = &e->ref};
+            sessions[n++] = (struct orphan_session){.pid = e->pid, .start_time = e->start_time};
     }
     killed = orphans_kill(h->env->instance, sessions, n, has_keeper, p, &left);
     if (killed < 0 || left > 0) {

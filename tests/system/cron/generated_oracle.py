@@ -7,8 +7,7 @@ Allowed   When Chronos starts an entry, the line is in its file, cron is stopped
 Complete  A tick that nothing hinders starts if cron or the worker runs in its minute. Each @reboot line starts for each
           boot, when its stops have ended.
 Triggered A trigger starts its entry once. It waits only for a drain, or a pause of its queue or of all work.
-Gentle    In edition 2, an entry that a drain or shutdown stops can finish its cleanup, as under cron. A worker on a
-          copy of its data directory kills no run.
+Gentle    In edition 2, an entry that a drain or shutdown stops can finish its cleanup, as under cron.
 Honest    The history, `check` and `why` agree with the ledger and the stops, `cron disable` names the stops that it
           ends, a pause names a longer one that it meets, and `check` returns to OK.
 
@@ -456,10 +455,6 @@ class Oracle(Timeline):
 
     def gentle(self) -> Iterator[tuple[str, str]]:
         for s in self.record.starts:
-            # If a worker starts on a copy of its data directory, running attempts "continue".
-            if s.ended and s.exit_code is None and self.moments[s.ended].event == "start worker" and \
-                    self.happened("rolled back", s.moment, s.ended) and not self.happened("restored", 0, s.ended):
-                yield "a worker on a copy killed a run", self.describe(s)
             if s.terminated is None or s.ended is None or self.moments[s.ended].event == "power lost":
                 continue
             seconds = self.times[s.ended] - self.times[s.terminated]
