@@ -66,13 +66,15 @@ static int resume(struct plan *p, const struct step *s, struct client_error *e) 
     Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__PauseScheduleResponse *res = NULL;
     const struct arg_list names = {.items = (void *) &req.name, .count = 1};
+    struct cli_common as_text = *p->o->common;
     int r;
 
+    as_text.output = CLI_TABLE; /* the plan is the only JSON document */
     req.name = s->spec->name;
     r = cli_try(p->client, &req.base, &res, e);
-    if (r == 0 && p->o->common->output == CLI_TABLE)
-        lost_report_stop(p->client, p->o->common, (struct lost_selector){.names = &names},
-                         res->stop, &res->base);
+    if (r == 0)
+        lost_report_stop(p->client, &as_text, (struct lost_selector){.names = &names}, res->stop,
+                         &res->base);
     return r;
 }
 

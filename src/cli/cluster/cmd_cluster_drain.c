@@ -108,6 +108,8 @@ static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRe
         hosts = (struct arg_list){.items = (void *) res->stop->hosts, .count = res->stop->n_hosts};
     lost_report_stop(c, &v->common, (struct lost_selector){.hosts = &hosts},
                      hosts.count > 0 ? res->stop : NULL, &res->base);
+    if (hosts.count > 0)
+        lost_report_unpinned(c, &v->common, res->stop);
     if (req->on)
         check_hosts(c, req, 0);
     return EXIT_CODE_OK;

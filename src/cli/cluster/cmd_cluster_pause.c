@@ -45,6 +45,8 @@ static int set(const struct cli_common *common, const char *what,
     cron_hosts_await_pause(c, NULL, 0);
     lost_report_stop(c, common, (struct lost_selector){0}, res->stop, &res->base);
     (void) fflush(stdout);
+    if (!req->on && res->changed && !res->stop)
+        text_warn("this node is too old to list lost ticks; see \"chronos schedule missed NAME\"");
     if (!req->on &&
         (client_feature_level(c, &level, &e) != 0 ||
          schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, &level) != 0))

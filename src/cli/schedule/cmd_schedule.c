@@ -221,6 +221,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
 static int run_resume(void *values, char **rest, size_t rest_count) {
     Chronos__V1__ResumeScheduleRequest req = CHRONOS__V1__RESUME_SCHEDULE_REQUEST__INIT;
     struct pausing p = {.v = values, .done = "resumed", .request = &req.base, .name = &req.name};
+    _cleanup_(client_freep) struct client *c = NULL;
     const char *lost[LOST_REPORT_SHOWN_MAX];
     struct arg_list names = {.items = (void *) rest, .count = rest_count};
     int r;
@@ -232,10 +233,12 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
     if (!p.v->all && !p.lost.is_incomplete && p.lost.count <= ARRAY_LEN(lost) &&
         p.lost.count < p.count) {
         for (size_t i = 0; i < p.lost.count; i++)
-            lost[i] = p.lost.items[i]->name;
+            lost[i] = p.lost.items[i]->ticks.name;
         names = (struct arg_list){.items = (void *) lost, .count = p.lost.count};
         p.lost.selector.labels = NULL;
     }
+    if (p.count > 1 && p.lost.count > 0 && cli_connect(&p.v->common, &c) == 0)
+        lost_report_check_range(&p.lost, c);
     lost_report_print(&p.lost, LOST_REPORT_SHOWN_MAX, stderr);
     lost_report_done(&p.lost);
     return r;

@@ -15,6 +15,7 @@ struct lost_values {
     struct cli_common common;
     struct arg_list labels, hosts, names;
     const char *queue, *from, *until;
+    bool has_waiting; /* some tick waits for an earlier run */
     bool all, include_unrecorded, ignore_overlap;
 };
 
@@ -67,7 +68,7 @@ static int run_list(void *values, char **rest, size_t rest_count) {
 
 /* Runs the lost ticks of @x, and prints the result or appends it to @json. Returns 0 or the exit
  * code. */
-static int run_one(const struct lost_values *v, struct client *c, const struct lost_report *r,
+static int run_one(struct lost_values *v, struct client *c, const struct lost_report *r,
                    const Chronos__V1__LostTicks *x, struct buf *json) {
     Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__BackfillScheduleResponse *res = NULL;
@@ -84,12 +85,15 @@ static int run_one(const struct lost_values *v, struct client *c, const struct l
     req.ignore_overlap = v->ignore_overlap;
     req.idempotency_key = (char *) (uintptr_t) cli_key(NULL, key);
     (void) fflush(stdout);
-    if (omitted[0])
+    if (x->still_stopped)
         text_warn("%s: its lost ticks were not run: %s", x->name, omitted);
+    else if (omitted[0])
+        code = cli_error("%s: its lost ticks were not run: %s", x->name, omitted);
     else
         code = cli_call(c, x->name, &req.base, &res);
     for (size_t i = 0; res && i < res->n_outcomes; i++)
         ++*(res->outcomes[i]->waiting ? &waiting : res->outcomes[i]->fired ? &started : &rejected);
+    v->has_waiting = v->has_waiting || waiting > 0;
     if (res && x->undecided > 0)
         text_warn("%s: some ticks have no outcome yet; repeat this command later", x->name);
     if (res && x->unrecorded > 0 && !v->include_unrecorded)
@@ -125,7 +129,8 @@ static int run_ticks(void *values, char **rest, size_t rest_count) {
     if (worst != 0)
         return worst;
     for (size_t i = 0; i < r.count && worst != EXIT_CODE_UNAVAILABLE; i++) {
-        const int code = run_one(v, c, &r, r.items[i], &json);
+        const Chronos__V1__LostTicks *x = &r.items[i]->ticks;
+        const int code = x->first_tick_ms != 0 ? run_one(v, c, &r, x, &json) : 0;
 
         worst = worst == EXIT_CODE_OK || code == EXIT_CODE_UNAVAILABLE ? code : worst;
     }
@@ -133,6 +138,13 @@ static int run_ticks(void *values, char **rest, size_t rest_count) {
         cli_print_object(AS_LIST("schedules", &json));
     else if (r.count == 0)
         puts("No lost tick remains in this range.");
+    (void) fflush(stdout);
+    lost_report_print_unknown(&r, stderr);
+    if (v->has_waiting)
+        text_warn(
+            "while ticks wait, the overlap policy can skip new ticks of their schedule and of its "
+            "dependents, and cancel_other or terminate_other lets a new tick drop them; check "
+            "\"chronos schedule missed NAME\" afterwards");
     return worst;
 }
 
@@ -160,7 +172,9 @@ const struct arg_command cmd_schedule_lost = {
     .positional = "[NAME...]",
     .details =
         "Also prints the command that runs these ticks. By default, it examines all schedules\n"
-        "and the last 24 hours. A tick that has run since is no longer listed.",
+        "and the last 24 hours. A tick that has run since is no longer listed. The list\n"
+        "includes ticks that were skipped while the previous run was waiting to start, for any\n"
+        "reason.",
     .examples =
         "  chronos schedule lost\n"
         "  chronos schedule lost report --from 7d\n"
@@ -179,7 +193,8 @@ const struct arg_command cmd_schedule_run_lost = {
     .details =
         "Runs the ticks that \"chronos schedule lost\" lists, oldest first. Each runs once, so\n"
         "the command is safe to repeat. The runs of a schedule wait for each other, unless its\n"
-        "overlap policy is allow. A schedule that is still stopped is omitted with a warning.",
+        "overlap policy is allow. A schedule that is still stopped is omitted with a warning.\n"
+        "The exit code is 1 if the ticks of another schedule cannot be run.",
     .examples =
         "  chronos schedule run-lost --all --from 6h\n"
         "  chronos schedule run-lost --host web1 --from 6h --until 1h\n"

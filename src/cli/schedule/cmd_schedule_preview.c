@@ -393,7 +393,7 @@ static int describe_one(const char *text, bool and_days, struct buf *list) {
     int r = cron_parse(text, "", and_days, &c, &why);
 
     if (r != 0)
-        return cli_usage("%.64s: %s", text, why.s);
+        return cli_usage("%.64s: %s%s", text, why.s, doubts_hint(text));
     cron_describe(&c, words, sizeof(words));
     cron_print(&c, canonical);
     if (doubts_of_syntax(text, and_days, &why))

@@ -70,7 +70,7 @@ static void add_entry(struct lost_report *lost, const Chronos__V1__Schedule *s,
     item.last_tick_ms = run.last_s * 1000;
     item.still_stopped = cron_hosts_is_paused(s) || (s->cron_start && s->cron_start->drained);
     if (run.count > 0)
-        lost_report_add(lost, &item);
+        lost_report_add(lost, &item, lost->from_ms, lost->until_ms);
 }
 
 /* The command needs no cluster, so it computes the ticks from the host's copy of its schedules. */

@@ -28,6 +28,17 @@ static bool has_numeric_weekday(const char *field) {
     return false;
 }
 
+static bool is_from_eventbridge(const char *text) {
+    return *field_at(text, 5) && !*field_at(text, 6) &&
+           (*field_at(text, 2) == '?' || *field_at(text, 4) == '?');
+}
+
+const char *doubts_hint(const char *text) {
+    return is_from_eventbridge(text)
+               ? "; for an expression of Amazon EventBridge, use only its first five fields"
+               : "";
+}
+
 /* Both dialects require a question mark for either the day or the weekday. EventBridge has no field
  * for the second, so the question mark is one field earlier. */
 bool doubts_of_syntax(const char *text, bool and_days, struct errtext *ret) {
@@ -38,7 +49,7 @@ bool doubts_of_syntax(const char *text, bool and_days, struct errtext *ret) {
     if (!strchr(text, '?') || cron_parse(text, "", and_days, &c, NULL) != 0 ||
         c.times.kind != CRON_CALENDAR || c.fields < 6)
         return false;
-    if (c.fields == 6 && (*field_at(text, 2) == '?' || *field_at(text, 4) == '?'))
+    if (is_from_eventbridge(text))
         advice =
             "Amazon EventBridge, but the first of six fields is the second; if so, omit the "
             "year and write weekdays as names";

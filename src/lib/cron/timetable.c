@@ -1,6 +1,7 @@
 /* Compiled definitions. See timetable.h. */
 #include "lib/cron/timetable_internal.h"
 
+#include "lib/cron/doubts.h"
 #include "lib/schedule/delay.h"
 
 #include <errno.h>
@@ -51,7 +52,7 @@ static int add_expressions(struct timetable *t, const Chronos__V1__ScheduleSpec 
         int rc = cron_parse(texts[i], spec->name, and_days, &c, &why);
 
         if (rc != 0) {
-            errtext_set(reterr, "%s[%zu]: %.440s", field, i, why.s);
+            errtext_set(reterr, "%s[%zu]: %.400s%s", field, i, why.s, doubts_hint(texts[i]));
             return ERR_CONFIG;
         }
         copy_times(&t->times[t->times_count + t->excludes_count], &c.times);

@@ -84,6 +84,8 @@ def test_definitions(c: Checks, w: World) -> None:
         for args in ("create", f"doubt{i}", "--paused", *options, "--", "true"), ("preview", *options):
             w.says(c, ("schedule", *args), *([fact] if fact else []), quiet=not fact)
     w.says(c, ("schedule", "describe", "0 10 * * ? *"), "EventBridge")
+    for text in "15 12 ? * sun,mon *", "cron(0 1 * * ? *)":
+        w.says(c, ("schedule", "create", "invalid", "--cron", text, "--", "true"), "EventBridge", code=2)
     for option in " --dry-run", "":
         w.says(c, "schedule apply -f -" + option, "aws: .*EventBridge", stdin=files(aws={"cron": "0 10 * * ? *"}))
 

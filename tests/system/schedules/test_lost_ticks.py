@@ -83,8 +83,12 @@ class World(Fixture):
         return out + err
 
 
+def commands_in(text, verb="run-lost"):
+    return re.findall(rf"^  (chronos schedule {verb} .*)", text, re.M)
+
+
 def command_in(text, verb="run-lost"):
-    (command,) = re.findall(rf"^  (chronos schedule {verb} .*)", text, re.M)
+    (command,) = commands_in(text, verb)
     return command
 
 
@@ -144,6 +148,54 @@ def test_schedule_pauses(c: Checks, w: World) -> None:
     c.equal("a global pause counts from its first request", w.ran("other"), later)
     w.shell(report["lost_ticks"]["command"])
     c.equal("an earlier command still works", w.ran("other"), later + hours)
+    w.clear()
+
+
+def test_different_ranges(c: Checks, w: World) -> None:
+    for name in "long", "twice":
+        w.create(name, "--paused")
+    hours = w.advance(1)
+    w.cli("schedule", "resume", "twice")
+    hours += w.advance(1)
+    w.cli("schedule", "pause", "twice")
+    hours += w.advance(1)
+    for command in commands_in(w.report("schedule", "resume", "long", "twice")):
+        w.shell(command)
+    c.equal("the tick of an earlier pause does not run", [w.ran("long"), w.ran("twice")], [hours, hours[1:]])
+    w.clear()
+
+
+def test_removed_records(c: Checks, w: World) -> None:
+    w.create("busy", "--paused")
+    hours = w.advance(2)
+    command = command_in(w.report("schedule", "resume", "busy"))
+    w.cli("queue", "pause", "default")
+    w.cli("schedule", "backfill", "busy", "--from", "2020-01-01", "--until", "2020-01-06")
+    c.check("a short history is not complete", not w.json("schedule", "lost", "busy")["lost_ticks"]["complete"])
+    advice = command_in(w.shell(command), "backfill")
+    c.check("the command names the unknown range", f"{len(hours)} ticks would run" in w.shell(advice), advice)
+    w.clear()
+    w.cli("queue", "resume", "default")
+
+
+def test_paused_tasks(c: Checks, w: World) -> None:
+    for task in "one", "two":
+        w.cli("queue", "pause", "app", "--task", task)
+        w.cli("schedule", "create", task, "--cron", "0 * * * *", "--missed", "all", "--catchup-window", "1d",
+              "--queue", "app", "--task", task)
+        w.names.append(task)
+    w.advance(2)
+    found = w.json("queue", "resume", "app", "--task", "one")["lost_ticks"]["schedules"]
+    c.equal("another task is still stopped", [(s["count"], s["still_stopped"]) for s in found], [(1, False), (1, True)])
+    w.clear()
+
+
+def test_unpinned(c: Checks, w: World) -> None:
+    w.create("anywhere")
+    w.cli("cluster", "drain", "1")
+    hours = w.advance(3)
+    w.shell(command_in(w.shell(command_in(w.report("cluster", "undrain", "1"), "lost"))))
+    c.equal("the end of a drain leads to the schedules without a host", w.ran("anywhere"), hours)
     w.clear()
 
 
@@ -209,6 +261,8 @@ def test_obstacles(c: Checks, w: World) -> None:
     w.cli("schedule", "delete", w.names.pop())
     c.check("ticks that cannot be run are named with the reason, and without a command", "run-lost" not in out
             and re.search("edited: 3 ticks.*\n.*no longer be computed", out) and "more ticks than" in out, out)
+    c.equal("run-lost fails for them", w.cluster.cli("schedule", "run-lost", "edited", "--from", "4h")[0], 1)
+    w.shell(re.search('"(chronos schedule backfill edited .*)"', out)[1])
     w.clear()
 
 
@@ -238,15 +292,18 @@ def test_paused_restore(c: Checks, w: World) -> None:
               "--peer-address", w.node.peer_address)
     w.create("kept")
     w.cli("backup", "create", str(w.dir / "backup"))
-    outage = w.advance(3, restore)
+    outage = w.advance(1)
+    c.equal("a tick runs after the backup", w.ran("kept"), outage)
+    outage += w.advance(2, restore)
     pause = w.advance(1)
     out = w.report("cluster", "resume")
     c.check("the resume includes the outage", re.search("kept: 4 ticks.*3 may have run", out), out)
-    w.shell(command_in(out).replace(" --include-unrecorded", ""))
-    c.equal("those ticks run only on request", w.ran("kept"), pause)
+    safe, everything = commands_in(out)
+    w.shell(safe)
+    c.equal("the first command repeats no work", w.ran("kept"), outage[:1] + pause)
     for _ in range(2):
-        w.shell(command_in(out))
-    c.equal("and then once", w.ran("kept"), pause + outage)
+        w.shell(everything)
+    c.equal("the second runs the outage once", w.ran("kept"), outage[:1] + pause + outage)
     w.clear()
 
 
@@ -263,4 +320,5 @@ if __name__ == "__main__":
         world = World()
         checks.run(*checks.bind(world, test_usage, test_cluster_pause, test_schedule_pauses, test_timed_pause,
                                 test_apply, test_imported_entry, test_waiting_runs, test_obstacles, test_spread,
+                                test_different_ranges, test_removed_records, test_paused_tasks, test_unpinned,
                                 test_paused_restore), on_failure=world.cluster.print_logs)

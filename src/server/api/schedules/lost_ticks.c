@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define TICK_REASON(x) CHRONOS__V1__TICK_REASON__TICK_REASON_##x
 #define COUNTED_MAX (FSM_RUN_TICKS_MAX + 1)
@@ -18,7 +19,8 @@ struct search {
     struct calendar_walk walk; /* its timetable is NULL if the ticks cannot be computed */
     uint64_t name_hash;
     int64_t from_ms, until_ms;
-    bool has_outage; /* the range starts at a restore, and includes the outage before it */
+    int64_t started_ms; /* no tick of the current record counts from this time on */
+    bool has_outage;    /* the range starts at a restore, and includes the outage before it */
     bool has_boot;
     bool is_incomplete; /* the times of some lost ticks are unknown */
     uint32_t steps;
@@ -38,14 +40,18 @@ static int is_stopped(struct search *x, size_t i) {
     Chronos__Internal__V1__JobRecord *job;
     int r;
 
+    x->started_ms = INT64_MAX;
     if (is_manual(l) || l->fired)
         return !is_manual(l) && x->history.expired[i];
     if (l->reason != TICK_REASON(OVERLAP) || l->awaited_approval)
         return l->reason == TICK_REASON(PAUSED) || l->reason == TICK_REASON(HELD) ||
                l->reason == TICK_REASON(UNRECORDED) || tick_was_dropped_by_pause(l) || l->confirmed;
     r = fsm_read_job(replica_fsm(x->api->replica), l->job_seq, &arena, &job);
-    return r != 0 ? MIN(r, 0)
-                  : job->attempt == 0 || schedule_rpc_first_start_ms(job) > l->tick_s * 1000;
+    if (r == 0 && job->attempt > 0)
+        x->started_ms = schedule_rpc_first_start_ms(job);
+    if (r > 0 && l->tick_s * 1000 < x->until_ms && !tick_history_has_run(&x->history, l->tick_s))
+        x->out->summary.unknown_until_ms = MIN((l->last_tick_s + 1) * 1000, x->until_ms);
+    return r != 0 ? MIN(r, 0) : x->started_ms > l->tick_s * 1000;
 }
 
 static void note_time(Chronos__V1__LostTicks *s, int64_t tick_s) {
@@ -64,7 +70,7 @@ static void add(struct search *x, const Chronos__Internal__V1__TickRecord *l, in
     struct lost_ticks *out = x->out;
 
     if (tick_s * 1000 >= x->until_ms || (due_ms < x->from_ms && !x->has_outage && !was_buffered) ||
-        tick_history_has_run(&x->history, tick_s))
+        (l && tick_s * 1000 >= x->started_ms) || tick_history_has_run(&x->history, tick_s))
         return;
     note_time(&out->summary, tick_s);
     x->has_boot = x->has_boot || (l && l->cause == TICK_REASON(BOOT));
@@ -126,6 +132,21 @@ static void add_line(struct search *x, const Chronos__Internal__V1__TickRecord *
     note_time(&x->out->summary, l->last_tick_s);
 }
 
+/* Notes if the history has lost the record of a tick in the range. */
+static void check_reach(struct search *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const int64_t from_ms = MAX(x->from_ms, rec->created_at_ms);
+    const int64_t end_ms =
+        x->history.begin_s > x->until_ms / 1000 ? x->until_ms : x->history.begin_s * 1000;
+    Chronos__V1__LostTicks *sum = &x->out->summary;
+
+    if (x->history.count < rec->next_ordinal - rec->first_ordinal || from_ms >= end_ms ||
+        (x->walk.timetable &&
+         timetable_next(x->walk.timetable, (from_ms - 1) / 1000, &x->steps).at_s >
+             (end_ms - 1) / 1000))
+        return;
+    sum->unknown_until_ms = MAX(sum->unknown_until_ms, end_ms);
+}
+
 static int by_time(const void *a, const void *b) {
     const int64_t x = ((const struct lost_tick *) a)->at_s,
                   y = ((const struct lost_tick *) b)->at_s;
@@ -150,25 +171,43 @@ static void count_ticks(struct lost_ticks *out) {
 static const char *obstacle(const struct search *x, const struct fsm_schedule *s,
                             const Chronos__Internal__V1__ScheduleRecord *rec) {
     const Chronos__V1__LostTicks *sum = &x->out->summary;
-    const char *why = x->is_incomplete ? "the times of its lost ticks can no longer be computed"
-                      : x->out->count > schedule_rpc_backfill_max(s)
-                          ? "it has lost more ticks than one backfill can run"
-                          : NULL;
     char from[CIVIL_TEXT_BYTES], until[CIVIL_TEXT_BYTES];
 
+    if (sum->first_tick_ms == 0)
+        return "";
     if (rec->params_required)
         return "it has a required parameter; trigger it with a value";
     if (rec->n_follows > 0 || x->has_boot)
         return arena_printf(&x->api->scratch,
                             "it runs %s; to run it once, use \"chronos schedule trigger %s\"",
                             x->has_boot ? "at boot" : "after other schedules", rec->name);
-    if (!why)
+    (void) civil_print(sum->first_tick_ms / 1000, "Z", from);
+    (void) civil_print(MIN(x->until_ms, sum->last_tick_ms + 1000) / 1000, "Z", until);
+    if (x->out->count > schedule_rpc_backfill_max(s))
+        return arena_printf(&x->api->scratch,
+                            "it has lost more ticks than one backfill can run; choose a later "
+                            "--from, or run it once with \"chronos schedule trigger %s\"",
+                            rec->name);
+    if (!x->is_incomplete)
         return "";
     return arena_printf(&x->api->scratch,
-                        "%s; backfill a range of your choice between %s and %s, or run it once "
-                        "with \"chronos schedule trigger %s\"",
-                        why, civil_print(sum->first_tick_ms / 1000, "Z", from),
-                        civil_print(x->until_ms / 1000, "Z", until), rec->name);
+                        "after an edit, the times of its lost ticks can no longer be computed; to "
+                        "run its current times for that range, all at once, use \"chronos schedule "
+                        "backfill %s --from %s --until %s --ignore-overlap\"",
+                        rec->name, from, until);
+}
+
+static bool is_task_paused(const struct fsm *f, const Chronos__V1__JobSpec *job) {
+    const struct fsm_queue *q = fsm_queue_find(f, job->queue);
+    const struct fsm_backlog *b;
+    size_t pos = 0;
+
+    if (!q || q->paused_tasks == 0 || job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
+        return false;
+    while ((b = fsm_backlog_next(q, &pos)))
+        if (b->paused && strcmp(b->task, job->task->name) == 0)
+            return true;
+    return false;
 }
 
 static bool is_still_stopped(struct api *a, const struct fsm_schedule *s,
@@ -180,7 +219,7 @@ static bool is_still_stopped(struct api *a, const struct fsm_schedule *s,
         const struct fsm_worker *w = job->host[0] ? fsm_worker_find(f, job->host) : NULL;
 
         if (fsm_schedule_paused_until_ms(f, s, job->queue, replica_wall(a->replica).ms) != 0 ||
-            (w && w->draining))
+            (w && w->draining) || is_task_paused(f, job))
             return true;
     }
     return false;
@@ -232,6 +271,8 @@ int lost_ticks_find(struct api *a, const struct fsm_schedule *s,
     }
     if (x.walk.timetable && s->runs_left > 0 && !rec->retired)
         (void) add_range(&x, NULL, s->watermark_s + 1, (until_ms - 1) / 1000);
+    if (!rec->retired)
+        check_reach(&x, rec);
     count_ticks(&out);
     out.summary.name = rec->name;
     out.summary.host = spec->job->host;

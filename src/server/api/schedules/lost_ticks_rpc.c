@@ -59,7 +59,7 @@ static int on_record(void *arg, const struct fsm_schedule *s,
         return spec ? 0 : -ENOMEM;
     r = lost_ticks_find(a, s, rec, spec, l->req->from_ms,
                         l->req->until_ms == 0 ? now_ms : MIN(l->req->until_ms, now_ms), &lost);
-    if (r < 0 || lost.summary.count + lost.summary.unrecorded + lost.summary.undecided == 0)
+    if (r < 0 || (lost.summary.first_tick_ms == 0 && lost.summary.unknown_until_ms == 0))
         return r;
     return listing_add_message(&l->l, &lost.summary.base);
 }
