@@ -39,7 +39,7 @@ static void fail_to_listen(struct server *s, const char *what, int rc, const str
     errtext_set(&longer,
                 "%.200s. If the address of this host has changed, set node.listen (and "
                 "node.peer_listen, if it is set) to the new one. If this host is a clone, run "
-                "chronos host repair-clone",
+                "chronos host repair-clone TOKEN",
                 why->s);
     server_fail(s, what, rc, rc == -EADDRNOTAVAIL ? &longer : why);
 }

@@ -200,7 +200,8 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
         r = remove_configuration(&h, &changed);
     if (r != 0)
         return r;
-    fputs("This machine has no identity. On each copy of it, run \"chronos setup\".\n", out);
+    fputs("This machine has no identity. Set up each copy of it; see \"chronos setup --help\".\n",
+          out);
     if (has_own_id(&h))
         fprintf(out,
                 "Unless this machine joins again, remove its worker on a node:\n"

@@ -17,10 +17,11 @@ class World(generated_world.World):
     def __init__(self, c, machine):
         super().__init__(machine, 1)
         self.c, self.environment, self.mounts = c, {"CHRONOS_ADDRESS": address_of(1)}, []
+        self.longest_stride_ms = STRIDE_MS
 
     def advance(self, limit_ms=STRIDE_MS):
         """Omits the scrapes of the base class."""
-        self.clock.advance(min(limit_ms, self.stride_ms))
+        self.clock.advance(min(limit_ms, self.stride_ms, self.longest_stride_ms))
         self.stride_ms = min(self.stride_ms * 4, STRIDE_MS)
         self.settle()
 

@@ -121,6 +121,7 @@ def test_disk_full(w):
 
 def start_diverged(w, name):
     """Starts the golden nodes of system.divergence, whose stored configuration has these addresses."""
+    w.longest_stride_ms = 500  # A node's report of its digest is valid for three seconds.
     archives = [ROOT / f"tests/golden/diverged/{name}/node{n}.tar.xz" for n in (1, 2, 3)]
     with tarfile.open(archives[0]) as t:
         w.clock.reset(1000 * (max(int(member.mtime) for member in t) + 60))
@@ -134,6 +135,7 @@ def start_diverged(w, name):
 def finish_repair(w, number):
     report = w.follow(w.alarm("state_repaired"), "inspect state", DATA_DIR=STATE / str(number))
     w.c.check("the report has the digest", "digest" in report.lower(), report)
+    w.longest_stride_ms = generated_world.STRIDE_MS
     for worker in w.status()["workers"]:  # The embedded workers of the golden nodes do not run here.
         w.command(f"worker declare-lost {worker['id']}")
         w.pass_time(100)
@@ -321,9 +323,10 @@ def test_queue_without_worker(w):
 
 @follows("WORKER_COPY")
 def test_worker_copy(w):
+    """Follows the manual's steps for a worker without the services. tests/package/clones.sh runs `repair-clone`."""
     w.single()
     w.worker(directory="copy")
-    w.alarm("worker_copy", "copy")
+    w.alarm("worker_copy")
     w.end("copy")
     shutil.rmtree(STATE / "copy")
     w.worker("web2", directory="copy")

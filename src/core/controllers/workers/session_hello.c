@@ -391,7 +391,7 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
         worker_session_end(
             s, CODE_ABORTED,
             "another machine has this worker's id. On the host that is the clone, run \"chronos "
-            "host repair-clone\". If this host replaces the other, run \"chronos host "
+            "host repair-clone TOKEN\". If this host replaces the other, run \"chronos host "
             "keep-identity\" here");
         return;
     }
