@@ -24,11 +24,12 @@ async function deadPool() {
   await api('SetQueue', { name: 'archive', settings: { max_running: 1 } });
   await open('overview');
   await see(area('Queues').locator('.state.warn', { hasText: '1 queue without a worker' }));
+  await see(area('Tasks').locator('.state.warn', { hasText: '1 task without a worker' }));
   await inspect('dead-pool-overview', false);
   await open('queues');
   await see(row('Queues', 'images').locator('.state.warn', { hasText: 'no worker' }));
   assert.match(await page.locator('tbody th').first().innerText(), /^images/);
-  await see(page.getByRole('img', { name: 'Backlog: 40 ready at most' }));
+  await see(page.getByRole('img', { name: 'Backlog: 40 at most' }));
   await inspect('dead-pool-queues', false);
 
   const top = async (selector) => (await page.locator(selector).first().boundingBox()).y;
@@ -47,6 +48,7 @@ async function failingTask() {
   await reopen('overview');
   await see(problems.nth(1).getByText('task_failing'));
   await see(problems.first().getByText('nightly-export')); // It is critical, and the alarm is a warning.
+  await see(area('Queues').locator('.state.warn', { hasText: '1 queue with a task alarm' }));
   await inspect('failing-task-overview', false);
 
   await button('Pause: task send-invoice of billing').click();

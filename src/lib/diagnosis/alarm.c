@@ -11,7 +11,7 @@
 
 /* A host that was shut down cleanly is expected back within this time. */
 #define REBOOT_MS (10 * 60 * 1000LL)
-#define ADVICE_MAX 2
+#define ADVICE_MAX 3
 #define MANUAL(text)                                                                               \
     { ACTION(UNSPECIFIED), text }
 
@@ -126,8 +126,10 @@ static const struct alarm_type {
                                   "Check the log collector and the free disk space of that host")}},
     [ALARM_TASK_FAILING] = {"task_failing", "task",
                             .advice = {{ACTION(LIST_TASK_FAILURES), "To see the errors"},
-                                       {ACTION(LIST_TASK_RETRIES),
-                                        "To see those of retrying jobs"}}},
+                                       {ACTION(LIST_TASK_RETRIES), "To see those of retrying jobs"},
+                                       MANUAL(
+                                           "After the fix, dismiss the failures or run \"chronos "
+                                           "job retry --failed --queue QUEUE --task TASK\"")}},
     [ALARM_QUEUE_STALLED] = {"queue_stalled", "queue",
                              .advice = {{ACTION(SHOW_QUEUE), "Check its workers and limits"}}},
     [ALARM_SETTINGS] = {"settings", "node", .lasting = true,
@@ -141,7 +143,9 @@ static const struct alarm_type {
     [ALARM_QUEUE_FAILING] = {"queue_failing", "queue",
                              .advice = {{ACTION(LIST_QUEUE_FAILURES), "To see the errors"},
                                         {ACTION(LIST_QUEUE_RETRIES),
-                                         "To see those of retrying jobs"}}},
+                                         "To see those of retrying jobs"},
+                                        MANUAL("After the fix, dismiss the failures or run "
+                                               "\"chronos job retry --failed --queue QUEUE\"")}},
     [ALARM_QUEUE_NO_WORKER] = {"no_worker", "queue",
                                .advice = {MANUAL("Start a matching worker"),
                                           {ACTION(SHOW_QUEUE), "To see the queue's workers"}}},

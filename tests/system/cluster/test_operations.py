@@ -117,8 +117,10 @@ class Runbooks(Servers):
 
     def remove_workers(self, c, page, heading, *lost):
         """Runs the commands that the prose of a section gives for the workers of machines that do not return."""
+        commands = re.findall(r"`(chronos worker [^`]+)`", manual.section(page, heading))
+        c.require(f"{heading}: the text has the commands", commands)
         for host in lost:
-            for command in re.findall(r"`(chronos worker [^`]+)`", manual.section(page, heading)):
+            for command in commands:
                 line = command.replace("WORKER", f"worker-server{host}")
                 c.check(f"{heading}: {line}", checks.poll_for(lambda: self.run(1, line)[0] == 0, 30, 0.5))
 

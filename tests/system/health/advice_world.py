@@ -138,7 +138,7 @@ class World(generated_world.World):
 
     def follow(self, message, subcommand, **values):
         """Runs the command that the message quotes, with values for its placeholders. Returns its output."""
-        quoted = [x for x in re.findall(r'"chronos ([^"]+)"', message) if x.startswith(subcommand)]
+        quoted = [x for x in re.findall(r'(?:"|: |^ +)chronos ([^"\n]+)', message, re.M) if x.startswith(subcommand)]
         self.c.require(f'the message suggests "{subcommand}"', quoted, message)
         line = re.sub(r"(?<!\S)[A-Z][A-Z_]*(?!\S)", lambda m: str(values[m[0]]), quoted[0])
         code, output = self.try_command(line)

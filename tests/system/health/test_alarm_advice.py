@@ -136,12 +136,10 @@ def finish_repair(w, number):
     report = w.follow(w.alarm("state_repaired"), "inspect state", DATA_DIR=STATE / str(number))
     w.c.check("the report has the digest", "digest" in report.lower(), report)
     w.longest_stride_ms = generated_world.STRIDE_MS
-    for worker in w.status()["workers"]:  # The embedded workers of the golden nodes do not run here.
-        w.command(f"worker declare-lost {worker['id']}")
-        w.pass_time(100)
-        w.try_command(f"worker forget {worker['id']}")
-    w.command("job cancel --state pending")
     w.worker()
+    w.pass_time(100)
+    for _ in w.status()["workers"][1:]:  # The embedded workers of the golden nodes do not run here.
+        w.follow(w.alarm("worker_lost"), "worker forget")
     w.expect_health("state_repaired", 900)
 
 
@@ -162,7 +160,7 @@ def test_no_majority(w):
         if line.startswith("# Wait until"):
             w.c.require("both nodes are repaired", w.within(300, lambda: len(
                 re.findall(r"node [13] diverged", w.command("status --timeout 100s"))) == 2), w.command("status"))
-        elif line.startswith("chronos "):
+        elif line and not line.startswith("#"):
             w.command(line.partition("#")[0].removeprefix("chronos ").replace("10.0.0.1:7400", "127.87.62.1:23100")
                       .replace("node1.backup", f"{STATE}/node1.backup") + " --timeout 100s")
             w.pass_time(20)
@@ -410,8 +408,7 @@ def test_failing(w):
             errors = w.follow(message, listing)
             w.c.check(f"it shows the {count} jobs", re.search(rf"^\w+ +{count} ", errors, re.M), errors)
         w.repair(kind)
-        w.command(f"job retry --failed --queue {kind}")
-        w.command(f"job run-now --waiting retrying --queue {kind}")
+        w.follow(message, "job retry", QUEUE=kind, TASK="invoice")
         w.expect_health(name, 300)
 
 
@@ -440,6 +437,47 @@ def test_shared_task(w):
     poll("blog", "default", cursor=cursor, leaving=True)
     poll("blog", "blog", cursor=poll("blog", "blog"))
     w.expect_health("task_shared", 0)
+
+
+# ---- the causes of the verdict that are not alarms ----
+
+@follows()
+def test_no_quorum_and_no_worker(w):
+    w.three()
+    for name in "node 2", "node 3", "web1":
+        w.end(name)
+    w.pass_time(60)
+    code, output = w.try_command("check --timeout 100s", stride_ms=40)
+    w.c.check("check reports the lost quorum", code == 2 and re.search("quorum|no leader", output), output)
+    for number in 2, 3:
+        w.node(number, first="")
+    w.ready()
+    w.c.check("and then the missing worker", w.within(300, lambda: "no worker" in w.try_command("check")[1]))
+    w.worker()
+    w.expect_health("no_leader and no_live_worker")
+
+
+@follows()
+def test_paused_work(w):
+    w.single()
+    w.command("cluster pause")
+    job = w.command("job submit -- true").split()[-1]
+    w.c.equal("check warns", w.try_command("check")[0], 1)
+    w.follow(w.command(f"why {job}"), "cluster resume")
+    w.command(f"job wait {job}")
+    w.expect_health("work_paused")
+
+
+@follows()
+def test_failed_schedule(w):
+    w.single()
+    w.command("schedule create report --cron '*/3 * * * *' -- /var/spool/job report report")
+    w.break_work("report")
+    w.try_command("schedule trigger report --wait")
+    w.c.equal("check is critical", w.try_command("check")[0], 2)
+    w.c.check("it shows the failure", "exit code 1" in w.follow(w.command("why report"), "job get"))
+    w.repair("report")
+    w.expect_health("schedule_failed", 200)
 
 
 # ---- notifications ----

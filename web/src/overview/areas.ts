@@ -1,9 +1,9 @@
 /* Assigns the causes of the node's verdict to the parts of the cluster. Only those causes determine the state of a part, except
- * that a queue without a worker is shown before the node has raised its alarm. */
+ * that a queue or task without a worker is shown before the node has raised its alarm. */
 import { healthReasonLabels } from '../../generated/labels';
 import type { Alarm, ApprovalStatus, ClusterStatus, HealthReason, Queue, Schedule, Severity, VerdictCause } from '../api/types';
 import { alarmsOf } from '../diagnosis/alarms';
-import { queueLacksWorker } from '../jobs/counts';
+import { lacksWorker, queueLacksWorker } from '../jobs/counts';
 import type { Groups } from '../jobs/failures';
 import type { Found } from '../ui/list';
 import { bySeverity, countText, labelOf, type Tone } from '../ui/words';
@@ -63,7 +63,13 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
   const isJudged = s.verdict && s.leader_id > 0; // Without a leader, the node reports no other cause.
   const ofSchedules = causes.filter((c) => c.source === 'VERDICT_SOURCE_SCHEDULES');
   const queues = work?.queues ?? [];
-  const unserved = queues.filter(queueLacksWorker).length;
+  const ofTasks = new Set(alarmsOf(s).flatMap(({ subject }) => (subject.kind === 'task' ? subject.queue : [])));
+  // The problem of a task is also one of its queue, as on the Queues page.
+  const derived: [kind: string, count: number, suffix: string][] = [
+    ['queue', queues.filter(queueLacksWorker).length, 'without a worker'],
+    ['queue', ofTasks.size, 'with a task alarm'],
+    ['task', queues.flatMap((q) => q.tasks.filter((a) => lacksWorker(q, a))).length, 'without a worker'],
+  ];
   const area = (kind: string, title: string, href: string, summary: string, notes: (string | false)[] = []): Area => {
     const alarms = alarmsOf(s).filter((alarm) => areaOf(alarm) === kind);
     const own = causes.filter((c) => c.source === 'VERDICT_SOURCE_CLUSTER' && (ofCluster[c.name]?.[0] ?? 'node') === kind);
@@ -72,7 +78,8 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
       ...own.map((c): Problem => [toneOf(c.severity), ofCluster[c.name]?.[1] ?? c.text]),
       ...scheduleProblems(unhealthy),
     ];
-    if (kind === 'queue' && unserved > 0) found.push(['warn', `${countText(unserved, 'queue')} without a worker`]);
+    for (const [of, count, suffix] of derived)
+      if (of === kind && count > 0) found.push(['warn', `${countText(count, of)} ${suffix}`]);
     if (alarms[0]) found.push([toneOf(alarms[0].severity), countText(alarms.length, 'alarm')]);
     const tones = [...found.map(([tone]) => tone), ...unhealthy.map((x) => toneOf(x.severity))];
     const problems = bySeverity(found).map(([, text]) => text);

@@ -55,7 +55,7 @@ const failures: [Series, Series?] = [
   failed,
   { word: 'attempts retried', style: 'warn', value: (c) => c.retried, top: (c) => c.failed + c.retried },
 ];
-const backlog: [Series] = [{ word: 'ready at most', style: 'idle', value: (c) => c.backlog }];
+const backlog: [Series] = [{ word: 'at most', style: 'idle', value: (c) => c.backlog }];
 const waits: [Series, Series?] = [
   { word: 'on average', style: 'idle', value: (c) => c.wait_mean_ms },
   { word: 'at most', style: 'idle faint', value: (c) => c.wait_max_ms },
@@ -168,7 +168,7 @@ export function Charts({ histories: [first, ...more] }: { histories: ActivityHis
       <Chart title="Throughput" series={finished} unit={`jobs ${unit}`} {...shared} />
       <Chart title="Failures" series={failures} unit={unit} {...shared} />
       {[first, ...more].some((h) => samplesOf(h).length > 0) && (
-        <Chart title="Backlog" series={backlog} unit="jobs that could start" {...shared} />
+        <Chart title="Backlog" series={backlog} unit="queued jobs" {...shared} />
       )}
       <Chart title="Waiting time" series={waits} unit="before a start" {...shared} />
     </div>
