@@ -49,9 +49,11 @@ const costText = (x: LostTicks): string =>
     x.count > 0 && `${countText(x.count, 'tick')} did not run`,
     x.unrecorded > 0 && `${countText(x.unrecorded, 'tick')} without a record`,
     x.undecided > 0 && `${countText(x.undecided, 'tick')} without an outcome yet`,
-    x.last_tick_ms > x.first_tick_ms
-      ? `from ${timeText(x.first_tick_ms)} to ${timeText(x.last_tick_ms)}`
-      : `at ${timeText(x.first_tick_ms)}`,
+    x.first_tick_ms > 0 &&
+      (x.last_tick_ms > x.first_tick_ms
+        ? `from ${timeText(x.first_tick_ms)} to ${timeText(x.last_tick_ms)}`
+        : `at ${timeText(x.first_tick_ms)}`),
+    x.unknown_until_ms > 0 && `no records before ${timeText(x.unknown_until_ms)}, so earlier ticks may be lost`,
     x.still_stopped && 'still paused or drained',
     x.obstacle,
   ]
@@ -93,7 +95,7 @@ function Report() {
       <strong role="alert">
         {error
           ? `The lost ticks could not be listed. ${plain(error)}`
-          : `${countText(new Set(rows.map((x) => x.name)).size, 'schedule')} lost ticks during the stop`}
+          : `${countText(new Set(rows.map((x) => x.name)).size, 'schedule')} ${rows.every((x) => x.count) ? 'lost' : 'may have lost'} ticks during the stop`}
       </strong>
       <ul>
         {rows.map((x) => (
