@@ -34,6 +34,8 @@ ELSEWHERE = {
     "Scaling from zero": ("image/test_kubelet.sh", "scale_from_zero"),
     "Preparing an image": ("package/clones.sh", "prepare-image"),
     "Repairing a clone": ("package/clones.sh", "repair-clone"),
+    "Replacing a node": ("package/test_ansible.py", "Replacing a node"),
+    "A cloned host": ("package/test_ansible.py", "A cloned host"),
     "CI jobs": ("system/security/test_sign_on.py", "test_ci"),
     "A node has lost its data": ("package/replace_cron.sh", "chronos setup first --reset"),
     "No state has a majority": ("system/health/test_alarm_advice.py", "test_no_majority"),
