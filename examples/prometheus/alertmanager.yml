@@ -1,5 +1,5 @@
 # An example Alertmanager configuration for the alerts in alerts.yml. Each team receives the alerts of its own queues
-# and schedules, and the platform's pager receives only the critical problems of the cluster.
+# and schedules, and the platform's pager receives only the critical problems of the cluster and of the platform's queues.
 # To test a route: amtool config routes test --config.file alertmanager.yml queue=billing severity=critical
 
 route:
@@ -11,6 +11,8 @@ route:
       matchers: ['queue =~ "billing(\\..*)?"']
     - receiver: mail-team
       matchers: ['queue = "mail"']
+    - receiver: platform-pager      # the platform's own queues
+      matchers: ['queue = "platform"', 'severity = "critical"']
     - receiver: platform-chat       # a queue without a team must not reach the pager either
       matchers: ['queue != ""']
     - receiver: platform-pager

@@ -26,17 +26,20 @@
 #define ALARM_AFTER_MS 60000
 #define SHOWN_BYTES_MAX 100
 #define QUEUES_BYTES 2048
+#define NEW_LEADER_MS 5000
 #define QUEUES_MAX 200        /* that have their own alarm */
 #define EXAMINE_AFTER_MS 3000 /* a backlog whose oldest job is younger is not examined */
 
 /* A queue in which the last round, or this one, has found an unmatched job. */
 struct unmatched_queue {
-    uint64_t first; /* the oldest such job in this round, or 0 */
+    uint64_t first;  /* the oldest such job in this round, or 0 */
+    uint64_t paused; /* such a job that is paused, or 0 */
     struct mono raise_at;
     struct alarm alarm;
 };
 
 struct unmatched {
+    struct mono leads_since;              /* time of the first check */
     struct mono look_at;                  /* time of the next check */
     struct fsm_requirement_cursor cursor; /* position in this round */
     bool is_scanned;                      /* the round has reached the backlogs */
@@ -117,11 +120,16 @@ static void describe(enum alarm_kind kind, const struct fsm_job *j, const char *
 /* Sets the alarm of the cluster. */
 static void tell(struct unmatched *u, const struct fsm *f, const struct fsm_job *j) {
     char near[256] = "";
+    size_t used;
 
     if (!fsm_nobody_fits(f, j, near, sizeof(near)))
         return;
     describe(ALARM_NO_WORKER, j, near, u->count - MIN(u->count, (uint64_t) 1), &u->alarm);
     add_queue(u, j);
+    used = strlen(u->alarm.cause);
+    if (strchr(u->queues, ' ') != strrchr(u->queues, ' '))
+        (void) snprintf(u->alarm.cause + used, sizeof(u->alarm.cause) - used,
+                        "; affected queues: %.*s", (int) strlen(u->queues) - 1, u->queues);
     memcpy(u->alarm_queues, u->queues, sizeof(u->queues));
     u->alarm.queues = u->has_more_queues ? NULL : u->alarm_queues;
 }
@@ -140,30 +148,55 @@ static bool is_paused(struct replica *r, const struct fsm_job *j) {
     return fsm_queue_paused(j->lane->queue, replica_wall(r).ms) || fsm_backlog_of(j)->paused;
 }
 
-/* Records that this round has found the unmatched job @j. */
-static void note_queue(struct unmatched *u, struct replica *r, const struct fsm_job *j) {
-    const struct fsm_queue *q = j->lane->queue;
-    struct unmatched_queue *x = u64map_get(&u->by_queue, q->commands.hash);
+static bool is_stopped(struct replica *r, const struct fsm_job *j) {
     struct fsm_work_pause work;
-    struct alarm own;
 
     fsm_work_pause(replica_fsm(r), &work);
-    if (work.paused || is_paused(r, j) || (!x && u->by_queue.count == QUEUES_MAX))
+    return work.paused || is_paused(r, j);
+}
+
+static bool is_new_leader(const struct unmatched *u, struct replica *r) {
+    return !mono_reached(replica_iteration_at(r), mono_add_ms(u->leads_since, NEW_LEADER_MS));
+}
+
+/* Returns how long the queue of the unmatched job @j must wait for its alarm. A new leader counts
+ * the time that the job has waited, unless a worker that fits it may be about to reconnect. */
+static int64_t delay_ms(const struct unmatched *u, struct replica *r, const struct fsm_job *j) {
+    const struct fsm_worker *w = fsm_worker_first(replica_fsm(r));
+    struct alarm own;
+
+    alarm_set(&own, ALARM_QUEUE_NO_WORKER, j->lane->queue->name, "unknown");
+    alarm_set_queue(&own, j->lane->queue->name, fsm_job_task(j));
+    if (alarms_has_notified(r, &own))
+        return 0;
+    if (!is_new_leader(u, r))
+        return ALARM_AFTER_MS;
+    while (w && (w->lost || !fsm_fits(w, j)))
+        w = w->next;
+    return w ? ALARM_AFTER_MS : MAX(ALARM_AFTER_MS - MAX(history_now_ms(r) - j->ready_ms, 0), 0);
+}
+
+/* Records that this round has found the unmatched job @j. A paused job raises no alarm, but keeps
+ * an earlier one from ending, which may be that of the previous leader. */
+static void note_queue(struct unmatched *u, struct replica *r, const struct fsm_job *j) {
+    const uint64_t hash = j->lane->queue->commands.hash;
+    struct unmatched_queue *x = u64map_get(&u->by_queue, hash);
+    const bool stopped = is_stopped(r, j);
+
+    if (!x && (u->by_queue.count == QUEUES_MAX || (stopped && !is_new_leader(u, r))))
         return;
-    if (x) {
+    if (!x) {
+        x = calloc(1, sizeof(*x));
+        if (!x || u64map_put(&u->by_queue, hash, x) < 0) {
+            free(x); /* the next round tries again */
+            return;
+        }
+        x->raise_at = mono_add_ms(replica_iteration_at(r), (uint64_t) delay_ms(u, r, j));
+    }
+    if (stopped)
+        x->paused = j->seq;
+    else
         x->first = x->first == 0 ? j->seq : MIN(j->seq, x->first);
-        return;
-    }
-    x = calloc(1, sizeof(*x));
-    if (!x || u64map_put(&u->by_queue, q->commands.hash, x) < 0) {
-        free(x); /* the next round tries again */
-        return;
-    }
-    alarm_set(&own, ALARM_QUEUE_NO_WORKER, q->name, "unknown");
-    alarm_set_queue(&own, q->name, fsm_job_task(j));
-    x->first = j->seq;
-    x->raise_at =
-        mono_add_ms(replica_iteration_at(r), alarms_has_notified(r, &own) ? 0 : ALARM_AFTER_MS);
 }
 
 /* Sets the alarms that are due, and forgets the queues in which the round has found no job. */
@@ -174,18 +207,23 @@ static void end_queues_round(struct unmatched *u, struct replica *r) {
 
     for (size_t pos = 0; (slot = u64map_next(&u->by_queue, &pos));) {
         struct unmatched_queue *x = slot->value;
-        const struct fsm_job *j = x->first != 0 ? fsm_job_find(replica_fsm(r), x->first) : NULL;
+        const bool waits = x->first != 0;
+        const uint64_t seq = waits ? x->first : x->paused;
+        const struct fsm_job *j = seq != 0 ? fsm_job_find(replica_fsm(r), seq) : NULL;
         char near[256];
 
-        if (x->first == 0)
+        if (seq == 0)
             served[count++] = slot->key;
-        x->first = 0;
-        if (!j || !mono_reached(replica_iteration_at(r), x->raise_at))
+        x->first = x->paused = 0;
+        if (!waits)
+            x->raise_at = mono_add_ms(replica_iteration_at(r), ALARM_AFTER_MS);
+        if (!j || (waits && !mono_reached(replica_iteration_at(r), x->raise_at)))
             continue;
         if (!fsm_nobody_fits(replica_fsm(r), j, near, sizeof(near)))
             (void) snprintf(near, sizeof(near), "no worker is connected"); /* any would do */
         describe(ALARM_QUEUE_NO_WORKER, j, near, 0, &x->alarm);
         alarm_set_queue(&x->alarm, j->lane->queue->name, fsm_job_task(j));
+        x->alarm.state = waits ? ALARM_RAISED : ALARM_UNKNOWN;
     }
     while (count > 0)
         free(u64map_del(&u->by_queue, served[--count]));
@@ -259,34 +297,54 @@ static void add_overdue(struct unmatched *u, struct replica *r) {
     }
 }
 
+/* Returns true if no connected worker fits @j. A pinned job is left to the alarm of its worker, and
+ * a queue whose workers start on demand to add_overdue(). */
+static bool lacks_worker(const struct fsm *f, const struct fsm_job *j, bool has_workers) {
+    char near[256];
+
+    return !fsm_job_is_pinned(j) && j->lane->queue->limits.scale_up_within_ms == 0 &&
+           (!has_workers || fsm_nobody_fits(f, j, near, sizeof(near)));
+}
+
 /* Examines the oldest job of the backlogs of the next queues. Returns true after the last queue.
- * If no worker is connected, the verdict reports that instead of the alarm of the cluster. A pinned
- * job is left to the alarm of its worker. */
+ * If no worker is connected, the verdict reports that instead of the alarm of the cluster. */
 static bool examine_backlogs(struct unmatched *u, struct replica *r) {
     const struct fsm *f = replica_fsm(r);
     const int64_t before_ms = history_now_ms(r) - EXAMINE_AFTER_MS;
     const bool has_workers = is_any_connected(f);
     const struct fsm_queue *q = NULL;
     const struct fsm_backlog *b;
-    struct fsm_work_pause work;
     size_t examined = 0;
-    char near[256];
 
-    fsm_work_pause(f, &work);
-    while (!work.paused && examined < LOOK_REQUIREMENTS && (q = fsm_queue_next(f, &u->queue_pos)))
-        for (size_t pos = 0; !q->limits.scale_up_within_ms && (b = fsm_backlog_next(q, &pos));) {
+    while (examined < LOOK_REQUIREMENTS && (q = fsm_queue_next(f, &u->queue_pos)))
+        for (size_t pos = 0; (b = fsm_backlog_next(q, &pos));) {
             const struct fsm_job *j = b->first;
 
-            if (!j || j->ready_ms > before_ms || is_paused(r, j) || fsm_job_is_pinned(j))
+            if (!j || (j->ready_ms > before_ms && !u64map_get(&u->by_queue, q->commands.hash)))
                 continue;
             examined++;
-            if (has_workers && !fsm_nobody_fits(f, j, near, sizeof(near)))
+            if (!lacks_worker(f, j, has_workers))
                 continue;
-            if (has_workers)
+            if (has_workers && !is_stopped(r, j))
                 add_again(u, r, j);
             note_queue(u, r, j);
         }
     return !q;
+}
+
+/* Examines the jobs of unreachable workers, because a queue with little traffic may have no ready
+ * job until those attempts are lost. The cluster has the alarm worker_lost for them. */
+static void examine_lost_workers(struct unmatched *u, struct replica *r) {
+    const struct fsm *f = replica_fsm(r);
+    const bool has_workers = is_any_connected(f);
+    size_t left = LOOK_REQUIREMENTS;
+
+    for (const struct fsm_worker *w = fsm_worker_first(f); w; w = w->next)
+        for (const struct fsm_job *j = w->first_job; w->lost && j && left > 0; j = j->worker_next) {
+            left--;
+            if (lacks_worker(f, j, has_workers))
+                note_queue(u, r, j);
+        }
 }
 
 static void end_round(struct unmatched *u, struct replica *r) {
@@ -300,6 +358,7 @@ static void end_round(struct unmatched *u, struct replica *r) {
         add_queue(u, debounced);
         note_queue(u, r, debounced);
     }
+    examine_lost_workers(u, r);
     end_queues_round(u, r);
     alarm_clear(&u->alarm);
     if (!j)
@@ -320,6 +379,8 @@ static void iterate(struct replica *r) {
 
     if (!replica_leads(r) || !mono_reached(replica_iteration_at(r), u->look_at))
         return;
+    if (u->look_at.ns == 0)
+        u->leads_since = replica_iteration_at(r);
     u->look_at = mono_add_ms(replica_iteration_at(r), LOOK_EACH_MS);
     for (size_t i = 0;
          !u->is_scanned && i < LOOK_REQUIREMENTS && (j = fsm_unmatched_next(f, &u->cursor)); i++) {

@@ -205,7 +205,9 @@ def routed(moment):
                 last[event["alarm"], event.get("queue"), event.get("task")] = n["type"]
     expected = [("task_failing", kind, "invoice") if kind == "task" else ("queue_failing", kind, None)
                 for kind in KINDS if any(moment.failing_work(kind)) and f"retrying {kind}" not in seen.facts]
-    for alarm in expected + [("no_worker", "abandoned", "print")] * ("abandoned" in seen.facts):
+    expected += [("no_worker", "abandoned", "print")] * ("abandoned" in seen.facts)
+    expected += [("no_worker", "stranded", None)] * ("stranded" in seen.facts and "worker" not in seen.facts)
+    for alarm in expected:
         if last.get(alarm) != "alarm.raised":
             yield f"Routed: the team has not heard of the alarm {alarm[0]}", f"{alarm}: {last}"
     if seen.is_final and "alarm.raised" in last.values():

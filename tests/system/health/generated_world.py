@@ -234,9 +234,9 @@ class World:
             self.perform(fact.replace("paused", "resume"))
         for path in list(OUT.glob("broken-*")):
             self.perform(f"repair {path.name.removeprefix('broken-')}")
-        if "abandoned" in self.facts:
-            self.command("job cancel --queue abandoned")
-            self.facts.remove("abandoned")
+        for queue in sorted(self.facts & {"abandoned", "stranded"}):
+            self.command(f"job cancel --queue {queue}")
+            self.facts.remove(queue)
         self.pass_time(35)
         for kind in KINDS:
             if f"retrying {kind}" in self.facts:
@@ -315,6 +315,17 @@ class World:
         self.facts.add("abandoned")
         self.command("notify rule --queue abandoned --to team")
         return self.command("job submit --queue abandoned --task print")
+
+    @operation
+    def strand(self):
+        """Kills the worker while it runs the only job of a queue. That attempt is never declared lost."""
+        if "worker" not in self.programs or self.facts & {"stranded", "paused work"}:
+            return False
+        self.facts.add("stranded")
+        self.command("notify rule --queue stranded --to team")
+        self.command("job submit --queue stranded --lost-after 1h -- sleep 3600")
+        self.pass_time(5)
+        return self.kill("worker")
 
     @operation
     def forget(self):

@@ -23,8 +23,8 @@ static bool may_have(struct api_call *call, const char *field, size_t i, const c
     if (is_alarm && strcmp(field, "rule") != 0)
         return api_fail(
             call, RPC_INVALID_ARGUMENT,
-            "%s.when[%zu]: alarms belong to no queue or schedule; select them with \"chronos "
-            "notify rule\"",
+            "%s.when[%zu]: the cluster's alarms belong to no queue or schedule; select them with "
+            "\"chronos notify rule\". The event \"failed\" includes a queue's own alarms",
             field, i);
     if ((!is_alarm && strcmp(word, "output") != 0) ||
         fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)

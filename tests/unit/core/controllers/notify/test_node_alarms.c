@@ -11,6 +11,7 @@
 #include "core/controllers/backups.h"
 #include "core/controllers/certificates.h"
 #include "core/controllers/notify/alarms.h"
+#include "core/controllers/unmatched.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -436,6 +437,44 @@ static void test_no_worker_while_the_others_are_busy(void **state) {
     node_world_close(&w);
 }
 
+static void count_raised(void *arg, const struct alarm *x) {
+    *(unsigned *) arg += x->state == ALARM_RAISED;
+}
+
+static unsigned queues_without_worker(struct node_world *w) {
+    unsigned count = 0;
+
+    unmatched_queues(leader(w), &(struct alarm_sink){.take = count_raised, .arg = &count});
+    return count;
+}
+
+/* A new leader does not start the minute again, and a pause is not a recovery. */
+static void test_no_worker_is_steady(void **state) {
+    struct node_world w;
+
+    (void) state;
+    (void) begin(&w);
+    (void) strand_team(&w, "none");
+    node_world_run(&w, 55000);
+    restart_leader(&w);
+    node_world_run(&w, 7000);
+    assert_int_equal(queues_without_worker(&w), 1);
+    node_world_run(&w, 35000);
+    assert_queue_of(&w, "team", "+no_worker mail/send;");
+    for (int paused = 1; paused >= 0; paused--) {
+        Chronos__Internal__V1__SetQueue set = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
+
+        set.name = pb_text("mail");
+        set.fields = 1U << 9;
+        set.paused = paused;
+        propose(&w, COMMAND(SET_QUEUE, set, 0));
+        node_world_run(&w, 150000);
+        assert_int_equal(queues_without_worker(&w), !paused);
+        assert_queue_of(&w, "team", "+no_worker mail/send;");
+    }
+    node_world_close(&w);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_rolling_restart),
@@ -449,6 +488,7 @@ int main(void) {
         cmocka_unit_test(test_report_of_a_dead_leader),
         cmocka_unit_test(test_maintenance),
         cmocka_unit_test(test_alarms_of_a_team),
+        cmocka_unit_test(test_no_worker_is_steady),
         cmocka_unit_test(test_no_worker_while_the_others_are_busy),
     };
 
