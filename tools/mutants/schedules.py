@@ -108,4 +108,7 @@ MUTANTS = [
     ("ran-merged-across-now", "src/core/fsm/schedules/schedule_ran.c",
      "m + 1 == at || now_follows(w, m)", "m + 1 == at || (false && now_follows(w, m))",
      {"says": "test_many_dropped", "by": ["test_fsm_clock"]}),
+    ("lost-ticks-of-a-changed-history-run", "src/core/fsm/schedules/apply_run_schedule.c",
+     "s->lost_at_ordinal != rec->next_ordinal", "s->lost_at_ordinal > rec->next_ordinal",
+     {"says": "was answered code 0 .* must be code", "sim": ["--scenario", "workload"]}),
 ]

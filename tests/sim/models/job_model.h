@@ -39,6 +39,7 @@
 #define JM_CHECKPOINT_LEVEL 8 /* tasks can save checkpoints */
 #define JM_RECEIPT_LEVEL 8    /* polling workers can confirm their assignments */
 #define JM_LOST_BOOT_LEVEL 8  /* a lost host's @reboot entries are cancelled */
+#define JM_LOST_TICKS_LEVEL 8 /* backfills of lost ticks, and conditional edits of calendars */
 #define JM_CALLBACK_LEVEL 7   /* a batch is kept as long as its automatic key */
 #define JM_APPS_LEVEL 5       /* shared losses of tasks are excused, and steps use all slots */
 #define JM_BACKSTOP_LEVEL 5   /* a breaker excuses a limited number of failures */

@@ -5,6 +5,8 @@
 #include "core/fsm/calendars/calendars.h"
 
 #include <stdlib.h>
+#include <string.h>
+#include <xxhash.h>
 
 #define DAY_S 86400
 #define SEARCHED_DAYS 400
@@ -92,6 +94,12 @@ static uint64_t users_of(const struct schedule_model *m, unsigned i) {
     return sum;
 }
 
+static uint64_t digest_of(const Chronos__Internal__V1__SetCalendar *x) {
+    const uint64_t days = XXH3_64bits_withSeed(x->days.data, x->days.len, x->weekdays);
+
+    return XXH3_64bits_withSeed(x->labels, strlen(x->labels), days) | 1;
+}
+
 int model_set_calendar(struct schedule_model *m, const Chronos__Internal__V1__SetCalendar *x) {
     const unsigned i = (unsigned) (x->name[1] - '0');
     struct model_calendar *c = &m->calendars[i];
@@ -99,6 +107,7 @@ int model_set_calendar(struct schedule_model *m, const Chronos__Internal__V1__Se
                                   .weekdays = x->weekdays,
                                   .days_count = x->days.len / 4,
                                   .labels = jm_text_hash(x->labels),
+                                  .digest = digest_of(x),
                                   .changed_ms = m->now_ms,
                                   .changed_index = m->index,
                                   .changed_ns = m->world->now_ns};
@@ -111,6 +120,11 @@ int model_set_calendar(struct schedule_model *m, const Chronos__Internal__V1__Se
     }
     if (x->checks_users && c->exists && x->users != users_of(m, i))
         return FSM_VERSION_MISMATCH;
+    if (x->replaces != 0 && !x->remove && m->level >= JM_LOST_TICKS_LEVEL &&
+        (!c->exists || x->replaces != c->digest)) {
+        sim_count(m->world, SIM_STAT_CALENDAR_EDITS_STALE);
+        return FSM_VERSION_MISMATCH;
+    }
     for (size_t k = 0; k < next.days_count; k++)
         next.days[k] = get_le32(x->days.data + 4 * k);
     if (next.exists != c->exists || next.weekdays != c->weekdays || next.labels != c->labels ||

@@ -588,6 +588,8 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
                                    .request = r->request_hash};
     const uint64_t trigger =
         r->reason == TICK_REASON(TRIGGER) && m->level >= JM_WHOLE_RUN_LEVEL ? m->index : 0;
+    const bool lost = r->lost_at_ordinal != 0 && r->reason == TICK_REASON(BACKFILL) &&
+                      m->level >= JM_LOST_TICKS_LEVEL;
     struct model_schedule *s = model_by_name(m, r->name);
     struct jm_result known;
 
@@ -600,6 +602,10 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     known = jm_key_check(m->job_model, &use);
     if (known.code != FSM_OK)
         return known.schedule_seq != s->seq ? FSM_KEY_CONFLICT : known.code;
+    if (lost && (r->version != s->version || r->lost_at_ordinal != s->next_ordinal)) {
+        sim_count(m->world, SIM_STAT_LOST_TICKS_STALE);
+        return FSM_VERSION_MISMATCH;
+    }
     if (check_own_job(m, s, r) != FSM_OK)
         return check_own_job(m, s, r);
     model_touch(m, &s->pause);
@@ -607,7 +613,10 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     m->own_job = r->job.len > 0 ? &r->job : NULL;
     m->params_hash = jm_params_hash(r->params);
     for (size_t i = 0; i < r->n_tick_s; i++)
-        model_decide(m, s, r->tick_s[i], trigger, (int) r->reason, r->ignore_overlap);
+        if (lost && !r->ignore_overlap)
+            model_decide_lost(m, s, r->tick_s[i]);
+        else
+            model_decide(m, s, r->tick_s[i], trigger, (int) r->reason, r->ignore_overlap);
     if (r->n_tick_s == 0)
         model_decide(m, s, m->now_ms / 1000, trigger, (int) r->reason, r->ignore_overlap);
     m->own_job = NULL;

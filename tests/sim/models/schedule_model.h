@@ -202,6 +202,7 @@ struct model_calendar {
     int64_t days[MODEL_CALENDAR_DAYS];
     size_t days_count;
     uint64_t labels; /* a hash */
+    uint64_t digest; /* for SetCalendar.replaces */
     int64_t changed_ms;
     uint64_t changed_index, changed_ns;
 };
@@ -373,6 +374,8 @@ bool model_finished(const struct model_schedule *s);
 /* schedule_run.c: what becomes of a tick, and of the runs. */
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                   uint64_t trigger, int cause, bool ignore_overlap);
+/* Decides a lost tick. Unless overlaps are allowed, it waits for the open runs. */
+void model_decide_lost(struct schedule_model *m, struct model_schedule *s, int64_t tick_s);
 bool model_has_pending_job(const struct schedule_model *m, const struct model_schedule *s);
 void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
                       int64_t last_s, uint64_t count, int reason);

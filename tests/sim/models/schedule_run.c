@@ -662,6 +662,26 @@ static bool skip_stopped_entry(struct schedule_model *m, struct model_schedule *
     return true;
 }
 
+/* Buffers a tick regardless of the overlap policy. */
+static void wait_for_open_runs(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                               int cause) {
+    if (s->waits_count < FSM_SCHEDULE_BUFFERED_MAX)
+        hold(m, s, tick_s, cause);
+    else
+        skip(m, s, tick_s, cause, TICK_REASON(CAP));
+    model_settle(m, s);
+}
+
+void model_decide_lost(struct schedule_model *m, struct model_schedule *s, int64_t tick_s) {
+    if (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW)) {
+        model_decide(m, s, tick_s, /* trigger= */ 0, TICK_REASON(BACKFILL), false);
+        return;
+    }
+    sim_count(m->world, SIM_STAT_LOST_TICKS_BEHIND_RUNS);
+    m->trigger = 0;
+    wait_for_open_runs(m, s, tick_s, TICK_REASON(BACKFILL));
+}
+
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                   uint64_t trigger, int cause, bool ignore_overlap) {
     int64_t at_ms = cause == TICK_REASON(FOLLOWED) ? m->now_ms : tick_s * 1000;
@@ -683,11 +703,7 @@ void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t ti
     if (!model_is_manual(cause) && skip_stopped_entry(m, s, tick_s, cause))
         return;
     if (m->revising && s->open_count > 0 && s->overlap != OVERLAP_IS(ALLOW)) {
-        if (s->waits_count < FSM_SCHEDULE_BUFFERED_MAX)
-            hold(m, s, tick_s, cause);
-        else
-            skip(m, s, tick_s, cause, TICK_REASON(CAP));
-        model_settle(m, s);
+        wait_for_open_runs(m, s, tick_s, cause);
         return;
     }
     if (s->open_count > 0 && !ignore_overlap && model_is_per_host(m, s)) {

@@ -1,4 +1,5 @@
 /* An actor that sets and deletes calendars, and the fields with which schedules use them. */
+#include "sim/faults/atlas.h"
 #include "sim/faults/topology.h"
 #include "sim/models/schedule_model.h"
 
@@ -9,6 +10,23 @@
  * contain today and tomorrow, and schedules that move their runs. */
 static bool favors_moves(const struct world *w) {
     return w->topology == sim_topology_find("outage");
+}
+
+/* Makes @body conditional on the calendar @old that @n stores. Some callers have read other days,
+ * or a calendar that has been deleted since. */
+static void require_unchanged(struct sim_node *n, const struct calendar *old,
+                              Chronos__Internal__V1__SetCalendar *body) {
+    struct world *w = n->world;
+    Chronos__Internal__V1__CalendarRecord none = CHRONOS__INTERNAL__V1__CALENDAR_RECORD__INIT;
+    Chronos__Internal__V1__CalendarRecord *rec = &none;
+    const int rc = old ? fsm_read_calendar(replica_fsm(n->replica), old, &w->arena, &rec) : 0;
+
+    if (rc == 0)
+        body->replaces = fsm_calendar_digest(rec->weekdays ^ rng_chance(&w->rng, 300),
+                                             slice_of(rec->days.data, rec->days.len),
+                                             slice_of_text(rec->labels));
+    else if (!atlas_answers_loss(n, rc))
+        sim_fail(w, "node %u: the calendar %s cannot be read", n->slot + 1, body->name);
 }
 
 void sim_calendar_change(struct sim_node *n) {
@@ -39,6 +57,8 @@ void sim_calendar_change(struct sim_node *n) {
     body.checks_users = rng_chance(&w->rng, 400);
     if (body.checks_users && old)
         body.users = old->users + rng_chance(&w->rng, 300);
+    if (!body.remove && sim_level(n) >= JM_LOST_TICKS_LEVEL && rng_chance(&w->rng, old ? 700 : 100))
+        require_unchanged(n, old, &body);
     command.caller =
         sim_caller(n, body.remove ? "DeleteCalendar" : "SetCalendar", body.checks_users);
     command.body_case = SIM_BODY(SET_CALENDAR);

@@ -418,6 +418,17 @@ static void restrict_caller(struct draft *d, Chronos__Internal__V1__RunSchedule 
     run->version = rec ? rec->version - rng_chance(&d->world->rng, 50) : 0;
 }
 
+/* Turns the backfill @run into one of lost ticks. Some callers have read an older history or
+ * definition. */
+static void mark_as_lost(struct draft *d, Chronos__Internal__V1__RunSchedule *run) {
+    const Chronos__Internal__V1__ScheduleRecord *rec = read_record(d);
+
+    if (!rec)
+        return;
+    run->lost_at_ordinal = rec->next_ordinal - rng_chance(&d->world->rng, 200);
+    run->version = rec->version - rng_chance(&d->world->rng, 50);
+}
+
 static bool draft_run(struct draft *d) {
     struct world *w = d->world;
     Chronos__Internal__V1__RunSchedule *run =
@@ -434,6 +445,8 @@ static bool draft_run(struct draft *d) {
     if (run->n_tick_s == 0 && run->job.len == 0 && sim_level(d->node) >= FSM_TEAMS_LEVEL &&
         rng_chance(&w->rng, 400))
         restrict_caller(d, run);
+    if (run->n_tick_s > 0 && sim_level(d->node) >= JM_LOST_TICKS_LEVEL && rng_chance(&w->rng, 400))
+        mark_as_lost(d, run);
     d->command.body_case = SIM_BODY(RUN_SCHEDULE);
     d->command.run_schedule = run;
     return true;
@@ -577,6 +590,30 @@ void sim_trigger_workflows(struct sim_node *n) {
     for (const struct model_schedule *s = n->world->checker.schedules->first; s; s = s->next)
         if (s->graph.count > 0 && s->graph.count <= 8 && s->open_count <= 16)
             trigger(n, s, /* with_values= */ false);
+}
+
+/* Runs lost ticks of a schedule that has an open run, and few buffered ticks. */
+void sim_run_lost_ticks(struct sim_node *n) {
+    struct world *w = n->world;
+    Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
+    Chronos__Internal__V1__RunSchedule run = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
+    const struct model_schedule *s = w->checker.schedules->first;
+    int64_t tick_s = sim_now_ms(w) / 1000 - (int64_t) rng_range(&w->rng, 1, 100);
+
+    while (s && (s->open_count == 0 || s->open_count > 16 || s->waits_count > 2))
+        s = s->next;
+    if (!s)
+        return;
+    run.name = sim_format(w, "%s", s->name);
+    run.reason = TICK_REASON(BACKFILL);
+    run.tick_s = &tick_s;
+    run.n_tick_s = 1;
+    run.version = s->version;
+    run.lost_at_ordinal = s->next_ordinal - rng_chance(&w->rng, 200);
+    command.body_case = SIM_BODY(RUN_SCHEDULE);
+    command.run_schedule = &run;
+    command.caller = sim_caller(n, "BackfillSchedule", /* scoped= */ false);
+    sim_propose(n, &command, 0);
 }
 
 /* Tries to create a schedule that runs on each worker, under the name that only renames use. */
