@@ -3,6 +3,7 @@
 #include "cli/commands.h"
 #include "cli/call/job_level.h"
 #include "cli/call/common.h"
+#include "cli/call/stranded.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
@@ -252,9 +253,13 @@ static const struct arg_command cmd_secret_list = {
 static int run_delete(void *values, char **rest, _unused_ size_t rest_count) {
     const Chronos__V1__DeleteSecretResponse done = CHRONOS__V1__DELETE_SECRET_RESPONSE__INIT;
     Chronos__V1__DeleteSecretRequest req = CHRONOS__V1__DELETE_SECRET_REQUEST__INIT;
+    int r;
 
     req.name = rest[0];
-    return cli_delete(values, "secret delete", req.name, &req.base, &done.base);
+    r = cli_delete(values, "secret delete", req.name, &req.base, &done.base);
+    if (r == 0)
+        stranded_warn_secret(values, req.name);
+    return r;
 }
 
 static const struct arg_command cmd_secret_delete = {

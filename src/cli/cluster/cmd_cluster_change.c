@@ -6,6 +6,7 @@
 #include "base/units.h"
 #include "cli/call/common.h"
 #include "cli/call/cron_hosts.h"
+#include "cli/call/stranded.h"
 #include "common/config/config.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -65,15 +66,22 @@ static int change(const struct cli_common *common, const char *what,
                   const char *already) {
     _cleanup_(cli_reply_freep) Chronos__V1__ChangeMembershipResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(stranded_done) struct stranded stranded = {0};
+    char worker[32]; /* the embedded worker of the node that leaves */
     int r = leaving != 0 ? cli_connect(common, &c) : 0;
 
-    if (c)
+    (void) snprintf(worker, sizeof(worker), "node%" PRIu64, leaving);
+    if (c) {
         warn_about_crontabs(c, leaving);
+        r = stranded_find_schedules(common, &(struct stranded_change){.worker = worker}, &stranded);
+    }
     if (r == 0)
         r = cli_request(common, what, request, &res);
     if (r == 0 && common->output == CLI_TABLE)
         printf("Node %" PRIu64 " %s (log index %" PRIu64 ").\n", id, res->changed ? done : already,
                res->index);
+    if (r == 0)
+        stranded_warn_schedules(&stranded, worker);
     return r;
 }
 

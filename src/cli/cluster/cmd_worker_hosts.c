@@ -1,6 +1,8 @@
 /* `chronos worker hosts`, `limit` and `revoke`: manage the certificates of worker hosts. */
 #include "cli/cluster/cmd_cluster.h"
 
+#include "cli/call/stranded.h"
+
 #include "chronos/v1/join_service.pb-c.h"
 
 static void print_hosts(const void *m) {
@@ -46,13 +48,20 @@ struct change_values {
 };
 
 static int change(const struct change_values *v, const char *id, const ProtobufCMessage *req,
-                  const char *done) {
+                  const struct arg_list *kept_queues, const char *done) {
+    const struct stranded_change effect = {
+        .worker = id, .queues = kept_queues, .keeps_entries = true};
     _cleanup_(cli_reply_freep) Chronos__V1__ChangeHostResponse *res = NULL;
-    const int r = cli_request(&v->common, id, req, &res);
+    _cleanup_(stranded_done) struct stranded stranded = {0};
+    int r = stranded_find_schedules(&v->common, &effect, &stranded);
 
+    if (r == 0)
+        r = cli_request(&v->common, id, req, &res);
     if (r == 0 && v->common.output == CLI_TABLE)
         printf("%s %s.\nIf it also has an API token, use \"chronos token revoke NAME\".\n", id,
                done);
+    if (r == 0)
+        stranded_warn_schedules(&stranded, id);
     return r;
 }
 
@@ -64,7 +73,7 @@ static int run_limit(void *values, char **rest, _unused_ size_t rest_count) {
     req.queues = (char **) (uintptr_t) v->queues.items; /* packing only reads them */
     req.n_queues = v->queues.count;
     req.force = v->force;
-    return change(v, rest[0], &req.base,
+    return change(v, rest[0], &req.base, &v->queues,
                   "has the new scope, which also limits its option --queues");
 }
 
@@ -91,7 +100,7 @@ static int run_revoke(void *values, char **rest, _unused_ size_t rest_count) {
 
     req.worker_id = rest[0];
     req.force = v->force;
-    return change(v, rest[0], &req.base,
+    return change(v, rest[0], &req.base, /* kept_queues= */ NULL,
                   "is revoked, and so is a join token that it used at feature level 6");
 }
 

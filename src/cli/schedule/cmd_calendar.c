@@ -4,19 +4,23 @@
 #include "cli/must.h"
 #include "cli/schedule/cli_schedule.h"
 #include "cli/specfile/calendar_file.h"
+#include "common/client/login.h"
 #include "core/fsm/fsm_limits.h"
 #include "lib/cron/civil.h"
 
 #include "chronos/generated/schema_limits.h"
 #include "chronos/v1/calendar_service.pb-c.h"
 
+#include <stdlib.h>
 #include <string.h>
 
 #define FILES_MAX 100
 #define EXPANDED_YEARS 10
 #define WEEKDAYS_BYTES 32
 #define SHOWN_MAX 20
-#define PLAUSIBLE_DAYS_MAX 30 /* holidays in a year, from Monday to Friday */
+#define COMPARE_MS 3000
+#define WESTMOST_MS (12 * 3600 * 1000LL) /* a date ends this long after it has ended in UTC */
+#define PLAUSIBLE_DAYS_MAX 30            /* holidays in a year, from Monday to Friday */
 
 /* Formats weekdays as "sat,sun". */
 static const char *weekdays_text(const Chronos__V1__Calendar *c, char out[WEEKDAYS_BYTES]) {
@@ -136,6 +140,65 @@ static void warn_if_implausible(const struct calendar_file *file, int32_t today)
             count);
 }
 
+/* Returns true if an option, the environment, a login or a local node provides an address. */
+static bool has_address(const struct cli_common *common) {
+    const char *given = common->address ? common->address : getenv("CHRONOS_ADDRESS");
+    struct login kept;
+    const bool found = (given && given[0]) || login_apply(NULL, &kept);
+
+    explicit_bzero(&kept, sizeof(kept));
+    return found;
+}
+
+/* Warns about the weekdays and upcoming dates of @stored that @file lacks. */
+static void warn_about_removals(const Chronos__V1__Calendar *stored,
+                                const struct calendar_file *file) {
+    const int64_t today = (cli_now_ms() - WESTMOST_MS) / 1000 / CIVIL_SECONDS_PER_DAY;
+    _cleanup_(buf_done) struct buf named = {.max = SCHEDULE_ARENA_BYTES};
+    size_t count = 0;
+    int32_t day;
+
+    for (size_t i = 0; i < stored->n_weekdays; i++)
+        for (unsigned k = 0; k < 7; k++)
+            if (!(file->weekdays >> k & 1) &&
+                strcmp(stored->weekdays[i], calendar_weekday_names[k]) == 0)
+                must_print(&named, "%s%s", count++ > 0 ? ", " : "", calendar_weekday_names[k]);
+    for (size_t i = 0; i < stored->n_days; i++)
+        if (calendar_parse_date(stored->days[i]->date, &day) && day >= today &&
+            !file->labels[day] && count++ < SHOWN_MAX)
+            must_print(&named, "%s%s", count > 1 ? ", " : "", stored->days[i]->date);
+    if (count > SHOWN_MAX)
+        must_print(&named, " and %zu more", count - SHOWN_MAX);
+    if (count > 0)
+        text_warn("these upcoming days would be removed%s: %.*s; to keep them, pass all files",
+                  stored->in_use ? ", so schedules would no longer skip them" : "", (int) named.len,
+                  (const char *) named.data);
+}
+
+/* Compares @file with the stored calendar @name. A dry run needs no cluster, so a failure is only a
+ * warning. */
+static void compare_with_stored(struct cli_common common, char *name,
+                                const struct calendar_file *file) {
+    Chronos__V1__GetCalendarRequest req = CHRONOS__V1__GET_CALENDAR_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__CalendarResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct client_error e;
+
+    (void) fflush(stdout);
+    req.name = name;
+    common.timeout_ms = MIN(common.timeout_ms, (uint64_t) COMPARE_MS);
+    if (cli_connect(&common, &c) != 0)
+        return;
+    if (cli_try(c, &req.base, &res, &e) == 0) {
+        if (res->calendar)
+            warn_about_removals(res->calendar, file);
+    } else if (e.code != RPC_NOT_FOUND) {
+        _cleanup_(freep) char *why = text_line(e.message);
+
+        text_warn("cannot check which days would be removed: %s", why);
+    }
+}
+
 static int add(const struct cli_common *common, const Chronos__V1__Calendar *c) {
     Chronos__V1__AddCalendarDaysRequest req = CHRONOS__V1__ADD_CALENDAR_DAYS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CalendarResponse *res = NULL;
@@ -221,6 +284,8 @@ static int run_set(void *values, char **rest, size_t rest_count) {
         print_days(&parsed);
     if (r == 0 && !v->dry_run && v->common.output != CLI_JSON)
         print_next_year(&file, today);
+    if (r == 0 && v->dry_run && !v->adds && has_address(&v->common))
+        compare_with_stored(v->common, c.name, &file);
     if (r == 0)
         warn_if_implausible(&file, today);
     return r;

@@ -8,12 +8,15 @@ looks for the facts in their output.
 import concurrent.futures
 import datetime
 import json
+import os
 import pathlib
 import re
 import sys
+from unittest import mock
 
 from tests.system.lib import checks
 from tests.system.lib.checks import Checks
+from tests.system.lib.cluster import silent_address
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import post
 
@@ -53,6 +56,12 @@ def test_calendars(c: Checks, w: World) -> None:
     w.says(c, "calendar add days -", "2 new upcoming days, and now 4 dates",
            stdin=f"sun\n{day(0)}\n{day(7)}\n", quiet=True)
     w.says(c, "calendar get days", "sat,sun", f"{day(0)}  # Today", day(6), day(7))
+    w.says(c, "calendar set days - --dry-run", f"would no longer skip them: sat, {day(0)}, {day(6)};",
+           stdin=f"sun\n{day(7)}\n")
+    for line in "add days", "set absent":
+        w.says(c, f"calendar {line} - --dry-run", "sun", stdin="sun\n", quiet=True)
+    w.says(c, f"calendar set days - --dry-run --timeout 100ms --address {silent_address()}",
+           "cannot check which days", stdin="sun\n")
     w.says(c, "calendar set days -", f"no longer skip them: sat, {day(0)}, {day(6)};", "chronos calendar add days",
            stdin=f"sun\n{day(7)}\n")
     found = json.loads(w.cli("calendar", "set", "days", "-", "--json", stdin=f"{day(8)}\n".encode()))
@@ -166,6 +175,29 @@ def test_jobs(c: Checks, w: World) -> None:
     w.cli("secret", "set", "needed", stdin=b"a long value")
     w.cli("schedule", "create", "reader", "--cron", "@yearly", "--secret", "V=needed", "--", "true")
     w.says(c, "secret delete needed", "reader", code=1)
+    for name in "used", "unused", "other":
+        w.cli("secret", "set", name, "--queue", "later", stdin=b"a long value")
+    users = [submit(option, "V=used") for option in ("--secret", "--secret-file")]
+    submit("--secret", "V=other")
+    w.says(c, "secret delete unused", "deleted", quiet=True)
+    w.says(c, "secret delete used", f"2 pending jobs use the secret.*: {users[1]}, {users[0]}\n")
+
+
+def test_workers(c: Checks, _: World) -> None:
+    w = World(2)
+    for name, *options in (("first", "--host", "node1"), ("second", "--host", "node2"), ("anywhere",),
+                           ("mail", "--queue", "mail"), ("app", "--task", "send")):
+        w.cli("schedule", "create", name, "--cron", "@yearly", *options, *([] if name == "app" else ["--", "true"]))
+    steps = [{"name": "a", "job": {"shell": "true", "host": "node2"}}, {"name": "b", "job": {"shell": "true"}}]
+    w.cli("schedule", "apply", "-f", "-",
+          stdin=json.dumps({"schedules": [{"name": "flow", "cron": "@yearly", "steps": steps}]}).encode())
+    w.says(c, "cluster remove 2", "2 schedules can no longer run.* node2 .*: flow, second;")
+    c.require("its worker is forgotten",
+              checks.wait_for(lambda: w.cluster.cli("worker", "forget", "node2")[0] == 0, 60, 0.5))
+    with mock.patch.dict(os.environ, CHRONOS_TOKEN=w.cli("auth", "enable").strip()):
+        w.says(c, "worker limit node1 --queue * --force", "new scope", quiet=True)
+        w.says(c, "worker limit node1 --queue d* --force", "1 schedule can no longer run.*: mail;")
+        w.says(c, "worker revoke node1 --force", "can no longer run.*: anywhere, first, flow")
 
 
 REPORTS = {
@@ -179,14 +211,15 @@ REPORTS = {
                 "ResumeQueue PauseTask ResumeTask",
     test_jobs: "SubmitJob SubmitJobs RunJobsNow RetryJobs CancelJob CancelJobList CancelJobs "
                "CancelMatchingJobs DeleteSecret",
+    test_workers: "LimitHost RevokeHost RemoveNode",
 }
 # These return the changed object or the number of affected jobs, which the tests of their subjects check.
 REPORTED_ELSEWHERE = """CancelRun RerunWorkflow ApproveStep RejectStep CloseBatch DeclareWorkerLost ForgetWorker
     ChangeCronEntry"""
 # These concern access, membership, notifications, finished jobs, or the reports of workers.
 OTHERS = """CreateToken RevokeToken CloseCluster OpenCluster CreateLoginRule DeleteLoginRule FinishSignOn
-    ExchangeIdToken CopySession SwitchSession EndSession CreateJoinToken Join LimitHost RevokeHost SetSecret
-    RotateSecretKey AddNode RemoveNode PromoteNode DemoteNode ReplaceNode TransferLeader FinalizeUpgrade SetRetention
+    ExchangeIdToken CopySession SwitchSession EndSession CreateJoinToken Join SetSecret
+    RotateSecretKey AddNode PromoteNode DemoteNode ReplaceNode TransferLeader FinalizeUpgrade SetRetention
     DismissJobs CreateNotifier DeleteNotifier TestNotifier ChangeNotifierSecret SetNotifyRule SendBroadcast Session
     PollTasks ReportTasks OpenLifeline"""
 
