@@ -6,6 +6,7 @@
 #include "server/server_backup.h"
 #include "server/server_internal.h"
 
+#include "base/hex.h"
 #include "core/controllers/controllers.h"
 #include "platform/os/clock.h"
 #include "platform/rocks/kv_rocks.h"
@@ -557,9 +558,12 @@ static void write_pid_file(struct server *s) {
 /* Where commands on this host find the node. */
 static void write_address_file(struct server *s) {
     const char *dir = s->config.node.data_dir;
+    char cluster[2 * sizeof(s->cluster_id) + 1];
     struct errtext why = {0};
 
-    if (pki_dir_write(dir, "server-listen", s->config.node.listen, &why) < 0 ||
+    (void) hex_encode(s->cluster_id, sizeof(s->cluster_id), cluster);
+    if (pki_dir_write(dir, "server-cluster", cluster, &why) < 0 ||
+        pki_dir_write(dir, "server-listen", s->config.node.listen, &why) < 0 ||
         pki_dir_write(dir, "server-address", s->config.node.advertise, &why) < 0)
         log_warn(&s->log,
                  "cannot write the server-address file; local commands will need --address",

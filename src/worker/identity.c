@@ -76,7 +76,7 @@ bool identity_is_borrowed(const struct worker_origin *o, const struct worker_opt
 int identity_keep_origin(const char *data_dir, const struct worker_options *w, const char *id) {
     const struct worker_origin o = worker_origin_read(data_dir);
 
-    if (o.is_known && !o.is_same_machine &&
+    if (o.is_known && !o.is_same_machine && !o.has_same_name &&
         (!o.is_other_machine || identity_is_borrowed(&o, w, id)))
         return 0;
     return worker_origin_write(data_dir, id);

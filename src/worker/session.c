@@ -46,7 +46,8 @@ struct session {
     const char *nodes_file;      /* borrowed; NULL: none */
     int64_t local_started; /* node_dir_started() at the last attempt to reach the local node */
     bool has_joined_local;
-    uint64_t warned;           /* the addresses whose failure was logged in this interval */
+    char cluster[40]; /* of the local node; the first line of the nodes file, unless it is empty */
+    uint64_t warned;  /* the addresses whose failure was logged in this interval */
     struct mono warn_from;     /* the start of this interval */
     struct rpc_stream *stream; /* borrowed from the client until on_end */
     struct rng rng;
@@ -281,7 +282,7 @@ static void add_address(struct session *s, const char *a) {
 /* Writes the @count @addresses to the nodes file, one per line, if they have changed. */
 static void save_addresses(struct session *s, char *const *addresses, size_t count) {
     char text[NODES_FILE_BYTES] = "", old[NODES_FILE_BYTES];
-    size_t len = 0;
+    size_t len = s->cluster[0] ? (size_t) snprintf(text, sizeof(text), "%s\n", s->cluster) : 0;
     int r;
 
     for (size_t i = 0; i < count; i++)
@@ -333,6 +334,8 @@ static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
     s->sequence = s->drain_sequence = 0;
     s->is_denied = false;
     s->has_joined_local |= s->address_index == 0;
+    if (s->node_dir && s->address_index == 0)
+        (void) !node_dir_cluster(s->node_dir, s->cluster, sizeof(s->cluster)); /* or it is empty */
     s->drain_known = false;
     lease_welcome(&s->lease, s->hello_sent, w->lease_ms);
     set_state(s, SESSION_ACTIVE);
@@ -555,11 +558,20 @@ void session_set_node_dir(struct session *s, const char *dir) {
 
 void session_set_nodes_file(struct session *s, const char *path) {
     char text[NODES_FILE_BYTES], *save = NULL;
+    const char *a;
 
     s->nodes_file = path;
     if (files_read_text(path, text, sizeof(text)) < 0)
         return; /* the first welcome creates it */
-    for (const char *a = strtok_r(text, "\n", &save); a; a = strtok_r(NULL, "\n", &save))
+    a = strtok_r(text, "\n", &save);
+    if (s->node_dir) {
+        /* The local node may have left the cluster that the addresses belong to. */
+        if (!a || !node_dir_cluster(s->node_dir, s->cluster, sizeof(s->cluster)) ||
+            strcmp(a, s->cluster) != 0)
+            return;
+        a = strtok_r(NULL, "\n", &save);
+    }
+    for (; a; a = strtok_r(NULL, "\n", &save))
         add_address(s, a);
 }
 

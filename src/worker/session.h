@@ -95,7 +95,8 @@ void session_set_token_file(struct session *s, const char *path);
 void session_set_node_dir(struct session *s, const char *dir);
 /* Adds the addresses in the file @path, and saves the cluster's addresses there whenever a node
  * reports them. After a restart, the worker then finds its cluster even if all nodes of the options
- * were replaced. @path is borrowed for the life of the session. */
+ * were replaced. With a local node, they apply only while it is in the same cluster, so call
+ * session_set_node_dir() first. @path is borrowed for the life of the session. */
 void session_set_nodes_file(struct session *s, const char *path);
 void session_start(struct session *s);
 /* Half-close and cancel the stream; nothing is called back afterwards. */

@@ -77,6 +77,7 @@ ok "the alarm names both hosts" alarm 'from host server3, and another worker wit
 ok "the clone of the node's host is reported" alarm 'host server4 is a clone of host server1'
 ok "its node names the setting" says 'set node.listen' on 4 journalctl -u chronos
 ok "the original cannot be repaired" refuses 'not a clone' on 2 chronos host repair-clone "$(token)" --yes
+ok "a token for nodes changes nothing" refuses 'nothing was changed' on 3 chronos host repair-clone "$(on 1 chronos cluster join-token)" --yes
 sleep 65 # A rejected clone marks itself after a minute, but the original must not.
 ok "the clone is repaired" follow 'Repairing a clone'
 ok "and so is that of the node's host" follow 'Repairing a clone' 4
@@ -92,6 +93,9 @@ done
 tools/hosts.sh kill 3 4
 
 ok "a node's data is protected" refuses --delete-node-data on 1 chronos host prepare-image --yes
+on 2 'mkdir -p /var/data/reports; cp /etc/chronos/chronos.yaml /root/; echo "  data_dir: /var/data" >>/etc/chronos/chronos.yaml'
+ok "other files are protected" refuses '/var/data/reports does not belong' on 2 chronos host prepare-image --yes
+on 2 'cp /root/chronos.yaml /etc/chronos/; ip link set host0 address 02:00:00:00:00:02'
 ok "a worker host is prepared for an image" follow 'Preparing an image'
 ok "it has no key or token" no on 2 'grep -rl -e "PRIVATE KEY" -e chronos-join /etc/chronos /var/lib/chronos*'
 ok "a repetition changes nothing" says '"changed": false' on 2 chronos host prepare-image --yes --json

@@ -61,14 +61,16 @@ int setup_yaml_remove_listen(const char *dir, const char *address) {
     struct stat st;
     _cleanup_(freep) char *text = read_yaml(dir, path, &st);
 
-    for (char *at = text; (at = strstr(at, "\n  listen:")); at++) {
+    for (char *at = text; (at = strchr(at, '\n')); at++) {
         const char *end = strchrnul(at + 1, '\n');
 
-        if (memmem(at, (size_t) (end - at), address, strlen(address))) {
+        if (strncmp(at + 1 + strspn(at + 1, " "), "listen:", strlen("listen:")) == 0 &&
+            memmem(at, (size_t) (end - at), address, strlen(address))) {
             memmove(at, end, strlen(end) + 1);
             return write_yaml(path, text, &st);
         }
     }
+    text_warn("%s still sets node.listen; remove it before you set up a node", path);
     return 0;
 }
 

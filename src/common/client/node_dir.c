@@ -25,6 +25,10 @@ bool node_dir_address(const char *dir, char *out, size_t bytes) {
     return read_line(dir, "server-address", out, bytes);
 }
 
+bool node_dir_cluster(const char *dir, char *out, size_t bytes) {
+    return read_line(dir, "server-cluster", out, bytes);
+}
+
 int64_t node_dir_started(const char *dir) {
     char path[PATH_MAX];
     struct stat st;

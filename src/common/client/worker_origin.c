@@ -49,6 +49,13 @@ uint64_t worker_origin_hash(uint64_t inode) {
     return hash == 0 ? 0 : XXH3_64bits_withSeed(machine, strlen(machine), hash) | 1;
 }
 
+static const char *host_name(char out[HOST_NAME_MAX + 1]) {
+    memset(out, 0, HOST_NAME_MAX + 1);
+    (void) gethostname(out, HOST_NAME_MAX);
+    out[strcspn(out, " \n")] = '\0';
+    return out;
+}
+
 static uint64_t hash_of(const char *dir) {
     struct stat st;
 
@@ -64,7 +71,7 @@ static bool differ(const char *a, const char *b) {
 }
 
 struct worker_origin worker_origin_read(const char *dir) {
-    char path[PATH_MAX], text[RECORD_BYTES], now[64], *rest = text;
+    char path[PATH_MAX], text[RECORD_BYTES], now[HOST_NAME_MAX + 1], *rest = text;
     struct worker_origin o = {0};
     const char *machine, *uuid;
     uint64_t hash;
@@ -82,17 +89,17 @@ struct worker_origin worker_origin_read(const char *dir) {
         o.is_known && machine[0] &&
         (differ(machine, worker_origin_machine_id(now)) || differ(uuid, firmware_uuid(now)));
     o.is_same_machine = o.is_known && !o.is_other_machine && hash != 0 && hash == hash_of(dir);
+    o.has_same_name = o.is_known && !o.is_other_machine && strcmp(o.host, host_name(now)) == 0;
     return o;
 }
 
 int worker_origin_write(const char *dir, const char *id) {
     char path[PATH_MAX], text[RECORD_BYTES], old[RECORD_BYTES], machine[64], uuid[64];
-    char host[HOST_NAME_MAX + 1] = "";
+    char host[HOST_NAME_MAX + 1];
 
-    (void) gethostname(host, sizeof(host) - 1);
-    host[strcspn(host, " \n")] = '\0';
     (void) snprintf(text, sizeof(text), "%s\n%s\n%" PRIx64 "\n%s\n%s\n",
-                    worker_origin_machine_id(machine), firmware_uuid(uuid), hash_of(dir), host, id);
+                    worker_origin_machine_id(machine), firmware_uuid(uuid), hash_of(dir),
+                    host_name(host), id);
     (void) snprintf(path, sizeof(path), "%s/" WORKER_ORIGIN_FILE, dir);
     return files_read_text(path, old, sizeof(old)) > 0 && strcmp(old, text) == 0
                ? 0

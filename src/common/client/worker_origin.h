@@ -12,12 +12,13 @@
 #define WORKER_ORIGIN_FILE "origin"
 #define WORKER_COPY_FILE "copy"
 
-/* If a record exists and neither comparison is true, the directory was moved or copied without a
- * new machine id, or the network interface was replaced. */
+/* If a record exists and no comparison is true, the directory was moved or copied without a
+ * new machine id, or both the network interface and the name have changed. */
 struct worker_origin {
     bool is_known;         /* the directory has a record */
     bool is_other_machine; /* /etc/machine-id or the firmware's UUID differs from the record */
     bool is_same_machine;  /* they do not, and neither does worker_origin_hash() */
+    bool has_same_name;    /* they do not, and neither does the host name */
     char host[HOST_NAME_MAX + 1];
     char id[128]; /* of the worker */
 };

@@ -318,7 +318,7 @@ static int check_edition(const struct mirror *x, const struct cron_values *v, bo
         running, wanted, x->feature_level < FSM_FEATURE_LEVEL_MAX ? EDITION_HOLD_NOTE : "");
 }
 
-/* Returns true if every step of the handover has already been taken. */
+/* Returns true if every step of the handover has already been taken, and the worker is running. */
 static bool is_enabled(struct mirror *x, const struct cron_values *v) {
     _cleanup_(buf_done) struct buf problems = {.max = SCHEDULE_ARENA_BYTES};
 
@@ -326,7 +326,8 @@ static bool is_enabled(struct mirror *x, const struct cron_values *v) {
         if (e->migrated)
             return false;
     return worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR &&
-           !cron_daemon_review(&problems) && problems.len == 0 && !cron_differs(x) &&
+           read_progress(v->data_dir).is_worker_running && !cron_daemon_review(&problems) &&
+           problems.len == 0 && !cron_differs(x) &&
            (!host_units_exist() || cron_daemon_is_masked()) &&
            !(is_single(v) && cron_single_needs_notifier(x));
 }
@@ -401,7 +402,7 @@ int cron_enable(struct mirror *x, const struct cron_values *v) {
     struct errtext why, second;
     int64_t minute_ms;
     char when[32];
-    bool changes;
+    bool changes = true;
     int r = plan(x, v, is_new, &changes);
 
     if (r == 0 && !changes) {

@@ -5,9 +5,11 @@
  */
 #include "crontab/commands.h"
 
+#include "base/words.h"
 #include "cli/host/setup_data.h"
 #include "cli/host/setup_single.h"
 #include "cli/host/setup_token.h"
+#include "common/client/join.h"
 #include "common/client/node_dir.h"
 #include "common/client/worker_origin.h"
 #include "common/config/config.h"
@@ -20,6 +22,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
 #include <unistd.h>
@@ -31,7 +34,7 @@
 struct host_values {
     const char *data_dir;
     uint32_t output; /* enum cli_output */
-    bool yes, delete_node_data;
+    bool yes, delete_node_data, force;
 };
 
 struct host {
@@ -52,10 +55,10 @@ static int look(struct host *h, const char *command) {
     struct worker_facts facts;
     struct errtext why;
 
-    if (geteuid() != 0)
-        return cli_usage("%s: only root can change the identity of a machine; use sudo", command);
     h->command = command;
     setup_files_read_settings(SETUP_CONFIG_DIR, &h->config, &why);
+    if (geteuid() != 0)
+        return cli_usage("%s: only root can change the identity of a machine; use sudo", command);
     if (why.s[0])
         return cli_error("%s: %s", command, why.s);
     h->origin = worker_origin_read(h->config.worker.data_dir);
@@ -75,18 +78,52 @@ static bool is_in_use(const char *dir, const char *name) {
     return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0;
 }
 
-/* Returns true if the worker's id, and therefore its schedules, cannot be those of another host. */
-static bool has_own_id(const struct host *h) {
-    return h->origin.is_same_machine || (h->origin.is_known && strcmp(h->id, h->origin.id) != 0);
+/* Returns true if the worker has taken a new id on this machine, whose schedules are its own. */
+static bool has_new_id(const struct host *h) {
+    return h->origin.is_known && strcmp(h->id, h->origin.id) != 0;
 }
 
-/* Stops the services, and gives the crontabs to cron. A worker that may have the id of its original
- * does not contact the cluster, where it would end the original's schedules. @output is an enum
- * cli_output. Returns 0 or the exit code. */
-static int stop(const struct host *h, uint32_t output) {
+/* Returns true if a worker creates the entry @name in its data directory. */
+static bool is_workers(const char *name) {
+    static const char own[] =
+        "boot connection cron id inherited-edition journal keeper keeper-pam keepers lock nodes "
+        "output pam pki running trash work " WORKER_COPY_FILE " " WORKER_ORIGIN_FILE;
+    const size_t len = strlen(name) - (strstr(name, ".new") ? strlen(".new") : 0);
+
+    return words_have(own, ' ', name, strncmp(name, "nodes-", 6) == 0 ? 5 : len);
+}
+
+/* Checks that the data directories are known, and that the worker's has no other files. */
+static int check_directories(const struct host *h) {
+    const char *dir = h->config.worker.data_dir;
+    _cleanup_(closedirp) DIR *d = strcmp(dir, SETUP_WORKER_DIR) != 0 ? opendir(dir) : NULL;
+    char options[TEXT_BYTES];
+    bool has_option;
+
+    (void) !files_read_text(SETUP_CONFIG_DIR "/worker.env", options, sizeof(options));
+    has_option = strstr(options, "--data") || strstr(options, "_DATA_DIR");
+    explicit_bzero(options, sizeof(options));
+    if (dir[0] != '/' || h->config.node.data_dir[0] != '/' ||
+        (has_option && !config_file_sets(&h->config, "worker.data_dir")))
+        return cli_error(
+            "%s: a data directory is relative, or is set in worker.env; nothing was changed. Put "
+            "its absolute path into chronos.yaml",
+            h->command);
+    for (const char *name; d && (name = files_next_content(d));)
+        if (!is_workers(name))
+            return cli_error(
+                "%s: %s/%s does not belong to the worker; nothing was changed. Move it elsewhere",
+                h->command, dir, name);
+    return 0;
+}
+
+/* Stops the services, and gives the crontabs to cron. Unless the host @owns_schedules, it does not
+ * contact the cluster, where it would end those of its original. @output is an enum cli_output.
+ * Returns 0 or the exit code. */
+static int stop(const struct host *h, bool owns_schedules, uint32_t output) {
     struct cron_values cron = {.output = output, .if_enabled = true};
     const char *dir = h->config.worker.data_dir;
-    const int r = has_own_id(h) ? cron_run(&cron, cron_disable) : 0;
+    const int r = owns_schedules ? cron_run(&cron, cron_disable) : 0;
     const bool is_mirrored = worker_dir_cron_mode(dir) == CRON_MODE_MIRROR;
     struct errtext why;
 
@@ -173,11 +210,18 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
     const struct host_values *v = values;
     _cleanup_(host_done) struct host h = {0};
     FILE *out = cli_prose(v->output);
-    bool changed = false;
+    bool changed = false, is_own;
     int r = look(&h, "host prepare-image");
 
-    if (r != 0)
+    if (r != 0 || (r = check_directories(&h)) != 0)
         return r;
+    is_own = h.origin.is_same_machine || h.origin.has_same_name || has_new_id(&h);
+    if (setup_data_exists(h.config.node.data_dir) &&
+        strcmp(h.config.node.data_dir, NODE_DATA_DIR) != 0)
+        return cli_error(
+            "%s: the node's data directory %s may have other files; nothing was changed. Stop the "
+            "node, and empty it yourself",
+            h.command, h.config.node.data_dir);
     if (setup_data_exists(h.config.node.data_dir) && !v->delete_node_data)
         return cli_error(
             "%s: %s contains the data of a node; nothing was changed. Remove the node from its "
@@ -189,7 +233,7 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
             v->delete_node_data ? h.config.node.data_dir : "");
     if (!v->yes && !cli_confirm(h.command, "--yes"))
         return EXIT_CODE_FAILED;
-    r = stop(&h, v->output);
+    r = stop(&h, is_own, v->output);
     if (r == 0 && host_units_exist())
         (void) host_units_run(SYSTEMCTL, "disable", WORKER_UNIT);
     if (r == 0)
@@ -200,20 +244,22 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
         r = remove_configuration(&h, &changed);
     if (r != 0)
         return r;
-    fputs("This machine has no identity. Set up each copy of it; see \"chronos setup --help\".\n",
-          out);
-    if (has_own_id(&h))
+    fputs(
+        "This machine has no identity. Set up each copy of it; see \"chronos setup --help\".\n"
+        "Any jobs that were running continue until the shutdown, but are not reported.\n",
+        out);
+    if (is_own)
         fprintf(out,
                 "Unless this machine joins again, remove its worker on a node:\n"
                 "  chronos worker forget %s\n",
                 h.id);
-    return report(v, changed, has_own_id(&h) ? h.id : "");
+    return report(v, changed, is_own ? h.id : "");
 }
 
 /* ---- repair-clone ---------------------------------------------------------------------------- */
 
 /* Checks that this host may be a clone, and writes its new worker id to @id. */
-static int check_clone(const struct host *h, char id[128]) {
+static int check_clone(const struct host *h, bool force, char id[128]) {
     char name[HOST_NAME_MAX + 1] = "";
 
     (void) gethostname(name, sizeof(name) - 1);
@@ -221,18 +267,40 @@ static int check_clone(const struct host *h, char id[128]) {
     if (!h->id[0])
         return cli_error("%s: no worker has run on this machine; see \"chronos setup --help\"",
                          h->command);
-    if (h->origin.is_same_machine)
+    if (!force && (h->origin.is_same_machine || h->origin.has_same_name))
         return cli_error(
-            "%s: this machine is not a clone, because worker %s was set up on it; run the command "
-            "on the other host",
+            "%s: by the record of worker %s, this machine is not a clone. If it is one, give it "
+            "its "
+            "own host name, and add --force",
             h->command, h->id);
     if (strcmp(id, h->origin.is_known ? h->origin.id : h->id) == 0 ||
-        strcmp(name, h->origin.host) == 0)
+        (!force && strcmp(name, h->origin.host) == 0))
         return cli_error(
             "%s: the original has the host name %s too; rename this machine first, for example "
             "with \"hostnamectl set-hostname\"",
             h->command, name);
+    if (!force && !h->origin.is_other_machine && setup_data_exists(h->config.node.data_dir))
+        return cli_error(
+            "%s: this machine has the data of a node, and its machine id does not show that it is "
+            "a "
+            "clone. If the original node still exists, add --force",
+            h->command);
     return 0;
+}
+
+/* Stores a certificate for the worker @id in @dir, so that an invalid token changes nothing. */
+static int obtain_certificate(const struct setup_token *token, const char *id, const char *dir) {
+    struct join_token t;
+    struct errtext why;
+    int r = join_token_parse(token->text, &t, &why);
+
+    if (r == 0)
+        r = join_with_token(&t, dir, &(struct join_self){.worker_id = id}, &why);
+    explicit_bzero(&t, sizeof(t));
+    if (r == 0)
+        return 0;
+    (void) host_units_run("/bin/rm", "-r", dir);
+    return cli_error("host repair-clone: %s; nothing was changed", why.s);
 }
 
 /* Starts the worker, and waits until a cluster has accepted it. */
@@ -248,9 +316,8 @@ static int join(const struct host *h) {
     if (origin.is_known)
         return 0;
     return cli_error(
-        "%s: the old identity is gone, but the worker has not joined; see \"systemctl status "
-        "chronos-worker\". For another token, run \"chronos setup worker TOKEN --reset\", and "
-        "restart the service.%s",
+        "%s: the machine has its own identity, but the worker has not connected; see \"systemctl "
+        "status chronos-worker\".%s",
         h->command,
         h->mode == CRON_MODE_MIRROR ? " Cron runs the entries until \"chronos cron enable\"." : "");
 }
@@ -280,21 +347,30 @@ static int run_repair(void *values, char **rest, _unused_ size_t rest_count) {
     _cleanup_(host_done) struct host h = {0};
     FILE *out = cli_prose(v->output);
     struct setup_file file;
-    bool changed;
-    char id[128];
+    bool changed = false;
+    char id[128], dir[PATH_MAX], fresh[PATH_MAX + 16], pki[PATH_MAX + 16];
     int r = look(&h, "host repair-clone");
 
-    if (r != 0 || (r = setup_token_read(rest[0], &token)) != 0 || (r = check_clone(&h, id)) != 0)
+    if (r != 0 || (r = setup_token_read(rest[0], &token)) != 0 ||
+        (r = check_clone(&h, v->force, id)) != 0 || (r = check_directories(&h)) != 0)
         return r;
     fprintf(out, "This machine will become the worker host %s. Its data directories are renamed.\n",
             id);
     if (!v->yes && !cli_confirm(h.command, "--yes"))
         return EXIT_CODE_FAILED;
-    r = stop(&h, v->output);
+    if (!realpath(h.config.worker.data_dir, dir))
+        return cli_error("%s: %s: %s", h.command, h.config.worker.data_dir, strerror(errno));
+    (void) snprintf(fresh, sizeof(fresh), "%s.new-pki", dir);
+    r = obtain_certificate(&token, id, fresh);
+    if (r == 0)
+        r = stop(&h, has_new_id(&h), v->output);
     if (r == 0)
         r = setup_data_set_aside(h.config.node.data_dir, out);
     if (r == 0)
         r = setup_data_set_aside(h.config.worker.data_dir, out);
+    (void) snprintf(pki, sizeof(pki), "%s/" CONFIG_PKI_DIR, dir);
+    if (r == 0 && rename(fresh, pki) < 0)
+        r = cli_error("%s: cannot rename %s to %s: %s", h.command, fresh, pki, strerror(errno));
     if (r == 0)
         r = remove_configuration(&h, &changed);
     setup_files_fill_worker(&file, "");
@@ -355,7 +431,10 @@ static const struct arg_option prepare_options[] = {
     YES_OPTION,
     FLAG_OPTION("delete-node-data", 0, AT(delete_node_data), "also delete the data of a node"),
     CLI_OUTPUT_OPTION_AT(AT(output))};
-static const struct arg_option repair_options[] = {YES_OPTION, CLI_OUTPUT_OPTION_AT(AT(output))};
+static const struct arg_option repair_options[] = {
+    YES_OPTION,
+    FLAG_OPTION("force", 0, AT(force), "repair a clone that cannot be recognized as one"),
+    CLI_OUTPUT_OPTION_AT(AT(output))};
 static const struct arg_option keep_options[] = {MIRROR_DATA_DIR_OPTION(AT(data_dir)),
                                                  CLI_OUTPUT_OPTION_AT(AT(output))};
 

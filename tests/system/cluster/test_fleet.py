@@ -105,7 +105,7 @@ def test_joining(c: checks.Checks, w: Machines) -> None:
 def test_finding(c: checks.Checks, w: Machines) -> None:
     def knows_all(name: str) -> bool:
         files = [*(w.root / name).glob("*/nodes-*"), *(w.root / name).glob("*/pki/nodes")]
-        return any(len(f.read_text(encoding="utf-8").split()) == 3 for f in files if f.suffix != ".new")
+        return any(f.read_text(encoding="utf-8").count(":") == 3 for f in files if f.suffix != ".new")
 
     def joins_other(name: str, since: int) -> bool:
         return bool(re.search(r"joined a node.*node_id=[23]", w.log(name)[since:]))
@@ -124,10 +124,18 @@ def test_finding(c: checks.Checks, w: Machines) -> None:
     c.check("it returns to its own node", checks.poll_for(lambda: "node_id=1" in w.log("beside")[since:], 30))
     w.stop("beside")
     w.stop("node1")
+    cluster = w.root / "node1/chronos-data/server-cluster"
+    cluster.write_text("0" * 32, encoding="utf-8")
     since = len(w.log("beside"))
-    w.worker("beside", "--beside", str(w.root / "node1/chronos-data"), "--node", f"127.0.0.1:{w.port + 30}")
+    w.worker("beside", "--beside", str(w.root / "node1/chronos-data"), "--await-node")
+    c.check("it waits for a node that is now in another cluster",
+            checks.poll_for(lambda: "cannot connect" in w.log("beside")[since:], 30)
+            and not joins_other("beside", since), w.log("beside")[since:])
+    w.stop("beside")
+    since = len(w.log("beside"))
+    w.worker("beside", "--node", f"127.0.0.1:{w.port + 30}")
     c.check("other options discard the addresses",
-            checks.poll_for(lambda: w.log("beside")[since:].count("cannot connect") >= 2, 30)
+            checks.poll_for(lambda: "cannot connect" in w.log("beside")[since:], 30)
             and not joins_other("beside", since), w.log("beside")[since:])
 
 

@@ -114,6 +114,10 @@ def test_repeated(c: checks.Checks, w: World) -> None:
     c.check("and reaches the labels",
             checks.poll_for(lambda: w.settle()["probe"]["labels"]["crontab.host"] == "renamed", 40, 1))
     socket.sethostname("web1")
+    w.worker.terminate()
+    w.worker.wait(30)
+    code, out, err = w.cron("enable", "--dry-run", "--json")
+    c.check("a host whose worker is stopped does not count as enabled", code != 0 or json.loads(out)["changed"], err)
 
 
 def test_import(c: checks.Checks, w: World) -> None:
