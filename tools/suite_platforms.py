@@ -49,7 +49,8 @@ def package_tests(steps: Steps) -> Iterator[Task]:
         return Task(f"package.roots.{scenario}", ["tests/package/test_roots.sh", BUILD, scenario], load,
                     (steps.program, downloads), ("chronos",))
 
-    yield from (service("ansible"), service("cron"), service("runbooks"), service("reboot_cleanup"),
+    yield dataclasses.replace(service("ansible"), timeout_s=5400)  # It runs many playbooks, one after the other.
+    yield from (service("cron"), service("runbooks"), service("reboot_cleanup"),
                 service("hold_cluster", previous), service("hold_single", previous), service("downgrade", "0.4.0"),
                 service("deb_debian12", previous), service("deb_debian13"), service("rpm_debian12"),
                 service("tar_debian13"), service("clones"))

@@ -17,6 +17,11 @@
         update_cache: true
         upgrade: safe
 
+    - name: Check that no node has failed in the meantime
+      ansible.builtin.import_role:
+        name: chronos
+        tasks_from: check_nodes
+
     - name: Reboot
       ansible.builtin.reboot:
 

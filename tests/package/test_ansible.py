@@ -303,6 +303,7 @@ def test_settings(c, w):
     for host in FLEET[:3]:
         times = on(host, "systemctl show --value --property=Active{Exit,Enter}TimestampMonotonic chronos")
         outages.append(sorted(map(int, times.split())))  # The hosts share the monotonic clock.
+    outages.sort()
     c.check("the nodes have restarted one at a time",
             0 < outages[0][0] and sum(outages, []) == sorted(sum(outages, [])), outages)
 
@@ -315,11 +316,11 @@ def test_patch_night(c, w):
 
     command, = commands("A patch night")
     is_healthy(c, "before the patch night")
-    on(2, "chronos worker drain worker-server1")
+    on(2, "chronos worker drain worker-server1 && chronos worker drain worker-server4")
     play = w.play(command, chronos_wait_seconds=3)
-    c.check("a host that was already drained stops the playbook", play.fails_with("worker-server1 is draining"), play)
+    c.check("drained workers stop the playbook", all(play.fails_with(f"server{n} is draining") for n in (1, 4)), play)
     c.equal("which changes nothing", (play.changed, lines("events")), ({1: 0}, []))
-    on(2, "chronos worker undrain worker-server1")
+    on(2, "chronos worker undrain worker-server1 && chronos worker undrain worker-server4")
 
     job = on(2, "chronos run --host server4 --max-attempts 1 --no-timeout -- "
                 "sh -c 'until test -e /shared/finish; do sleep 1; done'").strip()
@@ -353,6 +354,8 @@ def test_clone(c, w):
     write(PLAYS / "inventory.yml", (PLAYS / "inventory.yml").read_text().replace("server4:", "server4:\n    server5:"))
     play = w.play("ansible-playbook site.yml --limit chronos_workers")
     c.check("the role rejects the clone", play.fails_with("server4 and server5 have the same worker id"), play)
+    play = w.play("ansible-playbook site.yml --limit server5", chronos_wait_seconds=3)
+    c.check("also without its original", play.fails_with("server4"), play)
 
     play = w.follow("A cloned host")
     c.check("after the repair, the role changes nothing", play.changed_nothing(*FLEET, CLONE), play)
@@ -363,6 +366,7 @@ def test_clone(c, w):
 def test_replace(c, w):
     cluster, events = ask("status")["cluster_id"], lines("events")
     w.journals += on(1, "journalctl -q")
+    lost = minute()
     hosts("destroy", 1)
     checks.wait_for(lambda: any(x["id"] == "worker-server1" and not x["is_alive"]
                                 for x in ask("status").get("workers", ())), 90, 2)
@@ -376,6 +380,7 @@ def test_replace(c, w):
     c.check("a reinstalled first node needs a decision", play.fails_with("chronos_replaces=1"), play)
     play = w.follow("Replacing a node")
     c.require("the role replaces the node", play.succeeded, play)
+    w.replacement = range(lost, minute() + 1)
     status = ask("status", 1)
     c.equal("in the same cluster", (status["cluster_id"], [(n["id"], n["membership"]) for n in status["nodes"]]),
             (cluster, [(n, "voter") for n in (2, 3, 4)]))
@@ -383,17 +388,31 @@ def test_replace(c, w):
     c.check("another run changes nothing", play.changed_nothing(*FLEET, CLONE), play)
 
 
+def reported_as_skipped(host, unmirrored):
+    """Returns the reason for each minute in which the history says that the host's entry did not run.
+
+    In the minutes `unmirrored`, the host had lost its disk, so the cluster created runs that could not start.
+    """
+    skipped = {}
+    for tick in ask(f"schedule history server{host}-tick")["ticks"]:
+        failure = tick.get("run", {}).get("failure_reason")
+        for due in range(tick["tick_ms"] // 60000, tick["last_tick_ms"] // 60000 + 1):
+            if not tick["fired"] and tick["reason"] != "TICK_REASON_UNRECORDED":
+                skipped[due] = "drained" if tick["drained"] else tick["reason"].removeprefix("TICK_REASON_").lower()
+            elif due in unmirrored and failure in ("FAILURE_REASON_START", "FAILURE_REASON_QUEUE_TIMEOUT"):
+                skipped[due] = "not-started"
+    return skipped
+
+
 def test_ledger(c, w):
     last = wait_for_tick(*FLEET, CLONE)
     is_healthy(c, "at the end")
     runs = ledger()
     for host, first in sorted(w.first_minute.items()):
-        skipped = {}
-        for tick in ask(f"schedule history server{host}-tick")["ticks"] if host != REFERENCE else ():
-            if not tick["fired"] and tick["reason"] != "TICK_REASON_UNRECORDED":
-                reason = "drained" if tick.get("drained") else tick["reason"].removeprefix("TICK_REASON_").lower()
-                for due in range(tick["tick_ms"] // 60000, tick["last_tick_ms"] // 60000 + 1):
-                    skipped[due] = reason
+        skipped = {} if host == REFERENCE else reported_as_skipped(host, w.replacement if host == 1 else ())
+        for due in w.replacement:
+            if runs[host, due] == ["cron"]:  # The new machine still had cron, whose runs are not in the history.
+                skipped.pop(due, None)
         outcomes = {due: runs[host, due] + ([skipped[due]] if due in skipped else []) for due in range(first, last + 1)}
         print(f"#       server{host}: {' '.join('+'.join(x) or 'NONE' for x in outcomes.values())}")
         c.equal(f"server{host}: each of {len(outcomes)} ticks has run once, or is reported as skipped",
@@ -426,8 +445,6 @@ def test_secrets(c, w):
             leaks([w.journals, *(on(n, "journalctl -q") for n in (*FLEET, CLONE))]), [])
 
 
-PARTS = (test_prepare, test_install, test_settings, test_patch_night, test_clone, test_replace, test_ledger,
-         test_secrets)
-
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), *PARTS))
+    checks.run(*checks.bind(World(), test_prepare, test_install, test_settings, test_patch_night, test_clone,
+                            test_replace, test_ledger, test_secrets))

@@ -26,5 +26,8 @@ chronos_drain_timeout: 10m
 # The alarms that do not stop a patch night, such as [task_failing].
 chronos_ignored_alarms: []
 
+# The ids of the drained workers that do not stop the patch night of other hosts.
+chronos_ignored_drains: []
+
 # How long to wait for a host or for the cluster to become healthy.
 chronos_wait_seconds: 180

@@ -8,6 +8,14 @@
   vars:
     chronos_awaited: "{{ chronos_problems }}{{ chronos_host_problems }}"
 
+# A cluster with one voter has no other node to keep it available, so that outage is expected.
+- name: Check that the cluster keeps its quorum
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_cluster.nodes | selectattr('membership', '==', 'voter') | list | length != 2
+    fail_msg: The cluster has two voters, and loses its quorum if one of them reboots. Add a third node.
+  when: chronos_is_node and chronos_own_node.membership == 'voter'
+
 # If the drain had to stop a job, the command prints its result and exits with 1.
 - name: Drain the host
   ansible.builtin.command: chronos {{ item.kind }} drain {{ item.id | quote }} --wait --timeout {{ chronos_drain_timeout | quote }} --output json

@@ -12,6 +12,13 @@
     chronos_holders: "{{ chronos_members | selectattr('client_address', '==', chronos_listen) | map(attribute='id') | list }}"
   when: chronos_is_node
 
+- name: Check that only one node replaces another
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_new_nodes | length == 1
+    fail_msg: The nodes {{ chronos_new_nodes | join(', ') }} are new. With chronos_replaces, select one with --limit.
+  when: chronos_is_node and chronos_replaces | int > 0
+
 - name: Create a token for each node
   ansible.builtin.command: >-
     chronos cluster join-token {{ '--replace %d' % chronos_replaces | int if chronos_replaces | int else '' }}

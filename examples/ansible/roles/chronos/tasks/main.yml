@@ -21,11 +21,13 @@
   ansible.builtin.shell: |
     if command -v chronos >/dev/null; then echo installed; fi
     if test -e {{ '/etc/chronos/chronos.yaml.started' if chronos_is_node else '/var/lib/chronos-worker/pki/machine.crt' }}
-    then echo joined; fi
+    then
+      echo joined
+      if systemctl is-active --quiet {{ chronos_services[0] }}; then echo serving; fi
+    fi
     if test -e /etc/chronos/chronos.yaml && ! grep -qxF {{ chronos_header | quote }} /etc/chronos/chronos.yaml
     then echo unmanaged; fi
     if test -e /etc/chronos/chronos.yaml.started; then echo node; fi
-    if test "$(systemctl show --value -p ActiveState chronos)" = active; then echo serving; fi
   register: chronos_host
   changed_when: false
   check_mode: false
@@ -68,12 +70,32 @@
 - name: Find or create the cluster
   ansible.builtin.import_tasks: cluster.yml
 
-- name: List the new worker hosts
+- name: List the new hosts, and the running hosts that have new settings
   ansible.builtin.set_fact:
-    chronos_new_workers: >-
-      {{ ansible_play_batch | difference(groups.chronos_nodes) | map('extract', hostvars)
-         | rejectattr('chronos_host.stdout', 'search', 'joined') | map(attribute='inventory_hostname') | list }}
+    chronos_new_nodes: "{{ chronos_new | intersect(groups.chronos_nodes) }}"
+    chronos_new_workers: "{{ chronos_new | difference(groups.chronos_nodes) }}"
+    chronos_stale_nodes: "{{ chronos_stale | intersect(groups.chronos_nodes) }}"
+    chronos_stale_workers: "{{ chronos_stale | difference(groups.chronos_nodes) }}"
+  vars:
+    chronos_new: >-
+      {{ ansible_play_batch | map('extract', hostvars) | rejectattr('chronos_host.stdout', 'search', 'joined')
+         | map(attribute='inventory_hostname') | list }}
+    chronos_stale: >-
+      {{ ansible_play_batch | map('extract', hostvars) | selectattr('chronos_host.stdout', 'search', 'serving')
+         | selectattr('chronos_written.changed') | map(attribute='inventory_hostname') | list }}
   run_once: true
+
+# Ansible runs one inclusion after the other, and each of them applies to one host.
+- name: Restart the nodes and the first worker host, one at a time
+  ansible.builtin.include_tasks: restart.yml
+  loop: "{{ chronos_stale_nodes + chronos_stale_workers[:1] }}"
+  loop_control:
+    loop_var: chronos_restarting
+  when: chronos_restarting == inventory_hostname and not ansible_check_mode
+
+- name: Restart the other worker hosts
+  ansible.builtin.include_tasks: restart.yml
+  when: inventory_hostname in chronos_stale_workers[1:] and not ansible_check_mode
 
 - name: Add the new hosts
   ansible.builtin.include_tasks: join.yml

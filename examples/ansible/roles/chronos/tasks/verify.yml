@@ -14,7 +14,10 @@
       {{ ansible_play_batch | map('extract', hostvars) | selectattr('chronos_local.stdout', 'defined')
          | selectattr('chronos_local.stdout', 'contains', chronos_worker_id | to_json) | map(attribute='inventory_hostname') | list }}
 
+# The alarm also reveals a clone whose original is not part of this run.
 - name: Wait until the cluster has the host
   ansible.builtin.import_tasks: wait.yml
   vars:
-    chronos_awaited: "{{ chronos_host_problems }}"
+    chronos_awaited: >-
+      {{ chronos_host_problems or chronos_cluster.active_alarms | selectattr('name', '==', 'worker_copy')
+         | selectattr('subject.id', '==', chronos_worker_id) | map(attribute='cause') | join('. ') }}

@@ -46,7 +46,7 @@ chronos_node_problems: >-
     {{ chronos_cluster.open_change }}
   {%- endif -%}
 
-# This text is empty if, in addition, no node is drained, this host's worker takes jobs, and there is no alarm.
+# This text is empty if, in addition, nothing is drained, this host's worker takes jobs, and there is no alarm.
 chronos_problems: >-
   {{- chronos_node_problems -}}
   {%- if chronos_cluster.leader_id | default(0) -%}
@@ -56,6 +56,10 @@ chronos_problems: >-
     {%- if chronos_own_worker.state | default('') != 'live' -%}
       Worker {{ chronos_worker_id }} is {{ chronos_own_worker.state | default('unknown') ~ '. ' }}
     {%- endif -%}
+    {%- for worker in chronos_cluster.workers
+        if worker.state == 'draining' and worker.id not in chronos_ignored_drains + [chronos_worker_id] -%}
+      Worker {{ worker.id }} is {{ 'draining. ' }}
+    {%- endfor -%}
     {%- for alarm in chronos_cluster.active_alarms if alarm.name not in chronos_ignored_alarms -%}
       Alarm {{ alarm.name }}: {{ alarm.cause ~ '. ' }}
     {%- endfor -%}
