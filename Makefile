@@ -6,7 +6,7 @@
 #                   (compared with main, or with SINCE=COMMIT); names the parts of the release check to run
 #   make test       the tier quick of tests/tiers.txt, within 10 minutes (ONLY='unit.wal tokens')
 #   make test-all   the tier ci: adds lint, the generated tests and more system tests (ONLY: any test)
-#   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy and shellcheck (ONLY=tidy)
+#   make lint       clang-format, clang-tidy, cppcheck, flake8, mypy, shellcheck and ansible-lint (ONLY=tidy)
 #   make dist       a fresh, reproducible build of the downloads in build/dist (SIGNING_KEY=FILE: signs
 #                   the checksums; ONLY='tar deb rpm sdk symbols sbom'; ARCH=arm64: cross-compiles)
 #

@@ -16,7 +16,7 @@ import subprocess
 import sys
 import tempfile
 
-from tests.lint.advice_sources import ROOT, VALUE, Mention, commands_in, mentions
+from advice_sources import ROOT, VALUE, Mention, commands_in, mentions
 
 # A sample for each placeholder. If the program inserts the value, the help of the option gives its placeholder.
 SAMPLES = {"N": "1", "TIME": "1h", "N/TIME": "1/1s", "SIZE": "1GiB", "DATE": "2026-07-01", "KEY=VALUE": "a=b",
