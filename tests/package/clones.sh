@@ -63,6 +63,8 @@ ok "status does not name the node's service there" says 'runs a worker, but no n
 for host in 1 2; do
     ok "host $host replaces cron" says '"changed": true' on $host chronos cron enable --yes --json
     ok "and only once" says '"changed": false' on $host chronos cron enable --json
+    ok "unless its worker would not start at boot" on $host 'systemctl disable chronos-worker &&
+        chronos cron enable --yes && systemctl is-enabled chronos-worker'
 done
 
 power_off 1

@@ -328,7 +328,7 @@ static bool is_enabled(struct mirror *x, const struct cron_values *v) {
     return worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR &&
            read_progress(v->data_dir).is_worker_running && !cron_daemon_review(&problems) &&
            problems.len == 0 && !cron_differs(x) &&
-           (!host_units_exist() || cron_daemon_is_masked()) &&
+           (!host_units_exist() || (cron_daemon_is_masked() && !host_units_not_enabled())) &&
            !(is_single(v) && cron_single_needs_notifier(x));
 }
 

@@ -25,6 +25,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/file.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define SYSTEMCTL "/bin/systemctl"
@@ -90,13 +91,22 @@ static bool is_workers(const char *name) {
         "output pam pki running trash work " WORKER_COPY_FILE " " WORKER_ORIGIN_FILE;
     const size_t len = strlen(name) - (strstr(name, ".new") ? strlen(".new") : 0);
 
-    return words_have(own, ' ', name, strncmp(name, "nodes-", 6) == 0 ? 5 : len);
+    if (strncmp(name, "nodes-", 6) == 0) /* a hash follows */
+        return len == 6 + 16 && strspn(name + 6, "0123456789abcdef") == 16;
+    return words_have(own, ' ', name, len);
+}
+
+/* Returns true if @dir is the directory @packaged itself, which has no files of other programs. */
+static bool is_packaged(const char *dir, const char *packaged) {
+    struct stat st;
+
+    return strcmp(dir, packaged) == 0 && (lstat(dir, &st) < 0 || !S_ISLNK(st.st_mode));
 }
 
 /* Checks that the data directories are known, and that the worker's has no other files. */
 static int check_directories(const struct host *h) {
     const char *dir = h->config.worker.data_dir;
-    _cleanup_(closedirp) DIR *d = strcmp(dir, SETUP_WORKER_DIR) != 0 ? opendir(dir) : NULL;
+    _cleanup_(closedirp) DIR *d = is_packaged(dir, SETUP_WORKER_DIR) ? NULL : opendir(dir);
     char options[TEXT_BYTES];
     bool has_option;
 
@@ -110,7 +120,7 @@ static int check_directories(const struct host *h) {
             "its absolute path into chronos.yaml",
             h->command);
     for (const char *name; d && (name = files_next_content(d));)
-        if (!is_workers(name))
+        if (!h->id[0] || !is_workers(name))
             return cli_error(
                 "%s: %s/%s does not belong to the worker; nothing was changed. Move it elsewhere",
                 h->command, dir, name);
@@ -215,9 +225,10 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
 
     if (r != 0 || (r = check_directories(&h)) != 0)
         return r;
-    is_own = h.origin.is_same_machine || h.origin.has_same_name || has_new_id(&h);
+    /* The host name does not decide this, because a copy has the same one at first. */
+    is_own = h.origin.is_same_machine || has_new_id(&h);
     if (setup_data_exists(h.config.node.data_dir) &&
-        strcmp(h.config.node.data_dir, NODE_DATA_DIR) != 0)
+        !is_packaged(h.config.node.data_dir, NODE_DATA_DIR))
         return cli_error(
             "%s: the node's data directory %s may have other files; nothing was changed. Stop the "
             "node, and empty it yourself",
@@ -253,6 +264,12 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
                 "Unless this machine joins again, remove its worker on a node:\n"
                 "  chronos worker forget %s\n",
                 h.id);
+    else if (h.origin.has_same_name)
+        fprintf(out,
+                "The cluster was not changed. If this machine was worker %s itself, and not a "
+                "copy of it, remove that worker on a node:\n"
+                "  chronos worker forget %s\n",
+                h.id, h.id);
     return report(v, changed, is_own ? h.id : "");
 }
 

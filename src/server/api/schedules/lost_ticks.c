@@ -192,8 +192,8 @@ static const char *obstacle(const struct search *x, const struct fsm_schedule *s
         return "";
     return arena_printf(&x->api->scratch,
                         "after an edit, the times of its lost ticks can no longer be computed; to "
-                        "run its current times for that range, all at once, use \"chronos schedule "
-                        "backfill %s --from %s --until %s --ignore-overlap\"",
+                        "list its current times for that range, which can include ticks that have "
+                        "run, use \"chronos schedule backfill %s --from %s --until %s --dry-run\"",
                         rec->name, from, until);
 }
 
