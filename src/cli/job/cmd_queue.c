@@ -316,6 +316,18 @@ static int change_each(const struct pause_values *v, const ProtobufCMessage *req
     return worst;
 }
 
+/* Returns false if the cluster is known to have no schedule, and so no tick to lose. */
+static bool may_have_schedules(const struct cli_common *common) {
+    Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
+    _cleanup_(client_freep) struct client *c = NULL;
+    struct client_error ignored;
+
+    req.page_size = 1;
+    return cli_connect(common, &c) != 0 || cli_try(c, &req.base, &res, &ignored) != 0 ||
+           res->n_schedules > 0 || res->next_page_token[0] != '\0';
+}
+
 static int run_pause(void *values, char **rest, size_t rest_count) {
     const struct pause_values *v = values;
     Chronos__V1__PauseQueueRequest req = CHRONOS__V1__PAUSE_QUEUE_REQUEST__INIT;
@@ -331,7 +343,9 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     if (r == 0)
         r = v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
                     : change_each(v, &req.base, &req.name, rest, rest_count);
-    for (size_t i = 0; r == 0 && i < rest_count; i++)
+    if (r != 0 || req.until_ms == 0 || !may_have_schedules(&v->common))
+        return r;
+    for (size_t i = 0; i < rest_count; i++)
         lost_report_advise(&v->common, (struct lost_selector){.queue = rest[i]}, start_ms,
                            req.until_ms);
     return r;
