@@ -613,7 +613,7 @@ SAME_NUMBER(schedule_prev, struct fsm_schedule, prev, seq)
 SHAPE(schedule_shape,
     SAME(seq), SAME(generation), SAME(watermark_s), SAME(paused_until_ms), SAME(runs_left),
     SAME(host_next_s),
-    SAME(max_per_worker), SAME(workflow), SAME(boot_worker), SAME(host), SAME(secrets),
+    SAME(max_per_worker), SAME(workflow), SAME(boot_worker), SAME(boot_retired), SAME(host), SAME(secrets),
     SAME(skips_days), SAME(postponed), SAME(boot_deferred),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
