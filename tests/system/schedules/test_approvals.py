@@ -302,7 +302,8 @@ def test_notification(c: Checks, w: World) -> None:
                                         for r in receiver.of("/chat")), 10))
     w.must("schedule", "rename", "quiet", "renamed")
     c.equal("a renamed workflow lists its step", w.open_runs("renamed"), [quiet])
-    old, new = (w.token(f"of-{name}", "viewer", "--allow", "approve", "--schedules", name) for name in ("quiet", "renamed"))
+    old, new = (w.token(f"of-{name}", "viewer", "--allow", "approve", "--schedules", name)
+                for name in ("quiet", "renamed"))
     c.equal("the right to decide follows the name",
             [w.post(f"runs/{quiet}/approve", token)[0] for token in (old, new)], [404, 200])
     w.must("notify", "delete", "ops")
@@ -400,7 +401,8 @@ def test_retention_and_restore(c: Checks) -> None:
     w.must("workflow", "approve", run, token=w.alice)
     w.node.kill()
     shutil.rmtree(w.node.data_dir)
-    report = cli("restore", backup, "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address", w.node.peer_address)[2]
+    report = cli("restore", backup, "--data-dir", w.node.data_dir, "--node-id", "1",
+                 "--peer-address", w.node.peer_address)[2]
     c.check("a restore names the step", "approval steps are undecided again (1)" in report, report)
     w.cluster.start()
     c.equal("a restore loses a later decision, and asks again", (w.open_runs(), w.decisions(run)), ([run], []))
