@@ -421,6 +421,7 @@ OTHERS = {
     "setup node", "setup worker", "setup restore", "credentials",
     "cron enable", "cron disable", "cron status",  # each pass lists the schedules before it changes any
     "cron acknowledge", "cron hold", "cron release",  # these change only files of the host
+    "host prepare-image", "host repair-clone", "host keep-identity",  # as "setup worker" and "cron enable"
     "support-bundle", "cluster finalize",  # a repetition changes nothing: test_hold.py
     "migrate-cron",  # the same calls as "schedule import"
     "cluster join-token",  # this cluster signs nothing, and refuses
