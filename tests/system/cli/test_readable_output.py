@@ -64,7 +64,8 @@ def test_status(c, w):
         w.must("status"))
     w.must("cluster", "pause", "--reason", "storage")
     out = w.must("status")
-    c.check("so does a pause", re.match("Health +needs attention\nPaused +since .*\nReason +storage\n", out), out)
+    c.check("so does a pause, after the critical problem",
+            re.match("Health +needs attention\nFailing .*\n +to see .*\nPaused +since .*\nReason +storage\n", out), out)
     w.must("cluster", "resume")
 
 
@@ -182,7 +183,8 @@ def test_guesses(c, w):
     code, out, err = cli("-a", w.addresses, "--json", "ls", "--contains", "guess", address=silent_address())
     c.require("global options precede the command", code == 0, err)
     c.equal("logs prints the output", w.must("logs", json.loads(out)["jobs"][0]["id"]), "hi\n")
-    code, out, err = w.cli("schedule", "create", "often", "--every", "1d", "--timezone", "Asia/Tokyo", "--", "false")
+    code, out, err = w.cli("schedule", "create", "often", "--cron", "@daily", "--timezone", "Asia/Tokyo", "--",
+                           "false")
     c.equal("a confirmation is one line", (code, out.count("\n"), err), (0, 1, ""))
     backup = os.path.join(temporary_directory(), "b")
     for command, start in (("queue set mail --per-key 3", "mail updated, active"),
