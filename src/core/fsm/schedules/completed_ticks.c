@@ -205,7 +205,10 @@ static int coverage_of(struct fsm *f, const struct apply *a, const struct outcom
     if (r <= 0 || !w->rec.on_each)
         return r <= 0 ? r : COVERS_RUN;
     r = plan ? 0 : each_survey(f, w->rec.job, NULL, &survey);
-    return r < 0 ? r : survey.jobs == survey.able ? COVERS_ONE_WORKER : COVERS_NOTHING;
+    if (r < 0)
+        return r;
+    /* If no worker matches, the run has one job, which only the first worker to appear takes. */
+    return survey.jobs > 0 && survey.jobs == survey.able ? COVERS_ONE_WORKER : COVERS_NOTHING;
 }
 
 int completed_ticks_begin(struct fsm *f, const struct apply *a, const struct outcome *o,
