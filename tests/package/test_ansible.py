@@ -294,6 +294,13 @@ def test_settings(c, w):
     c.check("a misspelled setting is rejected", not play.succeeded and "slotz" in str(play), play)
     c.equal("and restarts nothing", starts(), before)
 
+    unusable = {**w.variables["chronos_settings"], "worker": {"data_dir": "/proc/missing"}}
+    play = w.play("ansible-playbook site.yml", chronos_settings=unusable, chronos_wait_seconds=15)
+    c.check("a setting that keeps a worker from starting stops the run", play.fails_with("previous settings"), play)
+    c.equal("at the first host", [old == new for old, new in zip(before, starts())], [False, True, True, True])
+    c.check("which gets its previous settings back", "/proc/missing" not in on(1, "cat /etc/chronos/chronos.yaml"))
+    is_healthy(c, "after that run")
+
     w.variables["chronos_settings"]["worker"] = {"slots": 3}
     other = {"ops": {"webhook": f"{w.receiver.url}{HOOK}-2"}}
     play = w.play("ansible-playbook site.yml", chronos_notifiers=other)

@@ -1,6 +1,7 @@
 ---
-# Gives running hosts their new settings. If one of them does not return, the play stops for all hosts.
-- name: Restart with new settings
+# Gives running hosts their new settings. If one of them does not return, it gets its previous settings back, so that the
+# next run tries the same host again. The play then stops for all hosts.
+- name: Prepare the restart
   any_errors_fatal: true
   block:
     - name: Identify the worker
@@ -10,6 +11,12 @@
       ansible.builtin.import_tasks: check_nodes.yml
       when: chronos_is_node
 
+    - name: Read the previous settings
+      ansible.builtin.slurp:
+        src: /etc/chronos/chronos.yaml
+      register: chronos_previous
+      no_log: true  # A setting can contain a password.
+
     - name: Write the settings
       ansible.builtin.copy:
         content: "{{ chronos_settings_text }}"
@@ -18,13 +25,48 @@
         validate: "{{ chronos_validation }}"
       diff: false
 
+- name: Restart with new settings
+  block:
     - name: Restart the services
       ansible.builtin.systemd:
         name: "{{ item }}"
         state: restarted
       loop: "{{ chronos_services }}"
 
+    # The cluster counts the previous process as connected until its lease expires.
+    - name: Wait until the new worker has connected
+      ansible.builtin.command: systemctl show --value --property=StatusText chronos-worker
+      register: chronos_worker_status
+      until: "' is connected to ' in chronos_worker_status.stdout"
+      retries: "{{ chronos_retries }}"
+      delay: 3
+      changed_when: false
+
     - name: Wait until the host is back
       ansible.builtin.import_tasks: wait.yml
       vars:
         chronos_awaited: "{{ chronos_host_problems }}"
+
+  rescue:
+    - name: Restore the previous settings
+      ansible.builtin.copy:
+        content: "{{ chronos_previous.content | b64decode }}"
+        dest: /etc/chronos/chronos.yaml
+        mode: "0644"
+      diff: false
+      register: chronos_restored
+
+    - name: Restart the services with the previous settings
+      ansible.builtin.shell: |
+        systemctl reset-failed {{ chronos_services | join(' ') }}
+        systemctl restart {{ chronos_services | join(' ') }}
+      ignore_errors: true  # The next task must stop the play.
+
+- name: Stop if the host has not returned
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_restored is undefined
+    fail_msg: >-
+      The host did not return with its new settings, and has its previous settings again. See
+      "journalctl -u {{ chronos_services | join(' -u ') }}".
+  any_errors_fatal: true
