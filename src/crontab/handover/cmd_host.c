@@ -119,11 +119,16 @@ static int check_directories(const struct host *h) {
             "%s: a data directory is relative, or is set in worker.env; nothing was changed. Put "
             "its absolute path into chronos.yaml",
             h->command);
-    for (const char *name; d && (name = files_next_content(d));)
-        if (!h->id[0] || !is_workers(name))
+    for (const char *name; d && (name = files_next_content(d));) {
+        if (!is_workers(name))
             return cli_error(
                 "%s: %s/%s does not belong to the worker; nothing was changed. Move it elsewhere",
                 h->command, dir, name);
+        if (!h->id[0] && !h->origin.is_known)
+            return cli_error("%s: %s has no record of a worker, so %s may belong to another "
+                             "program; nothing was changed. Empty that directory yourself",
+                             h->command, dir, name);
+    }
     return 0;
 }
 
