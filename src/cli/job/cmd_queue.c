@@ -343,7 +343,8 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     if (r == 0)
         r = v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
                     : change_each(v, &req.base, &req.name, rest, rest_count);
-    if (r != 0 || req.until_ms == 0 || !may_have_schedules(&v->common))
+    if (r != 0 || req.until_ms == 0 || v->common.output != CLI_TABLE ||
+        !may_have_schedules(&v->common))
         return r;
     for (size_t i = 0; i < rest_count; i++)
         lost_report_advise(&v->common, (struct lost_selector){.queue = rest[i]}, start_ms,
