@@ -66,13 +66,14 @@ def main() -> None:
     parser.add_argument("--rounds", type=int, default=3, help="the number of rounds")
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
+    parser.add_argument("--query", default="edition=2", help="the options in the broker URL of Chronos")
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     options = parser.parse_args(namespace=argparse.Namespace(follower=False))
     os.environ["PATH"] = f"{options.prefix}/bin:{os.environ['PATH']}"
     samples = collections.defaultdict(list)
     for name in options.only or COMPARISONS:
         with peers.Servers(options) as servers:
-            url = f"chronos_tasks.celery.Transport+http://{peers.start_chronos(servers, options)}?edition=2"
+            url = f"chronos_tasks.celery.Transport+http://{peers.start_chronos(servers, options)}?{options.query}"
             for sample in COMPARISONS[name](options, url):
                 samples[sample.what, sample.peer].append(sample)
     peers.print_table([peers.summarize(samples[key]) for key in sorted(samples)])
