@@ -24,16 +24,16 @@ NO_LEADER = {("cluster.raft.election_timeout", "10m")}
 ROW = re.compile(r"^\| `([\w.-]+)` \| [^|]*\| (\S+) to (\S+) \|", re.M)
 
 
-def free_port():
-    with socket.socket() as s:
-        s.bind(("127.0.0.1", 0))
-        return s.getsockname()[1]
+def free_ports():
+    """Returns two different ports."""
+    with socket.create_server(("127.0.0.1", 0)) as a, socket.create_server(("127.0.0.1", 0)) as b:
+        return a.getsockname()[1], b.getsockname()[1]
 
 
 def outcome(name, value):
     """"" when all is well, else what is not."""
     directory = tempfile.mkdtemp(prefix="chronos-bounds-")
-    listen, peers = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    listen, peers = (f"127.0.0.1:{port}" for port in free_ports())
     node = subprocess.Popen(
         [BIN, "server", "--node.data_dir", directory, "--node.listen", listen, "--node.peer_listen",
          peers, "--worker.enabled=false", "--bootstrap", "--" + name, value],
