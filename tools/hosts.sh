@@ -127,7 +127,8 @@ boot() {
     local dir=$state/$1 mount group code=133
     save_pid $$ "$dir/pid"
     mount -t tmpfs tmpfs /run
-    mount -t overlay overlay -o "lowerdir=$(<"$state/image"),upperdir=$dir/disk,workdir=$dir/work" "$dir/root"
+    # Without xino, a directory gets another inode number at each boot if the layers are on different file systems.
+    mount -t overlay overlay -o "xino=on,lowerdir=$(<"$state/image"),upperdir=$dir/disk,workdir=$dir/work" "$dir/root"
     mount=$(findmnt -n -f -t cgroup2 -o TARGET)
     group=$mount$(sed -n 's/^0:://p' /proc/self/cgroup)/chronos-host-$$
     mkdir "$group"
@@ -188,8 +189,10 @@ run() {
     local pid
     pid=$(init_of "$1") || fail "host $1 is not running"
     ln -sfn "/proc/$pid/root" "$state/root$1"
-    nsenter --target "$pid" --all env -i -C /root HOME=/root LANG=C.UTF-8 TERM="${TERM:-dumb}" \
-        PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin bash ${2+-c "${*:2}"}
+    # A shutdown stops all processes before it kills them. If nsenter were the parent, it would then stop itself, and the
+    # host would wait forever for it to reap the command. Therefore, timeout(1) forks instead, without a time limit.
+    nsenter --target "$pid" --all --no-fork env -i -C /root HOME=/root LANG=C.UTF-8 TERM="${TERM:-dumb}" \
+        PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin timeout --foreground 0 bash ${2+-c "${*:2}"}
 }
 
 power_off() {
