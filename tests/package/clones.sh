@@ -88,11 +88,24 @@ next_minute
 ok "the cluster is healthy" within 90 on 1 chronos check
 ok "no job has failed" no says Failed on 1 chronos job list --state failed
 for host in 1 2 3 4; do
-    ok "host $host has its own id" says "server$host" on 1 "chronos job submit --host worker-server$host --follow -- hostname"
+    ok "host $host has its own id" says "server$host" on 1 "timeout 60 chronos job submit --host worker-server$host --follow -- hostname"
     ok "and its own schedules" on $host chronos cron status
     ok "and has run its entry once a minute" runs_once $host chronos $first
 done
-tools/hosts.sh kill 3 4
+tools/hosts.sh kill 4
+
+# A new MAC address makes the original look like the copy that has connected before it.
+power_off 3
+copy 3 6 with-machine-id
+tools/hosts.sh up 6
+within 60 says 'is connected' on 6 systemctl status chronos-worker
+tools/hosts.sh up 3
+on 3 'ip link set host0 address 02:00:00:00:00:03; systemctl restart chronos-worker'
+ok "an original with a new address considers itself a copy" within 150 on 3 test -e /var/lib/chronos-worker/copy
+tools/hosts.sh kill 6
+ok "it is told to keep its identity" on 3 chronos host keep-identity
+ok "and reconnects" within 240 on 3 'systemctl show -p StatusText chronos-worker | grep "is connected"'
+tools/hosts.sh kill 3
 
 ok "a node's data is protected" refuses --delete-node-data on 1 chronos host prepare-image --yes
 on 2 'mkdir -p /var/data/reports; cp /etc/chronos/chronos.yaml /root/; echo "  data_dir: /var/data" >>/etc/chronos/chronos.yaml'
