@@ -30,6 +30,7 @@
 
 #define MINUTE_MS 60000
 #define FIRST_START_MS 30000 /* for the first start of a single server */
+#define NOTICE_MS 5000       /* for a running worker to notice the handover */
 #define CATCH_UP_STALL_S 20  /* twice the pause between two minutes of a catch-up */
 
 static int set_mode(const struct mirror *x, enum cron_mode mode, struct errtext *reterr) {
@@ -318,6 +319,18 @@ static int check_edition(const struct mirror *x, const struct cron_values *v, bo
         running, wanted, x->feature_level < FSM_FEATURE_LEVEL_MAX ? EDITION_HOLD_NOTE : "");
 }
 
+/* Returns true if the worker runs the entries. It needs a moment to notice a recent handover. */
+static bool worker_runs_entries(const char *dir) {
+    const struct mono end = mono_add_ms(clock_mono(), NOTICE_MS);
+
+    while (!read_progress(dir).is_worker_running) {
+        if (mono_reached(clock_mono(), end))
+            return false;
+        (void) usleep(MIRROR_CONNECT_PAUSE_MS * 1000);
+    }
+    return true;
+}
+
 /* Returns true if every step of the handover has already been taken, and the worker is running. */
 static bool is_enabled(struct mirror *x, const struct cron_values *v) {
     _cleanup_(buf_done) struct buf problems = {.max = SCHEDULE_ARENA_BYTES};
@@ -326,10 +339,9 @@ static bool is_enabled(struct mirror *x, const struct cron_values *v) {
         if (e->migrated)
             return false;
     return worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR &&
-           read_progress(v->data_dir).is_worker_running && !cron_daemon_review(&problems) &&
-           problems.len == 0 && !cron_differs(x) &&
+           !cron_daemon_review(&problems) && problems.len == 0 && !cron_differs(x) &&
            (!host_units_exist() || (cron_daemon_is_masked() && !host_units_not_enabled())) &&
-           !(is_single(v) && cron_single_needs_notifier(x));
+           !(is_single(v) && cron_single_needs_notifier(x)) && worker_runs_entries(v->data_dir);
 }
 
 /* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
