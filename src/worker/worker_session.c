@@ -406,8 +406,9 @@ static void cb_rejected(void *arg, bool as_copy) {
         worker_plan_exit(w);
     if (!as_copy || w->copy_at.ns == 0)
         w->copy_at = as_copy ? mono_add_ms(clock_mono(), COPY_MS) : (struct mono){0};
-    else if (mono_reached(clock_mono(), w->copy_at) && identity_keep_copy(w->data_path) < 0)
-        w->copy_at.ns = 0; /* try again later */
+    else if (mono_reached(clock_mono(), w->copy_at))
+        /* Only a failure is repeated, so a late rejection cannot undo "host keep-identity". */
+        w->copy_at = identity_keep_copy(w->data_path) < 0 ? (struct mono){0} : MONO_NEVER;
 }
 
 static void cb_taken(void *arg, const char *node) {
