@@ -511,9 +511,10 @@ bool liveness_check(struct world *w) {
     if (highest_term(w, false) > term + TERM_GROWTH_MAX)
         sim_fail(w, "liveness: terms grew from %llu to %llu after healing",
                  (unsigned long long) term, (unsigned long long) highest_term(w, false));
-    /* The last thing heard may be half way to the others. */
+    /* The final checks need a moment without work in progress. It can be rare, because schedules
+     * keep starting runs, whose approvals wait for the simulated approver. */
     healed_at = w->now_ns;
-    while (sim_world_may_step(w) && w->now_ns < healed_at + SETTLE_NS && !settled(w))
+    while (sim_world_may_step(w) && w->now_ns < healed_at + HEAL_NS && !settled(w))
         sim_world_step(w);
     return true;
 }
