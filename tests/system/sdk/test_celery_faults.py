@@ -312,6 +312,8 @@ def test_ledger(c, w):
                     SECONDS, 0.5)
     c.equal("the workers that were not killed are running", [worker.poll() for worker in workers], [None] * 3)
     for worker in workers:
+        # Celery can lose a signal that arrives while it forks its pool.
+        checks.wait_for(lambda: w.app.control.ping([f"w{worker.group}@test"], SECONDS), SECONDS, 0.1)
         stop(worker)
     judge(c, load.acknowledged, list(w.client.jobs(queue="ledger")), runs_of(w, thaws), tuple(killed))
 
