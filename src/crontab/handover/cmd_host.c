@@ -125,9 +125,10 @@ static int check_directories(const struct host *h) {
                 "%s: %s/%s does not belong to the worker; nothing was changed. Move it elsewhere",
                 h->command, dir, name);
         if (!h->id[0] && !h->origin.is_known)
-            return cli_error("%s: %s has no record of a worker, so %s may belong to another "
-                             "program; nothing was changed. Empty that directory yourself",
-                             h->command, dir, name);
+            return cli_error(
+                "%s: %s has no record of a worker, so %s may belong to another "
+                "program; nothing was changed. Empty that directory yourself",
+                h->command, dir, name);
     }
     return 0;
 }
