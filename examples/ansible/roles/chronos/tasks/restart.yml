@@ -34,7 +34,7 @@
       loop: "{{ chronos_services }}"
 
     # The cluster counts the previous process as connected until its lease expires.
-    - name: Wait until the new worker has connected
+    - name: Wait until the new worker has connected  # noqa: command-instead-of-module
       ansible.builtin.command: systemctl show --value --property=StatusText chronos-worker
       register: chronos_worker_status
       until: "' is connected to ' in chronos_worker_status.stdout"
@@ -56,11 +56,12 @@
       diff: false
       register: chronos_restored
 
-    - name: Restart the services with the previous settings
+    - name: Restart the services with the previous settings  # noqa: command-instead-of-module
       ansible.builtin.shell: |
         systemctl reset-failed {{ chronos_services | join(' ') }}
         systemctl restart {{ chronos_services | join(' ') }}
-      ignore_errors: true  # The next task must stop the play.
+      changed_when: true
+      failed_when: false  # The next task must stop the play.
 
 - name: Stop if the host has not returned
   ansible.builtin.assert:
