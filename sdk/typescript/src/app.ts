@@ -172,8 +172,9 @@ export class Task<Input, Result> {
     inputs: Iterable<Input>,
     { idempotencyKey, partial, ...options }: SubmitOptions & SubmitManyOptions = {},
   ): Promise<Job<Result>[]> {
+    const given = Object.keys(options).length > 0 ? options : undefined;
     const requests = Array.isArray(inputs)
-      ? Array.from(inputs as Input[], (input) => this.#describe(input, options))
+      ? Array.from(inputs as Input[], (input) => this.#describe(input, given))
       : Array.from(inputs, (input) => this.request(input, options));
     return this.#client.submitMany(requests, { idempotencyKey, partial });
   }

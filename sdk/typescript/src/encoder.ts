@@ -1,5 +1,6 @@
 // Converts a job to the text of its submit. This checks its input, and adds generated defaults and a trace context.
 import { current } from './current';
+import { encode, isPlain } from './json';
 import { checkInput, encodeSpec, type JobRequest, schemaName, type TraceContext } from './request';
 import { inputOf } from './snapshot';
 import type { TaskSchemas } from './task-schemas';
@@ -28,7 +29,24 @@ export class Encoder {
     return `,${JSON.stringify({ traceparent: trace.traceparent, tracestate: trace.tracestate }).slice(1, -1)}`;
   }
 
-  encode({ idempotencyKey, traceparent, tracestate, ...spec }: JobRequest): string {
+  /** Returns the submit of a task without options whose input is a plain object or array, or else undefined. */
+  #encodePlain(job: JobRequest): string | undefined {
+    const { task } = job;
+    if (typeof task?.name !== 'string' || job.idempotencyKey !== undefined || job.traceparent !== undefined) return undefined;
+    for (const name in job) if (name !== 'task') return undefined;
+    for (const name in task) if (name !== 'name' && name !== 'input') return undefined;
+    const input = inputOf(task);
+    if (typeof input !== 'object' || input === null || !isPlain(input) || !isPlain(task) || !isPlain(job)) return undefined;
+    const json = encode(input, 'the job');
+    this.checkInput(input, json, this.hasSchema(job));
+    return `"spec":{"task":{"name":${JSON.stringify(task.name)},"input":${json}}}${this.#traceFields(undefined, undefined)}`;
+  }
+
+  encode(job: JobRequest): string {
+    return this.#encodePlain(job) ?? this.#encodeAny(job);
+  }
+
+  #encodeAny({ idempotencyKey, traceparent, tracestate, ...spec }: JobRequest): string {
     const json = encodeSpec(spec, idempotencyKey);
     const key = idempotencyKey?.length ? `"idempotency_key":${JSON.stringify(idempotencyKey)},` : '';
     this.checkInput(inputOf(spec.task), json, this.hasSchema(spec));

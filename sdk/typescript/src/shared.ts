@@ -202,6 +202,7 @@ const COUNTER_BYTES = 16;
 const RECORDS = 2048;
 const RECORD_BYTES = 256;
 const TEXT_OFFSET = 9;
+const SHORT_TEXT = 12;
 const TEXT_BYTES_MAX = RECORD_BYTES - TEXT_OFFSET;
 
 export class Shared {
@@ -235,7 +236,14 @@ export class Shared {
     if (text.length > TEXT_BYTES_MAX || (3 * text.length > TEXT_BYTES_MAX && Buffer.byteLength(text) > TEXT_BYTES_MAX)) return false;
     const at = (written & (RECORDS - 1)) * RECORD_BYTES;
     this.ring.writeDoubleLE(serial, at);
-    this.ring[at + 8] = this.ring.write(text, at + TEXT_OFFSET);
+    let length = 0;
+    // A call into Buffer costs more than a loop over a few ASCII characters.
+    if (text.length <= SHORT_TEXT) {
+      for (; length < text.length && text.charCodeAt(length) < 0x80; length++) {
+        this.ring[at + TEXT_OFFSET + length] = text.charCodeAt(length);
+      }
+    }
+    this.ring[at + 8] = length === text.length ? length : this.ring.write(text, at + TEXT_OFFSET);
     Atomics.store(this.counters, RESULTS_WRITTEN, written + 1);
     return true;
   }
@@ -246,8 +254,16 @@ export class Shared {
     for (let read = Atomics.load(this.counters, RESULTS_READ); read !== written; read = (read + 1) | 0) {
       const at = (read & (RECORDS - 1)) * RECORD_BYTES;
       const end = at + TEXT_OFFSET + this.ring.readUInt8(at + 8);
-      take(this.ring.readDoubleLE(at), this.ring.toString('utf8', at + TEXT_OFFSET, end));
+      take(this.ring.readDoubleLE(at), this.text(at + TEXT_OFFSET, end));
     }
     Atomics.store(this.counters, RESULTS_READ, written);
+  }
+
+  private text(start: number, end: number): string {
+    let text = '';
+    if (end - start <= SHORT_TEXT) {
+      for (let at = start, code; at < end && (code = this.ring[at] ?? 0) < 0x80; at++) text += String.fromCharCode(code);
+    }
+    return text.length === end - start ? text : this.ring.toString('utf8', start, end);
   }
 }
