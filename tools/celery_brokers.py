@@ -14,10 +14,10 @@ The comparisons are:
 
 docs/benchmarks.md describes the method."""
 import argparse
-import collections
 import functools
 import os
 import pathlib
+import sys
 from collections.abc import Iterator
 
 import peers
@@ -58,26 +58,28 @@ def compare_monitor(options: argparse.Namespace, chronos: str) -> Iterator[peers
 COMPARISONS = {"brokers": compare_brokers, "fsync": compare_fsync, "monitor": compare_monitor}
 
 
-def main() -> None:
+def compare(name: str, options: argparse.Namespace) -> Iterator[peers.Sample]:
+    with peers.Servers(options) as servers:
+        url = f"chronos_tasks.celery.Transport+http://{peers.start_chronos(servers, options)}?{options.query}"
+        yield from COMPARISONS[name](options, url)
+
+
+def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
     parser.add_argument("prefix", type=lambda path: pathlib.Path(path).resolve(), help="the conda environment")
     parser.add_argument("--only", action="append", choices=COMPARISONS, help="run only these comparisons")
-    parser.add_argument("--rounds", type=int, default=3, help="the number of rounds")
+    parser.add_argument("--rounds", type=int, default=peers.ROUNDS, help="the number of rounds")
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
     parser.add_argument("--query", default="edition=2", help="the options in the broker URL of Chronos")
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
+    parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
     options = parser.parse_args(namespace=argparse.Namespace(follower=False))
     os.environ["PATH"] = f"{options.prefix}/bin:{os.environ['PATH']}"
-    samples = collections.defaultdict(list)
-    for name in options.only or COMPARISONS:
-        with peers.Servers(options) as servers:
-            url = f"chronos_tasks.celery.Transport+http://{peers.start_chronos(servers, options)}?{options.query}"
-            for sample in COMPARISONS[name](options, url):
-                samples[sample.what, sample.peer].append(sample)
-    peers.print_table([peers.summarize(samples[key]) for key in sorted(samples)])
+    return peers.run_comparisons({name: functools.partial(compare, name, options)
+                                  for name in options.only or COMPARISONS}, options.json)
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

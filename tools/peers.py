@@ -13,8 +13,11 @@
     etcd              job submissions, compared with etcd's Put
 
 The systems alternate: rates in whole rounds, and the latencies of tasks in eight short blocks for each round. A ratio
-is the median of the ratios of the rounds or blocks, and favors Chronos if it is above 1. The comparisons with etcd and
-RabbitMQ guard against regressions: the exit code is 1 if one of them misses its target.
+is the median of the ratios of the rounds or blocks, and favors Chronos if it is above 1. Its interval contains the true
+median with a confidence of at least 95%, and needs six rounds or more.
+
+If a comparison fails, the others still run, and the table has all finished rounds. The exit code is then 1. It is also
+1 if the comparison with etcd or RabbitMQ misses its target, because these guard against regressions.
 
 Missing Debian and npm packages are installed, but their services are not used. If PATH contains `postgres`, that server
 replaces Debian's. docs/benchmarks.md describes the method."""
@@ -23,6 +26,7 @@ import contextlib
 import dataclasses
 import functools
 import json
+import math
 import os
 import pathlib
 import select
@@ -35,9 +39,10 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 import urllib.parse
 import urllib.request
-from typing import Any, Callable, Iterator, NoReturn, Optional, Sequence
+from typing import Any, Callable, Iterator, NoReturn, Optional, Sequence, TypeVar
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TASKS = ROOT / "tests/bench/tasks"
@@ -47,6 +52,8 @@ VALUE_BYTES = 128
 START_S = 120
 RUN_S = 600
 NODES = 3
+ROUNDS = 9
+CONFIDENCE = 0.95
 PROCESSES = 2
 # These numbers of jobs are multiplied by --seconds.
 NODE_JOBS, PYTHON_JOBS, CELERY_JOBS, LATENCY_WARM_UP_JOBS = 10_000, 10_000, 1000, 125
@@ -60,6 +67,7 @@ GUARDS = {"etcd": 3.5, "RabbitMQ": 1.8}
 POSTGRES_SETTINGS = ("shared_buffers=512MB", "max_wal_size=4GB", "random_page_cost=1.1", "jit=off", "listen_addresses=")
 
 Figures = dict[str, float]
+T = TypeVar("T")
 
 
 @dataclasses.dataclass
@@ -70,6 +78,7 @@ class Sample:
     target: Optional[float]
     ours: Figures
     theirs: Figures
+    is_guard: bool = dataclasses.field(default=False, kw_only=True)  # If true, a missed target fails the run.
 
 
 def fail(what: str) -> NoReturn:
@@ -310,20 +319,24 @@ def compare_etcd(options: argparse.Namespace) -> Iterator[Sample]:
     program, outstanding = build_peer_load(options), (256,) if options.targets else OUTSTANDING
     with Servers(options) as servers:
         leader = start_etcd(servers)
-        for _ in range(options.rounds):
-            for n, ours in chronos_bench(options, "submit", outstanding).items():
-                yield Sample(f"Submit, {n} outstanding", "etcd", GUARDS["etcd"] if n == 256 else None, ours,
-                             load(program, "etcd", leader(), n, options.seconds))
+        for ours, theirs in in_turns(options.rounds, [
+                lambda: chronos_bench(options, "submit", outstanding),
+                lambda: {n: load(program, "etcd", leader(), n, options.seconds) for n in outstanding}]):
+            for n in outstanding:
+                yield Sample(f"Submit, {n} outstanding", "etcd", GUARDS["etcd"] if n == 256 else None,
+                             ours[n], theirs[n], is_guard=True)
 
 
 def compare_rabbitmq(options: argparse.Namespace) -> Iterator[Sample]:
     program, outstanding = build_peer_load(options), (256,) if options.targets else (1, 256)
     with Servers(options) as servers:
         address = start_rabbitmq(servers)
-        for _ in range(options.rounds):
-            for n, ours in chronos_bench(options, "e2e_noop", outstanding).items():
-                yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", GUARDS["RabbitMQ"] if n == 256 else None, ours,
-                             load(program, "rabbitmq", address, n, options.seconds))
+        for ours, theirs in in_turns(options.rounds, [
+                lambda: chronos_bench(options, "e2e_noop", outstanding),
+                lambda: {n: load(program, "rabbitmq", address, n, options.seconds) for n in outstanding}]):
+            for n in outstanding:
+                yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", GUARDS["RabbitMQ"] if n == 256 else None,
+                             ours[n], theirs[n], is_guard=True)
 
 
 @dataclasses.dataclass
@@ -350,7 +363,7 @@ def on_redis(name: str, appendfsync: str) -> System:
 GRAPHILE = System("graphile-worker", "graphile", start_postgres)
 
 
-def in_turns(rounds: int, measurements: Sequence[Callable[[], Figures]]) -> Iterator[list[Figures]]:
+def in_turns(rounds: int, measurements: Sequence[Callable[[], T]]) -> Iterator[list[T]]:
     """Yields the results of each round in the order of `measurements`. Each round starts with the next one."""
     count = len(measurements)
     for first in range(rounds):
@@ -457,8 +470,8 @@ def compare_batches(options: argparse.Namespace) -> Iterator[Sample]:
                         *(process.pid for process in servers.processes))
 
     prepare_node()
-    for _ in range(options.rounds):
-        plain, batch, flow = map(measure, ("plain", "batch", "bullmq"))
+    for plain, batch, flow in in_turns(options.rounds, [
+            functools.partial(measure, mode) for mode in ("plain", "batch", "bullmq")]):
         for what, peer, target, theirs in (("Members", "plain tasks", round(1 / MEMBER_COST_MAX, 3), plain),
                                            (f"Batch of {BATCH_MEMBERS:,}", "BullMQ flow", 3, flow)):
             yield Sample(what, peer, target, batch, theirs)
@@ -485,14 +498,23 @@ def ratio(sample: Sample) -> float:
     return ours["per_s"] / theirs["per_s"] if "per_s" in ours else theirs["p50_us"] / ours["p50_us"]
 
 
+def median_interval(values: Sequence[float]) -> Optional[list[float]]:
+    """Returns a confidence interval of the median, or None if there are too few values.
+
+    Each value is below the true median with probability 1/2, so the binomial distribution gives the number of values
+    to drop at each end. This assumes independent rounds, but no particular distribution of their values."""
+    ordered, n = sorted(values), len(values)
+    dropped = [k for k in range(n // 2) if 2 * sum(math.comb(n, i) for i in range(k + 1)) / 2**n <= 1 - CONFIDENCE]
+    return [ordered[dropped[-1]], ordered[-1 - dropped[-1]]] if dropped else None
+
+
 def summarize(rounds: list[Sample]) -> dict[str, Any]:
     """Returns the medians of the rounds or blocks of one comparison."""
     ours, theirs = ({key: statistics.median(figures[key] for figures in side) for key in side[0]}
                     for side in ([r.ours for r in rounds], [r.theirs for r in rounds]))
     ratios = list(map(ratio, rounds))
-    lower, median, upper = statistics.quantiles(ratios, method="inclusive") if len(ratios) > 1 else ratios * 3
-    return {**vars(rounds[0]), "ours": ours, "theirs": theirs, "ratio": median, "quartiles": [lower, upper],
-            "round_ratios": ratios}
+    return {**vars(rounds[0]), "ours": ours, "theirs": theirs, "ratio": statistics.median(ratios),
+            "interval": median_interval(ratios), "round_ratios": ratios}
 
 
 def is_missed(row: dict[str, Any]) -> bool:
@@ -505,18 +527,45 @@ def print_table(rows: list[dict[str, Any]]) -> None:
         latency = f"{figures['p50_us'] / 1e3:.2f} ms" if "p50_us" in figures else ""
         return f"{rate:>8}{latency:>10}"
 
-    def spread(ratios: list[float]) -> str:
-        return f"{min(ratios):.2f}-{max(ratios):.2f}".ljust(13)
+    def spread(ratios: Optional[list[float]]) -> str:
+        return (f"{min(ratios):.2f}-{max(ratios):.2f}" if ratios else "-").ljust(14)
 
     print(f"{'CHRONOS':29}{'PER S':>8}{'P50':>10}  {'COMPARED WITH':17}{'PER S':>8}{'P50':>10}{'RATIO':>7}{'N':>4}"
-          f"  {'QUARTILES':13}{'RANGE':13}TARGET")
+          f"  {'95% INTERVAL':14}{'RANGE':14}TARGET")
     for row in rows:
         ratios = row["round_ratios"]
         target = f"{row['target']}, {'missed' if is_missed(row) else 'met'}" if row["target"] else ""
         print(f"{row['what']:29}{cells(row['ours'])}  {row['peer']:17}{cells(row['theirs'])}{row['ratio']:7.2f}"
-              f"{len(ratios):4}  {spread(row['quartiles'])}{spread(ratios)}{target}".rstrip())
+              f"{len(ratios):4}  {spread(row['interval'])}{spread(ratios)}{target}".rstrip())
     if floors := [row["ours"]["floor_us"] for row in rows if row["ours"].get("floor_us")]:
         print(f"Latency of fdatasync with three concurrent processes: {statistics.median(floors) / 1e3:.2f} ms")
+
+
+def run_comparisons(comparisons: dict[str, Callable[[], Iterator[Sample]]], file: Optional[str]) -> int:
+    """Runs the comparisons, and prints the table even after a failure or an interruption. Returns the exit code.
+
+    `file` receives the results as JSON after each sample, so that it also survives a kill."""
+    samples: dict[tuple[str, str, str], list[Sample]] = {}
+    rows: list[dict[str, Any]] = []
+    failed = []
+    try:
+        for name, compare in comparisons.items():
+            print(f"Running the comparison {name}...", file=sys.stderr)
+            try:
+                for sample in compare():
+                    samples.setdefault((name, sample.what, sample.peer), []).append(sample)
+                    rows = [summarize(rounds) for rounds in samples.values()]
+                    if file:
+                        pathlib.Path(file).write_text(json.dumps(rows, indent=1) + "\n", encoding="utf-8")
+            except (Exception, SystemExit) as error:  # pylint: disable=broad-exception-caught
+                print(error if isinstance(error, SystemExit) else traceback.format_exc(), file=sys.stderr)
+                failed.append(name)
+    finally:
+        print_table(rows)
+    if failed:
+        print(f"peers: these comparisons have failed, and lack some or all rounds: {', '.join(failed)}",
+              file=sys.stderr)
+    return int(bool(failed) or any(row["is_guard"] and is_missed(row) for row in rows))
 
 
 def main() -> int:
@@ -525,7 +574,7 @@ def main() -> int:
     parser.add_argument("--only", action="append", choices=COMPARISONS, help="run this comparison; can be repeated")
     parser.add_argument("--targets", action="store_true", help="run only the measurements that have a target")
     parser.add_argument("--follower", action="store_true", help="connect the SDKs to a follower, not to the leader")
-    parser.add_argument("--rounds", type=int, default=3, help="the number of rounds of each comparison")
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="the number of rounds of each comparison")
     parser.add_argument("--seconds", type=int, default=4, help="the approximate duration of one measurement")
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
@@ -536,19 +585,7 @@ def main() -> int:
     groups = {"bullmq" if name == "batches" else name.partition("-")[0] for name in names}
     subprocess.run([ROOT / "tools/packages.sh", *groups], check=True,
                    env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
-    rows: list[dict[str, Any]] = []
-    for name in names:
-        print(f"Comparing with {name}...", file=sys.stderr)
-        samples: dict[str, list[Sample]] = {}
-        for sample in COMPARISONS[name](options):
-            samples.setdefault(sample.what, []).append(sample)
-        for rounds in samples.values():
-            rows.append(summarize(rounds))
-            print(f"  {rounds[0].what}: {rows[-1]['ratio']:.2f}", file=sys.stderr)
-        if options.json:  # If a later comparison fails, the file keeps these results.
-            pathlib.Path(options.json).write_text(json.dumps(rows, indent=1) + "\n", encoding="utf-8")
-    print_table(rows)
-    return int(any(row["peer"] in GUARDS and is_missed(row) for row in rows))
+    return run_comparisons({name: functools.partial(COMPARISONS[name], options) for name in names}, options.json)
 
 
 if __name__ == "__main__":

@@ -6,10 +6,11 @@
 // numbers. One more round runs first and is not measured. cpu_us is the CPU time of the servers and this process for
 // each job.
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const CONCURRENCY = 256;
+const TICK_US = 10_000; // the unit of the times in /proc
 const [mode, address, jobs, rounds, ...pids] = process.argv.slice(2);
 const inputs = Array.from({ length: Number(jobs) }, (_, a) => ({ a, b: 1 }));
 let handled = 0;
@@ -56,10 +57,15 @@ async function bullmq() {
   };
 }
 
+// The totals of a process include its threads that have exited, unlike the files of its threads.
+function serverMicroseconds(pid) {
+  const [utime, stime] = readFileSync(`/proc/${pid}/stat`, 'ascii').split(') ').at(-1).split(' ').slice(11, 13);
+  return (Number(utime) + Number(stime)) * TICK_US;
+}
+
 function cpuMicroseconds() {
-  const threads = pids.flatMap((pid) => readdirSync(`/proc/${pid}/task`).map((id) => `/proc/${pid}/task/${id}`));
   const { user, system } = process.cpuUsage();
-  return threads.reduce((sum, path) => sum + parseInt(readFileSync(`${path}/schedstat`, 'ascii')) / 1000, user + system);
+  return pids.reduce((sum, pid) => sum + serverMicroseconds(pid), user + system);
 }
 
 const system = await (mode === 'bullmq' ? bullmq : chronos)();

@@ -76,9 +76,8 @@ def cpu_us(worker):
     """Returns the CPU time that the processes have used so far, by role."""
     children = pathlib.Path(f"/proc/{worker.pid}/task/{worker.pid}/children").read_text("ascii").split()
     roles = {"producer_us": [os.getpid()], "parent_us": [worker.pid], "children_us": children}
-    return {role: sum(int(file.read_text("ascii").split()[0]) / 1000
-                      for pid in pids for file in pathlib.Path(f"/proc/{pid}/task").glob("*/schedstat"))
-            for role, pids in roles.items()}
+    # This is the id of a process's CPU clock, which includes the threads that have exited.
+    return {role: sum(time.clock_gettime(~int(pid) << 3 | 2) * 1e6 for pid in pids) for role, pids in roles.items()}
 
 
 def run(system, worker, start, end):
