@@ -102,6 +102,7 @@ static void on_check(uv_check_t *c) {
     struct server *s = c->data;
 
     s->woke_at.ns = uv_now(&s->loop) * NS_PER_MS; /* libuv read the clock when its wait ended */
+    share_note_wait(&s->shares, s->wake_by, s->woke_at, &s->log);
     turn(s);
 }
 
@@ -111,6 +112,9 @@ static void on_prepare(uv_prepare_t *p) {
 
     turn(s);
     share_finish(&s->shares, s->woke_at, &s->log);
+    s->wake_by.ns = uv_is_active((uv_handle_t *) &s->timer)
+                        ? MAX(s->timer_at.ns, s->shares.since.ns)
+                        : MONO_NEVER.ns;
 }
 
 /* ---- signals --------------------------------------------------------------------------------- */
@@ -162,7 +166,7 @@ static int init_loop(struct server *s) {
     (void) uv_timer_init(&s->loop, &s->timer);
     (void) uv_timer_init(&s->loop, &s->stop_timer);
     s->prepare.data = s->check.data = s->timer.data = s->stop_timer.data = s;
-    s->timer_at = s->woke_at = MONO_NEVER;
+    s->timer_at = s->woke_at = s->wake_by = MONO_NEVER;
     s->shares = (struct share_meter){.clock = clock_env(), .limit_ns = SHARE_NS};
     for (size_t i = 0; i < ARRAY_LEN(signums); i++) {
         (void) uv_signal_init(&s->loop, &s->signals[i]);

@@ -109,6 +109,7 @@ struct server {
     size_t checks_count;
     struct mono turned_at;
     struct mono woke_at; /* the start of the current iteration */
+    struct mono wake_by; /* the latest end of the current wait for events, or MONO_NEVER */
     struct share_meter shares;
     uv_timer_t stop_timer; /* of the transfer, and of the disk's last jobs */
     struct server_memory memory;

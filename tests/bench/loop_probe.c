@@ -2,7 +2,8 @@
  *
  * An iteration lasts from one wait for events of the main thread to the next. The file that
  * LOOP_PROBE_FILE names holds two maximums as 64-bit numbers of nanoseconds: the CPU time, on which
- * other load has little effect, and the elapsed time. The benchmarks read and reset them. */
+ * other load has little effect, and the elapsed time. The benchmarks read and reset them.
+ * As in the node's metric, a wait that exceeds its timeout by STALL_NS counts as elapsed time. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -12,6 +13,8 @@
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
+
+#define STALL_NS 100000000
 
 static volatile uint64_t *longest_ns;
 static _Thread_local int is_main_thread;
@@ -40,6 +43,8 @@ static uint64_t read_ns(clockid_t clock) {
 
 int epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout,
                 const sigset_t *ss) {
+    const uint64_t due_ns =
+        timeout > 0 ? read_ns(CLOCK_MONOTONIC) + (uint64_t) timeout * 1000000 : 0;
     int r;
 
     for (size_t i = 0; is_main_thread && i < 2 && started_ns[i] > 0; i++) {
@@ -51,6 +56,8 @@ int epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout,
     r = real_epoll_pwait(fd, events, maxevents, timeout, ss);
     for (size_t i = 0; is_main_thread && i < 2; i++)
         started_ns[i] = read_ns(clocks[i]);
+    if (due_ns > 0 && started_ns[1] >= due_ns + STALL_NS && started_ns[1] - due_ns > longest_ns[1])
+        longest_ns[1] = started_ns[1] - due_ns;
     return r;
 }
 

@@ -29,7 +29,7 @@ struct share_meter {
     enum share current;
     struct mono since; /* the start of the current slice */
     uint64_t spent_ns[SHARE_KINDS];
-    uint64_t longest_ns; /* of all finished iterations */
+    uint64_t longest_ns; /* of all finished iterations and suspensions */
     struct mono log_at;  /* before this time, a stall is logged only if it is the longest */
 };
 
@@ -42,3 +42,7 @@ bool share_slice_is_over(const struct share_meter *m);
 /* Finishes the iteration that started at @start, logs it if it was a stall, and renews all shares.
  */
 void share_finish(struct share_meter *m, struct mono start, const struct logger *log);
+/* Records a wait for events that should have ended at @due and has ended at @woke. A long delay
+ * counts as a stall, because the process was suspended or received no CPU time. */
+void share_note_wait(struct share_meter *m, struct mono due, struct mono woke,
+                     const struct logger *log);

@@ -95,6 +95,8 @@ def freeze_once(c, cluster, number):
     except grpc.RpcError as e:
         seen = f"{rpc.code_of(e)} {e.details()}"
     c.equal(f"{what}: it serves what was written while it slept", seen, written.job_id)
+    stall_s = old.status().turn_max_us / 1e6
+    c.check(f"{what}: its stall metric shows the freeze", stall_s > FREEZE_S / 2, stall_s)
 
 
 def test_freeze_leader(c):

@@ -48,7 +48,8 @@ const struct metric metrics_table[] = {
     {"chronos_rpc_handling_seconds_total", "method", "counter", METRIC_NODE,
      "Total time from the arrival of calls until their responses, including waits and streams."},
     {"chronos_turn_longest_seconds", "", "gauge", METRIC_NODE,
-     "Longest event-loop iteration since this node started. Calls had to wait this long."},
+     "Longest event-loop iteration or suspension of the process since this node started. Calls had "
+     "to wait this long."},
     {"chronos_clock_offset_seconds", "", "gauge", METRIC_NODE,
      "How far this node's clock is ahead of the cluster's time."},
     {"process_start_time_seconds", "", "gauge", METRIC_NODE,

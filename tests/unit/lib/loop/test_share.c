@@ -91,9 +91,27 @@ static void test_stalls(void **state) {
     assert_int_equal(w.meter.longest_ns, 201 * NS_PER_MS);
 }
 
+/* Goal: a wait that ends much too late is a stall. A short delay or an early event is not. */
+static void test_suspension(void **state) {
+    struct world w;
+
+    (void) state;
+    init(&w);
+    w.now = mono_add_ms(w.now, 5000);
+    share_note_wait(&w.meter, MONO_NEVER, w.now, &w.log);
+    share_note_wait(&w.meter, mono_add_ms(w.now, 1), w.now, &w.log);
+    share_note_wait(&w.meter, (struct mono){4901 * NS_PER_MS}, w.now, &w.log);
+    assert_int_equal(w.meter.longest_ns, 0);
+    share_note_wait(&w.meter, (struct mono){3000 * NS_PER_MS}, w.now, &w.log);
+    assert_int_equal(w.meter.longest_ns, 2000 * NS_PER_MS);
+    assert_string_equal(w.fields, "ms=2000 cause=suspended cause_ms=2000");
+    iterate(&w, 0, SHARE_APPLY, 150);
+    assert_int_equal(w.lines, 1);
+}
+
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_shares),
-                                       cmocka_unit_test(test_stalls)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_shares), cmocka_unit_test(test_stalls),
+                                       cmocka_unit_test(test_suspension)};
 
     return cmocka_run_group_tests_name("share", tests, NULL, NULL);
 }
