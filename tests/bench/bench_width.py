@@ -25,12 +25,13 @@ from tests.system.lib.cluster import Cluster, cli
 TASKS = [f"task{k}" for k in range(50)]
 RUNS = 5
 POLL_S = 5  # the longest wait of a poll
-OVERVIEW = ["/v1/cluster?with_verdict=true",
+OVERVIEW = ["/v1/cluster?with_verdict=true&omit_workers=true",
             "/v1/schedules?only_unwell=true&page_size=200",
             "/v1/schedules?soonest_first=true&with_recent=true&page_size=5",
             "/v1/queues?period=ACTIVITY_PERIOD_HOUR&omit_task_intervals=true&page_size=1000",
             "/v1/jobs?open_failures=true&group_by_error=true",
             "/v1/jobs?waiting=WAIT_REASON_RETRYING&group_by_error=true",
+            "/v1/cluster?with_verdict=true",  # The other pages load this one.
             "/metrics"]
 
 
@@ -128,11 +129,12 @@ class Bench:
         link = Link(self.node)
 
         async def get():
+            started = time.monotonic()
             try:
                 text = await link.send(path)
-            except Rejected:  # release 0.6.0 has no verdict
-                text = await link.send(path.replace("with_verdict=true", ""))
-            return f"{len(text) // 1024} KiB"
+            except Rejected:  # Earlier releases lack these parameters.
+                text = await link.send(path.replace("with_verdict=true", "").replace("&omit_workers=true", ""))
+            return f"{len(text) // 1024} KiB, {(time.monotonic() - started) * 1000:.0f} ms until the response"
         await self.report(path, get)
 
     async def report_command(self, *args):

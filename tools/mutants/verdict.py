@@ -22,7 +22,7 @@ MUTANTS = [
      {"by": ["tests/system/health/test_health_generated.py --replay 'pause work; kill worker; inspect'"],
       "says": "the sequence violates no rule"}),
     ("verdict-needs-a-worker-despite-scaling", VERDICT,
-     "bool has_workers = s->scaling;", "bool has_workers = false;",
+     "bool has_workers = s->scaling || ", "bool has_workers = ",
      unit("test_workers")),
     ("verdict-without-a-leader-has-stale-alarms", VERDICT,
      "s->leader_id != 0 && i < s->n_active_alarms;", "i < s->n_active_alarms;",

@@ -128,7 +128,7 @@ function Settings() {
 function App() {
   const main = useRef<HTMLElement>(null);
   const [kind = ''] = route.value.path;
-  useStatusUpdates();
+  useStatusUpdates(kind !== 'overview');
   useEffect(() => {
     // The page offers no actions until the caller is known, so keep asking. Each page reports its own load errors.
     const learn = (): void => {

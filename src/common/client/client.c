@@ -396,7 +396,7 @@ int client_feature_level(struct client *c, uint32_t *ret, struct client_error *r
     Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
     struct mono deadline = mono_add_ms(now_mono(), c->timeout_ms);
 
-    ask.local_only = true;
+    ask.local_only = ask.omit_workers = true;
     while (c->feature_level == 0) {
         const Chronos__V1__GetClusterStatusResponse *res;
         ProtobufCMessage *reply = NULL;

@@ -144,6 +144,14 @@ bool controllers_status(struct replica *r, struct arena *a,
     return true;
 }
 
+bool controllers_list_workers(struct replica *r, struct arena *a,
+                              Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < r->controllers_count; i++)
+        if (r->o.controllers[i]->list_workers && !r->o.controllers[i]->list_workers(r, a, s))
+            return false;
+    return true;
+}
+
 /* ---- the replica interface for controllers --------------------------------------------------- */
 
 const struct env *replica_env(const struct replica *r) {

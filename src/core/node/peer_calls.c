@@ -84,7 +84,7 @@ void peer_calls_on_call(struct replica *r, uint64_t from,
 
     switch (call->kind) {
     case PEER_CALL_STATUS:
-        status_serve(r, from, call->id);
+        status_serve(r, from, call->id, slice_of(call->body.data, call->body.len));
         return;
     case PEER_CALL_CHANGE:
         change_serve(r, from, call->id, body);

@@ -327,10 +327,15 @@ void replica_unlisten(struct replica *r, struct replica_listener *l);
 
 /* ---- operators ------------------------------------------------------------------------------- */
 
+enum replica_view_flags {
+    REPLICA_VIEW_LOCAL = 1 << 0,      /* this node's own view instead of the leader's */
+    REPLICA_VIEW_NO_WORKERS = 1 << 1, /* as GetClusterStatusRequest.omit_workers */
+};
+
 /* An encoded chronos.v1.GetClusterStatusResponse: the leader's view from any node, or this node's
- * own when @local_only or no leader answers by the deadline. @status is borrowed for the call. */
+ * own if no leader answers by the deadline. @bytes is borrowed for the call. */
 typedef void (*replica_bytes_fn)(void *arg, enum replica_status status, struct slice bytes);
-int replica_cluster_status(struct replica *r, bool local_only, struct mono deadline,
+int replica_cluster_status(struct replica *r, unsigned flags, struct mono deadline,
                            replica_bytes_fn done, void *arg) _must_check_;
 /* An encoded chronos.v1.ListLogEntriesResponse of this node's log; read on the disk thread. */
 int replica_log_entries(struct replica *r, uint64_t first, size_t limit, replica_bytes_fn done,

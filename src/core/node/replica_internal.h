@@ -356,6 +356,8 @@ void controllers_heard(struct replica *r, const Chronos__Internal__V1__NodeFacts
 void controllers_alarms(struct replica *r, const struct alarm_sink *out);
 bool controllers_status(struct replica *r, struct arena *a,
                         Chronos__V1__GetClusterStatusResponse *s);
+bool controllers_list_workers(struct replica *r, struct arena *a,
+                              Chronos__V1__GetClusterStatusResponse *s);
 
 /* controller_files.c */
 /* Passes the files of the controllers to their `load` hooks. Returns 0 or a negative error. */
@@ -461,4 +463,4 @@ void peer_calls_link_down(struct replica *r, uint64_t peer);
 void peer_calls_free(struct replica *r);
 
 /* status.c */
-void status_serve(struct replica *r, uint64_t from, uint64_t call_id);
+void status_serve(struct replica *r, uint64_t from, uint64_t call_id, struct slice body);

@@ -174,7 +174,7 @@ static void fill_pause(const struct replica *r, Chronos__V1__GetClusterStatusRes
 }
 
 /* Returns this node's view, packed, or NULL if out of memory. */
-static struct bytes *status_pack(struct replica *r, bool for_peer) {
+static struct bytes *status_pack(struct replica *r, bool for_peer, bool omit_workers) {
     Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
     struct bytes *packed = NULL;
     char open_change[300];
@@ -208,8 +208,10 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
     s.jobs_completed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
+    /* At lower levels, alarms_upgrade() derives alarms from the list. */
+    omit_workers = omit_workers && s.feature_level >= ALARMS_LIST_LEVEL;
     if (s.cluster_id && s.digest && fill_nodes(r, &a, &s) && controllers_status(r, &a, &s) &&
-        fill_alarms(r, &a, &s)) {
+        (omit_workers || controllers_list_workers(r, &a, &s)) && fill_alarms(r, &a, &s)) {
         /* A peer of release 0.4.0 would not redact active_alarms, and one of 0.5.0 would render a
          * line for each. A newer peer restores the omitted ones with alarms_upgrade(). */
         if (for_peer && s.feature_level < ALARMS_LIST_LEVEL)
@@ -221,14 +223,18 @@ static struct bytes *status_pack(struct replica *r, bool for_peer) {
 
 /* ---- asking the leader ----------------------------------------------------------------------- */
 
+/* The body of a STATUS call that asks to omit the workers. Releases before 0.8.0 ignore it. */
+#define BODY_NO_WORKERS "\1"
+
 struct status_query {
     struct replica *replica;
+    bool omit_workers;
     replica_bytes_fn done;
     void *arg;
 };
 
-static void answer_locally(struct replica *r, replica_bytes_fn done, void *arg) {
-    struct bytes *packed = status_pack(r, /* for_peer= */ false);
+static void answer_locally(struct replica *r, bool omit_workers, replica_bytes_fn done, void *arg) {
+    struct bytes *packed = status_pack(r, /* for_peer= */ false, omit_workers);
 
     done(arg, packed ? REPLICA_OK : REPLICA_REFUSED, bytes_slice(packed));
     bytes_unref(packed);
@@ -241,20 +247,21 @@ static void status_reply(void *arg, uint32_t code, struct slice body, bool more)
     if (code == 0)
         q->done(q->arg, REPLICA_OK, body);
     else
-        answer_locally(q->replica, q->done, q->arg);
+        answer_locally(q->replica, q->omit_workers, q->done, q->arg);
     free(q);
 }
 
-void status_serve(struct replica *r, uint64_t from, uint64_t call_id) {
-    struct bytes *packed = status_pack(r, /* for_peer= */ true);
+void status_serve(struct replica *r, uint64_t from, uint64_t call_id, struct slice body) {
+    struct bytes *packed = status_pack(r, /* for_peer= */ true, slice_is(body, BODY_NO_WORKERS));
 
     peer_calls_reply(r, from, call_id, packed ? 0 : 13, "", bytes_slice(packed), false);
     bytes_unref(packed);
 }
 
 /* May answer from inside this call when the answer is local. */
-int replica_cluster_status(struct replica *r, bool local_only, struct mono deadline,
+int replica_cluster_status(struct replica *r, unsigned flags, struct mono deadline,
                            replica_bytes_fn done, void *arg) {
+    const bool omit_workers = flags & REPLICA_VIEW_NO_WORKERS;
     uint64_t leader = raft_leader(r->raft);
     struct status_query *q;
     uint64_t id = 0;
@@ -262,23 +269,25 @@ int replica_cluster_status(struct replica *r, bool local_only, struct mono deadl
 
     r->now = r->env.clock.mono(r->env.clock.ctx);
     r->wants_turn = true;
-    if (local_only || leader == 0 || leader == r->o.id) {
-        answer_locally(r, done, arg);
+    if (flags & REPLICA_VIEW_LOCAL || leader == 0 || leader == r->o.id) {
+        answer_locally(r, omit_workers, done, arg);
         return 0;
     }
     q = calloc(1, sizeof(*q));
     if (!q)
         return -ENOMEM;
-    *q = (struct status_query){.replica = r, .done = done, .arg = arg};
+    *q =
+        (struct status_query){.replica = r, .omit_workers = omit_workers, .done = done, .arg = arg};
     deadline = mono_min(deadline, mono_add_ms(r->now, 1000));
-    rc = peer_call_start(r, leader, PEER_CALL_STATUS, slice_of(NULL, 0), deadline, status_reply, q,
-                         &id);
+    rc = peer_call_start(r, leader, PEER_CALL_STATUS,
+                         slice_of_text(omit_workers ? BODY_NO_WORKERS : ""), deadline, status_reply,
+                         q, &id);
     if (rc == 0)
         return 0;
     free(q);
     if (rc < 0)
         return rc;
-    answer_locally(r, done, arg);
+    answer_locally(r, omit_workers, done, arg);
     return 0;
 }
 

@@ -49,9 +49,9 @@ void verdict_init(struct verdict *v, bool has_leader, const char *pause_reason, 
 }
 
 void verdict_attach(struct verdict *v, Chronos__V1__GetClusterStatusResponse *s) {
-    bool has_workers = s->scaling;
+    bool has_workers = s->scaling || (s->worker_counts && s->worker_counts->alive > 0);
 
-    for (size_t i = 0; i < s->n_workers; i++)
+    for (size_t i = 0; i < s->n_workers; i++) /* an older leader sends no counts */
         has_workers = has_workers || s->workers[i]->is_alive;
     verdict_init(v, s->leader_id != 0, s->work_paused ? s->work_pause_reason : NULL, has_workers);
     for (size_t i = 0; s->leader_id != 0 && i < s->n_active_alarms; i++)

@@ -48,7 +48,8 @@ static void take_status(void *arg, enum replica_status status, struct slice pack
 
 static bool believed_by(const struct sim_node *n, struct believed *ret) {
     *ret = (struct believed){0};
-    return replica_cluster_status(n->replica, true, MONO_NEVER, take_status, ret) == 0 &&
+    return replica_cluster_status(n->replica, REPLICA_VIEW_LOCAL, MONO_NEVER, take_status, ret) ==
+               0 &&
            ret->known;
 }
 

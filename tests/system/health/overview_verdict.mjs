@@ -9,7 +9,7 @@ import { createInterface } from 'node:readline';
 const web = `${process.argv[2]}/web`;
 const contents = `${readFileSync(`${web}/src/overview/overview.tsx`, 'utf8')}
   export async function currentVerdict() {
-    const s = await loadStatus();
+    const s = await loadSummary();
     const work = await loadWork(s.feature_level).catch(() => undefined);
     return verdictOf(areasOf(s, work, ''), s, work);
   }`;

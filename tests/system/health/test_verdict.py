@@ -2,7 +2,8 @@
 """The verdict has the same causes on every node, and a scoped token gets only those of its scope.
 
 Method: three real nodes with authentication. One team's schedule and another team's commands fail. Single nodes
-cover the limit on unhealthy schedules and the metrics of a paused task.
+cover the limit on unhealthy schedules and the metrics of a paused task. Another cluster covers the status
+without the list of workers.
 """
 import concurrent.futures
 import json
@@ -10,7 +11,7 @@ import re
 import urllib.request
 
 from tests.system.lib import checks
-from tests.system.lib.cluster import cli
+from tests.system.lib.cluster import Cluster, cli
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.teams import Teams
 
@@ -89,5 +90,24 @@ def test_paused_task(c):
     c.equal("the jobs of another task still count", series(), [oldest, paused])
 
 
+def test_omit_workers(c):
+    cluster = Cluster(3)
+
+    def status(node, query=""):
+        with urllib.request.urlopen(f"http://{node.address}/v1/cluster?with_verdict=true{query}", timeout=60) as page:
+            s = json.load(page)
+        return [w["id"] for w in s["workers"]], s["worker_counts"], [cause["name"] for cause in s["verdict"]["causes"]]
+
+    cluster.must("worker", "drain", "node1")
+    counts = {"total": 3, "alive": 3, "connected": 3}
+    for node in cluster.nodes:
+        for query, workers in ("", ["node1", "node2", "node3"]), ("&omit_workers=true", []):
+            c.check(f"node {node.id} lists {len(workers)} workers, counts three and finds one available",
+                    checks.poll_for(lambda: status(node, query) == (workers, counts, []), 30), status(node, query))
+    node = Cluster(1, workers=False).nodes[0]
+    c.equal("the verdict without any worker", status(node, "&omit_workers=true"),
+            ([], dict.fromkeys(counts, 0), ["no_live_worker"]))
+
+
 if __name__ == "__main__":
-    checks.run(test_scopes, test_many_unhealthy_schedules, test_paused_task)
+    checks.run(test_scopes, test_many_unhealthy_schedules, test_paused_task, test_omit_workers)

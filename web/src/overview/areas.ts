@@ -6,6 +6,7 @@ import { alarmsOf } from '../diagnosis/alarms';
 import { lacksWorker, queueLacksWorker } from '../jobs/counts';
 import type { Groups } from '../jobs/failures';
 import type { Found } from '../ui/list';
+import { connectedWorkers } from '../ui/status';
 import { bySeverity, countText, labelOf, type Tone } from '../ui/words';
 
 export interface Work {
@@ -95,7 +96,6 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
   const note = (count: number | undefined, noun: string, suffix = ''): string | false =>
     Boolean(count) && countText(count ?? 0, noun) + suffix;
   const tasks = new Set(queues.flatMap((q) => q.tasks.map((a) => a.task)));
-  const workers = s.workers.filter((w) => w.state === 'live' || w.state === 'draining');
   const reachable = s.nodes.filter((n) => n.is_alive).length;
   return [
     area('schedule', 'Schedules', '#/schedules', schedules, [
@@ -113,7 +113,7 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
       note(queues.flatMap((q) => q.tasks).filter((a) => a.paused).length, 'task', ' paused'),
       note(queues.filter((q) => q.open_circuits > 0).length, 'queue', ' with an open circuit'),
     ]),
-    area('worker', 'Workers', '#/cluster', `${String(workers.length)} connected`),
+    area('worker', 'Workers', '#/cluster', `${String(connectedWorkers(s))} connected`),
     area('node', 'Nodes', '#/cluster', `${String(reachable)} of ${String(s.nodes.length)} reachable`),
   ];
 }

@@ -11,7 +11,7 @@ import { Charts, numberText } from '../queues/charts';
 import { listUnwell, useScheduleCount, Why } from '../schedules/schedules';
 import { scan } from '../ui/list';
 import { link, stepLink } from '../ui/route';
-import { loadStatus } from '../ui/status';
+import { loadSummary } from '../ui/status';
 import { Act, Command, Heading, Shape, Shown, State, Time, Trouble } from '../ui/ui';
 import { bySeverity, countText, now, plain, scheduleState, shorten, type Tone } from '../ui/words';
 import { listApprovals } from '../workflows/approvals';
@@ -246,7 +246,7 @@ const Activity = ({ work, reload }: { work: Work; reload: () => void }) => (
 );
 
 export function Overview() {
-  const cluster = useLoad('', loadStatus, REFRESH_MS);
+  const cluster = useLoad('', loadSummary, REFRESH_MS);
   const level = cluster.data?.feature_level;
   // The status is loaded separately, because it is also available without a quorum.
   const loaded = useLoad(String(level), async () => (level === undefined ? undefined : loadWork()), REFRESH_MS);

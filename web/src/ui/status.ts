@@ -12,25 +12,47 @@ export const status = signal<ClusterStatus | undefined>(undefined);
 export const statusError = signal('');
 
 let loadedAt = 0;
+let workersAt = 0; // when the list of workers was last loaded
 
-export async function loadStatus(): Promise<ClusterStatus> {
-  const s = await call('GetClusterStatus', { with_verdict: true }).catch((e: unknown) => {
-    // Behind a load balancer, a node of release 0.6.0 or earlier may respond. It rejects the field, and has no verdict.
-    if (e instanceof ApiError && e.status === 400) return call('GetClusterStatus', {});
-    throw e;
-  });
+/* Behind a load balancer, an older node may respond. Release 0.7.0 rejects omit_workers, and 0.6.0 also with_verdict. */
+async function request(withWorkers: boolean): Promise<ClusterStatus> {
+  try {
+    return await call('GetClusterStatus', withWorkers ? { with_verdict: true } : { with_verdict: true, omit_workers: true });
+  } catch (e) {
+    if (!(e instanceof ApiError && e.status === 400)) throw e;
+    return withWorkers ? call('GetClusterStatus', {}) : request(true);
+  }
+}
+
+async function load(withWorkers: boolean): Promise<ClusterStatus> {
+  const s = await request(withWorkers);
   loadedAt = Date.now();
   featureLevel.value = s.feature_level;
+  if (s.workers.length >= (s.worker_counts?.total ?? 0) || withWorkers) workersAt = loadedAt;
+  else s.workers = status.value?.workers ?? [];
   return (status.value = s);
 }
 
-/* The verdict takes the node some work, so a status that a page has just loaded is not requested again. */
-const currentStatus = async (): Promise<ClusterStatus> =>
-  status.value && Date.now() - loadedAt < REFRESH_MS / 2 ? status.value : loadStatus();
+export const loadStatus = (): Promise<ClusterStatus> => load(true);
 
-export function useStatusUpdates(): void {
+/* Loads the status for the overview, which only counts the workers. The list of workers may be empty or outdated. */
+export const loadSummary = (): Promise<ClusterStatus> => load(false);
+
+export const connectedWorkers = (s: ClusterStatus): number =>
+  s.worker_counts?.connected ?? s.workers.filter((w) => w.state === 'live' || w.state === 'draining').length;
+
+/* The verdict takes the node some work, so a status that a page has just loaded is not requested again. */
+const currentStatus = async (withWorkers: boolean): Promise<ClusterStatus> =>
+  status.value && Date.now() - (withWorkers ? workersAt : loadedAt) < REFRESH_MS / 2 ? status.value : load(withWorkers);
+
+export function useStatusUpdates(withWorkers: boolean): void {
   const isOut = needsLogin.value;
-  const { error } = useLoad(String(isOut), async () => (isOut ? (status.value = undefined) : currentStatus()), REFRESH_MS);
+  const update = async (): Promise<ClusterStatus | undefined> => {
+    if (!isOut) return currentStatus(withWorkers);
+    workersAt = 0;
+    return (status.value = undefined);
+  };
+  const { error } = useLoad(String([isOut, withWorkers]), update, REFRESH_MS);
   useEffect(() => {
     statusError.value = error?.message ?? '';
   }, [error]);
@@ -49,7 +71,8 @@ export const taskNames = (): string[] => [...new Set(status.value?.workers.flatM
 /* Returns the ids of the workers that a host name or worker id denotes. An unknown name is taken as an id. */
 export async function workersOf(host: string): Promise<string[]> {
   if (!host) return [];
-  const ids = (status.value ?? (await loadStatus())).workers.filter((w) => w.host === host || w.id === host).map((w) => w.id);
+  const { workers } = status.value && workersAt > 0 ? status.value : await loadStatus();
+  const ids = workers.filter((w) => w.host === host || w.id === host).map((w) => w.id);
   return ids.length > 0 ? ids : [host];
 }
 

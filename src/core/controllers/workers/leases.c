@@ -576,11 +576,23 @@ bool leases_is_alive(struct replica *r, const struct fsm_worker *w) {
 
 static bool leases_status(struct replica *r, struct arena *a,
                           Chronos__V1__GetClusterStatusResponse *s) {
-    size_t count = 0;
+    Chronos__V1__WorkerCounts counts = CHRONOS__V1__WORKER_COUNTS__INIT;
 
-    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
-        count++;
-    s->workers = arena_alloc(a, (count + 1) * sizeof(*s->workers));
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next) {
+        const char *state = leases_state(r, w);
+
+        counts.total++;
+        counts.alive += leases_is_alive(r, w);
+        counts.connected += strcmp(state, "live") == 0 || strcmp(state, "draining") == 0;
+    }
+    s->worker_counts = arena_memdup(a, &counts, sizeof(counts));
+    return s->worker_counts;
+}
+
+/* This runs after leases_status(). */
+static bool leases_list_workers(struct replica *r, struct arena *a,
+                                Chronos__V1__GetClusterStatusResponse *s) {
+    s->workers = arena_alloc(a, (s->worker_counts->total + 1UL) * sizeof(*s->workers));
     if (!s->workers)
         return false;
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next) {
@@ -639,4 +651,5 @@ const struct controller leases_controller = {.state_bytes = sizeof(struct leases
                                              .led = leases_reset,
                                              .jumped = leases_reset,
                                              .message = leases_message,
-                                             .status = leases_status};
+                                             .status = leases_status,
+                                             .list_workers = leases_list_workers};

@@ -286,6 +286,18 @@ static bool shares_queue(const struct usage *u, char *const *queues, size_t coun
     return count == 0;
 }
 
+/* Returns true if @w may take the jobs of a queue of @u. */
+static bool shares_worker(const struct usage *u, const struct fsm_worker *w) {
+    for (const char *p = w->queues; p && *p;) {
+        const size_t len = strcspn(p, " ");
+
+        if (patterns_overlap(queues_of(u), slice_of(p, len)))
+            return true;
+        p += len + (p[len] == ' ');
+    }
+    return !w->queues;
+}
+
 /* A node's alarm names only one token, so this looks for any that may concern the caller. */
 static bool shares_expiring_token(struct api_call *call, const struct usage *u) {
     const struct fsm *f = replica_fsm(call->api->replica);
@@ -328,8 +340,12 @@ static bool is_of_notifier(const Chronos__V1__Alarm *m) {
 
 /* Returns true if @m may concern the scope of the caller, or the whole cluster. */
 static bool concerns_caller(struct api_call *call, const struct usage *u,
-                            const Chronos__V1__GetClusterStatusResponse *s,
                             const Chronos__V1__Alarm *m) {
+    const struct fsm_worker *w =
+        strcmp(m->subject->kind, "worker") == 0
+            ? fsm_worker_find(replica_fsm(call->api->replica), m->subject->id)
+            : NULL;
+
     if (alarm_queue(m)[0])
         return access_sees_queue(access_token(call), alarm_queue(m));
     if (is_of_notifier(m))
@@ -338,9 +354,8 @@ static bool concerns_caller(struct api_call *call, const struct usage *u,
         return true;
     if (strcmp(m->name, alarm_kind_name(ALARM_TOKEN)) == 0)
         return shares_expiring_token(call, u);
-    for (size_t i = 0; strcmp(m->subject->kind, "worker") == 0 && i < s->n_workers; i++)
-        if (strcmp(s->workers[i]->id, m->subject->id) == 0)
-            return shares_queue(u, s->workers[i]->queues, s->workers[i]->n_queues);
+    if (w)
+        return shares_worker(u, w);
     for (size_t i = 1; i < m->n_related; i++) /* the affected queues follow the object */
         if (shares_queue(u, &m->related[i]->id, 1))
             return true;
@@ -359,7 +374,7 @@ static void hide_foreign_alarms(struct api_call *call, Chronos__V1__GetClusterSt
     u.is_complete = (own[0] == '\0' || buf_printf(&u.queues, "%s ", own) == 0) && needs_usage &&
                     find_usage(call, &u);
     for (size_t i = 0; i < s->n_active_alarms; i++)
-        if (concerns_caller(call, &u, s, s->active_alarms[i]))
+        if (concerns_caller(call, &u, s->active_alarms[i]))
             s->active_alarms[kept++] = s->active_alarms[i];
     s->n_active_alarms = kept;
 }

@@ -173,7 +173,7 @@ static void test_quiet(void **state) {
                 assert_int_equal(lines[k].tick_s, lines[k - 1].tick_s + 5);
         }
     }
-    assert_int_equal(replica_cluster_status(w.nodes[leader()].replica, true,
+    assert_int_equal(replica_cluster_status(w.nodes[leader()].replica, REPLICA_VIEW_LOCAL,
                                             node_world_in_ms(&w, 1000), on_status, &s),
                      0);
     assert_non_null(s);
@@ -274,8 +274,8 @@ static bool has_alarm(unsigned slot, const char *text) {
     Chronos__V1__GetClusterStatusResponse *s = NULL;
     bool found = false;
 
-    assert_int_equal(replica_cluster_status(w.nodes[slot].replica, true, node_world_in_ms(&w, 1000),
-                                            on_status, &s),
+    assert_int_equal(replica_cluster_status(w.nodes[slot].replica, REPLICA_VIEW_LOCAL,
+                                            node_world_in_ms(&w, 1000), on_status, &s),
                      0);
     for (size_t i = 0; i < s->n_alarms; i++)
         found = found || strstr(s->alarms[i], text);

@@ -480,8 +480,8 @@ static void take_status(void *arg, enum replica_status status, struct slice byte
 static Chronos__V1__GetClusterStatusResponse *status_of(struct node_world *c, unsigned slot) {
     Chronos__V1__GetClusterStatusResponse *s = NULL;
 
-    assert_int_equal(
-        replica_cluster_status(c->nodes[slot].replica, false, MONO_NEVER, take_status, &s), 0);
+    assert_int_equal(replica_cluster_status(c->nodes[slot].replica, 0, MONO_NEVER, take_status, &s),
+                     0);
     for (int i = 0; i < 100 && !s; i++)
         node_world_run(c, 10);
     assert_non_null(s);

@@ -64,7 +64,7 @@ static void test_disk_full(void **state) {
     assert_int_equal(node_world_propose(&w, 0, log_cancel(seq), 0, MONO_NEVER, &a), 0);
     node_world_run(&w, 10);
     assert_int_equal(a.status, REPLICA_OK);
-    assert_int_equal(replica_cluster_status(r, true, MONO_NEVER, on_status, &st), 0);
+    assert_int_equal(replica_cluster_status(r, REPLICA_VIEW_LOCAL, MONO_NEVER, on_status, &st), 0);
     assert_int_equal(st.count, 1);
     assert_int_equal(st.s->n_alarms, 1);
     assert_int_equal(strncmp(st.s->alarms[0], "node 1: disk_full", 17), 0);

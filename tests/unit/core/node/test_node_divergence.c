@@ -192,7 +192,7 @@ static void on_status(void *arg, enum replica_status status, struct slice bytes)
 static void assert_status_shows_quarantine(unsigned asked, unsigned victim) {
     Chronos__V1__GetClusterStatusResponse *s = NULL;
 
-    assert_int_equal(replica_cluster_status(node(asked), false, MONO_NEVER, on_status, &s), 0);
+    assert_int_equal(replica_cluster_status(node(asked), 0, MONO_NEVER, on_status, &s), 0);
     node_world_run(w, 10);
     assert_non_null(s);
     assert_true(s->nodes[victim]->quarantined);

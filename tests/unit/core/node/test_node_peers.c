@@ -98,8 +98,8 @@ static void test_status_is_the_same_everywhere(void **state) {
     leader = node_world_begin(&w, 3);
     node_world_run(&w, 3000);
     for (unsigned i = 0; i < 3; i++)
-        assert_int_equal(replica_cluster_status(w.nodes[i].replica, false,
-                                                node_world_in_ms(&w, 1000), take_bytes, &got[i]),
+        assert_int_equal(replica_cluster_status(w.nodes[i].replica, 0, node_world_in_ms(&w, 1000),
+                                                take_bytes, &got[i]),
                          0);
     node_world_run(&w, 10);
     for (unsigned i = 0; i < 3; i++) {
@@ -152,7 +152,7 @@ static void test_late_answers(void **state) {
         struct replica *r = w.nodes[other].replica;
 
         assert_int_equal(
-            replica_cluster_status(r, false, node_world_in_ms(&w, 1000), take_bytes, &got[i]), 0);
+            replica_cluster_status(r, 0, node_world_in_ms(&w, 1000), take_bytes, &got[i]), 0);
         if (i == 1) {
             assert_true(r->next_peer_call != earlier);
             answer_call(&w, other, leader, earlier, 7);

@@ -88,7 +88,8 @@ static void list_names(void *arg, enum replica_status status, struct slice bytes
 static void assert_listed(struct node_world *w, const char *expected) {
     char text[NAMES_BYTES] = "no response";
 
-    assert_int_equal(replica_cluster_status(leader(w), true, MONO_NEVER, list_names, text), 0);
+    assert_int_equal(
+        replica_cluster_status(leader(w), REPLICA_VIEW_LOCAL, MONO_NEVER, list_names, text), 0);
     assert_string_equal(text, expected);
 }
 
@@ -97,7 +98,8 @@ static void assert_listed_times(struct node_world *w, const char *part, unsigned
     char text[NAMES_BYTES] = "";
     unsigned count = 0;
 
-    assert_int_equal(replica_cluster_status(leader(w), true, MONO_NEVER, list_names, text), 0);
+    assert_int_equal(
+        replica_cluster_status(leader(w), REPLICA_VIEW_LOCAL, MONO_NEVER, list_names, text), 0);
     for (const char *p = text; (p = strstr(p, part)); p++)
         count++;
     if (count != expected)
