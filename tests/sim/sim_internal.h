@@ -217,6 +217,8 @@ struct checker {
     struct u64map entry_chain;   /* index and term -> hash of the whole log up to there */
     struct u64map candidates;    /* term -> first candidate; term and id -> its last entry */
     struct u64map contested;     /* terms counted as such */
+    struct u64map unrepeatable;  /* origins that were forwarded without REPLICA_RETRY_SAFE */
+    struct u64map applied_at;    /* such an origin -> the index at which it was applied */
     struct u64map events_hash;   /* index -> hash of the events it made */
     struct u64map started;       /* job and token -> worker and incarnation that runs it */
     struct u64map declarations;  /* index and term of entries that declare a worker lost */
@@ -317,6 +319,8 @@ struct world {
      * by leases: what was true when a message was sent is not when it comes. */
     bool late_answers;
     bool late;               /* what is being sent is such a message */
+    bool late_forwards;      /* forwarded proposals and their results can take several terms */
+    bool sends_forward;      /* the message that is being sent contains one of them */
     bool in_order;           /* links keep their order, as TCP does; else messages overtake */
     int key_digits;          /* of idempotency keys */
     uint32_t burst_permille; /* clients that submit many at once */

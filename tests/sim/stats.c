@@ -239,6 +239,7 @@ static const char *const names[] = {
     [SIM_STAT_PLAYED_DIVERGENCE] = "scenarios divergence",
     [SIM_STAT_PLAYED_STALL] = "scenarios stall",
     [SIM_STAT_PLAYED_STEADY] = "scenarios steady",
+    [SIM_STAT_PLAYED_LATE_FORWARDS] = "scenarios late-forwards",
     [SIM_STAT_KEYS_DISPLACED] = "keys dropped from a full table",
     [SIM_STAT_DIVERGENCES] = "divergences planted",
     [SIM_STAT_DIVERGENCES_UNDECIDED] = "divergences without a majority",
@@ -514,6 +515,7 @@ static const struct {
     /* These are common only with --scenario stall. */
     {SIM_STAT_PLAYED_STALL, SIM_STAT_INFORMATIVE},
     {SIM_STAT_PLAYED_STEADY, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_PLAYED_LATE_FORWARDS, SIM_STAT_INFORMATIVE},
     {SIM_STAT_KEYS_DISPLACED, SIM_STAT_INFORMATIVE},
     {SIM_STAT_OVERDUE, SIM_STAT_INFORMATIVE},
     {SIM_STAT_DEPENDENTS_OVERDUE, SIM_STAT_INFORMATIVE},

@@ -55,7 +55,7 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
     divergence_sample(r);
     if (e->term != r->applied_term) {
         r->applied_term = e->term;
-        proposals_term_applied(r, e->term, e->index);
+        proposals_term_applied(r, e->term);
     }
     commit_notice_applied(r, origin >> ORIGIN_COUNTER_BITS == r->o.id ? out : NULL);
     if (e->type == RAFT_ENTRY_CONFIG) {

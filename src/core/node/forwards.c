@@ -11,6 +11,8 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#define OUTCOME(name) CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_##name
+
 /* This attempt was handled, or a later one: then its sender waits for this one no more. */
 static bool is_seen(const struct forwards *fs, uint64_t origin, uint32_t attempt) {
     return attempt < (uintptr_t) u64map_get(&fs->seen, origin);
@@ -70,7 +72,7 @@ void forwards_on_proposal(struct replica *r, uint64_t from,
     if (ARRAY_RESERVE(fs->inbox, fs->inbox_cap, fs->inbox_count + 1) < 0)
         return; /* the sender's deadline covers a lost forward */
     f = &fs->inbox[fs->inbox_count];
-    *f = (struct forwarded_in){.from = from, .id = m->id, .attempt = m->attempt};
+    *f = (struct forwarded_in){.from = from, .id = m->id, .attempt = m->attempt, .term = m->term};
     f->data = bytes_copy(data.data, data.len);
     if (!f->data || seen_add(fs, m->id, m->attempt) < 0) {
         (void) bytes_unref(f->data);
@@ -93,20 +95,28 @@ static void answer_forward(struct replica *r, const struct forwarded_in *f,
     peers_queue_field(r, f->from, 4, &m.base);
 }
 
-/* Submits of other nodes' clients, when there is no room for them here. */
-static void refuse_inbox(struct replica *r) {
+/* Returns true if @f is fenced by another term. Its sender may already have proposed it again. */
+static bool is_fenced_off(const struct replica *r, const struct forwarded_in *f) {
+    return f->term != 0 && f->term != raft_term(r->raft);
+}
+
+/* Rejects the proposals for another term, and the submits for which the disk has no space. */
+static void screen_inbox(struct replica *r) {
     struct forwards *fs = &r->forwards;
+    const bool is_short = disk_space_is_short(r);
     size_t kept = 0;
 
     for (size_t i = 0; i < fs->inbox_count; i++) {
         struct forwarded_in *f = &fs->inbox[i];
 
-        if (!disk_space_refuses(r, command_of_entry(bytes_slice(f->data)))) {
+        if (is_fenced_off(r, f)) {
+            answer_forward(r, f, OUTCOME(NOT_LEADER), 0, 0);
+        } else if (is_short && disk_space_refuses(r, command_of_entry(bytes_slice(f->data)))) {
+            answer_forward(r, f, OUTCOME(NO_SPACE), 0, 0);
+        } else {
             fs->inbox[kept++] = *f;
             continue;
         }
-        answer_forward(r, f, CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_NO_SPACE, 0,
-                       0);
         bytes_unref(f->data);
     }
     fs->inbox_count = kept;
@@ -116,8 +126,7 @@ void forwards_drain(struct replica *r) {
     struct forwards *fs = &r->forwards;
     struct wall wall = cluster_clock_now(r);
 
-    if (disk_space_is_short(r))
-        refuse_inbox(r);
+    screen_inbox(r);
     for (size_t i = 0; i < fs->inbox_count && !r->failed;) {
         struct raft_entry entries[PROPOSE_BATCH];
         enum raft_propose_result result = RAFT_PROPOSE_NOT_LEADER;
@@ -136,11 +145,9 @@ void forwards_drain(struct replica *r) {
             (void) proposals_append(r, entries, n, &result, &index, &term);
         for (size_t k = 0; k < n; k++) {
             Chronos__Internal__V1__ForwardOutcome outcome =
-                result == RAFT_PROPOSE_ACCEPTED
-                    ? CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_ACCEPTED
-                : result == RAFT_PROPOSE_FULL
-                    ? CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_FULL
-                    : CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_NOT_LEADER;
+                result == RAFT_PROPOSE_ACCEPTED ? OUTCOME(ACCEPTED)
+                : result == RAFT_PROPOSE_FULL   ? OUTCOME(FULL)
+                                                : OUTCOME(NOT_LEADER);
 
             answer_forward(r, &fs->inbox[i + k], outcome, index + k, term);
         }

@@ -3,8 +3,10 @@
  * The drawing of their states is in replica_internal.h. A proposal is answered when an entry that
  * carries its origin is applied, wherever and under whichever leader it was appended. It is put
  * back into the channel only when it is certain that the first try can never commit, or when
- * committing it twice does no harm (REPLICA_RETRY_SAFE). What a leader decided is not put back at
- * all (REPLICA_OWN_TERM). Those of other nodes are in forwards.c. Thread: the loop. */
+ * committing it twice does no harm (REPLICA_RETRY_SAFE). A forwarded proposal is fenced by its
+ * term, so that its loss becomes certain even if the leader never responds (ADR-0131). A leader's
+ * decision is never put back (REPLICA_OWN_TERM). Those of other nodes are in forwards.c. Thread:
+ * the loop. */
 #include "core/node/replica_internal.h"
 
 #include "base/chain.h"
@@ -45,6 +47,7 @@ static void proposal_set_state(struct replica *r, struct proposal *p, enum propo
         r->proposals.forwarded--;
     list_remove(queue_of(r, p), p);
     p->state = to;
+    p->maybe_skipped = false;
     if (to == PROPOSAL_QUEUED)
         p->index = p->term = 0;
     if (to == PROPOSAL_FORWARDED)
@@ -284,6 +287,7 @@ static void forward_one(struct replica *r, struct proposal *p, uint64_t leader) 
 
     m.id = p->origin;
     m.attempt = ++p->forwards;
+    m.term = p->term = fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL ? raft_term(r->raft) : 0;
     m.command.data = p->data->data;
     m.command.len = p->data->len;
     peers_queue_field(r, leader, 3, &m.base);
@@ -418,21 +422,6 @@ void proposals_applied(struct replica *r, uint64_t origin, uint64_t index,
         proposal_answer(r, p, &res);
 }
 
-/* Terms in a log never decrease, so once an entry of @term is committed at @index, an entry of an
- * older term can no longer commit at or behind it: those proposals are certainly lost and may be
- * proposed again. */
-void proposals_term_applied(struct replica *r, uint64_t term, uint64_t index) {
-    struct proposal *p = r->proposals.in_flight.head;
-
-    while (p) {
-        struct proposal *next = p->next;
-
-        if (p->state == PROPOSAL_APPENDED && p->term < term && p->index >= index)
-            requeue(r, p);
-        p = next;
-    }
-}
-
 /* Whether @p was among entries that a snapshot replaced, and with what result, cannot be known any
  * more: again where that does no harm, else the truth. */
 static void proposal_lost_sight(struct replica *r, struct proposal *p) {
@@ -446,19 +435,31 @@ static void proposal_lost_sight(struct replica *r, struct proposal *p) {
     }
 }
 
-void proposals_skipped(struct replica *r, uint64_t index, uint64_t term) {
-    struct proposal *p = r->proposals.in_flight.head;
-
-    r->proposals.raft_full = false;
-    while (p) {
-        struct proposal *next = p->next;
-
-        /* FORWARDED: the leader's word on where it was appended decides, or the deadline. */
-        if (p->state == PROPOSAL_APPENDED && p->index <= index)
+/* Terms in a log never decrease, so no entry of an older term follows the applied entry of @term. A
+ * proposal of such a term that has not been applied is therefore lost, unless a snapshot had it. */
+void proposals_term_applied(struct replica *r, uint64_t term) {
+    for (struct proposal *p = r->proposals.in_flight.head, *next; p; p = next) {
+        next = p->next;
+        if (p->term == 0 || p->term >= term)
+            continue;
+        if (p->maybe_skipped)
             proposal_lost_sight(r, p);
-        p = next;
+        else
+            requeue(r, p);
     }
-    proposals_term_applied(r, term, index + 1);
+}
+
+void proposals_skipped(struct replica *r, uint64_t index, uint64_t term) {
+    r->proposals.raft_full = false;
+    for (struct proposal *p = r->proposals.in_flight.head, *next; p; p = next) {
+        next = p->next;
+        /* The leader may still report the index of a forwarded proposal. */
+        if (p->state == PROPOSAL_FORWARDED && p->term <= term)
+            p->maybe_skipped = true;
+        else if (p->state == PROPOSAL_APPENDED && p->index <= index)
+            proposal_lost_sight(r, p);
+    }
+    proposals_term_applied(r, term);
 }
 
 void proposals_leader_changed(struct replica *r) {
@@ -492,8 +493,8 @@ void proposals_on_forward_result(struct replica *r,
         p->term = res->term;
         if (p->index <= r->snapshots.skipped_to)
             proposal_lost_sight(r, p); /* a snapshot had it */
-        else if (r->applied_term > p->term && fsm_applied_index(r->fsm) < p->index)
-            requeue(r, p); /* a newer term already committed in front of it */
+        else if (r->applied_term > p->term)
+            requeue(r, p); /* a newer term has been applied without it */
     } else if (res->outcome == CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_FULL ||
                res->outcome == CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_NO_SPACE) {
         if (res->outcome == CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_NO_SPACE)

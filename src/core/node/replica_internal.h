@@ -23,7 +23,8 @@
 #define ARENA_BYTES_MAX (64UL * 1024 * 1024)
 #define FORWARD_SEEN_MAX 16384
 #define PROPOSE_BATCH 128
-#define FORWARDED_MAX 4096 /* proposals a follower may have handed to a leader unanswered */
+#define FORWARD_TERM_LEVEL 8 /* every leader checks ForwardProposal.term */
+#define FORWARDED_MAX 4096   /* proposals a follower may have handed to a leader unanswered */
 
 /* ---- proposals (proposals.c) -------------------------------------------------------------------
  *
@@ -46,7 +47,8 @@ struct proposal {
     uint32_t forwards;  /* times it was sent to a leader */
     struct bytes *data; /* owned; header + command */
     bool maybe_taken;   /* an earlier try may still commit: never say "not submitted" */
-    uint64_t term;      /* APPENDED */
+    bool maybe_skipped; /* FORWARDED: an installed snapshot may contain it */
+    uint64_t term;      /* APPENDED: of its entry; FORWARDED: its fence (ADR-0131), or 0 */
     uint64_t index;     /* APPENDED */
     replica_propose_fn done;
     void *arg;
@@ -80,6 +82,7 @@ struct forwarded_in {
     uint64_t from;
     uint64_t id;
     uint32_t attempt;
+    uint64_t term;      /* the only term in which it may be appended, or 0 for any */
     struct bytes *data; /* owned; header + command */
 };
 
@@ -392,7 +395,7 @@ bool proposals_append(struct replica *r, const struct raft_entry *entries, size_
 void proposals_applied(struct replica *r, uint64_t origin, uint64_t index,
                        const struct fsm_output *out);
 /* Entries of @term are being applied: what was appended in older terms beyond is lost. */
-void proposals_term_applied(struct replica *r, uint64_t term, uint64_t index);
+void proposals_term_applied(struct replica *r, uint64_t term);
 void proposals_leader_changed(struct replica *r);
 /* A snapshot replaced the entries up to @index, the last one of @term: what was in them is unknown.
  */

@@ -22,10 +22,10 @@ void checker_init(struct checker *c) {
 }
 
 void checker_done(struct checker *c) {
-    struct u64map *maps[] = {&c->leader_of_term, &c->votes,     &c->digests,     &c->entry_content,
-                             &c->entry_chain,    &c->contested, &c->events_hash, &c->started,
-                             &c->candidates,     &c->job_state, &c->voters,      &c->configs,
-                             &c->declarations};
+    struct u64map *maps[] = {&c->leader_of_term, &c->votes,     &c->digests,      &c->entry_content,
+                             &c->entry_chain,    &c->contested, &c->unrepeatable, &c->applied_at,
+                             &c->events_hash,    &c->started,   &c->candidates,   &c->job_state,
+                             &c->voters,         &c->configs,   &c->declarations};
     struct u64map_slot *s;
     size_t pos = 0;
 

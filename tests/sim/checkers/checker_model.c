@@ -137,7 +137,6 @@ static bool was_accepted(const struct job_model *m, uint64_t index) {
     return o->results == 0;
 }
 
-/* One more entry. */
 /* Work may run under the rules of feature level 1 only in a cluster that has older members. */
 static void check_formed(struct world *w, const Chronos__Internal__V1__LogCommand *c) {
     if (w->checker.model->jobs->level == 1 && !w->rolling &&
@@ -146,6 +145,15 @@ static void check_formed(struct world *w, const Chronos__Internal__V1__LogComman
         sim_fail(w, "a new cluster accepts work before it has raised its feature level");
 }
 
+/* R28: a forwarded proposal is applied at most once, unless it is REPLICA_RETRY_SAFE. */
+static void check_once(struct world *w, uint64_t origin, uint64_t index) {
+    if (u64map_get(&w->checker.unrepeatable, origin) &&
+        !checker_remember(w, &w->checker.applied_at, origin, index << 1))
+        sim_fail(w, "entry %llu: a proposal of node %llu is applied twice",
+                 (unsigned long long) index, (unsigned long long) (origin >> ORIGIN_ID_SHIFT));
+}
+
+/* Applies the next entry to the model. */
 static void advance(struct world *w) {
     struct checker_model *c = w->checker.model;
     uint64_t index = c->jobs->index + 1;
@@ -169,8 +177,10 @@ static void advance(struct world *w) {
                 arena_pb(&c->arena), b->len - ENTRY_HEAD_BYTES, b->data + ENTRY_HEAD_BYTES);
         if (b && !command)
             sim_fail(w, "entry %llu: malformed command", (unsigned long long) index);
-        if (command)
+        if (command) {
             check_formed(w, command);
+            check_once(w, get_le64(b->data + 8), index);
+        }
         w->checker.schedules->term = term;
         w->checker.schedules->origin = command ? get_le64(b->data + 8) >> ORIGIN_ID_SHIFT : 0;
         ok = job_model_apply(c->jobs, index, command);

@@ -3,7 +3,7 @@
  * (R13, R15); and what a leader sends is what the log holds (R3). Thread: one. */
 #include "sim/sim_internal.h"
 
-#include "chronos/internal/v1/peer.pb-c.h"
+#include "core/node/replica_internal.h"
 
 #define CANDIDATE_SELF_BITS 5
 #define MESSAGE_BYTES_MAX (48UL * 1024 * 1024) /* what a node collects for a peer in a turn */
@@ -226,6 +226,18 @@ static void sent_raft(struct world *w, struct sim_node *n, const wire_message *m
         sent_snapshot_answer(w, n, m);
 }
 
+/* R28: notes the proposals that may be applied only once. An older leader would ignore a fence. */
+static void sent_proposal(struct world *w, struct sim_node *n,
+                          const Chronos__Internal__V1__ForwardProposal *m) {
+    const struct proposal *p = u64map_get(&n->replica->proposals.by_origin, m->id);
+
+    sim_count(w, m->attempt > 1 ? SIM_STAT_FORWARDED_AGAIN : SIM_STAT_FORWARDED);
+    if (p && !(p->flags & REPLICA_RETRY_SAFE))
+        (void) checker_remember(w, &w->checker.unrepeatable, m->id, 1);
+    if (m->term != 0 && fsm_feature_level(replica_fsm(n->replica)) < FORWARD_TERM_LEVEL)
+        sim_fail(w, "node %u relies on a fence below its feature level", n->slot + 1);
+}
+
 bool checker_sent(struct world *w, struct sim_node *n, struct slice payload) {
     Chronos__Internal__V1__PeerMessage *m;
     bool appends = false;
@@ -239,6 +251,7 @@ bool checker_sent(struct world *w, struct sim_node *n, struct slice payload) {
     if (payload.len > MESSAGE_BYTES_MAX)
         sim_fail(w, "node %u sends a message of %zu bytes", n->slot + 1, payload.len);
     w->late = false;
+    w->sends_forward = m->n_proposals + m->n_results > 0;
     for (size_t i = 0; i < m->n_raft && !w->failed; i++) {
         w->late = w->late || (w->late_answers && (m->raft[i]->type == RAFT_MSG_HEARTBEAT_RESP ||
                                                   m->raft[i]->type == RAFT_MSG_TIMEOUT_NOW));
@@ -247,7 +260,7 @@ bool checker_sent(struct world *w, struct sim_node *n, struct slice payload) {
         appends = appends || m->raft[i]->type == RAFT_MSG_APPEND_REQ;
     }
     for (size_t i = 0; i < m->n_proposals; i++)
-        sim_count(w, m->proposals[i]->attempt > 1 ? SIM_STAT_FORWARDED_AGAIN : SIM_STAT_FORWARDED);
+        sent_proposal(w, n, m->proposals[i]);
     for (size_t i = 0; i < m->n_results; i++)
         if (m->results[i]->outcome == CHRONOS__INTERNAL__V1__FORWARD_OUTCOME__FORWARD_OUTCOME_FULL)
             sim_count(w, SIM_STAT_FORWARDS_FULL);

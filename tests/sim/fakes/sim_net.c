@@ -221,6 +221,8 @@ static uint64_t draw_delay(struct world *w, struct sim_link *l, size_t bytes) {
         sim_count(w, SIM_STAT_ANSWERS_LATE);
         ns += rng_range(&w->rng, 50 * NS_PER_MS, LATE_NS);
     }
+    if (w->late_forwards && w->sends_forward && rng_chance(&w->rng, LATE_PERMILLE))
+        ns += rng_range(&w->rng, 0, 2 * LATE_NS);
     if (w->in_order) {
         l->last_at = MAX(l->last_at + 1, w->now_ns + ns);
         ns = l->last_at - w->now_ns;

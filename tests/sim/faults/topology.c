@@ -11,6 +11,7 @@
 #define ALONE_TIMEOUTS 1000
 #define COMMIT_TIMEOUTS 200
 #define RESTART_ROUNDS 4
+#define FORWARD_ROUNDS 12
 #define CAMPAIGN_SOON_NS (60 * NS_PER_MS)
 #define SETTLE_NS (20 * NS_PER_S)
 
@@ -417,6 +418,26 @@ static void quick_restart_draw(struct world *w) {
     w->mono_ppm_max = MIN(w->mono_ppm_max, w->node_options.raft.lease_drift_ppm / 2);
 }
 
+/* R28: leaders change quickly, so a late proposal often finds its receiver leading a later term. */
+static void late_forwards(struct world *w) {
+    const bool in_order = w->in_order;
+    struct sim_node *l = topology_leader(w);
+
+    w->in_order = false;
+    w->late_forwards = w->busy = true;
+    for (unsigned round = 0; round < FORWARD_ROUNDS && l; round++) {
+        const unsigned slot = l->slot;
+
+        topology_wait(w, 1);
+        isolate(w, l);
+        l = topology_await_leader(w, EVERYBODY & ~NODE_BIT(slot), COMMIT_TIMEOUTS);
+        for (unsigned i = 0; i < w->nodes_count; i++)
+            topology_cut(w, slot, i, false);
+    }
+    w->late_forwards = false;
+    w->in_order = in_order;
+}
+
 /* ---- the table ------------------------------------------------------------------------------- */
 
 struct entry {
@@ -544,6 +565,11 @@ static const struct entry entries[] = {
      topology_steady,
      topology_steady_draw,
      SIM_STAT_PLAYED_STEADY},
+    {{"late-forwards", "3 nodes; leaders change while proposals and their results are delayed"},
+     {3, 3},
+     late_forwards,
+     NULL,
+     SIM_STAT_PLAYED_LATE_FORWARDS},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is

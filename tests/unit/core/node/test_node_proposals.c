@@ -104,7 +104,7 @@ static void test_forwarded(void **state) {
 }
 
 /* True when @r takes this sending of a forwarded proposal for new. */
-static bool takes_forward(struct replica *r, uint64_t origin, uint32_t attempt) {
+static bool takes_forward(struct replica *r, uint64_t origin, uint32_t attempt, uint64_t term) {
     Chronos__Internal__V1__ForwardProposal m = CHRONOS__INTERNAL__V1__FORWARD_PROPOSAL__INIT;
     _cleanup_(bytes_unrefp) struct bytes *command = log_cancel(77);
     _cleanup_(bytes_unrefp) struct bytes *data = proposals_wrap(command, origin);
@@ -113,6 +113,7 @@ static bool takes_forward(struct replica *r, uint64_t origin, uint32_t attempt) 
     assert_non_null(data);
     m.id = origin;
     m.attempt = attempt;
+    m.term = term;
     m.command = (ProtobufCBinaryData){.data = data->data, .len = data->len};
     forwards_on_proposal(r, origin >> ORIGIN_COUNTER_BITS, &m);
     return r->forwards.inbox_count > before;
@@ -128,39 +129,137 @@ static void test_late_copy(void **state) {
     (void) state;
     (void) node_world_begin(&w, 3);
     r = w.nodes[0].replica;
-    assert_true(takes_forward(r, first, 2));
+    assert_true(takes_forward(r, first, 2, 0));
     for (uint32_t attempt = 1; attempt <= FORWARD_SEEN_MAX + 1; attempt++)
-        assert_true(takes_forward(r, other, attempt));
-    assert_false(takes_forward(r, first, 2));
-    assert_false(takes_forward(r, first, 1));
-    assert_true(takes_forward(r, first, 3));
+        assert_true(takes_forward(r, other, attempt, 0));
+    assert_false(takes_forward(r, first, 2, 0));
+    assert_false(takes_forward(r, first, 1, 0));
+    assert_true(takes_forward(r, first, 3, 0));
     node_world_close(&w);
 }
 
-/* Goal: what may not be applied twice is not sent again when its leader is lost; what may, is, and
- * is applied once. Method: the leader is cut off with both on the way; a new leader comes. */
-static void test_leader_lost(void **state) {
+/* Goal: a leader appends a fenced proposal only in the term of the fence. */
+static void test_fence(void **state) {
+    struct node_world w;
+    unsigned leader = node_world_begin(&w, 3);
+    struct replica *r = w.nodes[leader].replica;
+    uint64_t origin = w.nodes[(leader + 1) % 3].id << ORIGIN_COUNTER_BITS;
+
+    (void) state;
+    node_world_run(&w, 1000);
+    const uint64_t term = raft_term(r->raft), fences[] = {term + 1, term, 0};
+    for (size_t i = 0; i < ARRAY_LEN(fences); i++) {
+        const uint64_t index = raft_last_index(r->raft);
+
+        assert_true(takes_forward(r, ++origin, 1, fences[i]));
+        node_world_settle(&w);
+        assert_int_equal(raft_last_index(r->raft) - index, i > 0);
+    }
+    node_world_close(&w);
+}
+
+/* Goal: the late answers of an old leader do not affect the next transmission of a proposal.
+ * Method: the proposal is lost, and the answers arrive while its repetition is on the way. */
+static void test_late_answers(void **state) {
+    Chronos__Internal__V1__ForwardResult res = CHRONOS__INTERNAL__V1__FORWARD_RESULT__INIT;
+    struct node_world w;
+    unsigned old = node_world_begin(&w, 3), follower = (old + 1) % 3, next = (old + 2) % 3;
+    struct replica *r = w.nodes[follower].replica;
+    struct answer a, other;
+
+    (void) state;
+    node_world_run(&w, 1000);
+    w.cut[follower][old] = true;
+    assert_int_equal(node_world_submit(&w, follower, "", 0, MONO_NEVER, &a), 0);
+    node_world_settle(&w);
+    res.id = r->proposals.in_flight.head->origin;
+    res.attempt = 1;
+    res.term = raft_term(r->raft);
+    res.index = raft_last_index(r->raft) + 1;
+    /* The next leader's log becomes longer than the follower's, so only it can be elected. */
+    w.cut[old][follower] = true;
+    assert_int_equal(node_world_submit(&w, next, "", 0, MONO_NEVER, &other), 0);
+    node_world_run(&w, 10);
+    node_world_cut_off(&w, old, true);
+    r->proposals.forwarded += FORWARDED_MAX; /* holds back the repetition */
+    node_world_run(&w, 1000);
+    assert_int_equal(node_world_leader(&w), next);
+    assert_int_equal(r->proposals.client.count, 1);
+    r->proposals.forwarded -= FORWARDED_MAX;
+    r->wants_turn = w.hold_delivery = true;
+    node_world_settle(&w);
+    for (int outcome = 1; outcome <= 4; outcome++) {
+        res.outcome = (Chronos__Internal__V1__ForwardOutcome) outcome;
+        proposals_on_forward_result(r, &res);
+        assert_int_equal(r->proposals.forwarded, 1);
+    }
+    w.hold_delivery = false;
+    node_world_run(&w, 100);
+    assert_true(a.count == 1 && a.status == REPLICA_OK);
+    assert_int_equal(fsm_next_seq(r->fsm), 3);
+    node_world_close(&w);
+}
+
+/* Goal: a proposal that has reached the old leader is applied once, whether or not its entry
+ * survives. Method: the follower hears nothing more from that leader, and the third node may get
+ * the entry. */
+static void test_answer_lost(void **state) {
+    (void) state;
+    for (int survives = 0; survives <= 1; survives++) {
+        struct node_world w;
+        unsigned old = node_world_begin(&w, 3), follower = (old + 1) % 3;
+        struct answer a;
+
+        node_world_run(&w, 1000);
+        w.cut[old][follower] = true;
+        w.cut[old][(old + 2) % 3] = !survives;
+        assert_int_equal(node_world_submit(&w, follower, "", 0, MONO_NEVER, &a), 0);
+        node_world_run(&w, 10);
+        node_world_cut_off(&w, old, true);
+        node_world_run(&w, 990);
+        assert_true(a.count == 1 && a.status == REPLICA_OK);
+        node_world_cut_off(&w, old, false);
+        node_world_run(&w, 1000);
+        assert_int_equal(fsm_next_seq(w.nodes[old].replica->fsm), 2);
+        node_world_close(&w);
+    }
+}
+
+/* Goal: after the loss of the leader, a proposal is applied once and within a second. Below the
+ * level of the fence, only one that may be applied twice is sent again. Method: the leader is cut
+ * off with both on the way. */
+static void leader_lost(uint32_t level) {
+    const bool is_fenced = level >= FORWARD_TERM_LEVEL;
     struct node_world w;
     struct answer once, again;
     unsigned leader, follower;
 
-    (void) state;
-    leader = node_world_begin(&w, 3);
+    node_world_init(&w, 3);
+    w.options.hold_level = is_fenced ? 0 : level;
+    node_world_open(&w);
+    leader = node_world_lead(&w);
     follower = (leader + 1) % 3;
-    node_world_run(&w, 100);
+    node_world_run(&w, 1000);
+    assert_int_equal(fsm_feature_level(w.nodes[follower].replica->fsm), level);
     node_world_cut_off(&w, leader, true);
     assert_int_equal(node_world_submit(&w, follower, "", 0, MONO_NEVER, &once), 0);
     assert_int_equal(node_world_submit(&w, follower, "key", REPLICA_RETRY_SAFE, MONO_NEVER, &again),
                      0);
-    node_world_run(&w, 2000);
+    node_world_run(&w, 1000);
     assert_int_equal(again.count, 1);
     assert_int_equal(again.status, REPLICA_OK);
-    assert_int_equal(once.count, 0);
-    node_world_run(&w, 3100);
+    assert_int_equal(once.count, is_fenced);
+    node_world_run(&w, 4100);
     assert_int_equal(once.count, 1);
-    assert_int_equal(once.status, REPLICA_UNKNOWN);
-    assert_int_equal(fsm_next_seq(replica_fsm(w.nodes[follower].replica)), 2);
+    assert_int_equal(once.status, is_fenced ? REPLICA_OK : REPLICA_UNKNOWN);
+    assert_int_equal(fsm_next_seq(replica_fsm(w.nodes[follower].replica)), 2 + is_fenced);
     node_world_close(&w);
+}
+
+static void test_leader_lost(void **state) {
+    (void) state;
+    leader_lost(FSM_FEATURE_LEVEL_MAX);
+    leader_lost(FORWARD_TERM_LEVEL - 1);
 }
 
 /* Goal: a "no" that another try may still turn into a "yes" is no answer. Method: there is no such
@@ -276,8 +375,9 @@ static unsigned elect_without_commit(struct node_world *w, unsigned a, unsigned 
     return 0;
 }
 
-/* Goal: a proposal does not get the result of another entry that commits at its index. Method: the
- * second leader's entries reach no other disk, and the first leader returns and commits its own. */
+/* Goal: a proposal does not get the result of another entry that commits at its index, and is
+ * proposed again. Method: the second leader's entries reach no other disk, and the first leader
+ * returns and commits its own. */
 static void test_entry_replaced_by_older_term(void **state) {
     struct node_world w;
     unsigned first = node_world_begin(&w, 3), second, third;
@@ -303,9 +403,11 @@ static void test_entry_replaced_by_older_term(void **state) {
     assert_in_range(index, old[0].index, old[ARRAY_LEN(old) - 1].index);
     node_world_cut_off(&w, second, false);
     node_world_run(&w, 3100);
-    assert_true(replica_applied(w.nodes[second].replica) > index);
     assert_int_equal(a.count, 1);
-    assert_int_equal(a.status, REPLICA_UNKNOWN);
+    assert_int_equal(a.status, REPLICA_OK);
+    assert_int_equal(a.code, FSM_OK);
+    assert_true(a.index > index);
+    assert_int_equal(fsm_next_seq(w.nodes[second].replica->fsm), 2);
     node_world_close(&w);
 }
 
@@ -419,6 +521,9 @@ int main(void) {
         cmocka_unit_test(test_unknown_at_own_deadline),
         cmocka_unit_test(test_forwarded),
         cmocka_unit_test(test_late_copy),
+        cmocka_unit_test(test_fence),
+        cmocka_unit_test(test_late_answers),
+        cmocka_unit_test(test_answer_lost),
         cmocka_unit_test(test_leader_lost),
         cmocka_unit_test(test_no_of_one_try),
         cmocka_unit_test(test_no_job_from_one_try),

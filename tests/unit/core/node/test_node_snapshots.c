@@ -420,6 +420,30 @@ static void test_proposals_in_the_snapshot(void **state) {
     proposals_in_the_snapshot(false);
 }
 
+/* Goal: the end of its term does not repeat a forwarded proposal that a snapshot may contain, and
+ * its caller does not wait for the deadline. Method: the leader is lost after the snapshot, before
+ * it has reported the proposal's index. */
+static void test_fenced_proposal_in_the_snapshot(void **state) {
+    struct node_world w;
+    struct lag l;
+    struct answer once, again;
+    uint64_t next_seq;
+
+    (void) state;
+    lag_begin_with(&l, &w, 300, &once, &again, false);
+    lag_heal(&l);
+    lag_wait_equal(&l);
+    assert_int_equal(once.count, 0);
+    next_seq = fsm_next_seq(w.nodes[l.follower].replica->fsm);
+    assert_true(mono_diff_ns(w.nodes[l.follower].replica->proposals.in_flight.head->timer.at,
+                             node_world_in_ms(&w, 600)) > 0);
+    node_world_cut_off(&w, l.leader, true);
+    node_world_run(&w, 600);
+    assert_true(once.count == 1 && once.status == REPLICA_UNKNOWN);
+    assert_int_equal(fsm_next_seq(w.nodes[l.follower].replica->fsm), next_seq);
+    node_world_close(&w);
+}
+
 /* Goal: an orderly stop leaves nothing to replay. Method: settle, then cut the power. */
 static void test_settle(void **state) {
     struct node_world w;
@@ -458,6 +482,7 @@ int main(void) {
         cmocka_unit_test(test_lost_log_after_install),
         cmocka_unit_test(test_lost_state),
         cmocka_unit_test(test_proposals_in_the_snapshot),
+        cmocka_unit_test(test_fenced_proposal_in_the_snapshot),
         cmocka_unit_test(test_settle),
     };
 
