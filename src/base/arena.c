@@ -83,33 +83,40 @@ void arena_swap(struct arena *a, struct arena *b) {
     b->used_bytes = was.used_bytes;
 }
 
+static void *take(struct arena *a, struct arena_chunk *c, size_t size) {
+    void *p = c->data + c->used;
+
+    c->used += size;
+    a->used_bytes += size;
+    return p;
+}
+
+/* It is not inlined, so that arena_alloc() saves no registers in the common case. */
+__attribute__((noinline)) static void *take_from_new_chunk(struct arena *a, size_t size) {
+    const size_t cap = MAX(size, ARENA_CHUNK_BYTES);
+    struct arena_chunk *c = malloc(sizeof(*c) + cap);
+
+    if (!c)
+        return NULL;
+    *c = (struct arena_chunk){.cap = cap};
+    if (a->chunks && cap > ARENA_CHUNK_BYTES) {
+        c->next = a->chunks->next; /* a big block does not end the current chunk */
+        a->chunks->next = c;
+    } else {
+        c->next = a->chunks;
+        a->chunks = c;
+    }
+    return take(a, c, size);
+}
+
 void *arena_alloc(struct arena *a, size_t bytes) {
     struct arena_chunk *c = a->chunks;
     size_t size;
-    void *p;
 
     if (bytes > a->max_bytes || a->used_bytes > a->max_bytes - bytes)
         return NULL;
     size = (MAX(bytes, 1UL) + ARENA_ALIGN - 1) & ~(ARENA_ALIGN - 1);
-    if (!c || c->cap - c->used < size) {
-        size_t cap = MAX(size, ARENA_CHUNK_BYTES);
-
-        c = malloc(sizeof(*c) + cap);
-        if (!c)
-            return NULL;
-        *c = (struct arena_chunk){.cap = cap};
-        if (a->chunks && cap > ARENA_CHUNK_BYTES) {
-            c->next = a->chunks->next; /* a big block does not end the current chunk */
-            a->chunks->next = c;
-        } else {
-            c->next = a->chunks;
-            a->chunks = c;
-        }
-    }
-    p = c->data + c->used;
-    c->used += size;
-    a->used_bytes += size;
-    return p;
+    return c && c->cap - c->used >= size ? take(a, c, size) : take_from_new_chunk(a, size);
 }
 
 void *arena_zalloc(struct arena *a, size_t bytes) {

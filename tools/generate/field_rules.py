@@ -113,5 +113,6 @@ def json_fields(schema: Schema) -> str:
     """Returns the table of the fields with @json, for src/lib/codec/json_schema.c."""
     found = [(message, field) for message in schema.package(PUBLIC) for field in message.fields if "json" in field.tags]
     return c.header(c.includes({message.file for message, _ in found}), c.array(
-        "static const struct { const ProtobufCMessageDescriptor *message; unsigned index; } json_fields[]",
-        [f"{{{c.descriptor(message.full_name)}, {descriptor_index(message, field)}}}" for message, field in found]))
+        "static const struct { const ProtobufCMessageDescriptor *message; unsigned index, id; } json_fields[]",
+        [f"{{{c.descriptor(message.full_name)}, {descriptor_index(message, field)}, {field.number}}}"
+         for message, field in found]))

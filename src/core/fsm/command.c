@@ -1,6 +1,7 @@
 #include "core/fsm/command.h"
 
 #include "base/codec.h"
+#include "lib/codec/sparse.h"
 #include "core/fsm/commands.h"
 #include "core/fsm/fsm.h"
 
@@ -27,13 +28,13 @@ int command_encode(const Chronos__Internal__V1__LogCommand *cmd, struct bytes **
     copy = *cmd;
     copy.version = FSM_COMMAND_VERSION;
     copy.now_ms = STAMP_PLACEHOLDER;
-    n = chronos__internal__v1__log_command__get_packed_size(&copy);
+    n = sparse_size(&copy.base);
     if (n > UINT32_MAX / 2)
         return ERR_LIMIT;
     b = bytes_new(n);
     if (!b)
         return -ENOMEM;
-    packed = chronos__internal__v1__log_command__pack(&copy, b->data);
+    packed = sparse_pack(&copy.base, b->data);
     ASSERT(packed == n);
     ASSERT(memcmp(b->data + n - COMMAND_STAMP_BYTES, stamp_tag, sizeof(stamp_tag)) == 0);
     *ret = b;

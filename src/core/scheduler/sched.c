@@ -244,7 +244,7 @@ static struct fsm_job *next_job(struct sched *s, struct fsm *f, int64_t now_ms) 
     struct fsm_job *j = fsm_ready_queues_next(f, now_ms);
     const struct fsm_job *first;
 
-    for (size_t i = 0; i < FSM_WAITLISTS; i++) {
+    for (size_t i = fsm_waitlist_next(f, 0); i < FSM_WAITLISTS; i = fsm_waitlist_next(f, i + 1)) {
         while ((first = fsm_waitlist_first(f, i)) && (!j || order_before(&first->line, &j->line)) &&
                worker_loads_may_serve(&s->loads, i)) {
             if (s->loads.work >= WORK_MAX * 3 / 4) {

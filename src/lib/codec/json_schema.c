@@ -37,8 +37,13 @@ bool json_is_map(const ProtobufCFieldDescriptor *f) {
 }
 
 bool json_is_embedded(const ProtobufCFieldDescriptor *f) {
-    for (size_t i = 0; f->type == PROTOBUF_C_TYPE_STRING && i < ARRAY_LEN(json_fields); i++)
-        if (f == &json_fields[i].message->fields[json_fields[i].index])
+    if (f->type != PROTOBUF_C_TYPE_STRING)
+        return false;
+/* This runs for every string. The compiler turns the unrolled loop into a switch on the id. */
+#pragma GCC unroll 64
+    for (size_t i = 0; i < ARRAY_LEN(json_fields); i++)
+        if (f->id == json_fields[i].id &&
+            f == &json_fields[i].message->fields[json_fields[i].index])
             return true;
     return false;
 }

@@ -161,7 +161,7 @@ int json_read_string(struct slice text, struct arena *arena, struct slice *ret) 
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static void skip_space(struct parser *s) {
+static inline void skip_space(struct parser *s) {
     while (s->p < s->end && json_is_space(*s->p))
         s->p++;
 }
@@ -187,7 +187,7 @@ static struct slice skip_value(struct parser *s) {
 
 /* Moves past the bracket or comma before the next child of a container, and returns true. If there
  * is none, moves past the container and returns false. */
-static bool next_child(struct parser *s) {
+static inline bool next_child(struct parser *s) {
     skip_space(s);
     if (*s->p != '}' && *s->p != ']') {
         s->p++;

@@ -114,13 +114,14 @@ int wire_decode(struct slice msg, const struct wire_desc *table, size_t table_le
     ASSERT(table);
     ASSERT(out);
     while (r.p != r.end) {
-        *ret_offset = wire_offset(&r);
-        r.p = read_field(r.p, r.end, &f);
-        if (!r.p)
+        const uint8_t *next = read_field(r.p, r.end, &f);
+
+        if (!next || (f.number < table_len && !store((enum wire_kind) table[f.number].kind, &f,
+                                                     (char *) out + table[f.number].offset))) {
+            *ret_offset = wire_offset(&r);
             return ERR_PROTO;
-        if (f.number < table_len && !store((enum wire_kind) table[f.number].kind, &f,
-                                           (char *) out + table[f.number].offset))
-            return ERR_PROTO;
+        }
+        r.p = next;
     }
     return 0;
 }

@@ -241,6 +241,12 @@ void fsm_waitlist_park(struct fsm *f, size_t list, const struct fsm_job *j) {
     ready_queues_move_group(f, j->group, &f->requirements.waitlists[list]);
 }
 
+size_t fsm_waitlist_next(const struct fsm *f, size_t list) {
+    while (list < FSM_WAITLISTS && !f->requirements.waitlists[list].first)
+        list++;
+    return list;
+}
+
 const struct fsm_job *fsm_waitlist_first(const struct fsm *f, size_t list) {
     const struct order_node *n = f->requirements.waitlists[list].first;
 

@@ -53,6 +53,8 @@ void fsm_requirement_park(struct fsm *f, const struct fsm_job *j, bool has_worke
 void fsm_requirement_unpark(struct fsm *f, struct fsm_requirement *q, size_t most);
 /* Parks the group of the ready job @j on the waitlist that the planner uses for its workers. */
 void fsm_waitlist_park(struct fsm *f, size_t list, const struct fsm_job *j);
+/* Returns the first waitlist from @list on that has jobs, or FSM_WAITLISTS. */
+size_t fsm_waitlist_next(const struct fsm *f, size_t list);
 /* Returns the oldest job of a waitlist, or NULL if it is empty. */
 const struct fsm_job *fsm_waitlist_first(const struct fsm *f, size_t list);
 /* Returns the group of @j from its waitlist to its lane. */

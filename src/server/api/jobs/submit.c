@@ -19,6 +19,7 @@
 #include "server/api/validate/validate_job.h"
 #include "lib/job/bulk_key.h"
 #include "lib/job/job_id.h"
+#include "lib/codec/sparse.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"
@@ -530,7 +531,7 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
     /* If the arena is full, submit_encode() packs the item. */
     packed = arena_alloc(&call->api->scratch, item->spec_bytes);
     if (packed)
-        (void) chronos__v1__job_spec__pack(item->spec, packed);
+        (void) sparse_pack(&item->spec->base, packed);
     item->packed = packed;
     return 0;
 }

@@ -2,6 +2,7 @@
 
 #include "base/codec.h"
 #include "core/fsm/command.h"
+#include "lib/codec/sparse.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"
@@ -68,7 +69,7 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
         p = put_head(p, FIELD_SUBMIT_JOB_ITEM_SPEC, it->spec_bytes);
         spec = p;
         p = it->packed ? mempcpy(p, it->packed, it->spec_bytes)
-                       : p + chronos__v1__job_spec__pack(it->spec, p);
+                       : p + sparse_pack(&it->spec->base, p);
         ASSERT((size_t) (p - spec) == it->spec_bytes);
     }
     if (it->key[0] != '\0') {

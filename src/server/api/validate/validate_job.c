@@ -1,6 +1,7 @@
 #include "server/api/validate/validate_job.h"
 
 #include "base/words.h"
+#include "lib/codec/sparse.h"
 #include "lib/job/container_rules.h"
 #include "lib/job/http_job.h"
 #include "lib/job/job_id.h"
@@ -381,7 +382,7 @@ static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *aren
         return VALIDATE_BAD;
     if (field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0)
         return -ENOMEM;
-    bytes = chronos__v1__job_spec__get_packed_size(spec);
+    bytes = sparse_size(&spec->base);
     if (bytes > SCHEMA_JOB_SPEC_BYTES_MAX) {
         errtext_set(reterr, "spec: must be at most %d bytes when encoded, but is %zu",
                     SCHEMA_JOB_SPEC_BYTES_MAX, bytes);
