@@ -68,6 +68,7 @@ struct server_backup {
     struct mono since;
     struct mono leads;    /* when this node became leader; MONO_NEVER if it is not */
     struct mono again_at; /* no backup starts before this time */
+    bool has_waited;      /* the last check has postponed the backup for the store */
     uint64_t pause_ms;
     char failure[256]; /* the error of the last attempt; "" if it succeeded */
 
@@ -249,6 +250,10 @@ static void begin(struct server_backup *b, int64_t now_s) {
     struct server *s = b->server;
     const struct backup_known *newest = backups_last(s->replica);
 
+    /* The checks are too rare to catch a busy store at rest, so only one of them waits. */
+    b->has_waited = !b->has_waited && !replica_can_scan(s->replica);
+    if (b->has_waited)
+        return;
     b->again_at = mono_add_ms(clock_mono(), PAUSE_MS);
     b->rc = replica_view_open(s->replica, &b->view);
     if (b->rc == -EBUSY)

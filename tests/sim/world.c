@@ -264,6 +264,8 @@ static void draw_node_options(struct world *w, bool swarm) {
     }
     if (rng_chance(&w->rng, 500))
         o->fsm.overlay_bytes_max = rng_range(&w->rng, 256, 16384);
+    /* A turn does one step, so a write-back pauses for several turns. */
+    o->fsm.write_step_records = 4 + o->fsm.overlay_bytes_max % 29;
     w->commit_timeout_ns =
         rng_chance(&w->rng, 500) ? o->commit_timeout_ns : rng_range(&w->rng, 150, 2000) * NS_PER_MS;
     w->lease_ns =

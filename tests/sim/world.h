@@ -298,6 +298,10 @@ enum sim_stat {
     SIM_STAT_VOTES_REFUSED,
     SIM_STAT_SNAPSHOTS,            /* states flushed so that the log could be released */
     SIM_STAT_LOG_RELEASED,         /* a node's log begins later than before */
+    SIM_STAT_WRITE_BACK_PAUSES,    /* turns that ended with a paused write-back */
+    SIM_STAT_WRITE_BACK_READS,     /* comparisons and searches of the state in such a pause */
+    SIM_STAT_WRITE_BACK_CRASHES,   /* crashes in one */
+    SIM_STAT_WRITE_BACK_INSTALLS,  /* states that were replaced in one */
     SIM_STAT_INSTALLS_BEGUN,       /* transfers whose first block arrived */
     SIM_STAT_INSTALLS_FINISHED,    /* a follower's state is the one it was sent */
     SIM_STAT_INSTALLS_INTERRUPTED, /* a receiver died in the middle of a transfer */

@@ -62,6 +62,7 @@ struct retention {
     size_t count;
     struct fsm_excess finished; /* in this term */
     uint64_t stored_bytes;      /* of all finished jobs, after the last entry */
+    bool is_in_gap;             /* the last scan met no job, so the next one needs the job index */
     int64_t credit;
     struct mono paid_at;  /* time has earned its credit up to here */
     struct mono next_at;  /* MONO_NEVER if there is nothing to do until an entry is applied */
@@ -319,6 +320,7 @@ static bool scan(struct replica *r, size_t i, struct fsm_excess excess, int64_t 
     if (o.count > 0)
         t->removed_at = replica_iteration_at(r);
     backoff_ms = backoff_after(replica_fsm(r), x, o.count > 0);
+    t->is_in_gap = o.looked_at == 0 && o.next_seq <= MIN(x->last, fsm_next_seq(replica_fsm(r)) - 1);
     x->first = o.next_seq;
     x->jobs -= MIN(x->jobs, o.looked_at);
     x->due = o.next_due;
@@ -367,7 +369,7 @@ static bool catch_up(struct replica *r, int64_t now_ms, int64_t *ret_wait_ms) {
         slot = slot_for(t, &t->ranges[i]);
         *ret_wait_ms = 2 + MAX(-t->credit, 0) / CREDIT_PER_MS;
         if (!slot || t->credit < 0 || fsm_store_is_busy(replica_fsm(r)) ||
-            share_is_spent(replica_env(r)->shares))
+            share_is_spent(replica_env(r)->shares) || (t->is_in_gap && !replica_can_scan(r)))
             return false;
         *ret_wait_ms = RETRY_MS;
         if (!scan(r, i, excess, now_ms, slot))

@@ -35,7 +35,8 @@
 /* ---- life -------------------- */
 
 struct fsm_options {
-    size_t overlay_bytes_max;  /* fsm_wants_write_back() above it; default 8 MiB */
+    size_t overlay_bytes_max;  /* fsm_wants_write_back() above it; default FSM_OVERLAY_BYTES_MAX */
+    size_t write_step_records; /* the work of one fsm_prepare_write_back(); default 256 */
     size_t idempotency_max;    /* keys remembered at most (oldest go first); default 1,000,000.
                                   Part of the state: it must be the same on all nodes */
     int64_t automatic_keep_ms; /* default FSM_AUTOMATIC_KEEP_MS; also part of the state */
@@ -77,6 +78,15 @@ void fsm_digest(const struct fsm *f, uint8_t ret[16]);
 int64_t fsm_last_now_ms(const struct fsm *f);
 
 bool fsm_wants_write_back(const struct fsm *f);
+/* Returns true if fsm_write_back() has so little to write that it takes a few milliseconds. */
+bool fsm_write_back_is_short(const struct fsm *f);
+enum { FSM_WRITE_BACK_MORE = 1 };
+/* Does one bounded step of the next write-back, without writing to the store. Returns
+ * FSM_WRITE_BACK_MORE, or 0 if only the write is left. The write-back is then paused until
+ * fsm_write_back() or fsm_write_behind() completes it. Meanwhile the state may be read, but no
+ * entry may be applied. Errors are as for fsm_write_back(), and end the pause. */
+int fsm_prepare_write_back(struct fsm *f) _must_check_;
+bool fsm_write_back_is_paused(const struct fsm *f);
 /* Overlay + applied index into the kv store as one batch (volatile until the store flushes).
  * 0; -ENOSPC, -EDQUOT: the store takes nothing while the disk is full, nothing has changed and the
  * log still has all of it: try again; ERR_CORRUPT: nothing has changed, and fsm_store_damaged() is

@@ -132,6 +132,7 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
 void apply_begin(struct fsm *f, uint64_t index, uint64_t term) {
     ASSERT(f);
     ASSERT(!f->failed);
+    ASSERT(!fsm_write_back_is_paused(f));
     ASSERT(index == f->applied_index + 1);
     ASSERT(term >= f->applied_term);
     arena_clear(&f->arena);

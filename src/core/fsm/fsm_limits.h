@@ -87,6 +87,7 @@
 #define FSM_PINNED_MAX 1000        /* jobs that one command fails because their worker is gone */
 #define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
 #define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
+#define FSM_OVERLAY_BYTES_MAX (8UL * 1024 * 1024)
 
 /* Memory, an upper bound; a test measures it:
  *   BASE + OVERLAY(overlay_bytes_max) + JOB per job that has not ended + KEY per remembered
@@ -95,12 +96,13 @@
  *   DUE per job that something is to happen to by time alone + LANE per limit key and queue of such
  *   jobs, per requirement in such a lane, and per unique key + REQUIREMENT per distinct
  * requirement + WINDOW per limit key with recent starts. A job that has ended costs nothing.
- * OVERLAY holds what is not yet written back; the last command before a write-back (4 MiB at most)
- * comes on top of it, with what it changed. The base is tables and scratch that grow with the
- * largest command and the largest write-back so far.
+ * OVERLAY holds the records that are not written back yet and, during a write-back, their changes
+ * to the job index. The last command before a write-back (4 MiB at most) comes on top of it, with
+ * its changes. The base is tables and scratch space that grow with the largest command and the
+ * largest write-back so far.
  */
 #define FSM_MEMORY_BASE_BYTES (6UL * 1024 * 1024)
-#define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) ((overlay_bytes_max) + (overlay_bytes_max) / 2)
+#define FSM_MEMORY_OVERLAY_BYTES(overlay_bytes_max) (3 * (overlay_bytes_max))
 #define FSM_MEMORY_JOB_BYTES 160UL
 #define FSM_MEMORY_LANE_BYTES 528UL        /* with the longest key; a circuit adds 144 */
 #define FSM_MEMORY_REQUIREMENT_BYTES 640UL /* plus its text */

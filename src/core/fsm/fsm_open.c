@@ -22,7 +22,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define OVERLAY_BYTES_MAX_DEFAULT (8UL * 1024 * 1024)
+#define WRITE_STEP_RECORDS_DEFAULT 256
 /* No cluster comes there, and counting on from beyond would come back to 0. */
 #define COUNT_MAX (UINT64_MAX / 2)
 
@@ -555,7 +555,9 @@ int fsm_open(struct kv *kv, const struct fsm_options *o, struct fsm **ret, struc
     f->kv = kv;
     f->options = o ? *o : (struct fsm_options){0};
     if (!f->options.overlay_bytes_max)
-        f->options.overlay_bytes_max = OVERLAY_BYTES_MAX_DEFAULT;
+        f->options.overlay_bytes_max = FSM_OVERLAY_BYTES_MAX;
+    if (!f->options.write_step_records)
+        f->options.write_step_records = WRITE_STEP_RECORDS_DEFAULT;
     if (!f->options.idempotency_max)
         f->options.idempotency_max = SCHEMA_RETENTION_MAX_KEYS_INITIAL;
     if (!f->options.automatic_keep_ms)

@@ -13,6 +13,14 @@
 #include <stdlib.h>
 
 #define OLDEST_STEPS_MAX 100000
+#define LABEL_BYTES 128 /* the overlay may hold one new label for this many bytes of its limit */
+#define SHORT_DIVISOR 16
+/* A write-back is due at a quarter of the limit, if the overlay has so many records for each
+ * unfinished job that waiting would save few writes. */
+#define EARLY_DIVISOR 4
+#define EARLY_RECORDS_PER_JOB 16
+#define OPS_STEP 1024UL
+#define OPS_KEPT_MAX 32768UL /* a larger array is freed after the batch */
 
 #define XXH_INLINE_ALL
 #include <xxhash.h>
@@ -332,6 +340,7 @@ int store_reserve_ops(struct fsm *f, size_t n) {
 
     if (n <= f->ops_cap)
         return 0;
+    n += OPS_STEP - n % OPS_STEP;
     ops = realloc(f->ops, n * sizeof(*ops));
     if (!ops)
         return -ENOMEM;
@@ -342,12 +351,13 @@ int store_reserve_ops(struct fsm *f, size_t n) {
 
 /* All that changed, as one batch. */
 static int write_overlay(struct fsm *f, bool behind) {
-    size_t n = 0;
-    int r;
+    size_t n;
+    int r = index_prepare(f, SIZE_MAX);
 
-    r = index_collect(f);
-    if (r == 0)
-        r = store_reserve_ops(f, f->overlay.count + 1 + index_ops_max(f));
+    if (r < 0)
+        return r;
+    n = index_finish(f, f->applied_index);
+    r = store_reserve_ops(f, n + f->overlay.count + 1);
     if (r == 0)
         r = store_encode_meta(f, &f->encode);
     if (r < 0)
@@ -360,11 +370,22 @@ static int write_overlay(struct fsm *f, bool behind) {
     }
     f->ops[n++] =
         (struct kv_op){.key = slice_of("m", 1), .value = slice_of(f->encode.data, f->encode.len)};
-    r = index_write(f, f->applied_index, &n);
     ASSERT(n <= f->ops_cap);
-    if (r < 0)
-        return r;
     return (behind ? f->kv->ops->write_behind : f->kv->ops->write)(f->kv, f->ops, n);
+}
+
+/* Discards the batch of a write-back whose result is @r, and returns @r. */
+static int end_batch(struct fsm *f, int r) {
+    index_end(f);
+    if (f->ops_cap > OPS_KEPT_MAX) {
+        free(TAKE_PTR(f->ops));
+        f->ops_cap = 0;
+    }
+    /* A batch is written whole or not at all, so after these errors the overlay still has it. */
+    f->failed = r < 0 && r != -ENOSPC && r != -EDQUOT && r != ERR_CORRUPT;
+    /* RocksDB refuses all writes once a compaction has met damage. Lists write back first, so a
+     * reader may be the one who hears of it. */
+    return store_seen(f, r);
 }
 
 static int write_back(struct fsm *f, bool behind) {
@@ -372,24 +393,29 @@ static int write_back(struct fsm *f, bool behind) {
 
     ASSERT(f);
     ASSERT(!f->failed);
-    if (f->written_index == f->applied_index && !f->written_behind)
+    if (f->written_index == f->applied_index && !f->written_behind && !f->index.is_paused)
         return 0;
-    /* RocksDB refuses all writes once a compaction has met damage. Lists write back first, so a
-     * reader may be the one who hears of it. */
-    r = store_seen(f, write_overlay(f, behind));
-    index_end(f);
-    if (r == -ENOSPC || r == -EDQUOT || r == ERR_CORRUPT)
-        return r; /* a batch is written whole or not at all: the overlay still has all of it */
-    if (r < 0) {
-        f->failed = true;
+    r = end_batch(f, write_overlay(f, behind));
+    if (r < 0)
         return r;
-    }
     overlay_clear(&f->overlay);
     f->written_index = f->applied_index;
     f->written_behind = behind;
     f->index.known_seq = f->next_seq;
-    f->index.reads = 0;
+    f->index.reads = f->index.labels = 0;
     return 0;
+}
+
+int fsm_prepare_write_back(struct fsm *f) {
+    int r;
+
+    ASSERT(!f->failed);
+    r = index_prepare(f, f->options.write_step_records);
+    return r < 0 ? end_batch(f, r) : r;
+}
+
+bool fsm_write_back_is_paused(const struct fsm *f) {
+    return f->index.is_paused;
 }
 
 int fsm_write_back(struct fsm *f) {
@@ -404,9 +430,22 @@ bool fsm_store_is_busy(const struct fsm *f) {
     return f->kv->ops->is_busy && f->kv->ops->is_busy(f->kv);
 }
 
+/* Returns true if the unwritten changes exceed one of their limits, divided by @divisor. */
+static bool exceeds_limits(const struct fsm *f, size_t divisor) {
+    const size_t bytes_max = f->options.overlay_bytes_max / divisor;
+
+    return f->overlay.arena.used_bytes > bytes_max || f->index.labels > bytes_max / LABEL_BYTES ||
+           f->index.reads > INDEX_READS_MAX / divisor;
+}
+
 bool fsm_wants_write_back(const struct fsm *f) {
     ASSERT(f);
     ASSERT(f->written_index <= f->applied_index);
-    return f->overlay.arena.used_bytes > f->options.overlay_bytes_max ||
-           f->index.reads > INDEX_READS_MAX;
+    return exceeds_limits(f, 1) ||
+           (f->overlay.arena.used_bytes > f->options.overlay_bytes_max / EARLY_DIVISOR &&
+            f->overlay.count > EARLY_RECORDS_PER_JOB * f->jobs.count);
+}
+
+bool fsm_write_back_is_short(const struct fsm *f) {
+    return f->written_index == f->applied_index || !exceeds_limits(f, SHORT_DIVISOR);
 }

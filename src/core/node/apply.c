@@ -4,11 +4,8 @@
 
 #include "base/codec.h"
 
-#include <errno.h>
-
 /* Of entries. Less is applied in microseconds, and what it causes can share the turn's commit. */
 #define LONG_BYTES 1024
-#define PAUSE_MS 1
 
 static void apply_output(struct replica *r, uint64_t index, const struct fsm_output *out) {
     events_add(r, index, out);
@@ -70,8 +67,7 @@ static int apply_entry(struct replica *r, const struct raft_entry *e) {
     return 0;
 }
 
-/* Returns true if the state is about to be replaced. */
-static bool is_suspended(const struct replica *r) {
+bool apply_is_suspended(const struct replica *r) {
     return snapshots_installing(&r->snapshots) || replica_is_quarantined(r);
 }
 
@@ -79,7 +75,7 @@ bool apply_is_long(const struct replica *r) {
     uint64_t index = fsm_applied_index(r->fsm);
     size_t bytes = 0;
 
-    if (r->failed || is_suspended(r))
+    if (r->failed || apply_is_suspended(r))
         return false;
     while (index < r->apply_target && bytes < LONG_BYTES) {
         const struct raft_entry *e = raft_entry_at(r->raft, ++index);
@@ -92,29 +88,26 @@ bool apply_is_long(const struct replica *r) {
 
 void apply_committed(struct replica *r) {
     struct raft_event ev = {.type = RAFT_EV_APPLIED, .applied_index = fsm_applied_index(r->fsm)};
-    int rc = 0;
 
     r->apply_at = MONO_NEVER;
-    if (ev.applied_index >= r->apply_target || is_suspended(r))
+    if (apply_is_suspended(r))
         return;
+    if (ev.applied_index >= r->apply_target) {
+        if (!write_back_iterate(r, /* has_entry= */ false))
+            r->apply_at = mono_add_ms(r->now, REPLICA_STORE_WAIT_MS);
+        return;
+    }
     for (; ev.applied_index < r->apply_target; ev.applied_index++) {
         const struct raft_entry *e = raft_entry_at(r->raft, ev.applied_index + 1);
-        const bool must_write = rc == 0 && fsm_wants_write_back(r->fsm);
 
         ASSERT(e);
-        /* Waiting for the previous write-back would stop the loop, so only applying pauses. */
-        if (share_is_spent(r->env.shares) || (must_write && fsm_store_is_busy(r->fsm))) {
-            r->apply_at = mono_add_ms(r->now, PAUSE_MS);
+        if (share_is_spent(r->env.shares) || !write_back_iterate(r, /* has_entry= */ true)) {
+            r->apply_at = mono_add_ms(r->now, REPLICA_STORE_WAIT_MS);
             break;
-        }
-        /* On a full disk the overlay grows with the log, which has its own end. */
-        rc = must_write ? fsm_write_behind(r->fsm) : rc;
-        if (rc < 0 && rc != -ENOSPC && rc != -EDQUOT) {
-            replica_fail(r, rc, "state store: %s", err_name(rc));
-            return;
         }
         if (apply_entry(r, e) < 0)
             return;
     }
-    (void) replica_step(r, &ev, NULL);
+    if (!r->failed)
+        (void) replica_step(r, &ev, NULL);
 }

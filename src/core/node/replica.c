@@ -23,7 +23,7 @@ void replica_options_default(struct replica_options *o, uint64_t id, uint64_t se
         .worker_lease_ns = 15 * NS_PER_S,
         .worker_lost_after_ns = 120 * NS_PER_S,
         .watch_events_max = 65536,
-        .fsm = {.overlay_bytes_max = 2UL * 1024 * 1024,
+        .fsm = {.overlay_bytes_max = FSM_OVERLAY_BYTES_MAX,
                 .idempotency_max = SCHEMA_RETENTION_MAX_KEYS_INITIAL,
                 .automatic_keep_ms = FSM_AUTOMATIC_KEEP_MS,
                 .automatic_newest = FSM_AUTOMATIC_NEWEST},

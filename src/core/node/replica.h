@@ -273,6 +273,15 @@ size_t replica_changes_count(const struct replica *r);
 int replica_request_transfer(struct replica *r, uint64_t to, struct mono deadline,
                              replica_change_fn done, void *arg) _must_check_;
 
+/* ---- scans of the state store (write_back.c) ------------------------------------------------- */
+
+#define REPLICA_STORE_WAIT_MS 1
+
+/* Returns true if a scan, a view or a snapshot can start now, without a long write-back on the
+ * loop. Otherwise the replica writes the changes in the background, and the caller should ask again
+ * after about REPLICA_STORE_WAIT_MS. */
+bool replica_can_scan(struct replica *r);
+
 /* ---- views of the whole state (snapshots.c) ------------------------------------------------- */
 
 struct replica_view; /* the state as it was when the view was opened */

@@ -264,6 +264,12 @@ struct controller_slot {
     struct buf file; /* the content to write; the bulk thread uses it during a flush */
 };
 
+struct write_back {
+    struct mono awaited_until; /* a scan is waiting, unless this time has passed */
+    unsigned rounds;           /* the write-backs since it began to wait */
+    struct mono retry_at;      /* the disk was full, and no write-back starts before this time */
+};
+
 struct replica {
     struct replica_options o;
     struct env env;
@@ -281,6 +287,7 @@ struct replica {
     bool wants_turn;
     bool formed;          /* this process wrote the first entry of the cluster's log */
     struct mono apply_at; /* if not MONO_NEVER, applying waits for the store and retries then */
+    struct write_back write_back;
     int failed;
     struct errtext failure;
     uint64_t incarnation;
@@ -433,6 +440,14 @@ void events_free(struct replica *r);
 void apply_committed(struct replica *r);
 /* Whether so much waits to be applied that peers and disk should get their work first. */
 bool apply_is_long(const struct replica *r);
+/* Returns true if the state is about to be replaced. */
+bool apply_is_suspended(const struct replica *r);
+
+/* write_back.c */
+/* Starts or continues a write-back if one is due, within the share of applying. @has_entry is true
+ * if an entry waits to be applied. Returns false if applying must pause or the replica has failed.
+ */
+bool write_back_iterate(struct replica *r, bool has_entry);
 
 /* commit_notice.c */
 bool commit_notice_has_clients(const struct replica *r, struct mono now);

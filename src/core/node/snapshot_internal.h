@@ -54,6 +54,7 @@ struct snapshots {
     int no_room;            /* -ENOSPC or -EDQUOT: the last one failed so and is tried again soon */
     uint64_t durable_index; /* the state store on disk contains all up to here */
     struct mono taken_at;   /* the last one began */
+    struct mono retry_at;   /* one is due, but waits for the store until this time */
     uint64_t compacted;     /* raft knows that all up to here is gone from the log */
     struct install install;
     uint64_t skipped_to; /* entries up to here were never seen here: a snapshot had them */

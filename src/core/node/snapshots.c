@@ -149,8 +149,6 @@ static struct mono flush_due(const struct replica *r) {
 
     if (s->flushing || snapshots_installing(s) || applied <= s->durable_index)
         return MONO_NEVER;
-    if (fsm_store_is_busy(r->fsm)) /* the write-back would block the loop, so check again later */
-        return mono_add_ms(r->now, 1);
     if (s->now)
         return r->now;
     if (applied - s->durable_index >= r->o.snapshot_entries || r->scrub.repair_index > 0)
@@ -340,12 +338,16 @@ void snapshots_turn(struct replica *r) {
     if (s->install.state == INSTALL_DURABLE && !s->flushing && !r->scrub.verifying &&
         !views_reading(r))
         adopt(r);
-    if (!r->failed && mono_reached(r->now, flush_due(r)))
+    if (r->failed || !mono_reached(r->now, flush_due(r)))
+        return;
+    if (replica_can_scan(r))
         flush_start(r);
+    else
+        s->retry_at = mono_add_ms(r->now, REPLICA_STORE_WAIT_MS);
 }
 
 struct mono snapshots_deadline(const struct replica *r) {
-    return flush_due(r);
+    return (struct mono){MAX(flush_due(r).ns, r->snapshots.retry_at.ns)};
 }
 
 /* ---- an orderly stop ------------------------------------------------------------------------- */

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BUCKETS 16384
+#define BUCKETS 32768
 
 struct kv_behind {
     kv_behind_write_fn *write;

@@ -1,8 +1,8 @@
 /* Write-behind for the state store: a background thread writes one batch at a time.
  *
- * RocksDB takes about 4 ms to insert a batch into its memtable, which would delay every call on the
- * loop. The batch is copied, and reads find it here until the next batch replaces it. A failed
- * batch is never dropped, because the caller was told that it is written.
+ * RocksDB takes tens of milliseconds to insert a batch into its memtable, which would delay every
+ * call on the loop. The batch is copied, and reads find it here until the next batch replaces it. A
+ * failed batch is never dropped, because the caller was told that it is written.
  *
  * Thread: call all functions from one thread. `write` runs on that thread or on the writer thread,
  * never on both at once. */
@@ -11,7 +11,7 @@
 #include "base/kv.h"
 
 /* The maximum size of a copied batch. A larger batch is written synchronously. */
-#define KV_BEHIND_BYTES_MAX ((size_t) 6 * 1024 * 1024)
+#define KV_BEHIND_BYTES_MAX ((size_t) 16 * 1024 * 1024)
 
 struct kv_behind;
 typedef int kv_behind_write_fn(void *ctx, const struct kv_op *ops, size_t n);

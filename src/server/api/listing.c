@@ -83,8 +83,7 @@ static void slice(struct api_scan *scan) {
     struct listing *l = CONTAINER_OF(scan, struct listing, scan);
     int r;
 
-    /* A scan starts with a write-back, which would block the loop until the store is free. */
-    if (fsm_store_is_busy(replica_fsm(l->api->replica))) {
+    if (!replica_can_scan(l->api->replica)) {
         scan_queue(l->api, scan);
         return;
     }
@@ -92,6 +91,10 @@ static void slice(struct api_scan *scan) {
     if (api_reject_if_quarantined(l->call)) { /* the listing started before the quarantine */
         listing_free(l);
         return;
+    }
+    if (l->begun.ns == 0) { /* finding the start can scan the store too */
+        l->begun = (struct mono){uv_hrtime()};
+        l->kind->begin(l);
     }
     l->outcome = LISTING_END; /* what stays when the records run out */
     l->slice_records = 0;     /* each slice looks at one at least */
@@ -157,8 +160,7 @@ static void begin(struct api_call *call, void *request) {
     struct listing *l = call->data;
 
     (void) request; /* what is wanted of it stands in @l */
-    l->begun = (struct mono){uv_hrtime()};
-    l->kind->begin(l);
+    l->begun = (struct mono){0};
     scan_queue(l->api, &l->scan);
 }
 

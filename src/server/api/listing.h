@@ -45,7 +45,7 @@ struct listing {
     const struct listing_kind *kind;
     struct api *api;
     struct api_call *call;
-    struct mono begun; /* the scan */
+    struct mono begun; /* the first slice, or 0 before it */
     uint64_t ms_max;   /* the time after which a short page is returned */
     size_t page_size;
     uint64_t index; /* in the answer; 0 = not yet known */

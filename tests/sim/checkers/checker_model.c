@@ -11,8 +11,9 @@
 
 #define ENTRY_HEAD_BYTES 16 /* what the node puts before a command */
 #define ORIGIN_ID_SHIFT 48  /* the head ends with a number whose top bits are the proposing node */
-#define SAMPLE_EVERY 64     /* applied entries of a node: some jobs */
-#define COMPARE_EVERY 256   /* all jobs, and everything counted anew (J17) */
+#define PAUSES_PER_COMPARISON 8
+#define SAMPLE_EVERY 64   /* applied entries of a node: some jobs */
+#define COMPARE_EVERY 256 /* all jobs, and everything counted anew (J17) */
 #define SAMPLE_JOBS 12
 #define ARENA_BYTES (64UL << 20)
 
@@ -713,6 +714,10 @@ void checker_model_node(struct world *w, struct sim_node *n) {
             compare_job(w, n, b->seq);
     if (applied >= c->compared_at[n->slot] + COMPARE_EVERY) {
         c->compared_at[n->slot] = applied;
+        compare_all(w, n);
+    } else if (fsm_write_back_is_paused(replica_fsm(n->replica)) &&
+               rng_below(&c->rng, PAUSES_PER_COMPARISON) == 0) {
+        sim_count(w, SIM_STAT_WRITE_BACK_READS);
         compare_all(w, n);
     } else if (applied / SAMPLE_EVERY != before / SAMPLE_EVERY) {
         compare_some(w, n);

@@ -776,8 +776,10 @@ SHAPE(index_shape,
     SAME(from_seq),
     LOCAL(has_unfinished), /* false after a start on a full disk */
     /* These follow the write-backs. */
-    LOCAL(known_seq), LOCAL(reads), LOCAL(noted_piece), LOCAL(filter), LOCAL(filter_piece),
+    LOCAL(known_seq), LOCAL(reads), LOCAL(noted_piece), LOCAL(labels), LOCAL(filter),
+    LOCAL(filter_piece),
     /* Scratch of one write-back. */
+    LOCAL(is_paused), LOCAL(next_entry), LOCAL(groups_done),
     LOCAL(changes), LOCAL(changes_count), LOCAL(changes_cap), LOCAL(groups), LOCAL(groups_count),
     LOCAL(groups_cap), LOCAL(slots), LOCAL(slots_count), LOCAL(arena), LOCAL(head));
 #undef SHAPE_TYPE

@@ -239,6 +239,8 @@ void sim_node_crash(struct sim_node *n, bool power_cut) {
         sim_count(w, SIM_STAT_LEADER_CRASHES_TAIL);
     sim_net_died(n);
     sim_count(w, SIM_STAT_CRASHES);
+    if (fsm_write_back_is_paused(replica_fsm(n->replica)))
+        sim_count(w, SIM_STAT_WRITE_BACK_CRASHES);
     sim_trace(w, "node %u: %s", n->slot + 1, power_cut ? "power cut" : "killed");
     for (unsigned i = 0; i < w->workers_count; i++)
         if (w->workers[i].session && w->workers[i].node == n->slot)
@@ -314,9 +316,15 @@ static void node_failed(struct sim_node *n, int rc, const struct errtext *why) {
 /* One turn of the replica. Time stands still in it, so what is counted is work: what takes long on
  * a real node keeps its heartbeats waiting. */
 static void take_turn(struct sim_node *n) {
+    const uintptr_t state = (uintptr_t) replica_fsm(n->replica);
+    const bool was_paused = fsm_write_back_is_paused(replica_fsm(n->replica));
     uint64_t before = ticks_steps(n->replica), steps;
 
     replica_turn(n->replica);
+    if (fsm_write_back_is_paused(replica_fsm(n->replica)))
+        sim_count(n->world, SIM_STAT_WRITE_BACK_PAUSES);
+    if (was_paused && state != (uintptr_t) replica_fsm(n->replica))
+        sim_count(n->world, SIM_STAT_WRITE_BACK_INSTALLS);
     steps = ticks_steps(n->replica) - before;
     if (steps > TURN_STEPS_MAX)
         sim_fail(n->world, "node %u: %llu searches for ticks in one turn, %u is its share",

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 
 #define WRITES_BOTH_ONE_IN 16
+#define WRITE_BACK_ONE_IN 32
 #define CRASH_WORLDS_PERMILLE 250
 #define ROLLING_WORLDS_PERMILLE 250
 #define OLDEST_LEVEL 3       /* of a release from which a rolling upgrade is supported */
@@ -57,11 +58,25 @@ static struct sim_node *node_of(struct world *w, const struct sim_event *e) {
     return NULL;
 }
 
+/* A node that needs a snapshot has rarely applied anything just before, so its write-back is
+ * started here. The installation must discard it. */
+static void pause_write_back(struct world *w, struct sim_node *n) {
+    struct fsm *f = replica_fsm(n->replica);
+
+    if (w->o.seed % 2 == 0 && checker_installing(n) && atlas_state_intact(n) &&
+        !fsm_write_back_is_paused(f) && fsm_prepare_write_back(f) < 0)
+        sim_fail(w, "node %u cannot prepare a write-back", n->slot + 1);
+}
+
 /* What it sent just now is under way; what it wrote may be lost. */
 void faults_after(struct world *w, const struct sim_event *e) {
     struct sim_node *n = node_of(w, e);
     uint64_t one_in = w->crash_one_in;
 
+    if (n && n->up)
+        pause_write_back(w, n);
+    if (one_in > 0 && n && n->up && fsm_write_back_is_paused(replica_fsm(n->replica)))
+        one_in = WRITE_BACK_ONE_IN;
     if (n && n->up && conformance_writes_both(n))
         one_in = WRITES_BOTH_ONE_IN; /* few events find a node so */
     if (one_in == 0 || sim_faultless(w) || rng_below(&w->rng, one_in) != 0)

@@ -75,5 +75,6 @@ int fsm_first_created(struct fsm *f, int64_t ms, uint64_t *ret) _must_check_;
 bool fsm_index_complete(const struct fsm *f);
 /* Adds about 100 older jobs to the index in one batch, which takes about a millisecond. Returns 0
  * on success. Returns -ENOSPC or -EDQUOT if the disk is full; nothing has changed, and the caller
- * can retry later. Other errors are as for fsm_write_back(). */
+ * can retry later. Other errors are as for fsm_write_back(). Does nothing while a write-back is
+ * paused. */
 int fsm_index_step(struct fsm *f) _must_check_;

@@ -53,6 +53,7 @@ enum index_kind {
 
 struct index_change;
 struct index_group;
+struct overlay_entry;
 
 struct job_index {
     uint64_t from_seq;    /* first job covered; <= 1 if all are, INDEX_NONE if none is */
@@ -60,10 +61,14 @@ struct job_index {
     bool has_unfinished;  /* the stored set of unfinished jobs is up to date */
     size_t reads;         /* an estimate of the sets that the next write-back must read */
     uint64_t noted_piece; /* of the last job that `reads` has counted */
+    size_t labels;        /* of the new jobs in the overlay; each can need a set of its own */
     /* A Bloom filter with one hash function. It contains every stored set whose piece is at least
      * filter_piece, which is 0 before the first batch. */
     uint64_t filter[8192], filter_piece;
-    /* The batch being built. Empty between calls. */
+    /* The batch being built. It is empty between calls, unless a write-back is paused. */
+    bool is_paused;
+    const struct overlay_entry *next_entry; /* the first one whose changes are not collected */
+    size_t groups_done;                     /* the groups whose operations are in fsm.ops */
     struct index_change *changes;
     size_t changes_count, changes_cap;
     struct index_group *groups;
@@ -84,6 +89,8 @@ uint64_t index_host_run(uint64_t entry, int64_t run);
 /* Computes a job's terms from its record. A malformed record has no terms; the error is reported
  * when the record is read. */
 void index_terms(struct slice record, struct index_terms *ret);
+/* Returns the number of labels in @spec that get a term. */
+size_t index_labels_count(struct slice spec);
 /* Returns true if the job belongs to the set that a start reads (unfinished.h). */
 bool index_is_unfinished(const struct record_job *rec);
 static inline bool index_has(const struct index_terms *t, uint64_t term) {
@@ -100,9 +107,6 @@ bool failures_are_valid(struct slice piece);
 
 /* ---- job_index.c -------------------- */
 
-struct kv_op;
-struct overlay_entry;
-
 void index_init(struct job_index *x);
 void index_done(struct job_index *x);
 /* Reads the index header from the store. The StateMeta fields of @f must already be loaded. */
@@ -110,14 +114,14 @@ int index_load(struct fsm *f) _must_check_;
 /* Saves in @e the terms of @value, the job's record as it is in the kv store. Returns 0 or
  * -ENOMEM. */
 int index_note(struct fsm *f, struct overlay_entry *e, struct slice value) _must_check_;
-/* Computes the index changes for the records in the overlay. Writing them takes at most
- * index_ops_max() operations. */
-int index_collect(struct fsm *f) _must_check_;
-size_t index_ops_max(const struct fsm *f);
-/* Appends the index changes at f->ops[*io_count], for a batch that brings the store to
- * @applied_index. The operations are valid until index_end(), which must be called even on
- * failure. */
-int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) _must_check_;
+/* Continues to compute the index changes for the records in the overlay, which must not change
+ * until index_end(). Stops after about as much work as @records records cause. Returns 0 at the
+ * end, FSM_WRITE_BACK_MORE, or a negative error. */
+int index_prepare(struct fsm *f, size_t records) _must_check_;
+/* Completes the prepared operations at the start of f->ops, for a batch that brings the store to
+ * @applied_index, and returns their number. They are valid until index_end(), which must be called
+ * even after a failure. */
+size_t index_finish(struct fsm *f, uint64_t applied_index);
 void index_end(struct fsm *f);
 /* Asserts that the index matches the records. */
 void index_check(struct fsm *f);

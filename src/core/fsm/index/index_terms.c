@@ -64,6 +64,17 @@ static struct slice add_labels(struct index_terms *t, struct slice spec) {
     return wire_find(task, FIELD_TASK_NAME);
 }
 
+size_t index_labels_count(struct slice spec) {
+    struct wire_reader r = wire_reader_of(spec);
+    struct wire_field f;
+    size_t count = 0;
+
+    /* Nodes encode the fields in ascending order, and the count only sizes the overlay. */
+    while (count < INDEX_LABELS_MAX && wire_next(&r, &f) == 0 && f.number <= FIELD_JOB_SPEC_LABELS)
+        count += f.number == FIELD_JOB_SPEC_LABELS;
+    return count;
+}
+
 /* Returns the failure of a failed job, or else the latest failed attempt of a job that has not
  * completed. The message of a cancelled job is not an error, and may name jobs of other scopes. */
 static struct record_attempt last_failure(const struct record_job *rec) {

@@ -25,6 +25,8 @@
 #define FILTER_PIECES 16 /* the filter is emptied after this many pieces */
 #define KEPT_MAX 65536UL /* tables with more entries than this are freed after the batch */
 #define NO_CHANGE UINT32_MAX
+#define SET_RECORDS                                                                                \
+    4 /* rewriting a set counts as this many records, because it can read the disk */
 
 struct index_change {
     uint32_t next; /* next change in the same piece, or NO_CHANGE */
@@ -184,38 +186,30 @@ int index_note(struct fsm *f, struct overlay_entry *e, struct slice value) {
     return e->terms ? 0 : -ENOMEM;
 }
 
-int index_collect(struct fsm *f) {
+/* Records the index changes for one record of the overlay. */
+static int collect(struct job_index *x, const struct overlay_entry *e) {
     static const struct index_terms none = {0};
-    struct job_index *x = &f->index;
+    const struct index_terms *was = e->terms ? e->terms : &none, *now = &none;
+    const struct slice key = overlay_key(e);
+    struct index_terms found;
+    uint64_t seq;
     int r = 0;
 
-    ASSERT(x->groups_count == 0);
-    for (const struct overlay_entry *e = f->overlay.first; r == 0 && e; e = e->list_next) {
-        struct slice key = overlay_key(e);
-        const struct index_terms *was = e->terms ? e->terms : &none, *now = &none;
-        struct index_terms found;
-        uint64_t seq;
-
-        if (!e->dirty || key.data[0] != 'j')
-            continue;
-        seq = get_be64(key.data + 1);
-        if (e->exists) {
-            index_terms(overlay_value(e), &found);
-            now = &found;
-        }
-        if (x->has_unfinished && was->unfinished != now->unfinished)
-            r = change(x, GROUP_UNFINISHED, 0, seq, now->unfinished);
-        if (r == 0 && seq >= x->from_seq) /* otherwise, a build step will index it */
-            r = change_job(x, seq, was, now);
+    if (!e->dirty || key.data[0] != 'j')
+        return 0;
+    seq = get_be64(key.data + 1);
+    if (e->exists) {
+        index_terms(overlay_value(e), &found);
+        now = &found;
     }
+    if (x->has_unfinished && was->unfinished != now->unfinished)
+        r = change(x, GROUP_UNFINISHED, 0, seq, now->unfinished);
+    if (r == 0 && seq >= x->from_seq) /* otherwise, a build step will index it */
+        r = change_job(x, seq, was, now);
     return r;
 }
 
 /* ---- writing a batch ------------------------------------------------------------------------- */
-
-size_t index_ops_max(const struct fsm *f) {
-    return f->index.groups_count + 2;
-}
 
 static struct slice key_of(const struct index_group *g, uint8_t out[INDEX_KEY_BYTES]) {
     return g->kind == GROUP_TERM         ? index_key(g->term, g->piece, out)
@@ -316,10 +310,29 @@ static struct kv_op head_op(struct job_index *x, uint64_t applied_index) {
     return op;
 }
 
-int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
+/* Sorts the groups by the first bits of their terms, because RocksDB inserts and finds nearly
+ * sorted keys much faster. This counting sort reuses the hash table, which is at most half full:
+ * the first half holds the counts, and the second half receives the indexes of the groups. */
+static void sort_groups(struct job_index *x) {
+    const size_t half = x->slots_count / 2;
+    const int shift = 64 - __builtin_ctzl(half);
+    uint32_t *counts = x->slots;
+
+    ASSERT(x->groups_count <= half);
+    memset(counts, 0, half * sizeof(*counts));
+    for (size_t i = 0; i < x->groups_count; i++)
+        counts[x->groups[i].term >> shift]++;
+    for (size_t i = 1; i < half; i++)
+        counts[i] += counts[i - 1];
+    for (size_t i = x->groups_count; i-- > 0;)
+        x->slots[half + --counts[x->groups[i].term >> shift]] = (uint32_t) i;
+}
+
+/* Puts the operations of up to @count more groups into f->ops. Returns as index_prepare() does. */
+static int write_groups(struct fsm *f, size_t count) {
     struct job_index *x = &f->index;
     const uint64_t unused_piece = (x->known_seq - 1) / FIND_SET_JOBS + 1;
-    int r;
+    int r = store_reserve_ops(f, x->groups_count + 2); /* with the two headers */
 
     if (x->filter_piece == 0 || unused_piece >= x->filter_piece + FILTER_PIECES) {
         memset(x->filter, 0, sizeof(x->filter));
@@ -327,15 +340,44 @@ int index_write(struct fsm *f, uint64_t applied_index, size_t *io_count) {
     }
     buf_clear(&f->read);
     /* Reserve the maximum size in advance, so that memory use does not depend on the data. */
-    r = buf_reserve(&f->read, FAILURES_PIECE_BYTES_MAX);
-    for (size_t i = 0; r == 0 && i < x->groups_count; i++)
-        r = write_group(f, &x->groups[i], &f->ops[(*io_count)++]);
-    f->ops[(*io_count)++] = head_op(x, applied_index);
+    if (r == 0)
+        r = buf_reserve(&f->read, FAILURES_PIECE_BYTES_MAX);
+    if (x->groups_done == 0 && x->groups_count > 0)
+        sort_groups(x);
+    for (; r == 0 && count > 0 && x->groups_done < x->groups_count; count--, x->groups_done++)
+        r = write_group(f, &x->groups[x->slots[x->slots_count / 2 + x->groups_done]],
+                        &f->ops[x->groups_done]);
+    return r == 0 && x->groups_done < x->groups_count ? FSM_WRITE_BACK_MORE : r;
+}
+
+int index_prepare(struct fsm *f, size_t records) {
+    struct job_index *x = &f->index;
+    int r = 0;
+
+    if (!x->is_paused) {
+        ASSERT(x->groups_count == 0);
+        x->is_paused = true;
+        x->next_entry = f->overlay.first;
+    }
+    for (; r == 0 && records > 0 && x->next_entry; records--) {
+        r = collect(x, x->next_entry);
+        x->next_entry = x->next_entry->list_next;
+    }
+    if (r == 0 && x->next_entry)
+        return FSM_WRITE_BACK_MORE;
+    return r < 0 ? r : write_groups(f, records / SET_RECORDS + 1);
+}
+
+size_t index_finish(struct fsm *f, uint64_t applied_index) {
+    struct job_index *x = &f->index;
+    size_t count = x->groups_count;
+
+    ASSERT(x->groups_done == count && count + 2 <= f->ops_cap);
+    f->ops[count++] = head_op(x, applied_index);
     if (x->has_unfinished) /* its header is the applied index, which head_op() has encoded */
-        f->ops[(*io_count)++] =
-            (struct kv_op){.key = slice_of(UNFINISHED_PREFIX, INDEX_PREFIX_BYTES),
-                           .value = slice_of(x->head + 1, 8)};
-    return r;
+        f->ops[count++] = (struct kv_op){.key = slice_of(UNFINISHED_PREFIX, INDEX_PREFIX_BYTES),
+                                         .value = slice_of(x->head + 1, 8)};
+    return count;
 }
 
 void index_end(struct fsm *f) {
@@ -345,7 +387,8 @@ void index_end(struct fsm *f) {
         drop_tables(x);
     if (x->slots_count > 0)
         memset(x->slots, 0, x->slots_count * sizeof(*x->slots));
-    x->changes_count = x->groups_count = 0;
+    x->changes_count = x->groups_count = x->groups_done = 0;
+    x->is_paused = false;
     arena_clear(&x->arena);
 }
 
@@ -440,8 +483,10 @@ static int step(struct fsm *f, struct kv_iter *it, size_t *io_count) {
     }
     r = step_add(f, it);
     if (r == 0)
-        r = store_reserve_ops(f, index_ops_max(f));
-    return r < 0 ? r : index_write(f, f->written_index, io_count);
+        r = write_groups(f, SIZE_MAX);
+    if (r == 0)
+        *io_count = index_finish(f, f->written_index);
+    return r;
 }
 
 int fsm_index_step(struct fsm *f) {
@@ -451,7 +496,7 @@ int fsm_index_step(struct fsm *f) {
     int r;
 
     ASSERT(!f->failed);
-    if (fsm_index_complete(f))
+    if (fsm_index_complete(f) || f->index.is_paused) /* a write-back is using the tables */
         return 0;
     r = store_seen(f, f->kv->ops->iter_open(f->kv, NULL, &it));
     if (r < 0)

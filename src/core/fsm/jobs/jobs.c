@@ -431,6 +431,7 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
     if (r == 0)
         r = large_input_store(f, seq, rec);
     rec->plain_bytes = wire_bytes_below(rec->spec, RECORD_OPTIONS_FIELD);
+    f->index.labels += index_labels_count(rec->spec);
     if (r == 0)
         r = jobs_read_spec(f, j, rec);
     if (r < 0)

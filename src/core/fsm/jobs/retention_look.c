@@ -171,7 +171,7 @@ int fsm_look_for_old(struct fsm *f, uint64_t first, uint64_t last, struct fsm_ex
         struct fsm_creation next = {.seq = end};
 
         /* A gap can be of any size, for example after a restore. The job index has its end. */
-        r = ret->looked_at == 0 ? fsm_next_job(f, end, &next) : 0;
+        r = ret->looked_at == 0 && fsm_write_back_is_short(f) ? fsm_next_job(f, end, &next) : 0;
         ret->next_seq = r == 0 ? next.seq : end;
         ret->next_due = FSM_REMOVABLE_NOW;
         if (r == -ENOSPC || r == -EDQUOT) /* the index needs a write-back, but a scan does not */

@@ -24,6 +24,7 @@
 enum backup_state { BACKUP_BARRIER, BACKUP_READING, BACKUP_BLOCKED, BACKUP_ENDED };
 
 struct api_backup {
+    struct api_scan scan; /* queued while the view waits for the store */
     struct api *api;
     struct api_call *call;
     enum backup_state state;
@@ -42,6 +43,8 @@ static void backup_set_state(struct api_backup *b, enum backup_state to) {
     ASSERT((size_t) b->state < ARRAY_LEN(backup_edges));
     ASSERT(backup_edges[b->state] >> to & 1u);
     b->state = to;
+    if (b->scan.queued)
+        scan_remove(b->api, &b->scan);
     if (to == BACKUP_ENDED)
         b->view = replica_view_close(b->view); /* what it keeps on disk is free again */
 }
@@ -130,9 +133,15 @@ static void backup_on_writable(struct api_call *call) {
 /* ---- the call ----------------------------------------------------------------------------------
  */
 
-static void begin(struct api_backup *b) {
-    int rc = replica_view_open(b->api->replica, &b->view);
+static void begin(struct api_scan *scan) {
+    struct api_backup *b = CONTAINER_OF(scan, struct api_backup, scan);
+    int rc;
 
+    if (!replica_can_scan(b->api->replica)) {
+        scan_queue(b->api, scan);
+        return;
+    }
+    rc = replica_view_open(b->api->replica, &b->view);
     if (rc < 0) {
         fail(b, rc);
         return;
@@ -152,7 +161,7 @@ static void on_barrier(void *arg, enum replica_status status, uint64_t index) {
         return;
     b = call->data;
     if (status == REPLICA_OK) {
-        begin(b);
+        begin(&b->scan);
         return;
     }
     backup_set_state(b, BACKUP_ENDED);
@@ -165,6 +174,7 @@ static struct api_backup *backup_new(struct api_call *call) {
 
     if (!b)
         return NULL;
+    b->scan.slice = begin;
     b->api = a;
     b->call = call;
     CHAIN_PUSH(a->backups, b);

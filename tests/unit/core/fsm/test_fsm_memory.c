@@ -192,7 +192,7 @@ static void submit_many(struct world *w, size_t from, size_t to, bool keyed) {
  * that from the half of them to all of them no more than @each was taken for one, but more than
  * half of it: the figure is no wild guess either. (A table that doubles has doubled in between.) */
 static void demand(const char *what, size_t n, size_t each, size_t used_at_half) {
-    size_t overlay = FSM_MEMORY_OVERLAY_BYTES(8UL * 1024 * 1024);
+    size_t overlay = FSM_MEMORY_OVERLAY_BYTES(FSM_OVERLAY_BYTES_MAX);
     size_t per_thing = (used - used_at_half) / (n - n / 2);
 
     print_message("%s: %zu: %zu bytes in use, %zu at the peak; %zu each, stated %zu\n", what, n,
@@ -227,6 +227,37 @@ static void test_jobs(void **state) {
         settle(&w);
         assert_true(used <= FSM_MEMORY_BASE_BYTES + counts[i] * FSM_MEMORY_JOB_BYTES);
         assert_true(used <= pending + FSM_MEMORY_BASE_BYTES / 8); /* scratch of a longer list */
+        world_done(&w);
+    }
+}
+
+/* Goal: the bound holds in a write-back of small jobs whose labels each need their own set. */
+static void test_labelled_jobs(void **state) {
+    const size_t jobs = 30000;
+    Chronos__V1__JobSpec__LabelsEntry labels[8], *pointers[ARRAY_LEN(labels)];
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    char keys[ARRAY_LEN(labels)][2], value[16];
+    struct world w;
+
+    (void) state;
+    spec.labels = pointers;
+    for (spec.n_labels = 2; spec.n_labels <= ARRAY_LEN(labels); spec.n_labels *= 2) {
+        for (size_t i = 0; i < spec.n_labels; i++) {
+            chronos__v1__job_spec__labels_entry__init(pointers[i] = &labels[i]);
+            (void) snprintf(keys[i], sizeof(keys[i]), "%c", (int) ('a' + i));
+            labels[i].key = keys[i];
+            labels[i].value = value;
+        }
+        world_init(&w);
+        for (size_t i = 0; i < jobs; i++) {
+            (void) snprintf(value, sizeof(value), "%zx", i);
+            apply(&w, cmd_submit_spec(&spec, 1, w.x.now_ms));
+        }
+        settle(&w);
+        print_message("%zu labels: %zu bytes in use, %zu at the peak\n", spec.n_labels, used, peak);
+        assert_true(used <= FSM_MEMORY_BASE_BYTES + jobs * FSM_MEMORY_JOB_BYTES);
+        assert_true(peak <= FSM_MEMORY_BASE_BYTES + jobs * FSM_MEMORY_JOB_BYTES +
+                                FSM_MEMORY_OVERLAY_BYTES(FSM_OVERLAY_BYTES_MAX));
         world_done(&w);
     }
 }
@@ -378,7 +409,7 @@ int main(void) {
         cmocka_unit_test(test_jobs),         cmocka_unit_test(test_ended_jobs),
         cmocka_unit_test(test_refused_jobs), cmocka_unit_test(test_keys),
         cmocka_unit_test(test_workers),      cmocka_unit_test(test_nodes),
-        cmocka_unit_test(test_schedules),
+        cmocka_unit_test(test_schedules),    cmocka_unit_test(test_labelled_jobs),
     };
 
     return cmocka_run_group_tests_name("fsm_memory", tests, NULL, NULL);

@@ -145,6 +145,7 @@ void node_world_init(struct node_world *w, unsigned count) {
     w->now_ns = NS_PER_S;
     replica_options_default(&w->options, 1, 1);
     w->options.controllers = controllers_all;
+    w->options.fsm.write_step_records = SIZE_MAX; /* a pause would need time to pass */
     w->options.wal.segment_bytes = WAL_SEGMENT_BYTES_MIN;
     w->options.wal.spare_segments = 1;
     w->options.client_address = "node:1";
