@@ -4,7 +4,7 @@
 Usage: bench_instructions.py CHRONOS [OLD] [--loads LOAD...] [--keep DIR]
 
 One node runs under cachegrind, which counts the instructions of all its threads. The count includes an orderly stop, so
-writes that the node has postponed are counted too. The cost of a start and a stop without jobs is subtracted. One client
+writes that the node has postponed are counted too. The cost of a start and stop without jobs is subtracted. One client
 sends one request at a time, so that the count hardly depends on other work on the machine. The loads are:
 
   submit    Each task is submitted with its own request, and does not run.
