@@ -71,7 +71,7 @@ export const taskNames = (): string[] => [...new Set(status.value?.workers.flatM
 /* Returns the ids of the workers that a host name or worker id denotes. An unknown name is taken as an id. */
 export async function workersOf(host: string): Promise<string[]> {
   if (!host) return [];
-  const { workers } = status.value && workersAt > 0 ? status.value : await loadStatus();
+  const { workers } = await currentStatus(true);
   const ids = workers.filter((w) => w.host === host || w.id === host).map((w) => w.id);
   return ids.length > 0 ? ids : [host];
 }

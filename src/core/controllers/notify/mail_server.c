@@ -56,8 +56,8 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 }
 
 /* The controller of leases has listed the workers, because it comes earlier in the table. */
-static bool status(struct replica *r, _unused_ struct arena *a,
-                   Chronos__V1__GetClusterStatusResponse *s) {
+static bool list_workers(struct replica *r, _unused_ struct arena *a,
+                         Chronos__V1__GetClusterStatusResponse *s) {
     for (size_t i = 0; i < s->n_workers; i++) {
         const struct fsm_worker *w = fsm_worker_find(replica_fsm(r), s->workers[i]->id);
 
@@ -76,4 +76,4 @@ const struct controller mail_server_controller = {
     .led = changed,
     .jumped = changed,
     .alarms = alarms,
-    .status = status};
+    .list_workers = list_workers};
