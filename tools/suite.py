@@ -339,6 +339,9 @@ def own_tests(steps: Steps) -> list[Task]:
              Load.EXCLUSIVE, (program,), ("chronos",)),
         Task("load.scale", script_command(ROOT / "tests/bench/bench_scale.py") + [CHRONOS], Load.ALONE,
              (program,), ("chronos",)),
+        Task("load.instructions", ["sh", "-c", 'old=$(OPTIMIZED=1 tools/previous_release.sh) && exec "$@" "$old"', "sh",
+                                   *script_command(ROOT / "tests/bench/bench_instructions.py"), CHRONOS],
+             Load.TIMED, (program,), ("chronos",), timeout_s=1800),
         # clang-tidy generates headers in build/release, so it must not run during the build.
         *(Task(f"lint.{name}", ["tools/lint.sh", name], needs=(release,) if name == "tidy" else ())
           for name in LINTERS),
