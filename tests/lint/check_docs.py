@@ -104,7 +104,7 @@ def check_manual(problems: list[str]) -> int:
         if page.is_relative_to(DOCS / "internals") or GENERATED_PAGE in text:
             continue
         words += len(text.split())
-        may_name_level = page.name == "upgrade.md" or page.parent.name == "reference"
+        may_name_level = page.name == "upgrade.md" or page.parent.name in ("reference", "edition-1")
         if not may_name_level and re.search(r"feature\s+level(\]\([^)]*\))?\s+\d", text, re.I):
             problems.append(f"{page.relative_to(ROOT)}: names a feature level; move that to docs/operations/upgrade.md")
     return words

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Goal: after the downgrade in docs/reference/release-differences.md, each crontab entry runs once a minute.
+# Goal: after the downgrade in docs/edition-1/release-differences.md, each crontab entry runs once a minute.
 # Method: one entry is migrated under 0.4.0, and another is added after the backup. Each run records its minute and
 # its scheduler. test_services.sh runs this script on a booted host that has cron. Usage: downgrade.sh OLD.deb NEW.deb
 set -uo pipefail
