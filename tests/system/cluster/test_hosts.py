@@ -68,7 +68,7 @@ def flags(host, number, *more):
 
 
 def test_written(c, world):
-    found = manual.steps("docs/operations/install.md", "On a trusted network")
+    found = manual.steps("docs/operations/without-services.md", "On a trusted network")
     c.equal("the manual forms a cluster on one host and joins it from another", [h for h, _ in found], [[1], [2]])
     for (host,), (command,) in found:
         server = Server(world, host, *shlex.split(command)[2:])

@@ -18,8 +18,8 @@ from tests.system.lib import checks, manual, rpc  # noqa: E402
 from tests.system.lib.cluster import ROOT  # noqa: E402
 from tests.system.lib.services import Servers  # noqa: E402
 
-INSTALL, MEMBERSHIP, UPGRADE, BACKUP, TLS = (f"docs/operations/{name}.md" for name in (
-    "install", "membership", "upgrade", "backup-and-restore", "tls"))
+INSTALL, WITHOUT_SERVICES, MEMBERSHIP, UPGRADE, BACKUP, TLS, FORWARDING = (f"docs/operations/{name}.md" for name in (
+    "install", "without-services", "membership", "upgrade", "backup-and-restore", "tls", "forwarding-output"))
 ADMIN = ("ca.crt", "admin.crt", "admin.key")
 # The procedures that other tests follow: the file of the test, and its function or command. system.examples runs all
 # `console` blocks.
@@ -52,7 +52,8 @@ class Runbooks(Servers):
         self.done = set()  # (page, heading)
 
     def type(self, host, command):
-        """The hosts share the machine's /etc, so each gets a directory in place of /etc/systemd."""
+        """The hosts share the machine's /etc and /var, so each gets its own /etc/systemd and /var/log."""
+        command = command.replace("/var/log", f"{self.directory}/var-log{host}")
         return super().type(host, command.replace("/etc/systemd", f"{self.directory}/systemd{host}"))
 
     def status(self, host, prefix=""):
@@ -166,7 +167,7 @@ class Runbooks(Servers):
 
 
 def test_install_and_resize(c, w):
-    w.procedure(c, "README.md", "Installing on servers", [1, 2, 3], new_cluster=True)
+    w.procedure(c, INSTALL, "Installing a cluster", [1, 2, 3], new_cluster=True)
     w.procedure(c, INSTALL, "Adding a worker host", [1, 2, 3])
     w.wait_for_worker(c, 7)
     status = w.status(1)
@@ -177,6 +178,16 @@ def test_install_and_resize(c, w):
         w.run_job(c, host, "daemon")
     w.procedure(c, MEMBERSHIP, "Adding nodes", [1, 2, 3, 4, 5])
     w.procedure(c, MEMBERSHIP, "Removing nodes", [1, 2, 3])
+
+
+def test_first_examples(c, w):
+    """The examples at the start of these pages have the results that the text states."""
+    w.follow(c, TLS, "TLS", 3)
+    request = manual.steps(TLS, "TLS")[0][1][-1]
+    c.equal("the request over TLS", w.run(1, request)[1].strip(), "ok")
+    w.follow(c, FORWARDING, "Forwarding output", 3)
+    c.check("the output is forwarded", checks.poll_for(
+        lambda: '"message":"hello"' in w.type(1, "cat /var/log/chronos/jobs.jsonl")[1], 10, 0.1), w.log(1)[-800:])
 
 
 def test_maintenance(c, w):
@@ -245,11 +256,11 @@ def test_failures(c, w):
 def test_encryption(c, w):
     """Forms a second cluster without TLS, and encrypts it."""
     w.start_over()
-    settings = manual.blocks(manual.section(INSTALL, "With a fixed member list"), "yaml")[0]
+    settings = manual.blocks(manual.section(WITHOUT_SERVICES, "With a fixed member list"), "yaml")[0]
     for host in (1, 2, 3):
         w.etc(host).mkdir()
         (w.etc(host) / "chronos.yaml").write_text(settings)
-    w.procedure(c, INSTALL, "With a fixed member list", [1, 2, 3], new_cluster=True)
+    w.procedure(c, WITHOUT_SERVICES, "With a fixed member list", [1, 2, 3], new_cluster=True)
 
     def follow_prose(host, command):
         if command.startswith("for "):
@@ -281,5 +292,5 @@ def test_coverage(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(Runbooks(), test_install_and_resize, test_maintenance, test_restore,
+    checks.run(*checks.bind(Runbooks(), test_install_and_resize, test_first_examples, test_maintenance, test_restore,
                             test_new_machine, test_same_address, test_failures, test_encryption, test_coverage))

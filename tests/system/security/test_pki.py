@@ -91,7 +91,7 @@ class PkiHosts:
 
 def written():
     """Yields (host, words) for each command of the manual's section, in order."""
-    for where, commands in manual.steps("docs/operations/install.md", "Running without the services"):
+    for where, commands in manual.steps("docs/operations/without-services.md", "Running without the services"):
         yield from ((host, shlex.split(command)) for host in where for command in commands)
 
 
