@@ -16,40 +16,8 @@ from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import BIN, ROOT, Cluster, free_base_port, temporary_directory
 from tests.system.lib.receiver import Receiver
 
-JOB_ID = r"\bj[1-2][0-9a-z]{1,2}\b"
-VARIABLE = [
-    JOB_ID,
-    r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?(?: (?:UTC|CES?T)\b)?",
-    r"(?:\b\d+(?:\.\d+)? ?(?:ms|min|days?|[smhd])\b ?)+(?: ago)?|\bnever\b",
-    r"127\.0\.0\.1:\d+", r"\bnode\d\b", r"\b\d+/\d+\b", r"(?<=fencing token )\d+", r'(?<="index":)\d+',
-    r'(?<=etag: ")\d+', r"\bchr_\w+", r"\bwhsec_\S+", r"\b\d+ +\d+ +/\S+(?: +\(leader\))?",
-]
 READ_ONLY = re.compile(r"chronos (why|check|audit|\w+ (list|get|history|logs))\b")
 WORKER = "builder-1"
-
-
-def commands(page):
-    """Returns the page's examples as a list of (command, documented output)."""
-    text = "".join(manual.blocks(page.read_text(encoding="utf-8"), "console"))
-    return [tuple(part.split("\n", 1)) for part in re.split(r"^\$ ", text, flags=re.M)[1:]]
-
-
-def match(documented, output):
-    """Returns a map from documented to actual job ids if the output matches, or None."""
-    pattern, ids = "", []
-    for token in re.finditer("|".join(f"({p})" for p in (r"\s*\.\.\.\s*", *VARIABLE, r"\s+", ".")), documented.strip()):
-        kind = token.lastindex - 2
-        if kind < 0:
-            pattern += ".*?"
-        elif kind == 0:
-            pattern += f"({JOB_ID})"
-            ids.append(token[0])
-        elif kind < len(VARIABLE):
-            pattern += f"(?:{VARIABLE[kind]})\\s*"
-        else:
-            pattern += r"\s*" if token[0].isspace() else re.escape(token[0])
-    found = re.fullmatch(pattern, output.strip(), re.S)
-    return found and dict(zip(ids, found.groups()))
 
 
 class Shell:
@@ -65,8 +33,6 @@ class Shell:
         self.port = self.cluster.base_port if self.cluster else free_base_port()
         os.mkdir(f"{self.directory}/bin")
         os.symlink(BIN, f"{self.directory}/bin/chronos")
-        os.makedirs(f"{self.directory}/etc/cron.d")
-        pathlib.Path(self.directory, "etc/crontab").write_text("# no entries\n", encoding="ascii")
         self.environment = {"PATH": f"{self.directory}/bin:{os.environ['PATH']}", "HOME": self.directory,
                             "TZ": "UTC", "CHRONOS_TIMES": "utc", "CHRONOS_ADDRESS": f"127.0.0.1:{self.port}"}
         self.ids = {}
@@ -75,13 +41,11 @@ class Shell:
 
     def localize(self, command):
         command = re.sub(r"127\.0\.0\.1:74(\d\d)", lambda m: f"127.0.0.1:{self.port + int(m[1])}", command)
-        command = re.sub(JOB_ID, lambda m: self.ids.get(m[0], m[0]), command)
+        command = re.sub(manual.JOB_ID, lambda m: self.ids.get(m[0], m[0]), command)
         command = re.sub(r'(?<=If-Match: ")\d+', self.etag, command)
         command = re.sub(r"(?<=^kill -9 )\d+", lambda _: re.search(
             r"(\d+) +\d+ +\S+ +\(leader\)", self.output("dev"))[1], command)
-        command = re.sub(r"(?<=schedule import )", "--host web1 --user-column ", command)
-        command = command.replace("https://example.com", self.receiver.url)
-        return command.replace("/etc/cron", f"{self.directory}/etc/cron")
+        return command.replace("https://example.com", self.receiver.url)
 
     def output(self, name):
         return pathlib.Path(self.directory, name + ".log").read_text(encoding="utf-8")
@@ -123,7 +87,7 @@ class Shell:
             return code == 0, output
         if "preview" in command and "--from" in command:
             return output.split() == documented.split(), output
-        ids = match(documented, output)
+        ids = manual.match(documented, output)
         self.ids.update(ids or {})
         return ids is not None, output
 
@@ -154,14 +118,16 @@ def page_test(page, examples):
 
 def test_matching(c):
     """The comparison tolerates variable values and rejects other differences."""
-    c.equal("ids and times may differ", match("j11 took 4ms\n", "j2ab  took 1.5s"), {"j11": "j2ab"})
-    c.equal("a different word does not match", match("j11 Completed", "j11 Failed"), None)
-    c.equal("a different number does not match", match("exit code 0", "exit code 3"), None)
-    c.equal("an additional line does not match", match("hello", "hello\nerror"), None)
+    c.equal("ids and times may differ", manual.match("j11 took 4ms\n", "j2ab  took 1.5s"), {"j11": "j2ab"})
+    c.equal("a different word does not match", manual.match("j11 Completed", "j11 Failed"), None)
+    c.equal("a different number does not match", manual.match("exit code 0", "exit code 3"), None)
+    c.equal("an additional line does not match", manual.match("hello", "hello\nerror"), None)
 
 
+# The examples of this guide replace the cron daemon, so system.cron_guide runs them on a host of its own.
+CRON_GUIDE = ROOT / "docs/guide/migrating-from-cron.md"
 PAGES = {page: found for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-         if (found := commands(page))}
+         if page != CRON_GUIDE and (found := manual.commands(page))}
 
 
 # The examples of these guides need an SDK or Podman, so other tests run them.
@@ -174,7 +140,8 @@ RUN_ELSEWHERE = {"python.md": "sdk/test_python_sdk.py", "typescript.md": "sdk/te
 def test_coverage(c):
     def is_run(page):
         other = RUN_ELSEWHERE.get(page.name)
-        return page in PAGES or (other and page.name in (ROOT / "tests/system" / other).read_text(encoding="utf-8"))
+        return page in (*PAGES, CRON_GUIDE) or (
+            other and page.name in (ROOT / "tests/system" / other).read_text(encoding="utf-8"))
 
     c.equal("every guide has an example", [p.name for p in (ROOT / "docs/guide").iterdir() if not is_run(p)], [])
 

@@ -4,6 +4,15 @@ import textwrap
 
 from tests.system.lib.cluster import ROOT
 
+JOB_ID = r"\bj[1-2][0-9a-z]{1,2}\b"
+VARIABLE = [
+    JOB_ID,
+    r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)?(?: (?:UTC|CES?T)\b)?",
+    r"(?:\b\d+(?:\.\d+)? ?(?:ms|min|days?|[smhd])\b ?)+(?: ago)?|\bnever\b",
+    r"127\.0\.0\.1:\d+", r"\bnode\d\b", r"\b\d+/\d+\b", r"(?<=fencing token )\d+", r'(?<="index":)\d+',
+    r'(?<=etag: ")\d+', r"\bchr_\w+", r"\bwhsec_\S+", r"\b\d+ +\d+ +/\S+(?: +\(leader\))?",
+]
+
 
 def section(page, heading):
     """Returns the text from the heading to the next heading of any level."""
@@ -31,3 +40,27 @@ def steps(page, heading):
             elif command and not command.startswith("#"):
                 found[-1][1].append(command)
     return found
+
+
+def commands(page):
+    """Returns the page's examples as a list of (command, documented output)."""
+    text = "".join(blocks(page.read_text(encoding="utf-8"), "console"))
+    return [tuple(part.split("\n", 1)) for part in re.split(r"^\$ ", text, flags=re.M)[1:]]
+
+
+def match(documented, output):
+    """Returns a map from documented to actual job ids if the output matches, or None."""
+    pattern, ids = "", []
+    for token in re.finditer("|".join(f"({p})" for p in (r"\s*\.\.\.\s*", *VARIABLE, r"\s+", ".")), documented.strip()):
+        kind = token.lastindex - 2
+        if kind < 0:
+            pattern += ".*?"
+        elif kind == 0:
+            pattern += f"({JOB_ID})"
+            ids.append(token[0])
+        elif kind < len(VARIABLE):
+            pattern += f"(?:{VARIABLE[kind]})\\s*"
+        else:
+            pattern += r"\s*" if token[0].isspace() else re.escape(token[0])
+    found = re.fullmatch(pattern, output.strip(), re.S)
+    return found and dict(zip(ids, found.groups()))
