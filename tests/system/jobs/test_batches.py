@@ -1,7 +1,8 @@
 #!/usr/bin/env tools/python
 """Batches, and steps with for_each.
 
-Goal: the API and the CLI behave as docs/guide/batches.md describes, including limits, retention and scoped tokens.
+Goal: the API and the CLI behave as docs/guide/batches.md and docs/reference/batches.md describe, including limits,
+retention and scoped tokens.
 Method: one node with its worker. Jobs wait for, or fail without, marker files that the test creates.
 """
 import json

@@ -8,8 +8,7 @@ Spared     A stop ends neither the programs of other jobs nor anything that the 
 Bounded    A process runs at most max_jobs jobs, and exits once it exceeds max_memory. At most OVERSIZED_MAX
            replaced processes that lack memory run jobs at a time, and one more for each pause with a warning.
 
-Each exception names the section of python-sdk.md or typescript-sdk.md, in docs/edition-1 or docs/reference, that gives
-its reason.
+Each exception names the section of the SDKs' pages, in docs/edition-1 or docs/reference, that gives its reason.
 """
 import collections
 import dataclasses
