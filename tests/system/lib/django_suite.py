@@ -8,6 +8,7 @@ import http.client
 import json
 import os
 import pathlib
+import re
 import shutil
 import socket
 import sys
@@ -119,9 +120,10 @@ def install(c, p):
                                           str(source)], WAIT_S)
     c.require("the wheel installs", code == 0, output + errors)
     shutil.rmtree(source)
-    for heading in ("Setup", "Transactions", *(["The django.tasks backend"] if p.version >= 6 else [])):
+    for heading in ("A first task", "Models and schedules", "Transactions",
+                    *(["The django.tasks backend"] if p.version >= 6 else [])):
         for block in manual.blocks(manual.section(GUIDE, heading), "python"):
-            p.append(block.splitlines()[0].removeprefix("# "), block)
+            p.append(block.split()[1].rstrip(","), block)
     p.append("settings.py", 'CHRONOS["IMPORTS"] = ["probes.imported_by_setting"]\n')
     p.append("settings.py", BACKEND_SETTINGS if p.version >= 6 else "")
     code, output = p.manage("check", "--fail-level", "WARNING")
@@ -133,6 +135,20 @@ def install(c, p):
                     "migrate --database archive"):
         code, output = p.manage(*command.split())
         c.require(f"{command} succeeds", code == 0, output)
+
+
+def first_task(c, p):
+    """The guide's first example runs with the one token that docs/guide/tasks.md recommends."""
+    _, (migrate, start, submit), documented = manual.first_task(GUIDE)
+    create = re.search(r"^\$ chronos (token create .*)", manual.section("docs/guide/tasks.md", "Permissions"), re.M)[1]
+    p.append("shop.token", p.cluster.must(*create.split()))
+    token = {"CHRONOS_TOKEN_FILE": "shop.token"}
+    c.equal("the guide's migration succeeds", p.manage(*migrate[2:], **token)[0], 0)
+    p.start(*start[1:], **token)
+    code, output = p.manage(*submit[2:], **token)
+    # Django 6 first reports the models that its shell has imported.
+    c.check("the guide's first example prints its result", code == 0 and f"\n{output}".endswith(f"\n{documented}"),
+            output)
 
 
 def configuration(c, p):
@@ -454,6 +470,6 @@ def main(python):
         project.cluster.print_logs(10)
 
     selected = os.environ.get("SCENARIOS")
-    parts = [function for function in (configuration, cases, connections, outbox, survival)
+    parts = [function for function in (first_task, configuration, cases, connections, outbox, survival)
              if not selected or function.__name__ in selected.split(",")]
     checks.run(*map(part, (install, *parts)), on_failure=print_logs)

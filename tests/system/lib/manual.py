@@ -1,5 +1,6 @@
 """Reads sections and code blocks from the manual, for the tests that run its examples."""
 import re
+import shlex
 import textwrap
 
 from tests.system.lib.cluster import ROOT
@@ -25,6 +26,19 @@ def blocks(text, language):
     """Returns the contents of the fenced blocks of one language, including those in list items."""
     found = re.findall(rf"^( *)```{language}\n(.*?)^\1```$", text, re.S | re.M)
     return [textwrap.dedent(body) for _, body in found]
+
+
+def first_task(page):
+    """Returns the section "A first task" as (its text, its commands as lists of words, the last one's output)."""
+    text = section(page, "A first task")
+    commands = [shlex.split(line) for block in blocks(text, "sh") for line in block.splitlines()]
+    return text, commands, re.search(r"The command prints `(.*?)`", text)[1] + "\n"
+
+
+def join_continued(found):
+    """Appends each block whose first line is a comment such as "# tasks.py, continued" to the first block."""
+    parts = [block for block in found if block.partition("\n")[0].endswith(", continued")]
+    return ["\n\n".join([found[0], *parts]), *(block for block in found[1:] if block not in parts)]
 
 
 def steps(page, heading):

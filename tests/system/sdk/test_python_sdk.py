@@ -17,7 +17,7 @@ import time
 
 from tests.system.lib import checks, manual, processes
 from tests.system.lib.checks import poll_for, wait_for
-from tests.system.lib.cluster import ROOT, Cluster, cli, silent_address, temporary_directory
+from tests.system.lib.cluster import BIN, ROOT, Cluster, cli, silent_address, temporary_directory
 from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.receiver import Receiver
 
@@ -84,11 +84,23 @@ def test_wheel(c, w):
     c.check("it has the program's version", sdk.__version__ in cli("--version")[1])
 
 
+def test_first_tasks(c, w):
+    programs = {"chronos": BIN, "python3": w.python, "chronos-tasks": str(w.directory / "venv/bin/chronos-tasks")}
+    for page in ("tasks.md", "python.md", "migrating-from-celery.md"):
+        text, (start, submit), documented = manual.first_task(f"docs/guide/{page}")
+        (folder := w.directory / f"first-{page}").mkdir()
+        (folder / "tasks.py").write_text(manual.blocks(text, "python")[0], encoding="utf-8")
+        worker = w.start(programs[start[0]], *start[1:], cwd=folder)
+        c.equal(f"{page}: the first example prints its result",
+                w.run(programs[submit[0]], *submit[1:], cwd=folder), (0, documented))
+        stop(worker)
+
+
 def test_manual(c, w):
-    for page in ("README.md", "sdk/python/README.md", "docs/guide/python.md"):
+    for page in ("README.md", "sdk/python/README.md", "docs/guide/migrating-from-celery.md", "docs/guide/python.md"):
         folder = w.directory / page.replace("/", "_")
         folder.mkdir()
-        blocks = manual.blocks((ROOT / page).read_text(encoding="utf-8"), "python")
+        blocks = manual.join_continued(manual.blocks((ROOT / page).read_text(encoding="utf-8"), "python"))
         names = ["tasks.py", *(f"block{i}.py" for i in range(1, len(blocks)))]
         for name, block in zip(names, blocks):
             (folder / name).write_text(block, encoding="utf-8")
@@ -447,8 +459,8 @@ def test_proxy_responses(c):
 
 
 world = PythonProject()
-checks.run(*checks.bind(world, test_wheel, test_manual, test_example, test_processes, test_awkward_values,
-                        test_worker_errors, test_client, test_mistakes, test_advice, test_replacements_keep_their_order,
-                        test_ordered_jobs,
+checks.run(*checks.bind(world, test_wheel, test_first_tasks, test_manual, test_example, test_processes,
+                        test_awkward_values, test_worker_errors, test_client, test_mistakes, test_advice,
+                        test_replacements_keep_their_order, test_ordered_jobs,
                         test_two_tokens, test_saved_login), test_proxy_responses,
            on_failure=lambda: world.log.exists() and print(world.log.read_text(errors="replace")[-3000:]))

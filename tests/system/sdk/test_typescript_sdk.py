@@ -12,7 +12,7 @@ import shutil
 from tests.system.lib import checks, manual, node_sdk, processes
 from tests.system.lib.cluster import BIN, ROOT, Cluster
 
-PAGES = ("docs/guide/typescript.md", "docs/guide/long-tasks.md", "docs/guide/migrating-from-celery-or-bullmq.md")
+PAGES = ("docs/guide/typescript.md", "docs/guide/long-tasks.md", "docs/guide/migrating-from-bullmq.md")
 # This CommonJS file compiles only if inputs, results and options are typed.
 TYPES = """import { App } from 'chronos-tasks';
 import { run } from 'chronos-tasks/testing';
@@ -102,13 +102,30 @@ def test_readme(c, w):
     c.equal("the README's program prints 3 and exits", w.run("readme.mjs"), (0, "3\n"))
 
 
+def test_first_tasks(c, w):
+    text, (build, start, submit), documented = manual.first_task("docs/guide/typescript.md")
+    for block in manual.blocks(text, "ts"):
+        w.write(block.split()[1], block)
+    modules = node_sdk.SDK / "node_modules"
+    c.equal("the guide's first example compiles with its command",
+            (build[:2], w.run(modules / "typescript/bin/tsc", "--typeRoots", modules / "@types", *build[2:])),
+            (["npx", "tsc"], (0, "")))
+    worker = w.start(*start[1:])
+    c.equal("it prints its result", w.run(*submit[1:]), (0, documented))
+    check_stops(c, worker)
+
+    text, ((_, program),), documented = manual.first_task("docs/guide/migrating-from-bullmq.md")
+    w.write(program, manual.blocks(text, "js")[0])
+    c.equal("the first example for users of BullMQ prints its result", w.run(program), (0, documented))
+
+
 def test_guide(c, w):
     """A block that starts with a file name is that module. Every other block is a program."""
     node_sdk.add_libraries(w.project)
     names, programs = ["types.cts", "libraries/types.ts"], []
     w.write("types.cts", TYPES)
     for page in PAGES:
-        for block in manual.blocks((ROOT / page).read_text(encoding="utf-8"), "ts"):
+        for block in manual.join_continued(manual.blocks((ROOT / page).read_text(encoding="utf-8"), "ts")):
             named = re.match(r"// (\w+)\.ts\n", block)
             names.append(f"libraries/{named[1] if named else f'block{len(names)}'}.ts")
             w.write(names[-1], block)
@@ -124,4 +141,4 @@ def test_guide(c, w):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(NodeProject(), test_cases, test_libraries, test_released_types, test_example, test_readme,
-                            test_guide))
+                            test_first_tasks, test_guide))
