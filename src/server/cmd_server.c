@@ -7,6 +7,7 @@
 #include "server/cmd_server.h"
 
 #include "base/exit_code.h"
+#include "server/server_backup.h"
 #include "server/server_internal.h"
 #include "platform/os/clock.h"
 #include "platform/process/spawn.h"
@@ -95,6 +96,8 @@ static void turn(struct server *s) {
         c->at = mono_add_ms(now, c->each_ms);
         c->is_urgent = c->run(s);
     }
+    server_backup_iterate(s->backup);
+    server_backup_iterate(s->upgrade_backup);
     arm_timer(s);
 }
 

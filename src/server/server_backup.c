@@ -68,7 +68,7 @@ struct server_backup {
     struct mono since;
     struct mono leads;    /* when this node became leader; MONO_NEVER if it is not */
     struct mono again_at; /* no backup starts before this time */
-    bool has_waited;      /* the last check has postponed the backup for the store */
+    bool awaits_store;    /* a backup is due, and starts when the store can be scanned */
     uint64_t pause_ms;
     char failure[256]; /* the error of the last attempt; "" if it succeeded */
 
@@ -250,9 +250,8 @@ static void begin(struct server_backup *b, int64_t now_s) {
     struct server *s = b->server;
     const struct backup_known *newest = backups_last(s->replica);
 
-    /* The checks are too rare to catch a busy store at rest, so only one of them waits. */
-    b->has_waited = !b->has_waited && !replica_can_scan(s->replica);
-    if (b->has_waited)
+    b->awaits_store = !replica_can_scan(s->replica);
+    if (b->awaits_store)
         return;
     b->again_at = mono_add_ms(clock_mono(), PAUSE_MS);
     b->rc = replica_view_open(s->replica, &b->view);
@@ -268,6 +267,11 @@ static void begin(struct server_backup *b, int64_t now_s) {
         drop(b);
     else
         replica_view_next(b->view, PIECE_BYTES, on_blocks, b);
+}
+
+void server_backup_iterate(struct server_backup *b) {
+    if (b && b->awaits_store && !b->stopping)
+        begin(b, replica_wall(b->server->replica).ms / 1000);
 }
 
 /* ---- the periodic check ---------------------------------------------------------------------- */

@@ -20,6 +20,9 @@ int server_backup_start(struct server *s) _must_check_;
 /* Implements replica_options.prepare_rise for the struct server @server. Writes a backup to the
  * data directory, and returns true when that has succeeded or its failure has been logged. */
 bool server_backup_before_rise(void *server);
+/* Starts a backup that has waited for the state store, if that is possible now. Call it after each
+ * replica_turn(). Accepts NULL. */
+void server_backup_iterate(struct server_backup *b);
 /* Stops scheduling backups and abandons the one in progress. Accepts NULL. */
 void server_backup_stop(struct server_backup *b);
 /* Waits for the backup thread and frees @b. The replica must still exist. Returns NULL. */

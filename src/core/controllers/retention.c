@@ -62,7 +62,7 @@ struct retention {
     size_t count;
     struct fsm_excess finished; /* in this term */
     uint64_t stored_bytes;      /* of all finished jobs, after the last entry */
-    bool is_in_gap;             /* the last scan met no job, so the next one needs the job index */
+    bool is_in_gap; /* the last scan met no job, so the next one may need the job index */
     int64_t credit;
     struct mono paid_at;  /* time has earned its credit up to here */
     struct mono next_at;  /* MONO_NEVER if there is nothing to do until an entry is applied */
@@ -368,8 +368,8 @@ static bool catch_up(struct replica *r, int64_t now_ms, int64_t *ret_wait_ms) {
             return true;
         slot = slot_for(t, &t->ranges[i]);
         *ret_wait_ms = 2 + MAX(-t->credit, 0) / CREDIT_PER_MS;
-        if (!slot || t->credit < 0 || fsm_store_is_busy(replica_fsm(r)) ||
-            share_is_spent(replica_env(r)->shares) || (t->is_in_gap && !replica_can_scan(r)))
+        if (!slot || t->credit < 0 || (t->is_in_gap && !replica_can_scan(r)) ||
+            fsm_store_is_busy(replica_fsm(r)) || share_is_spent(replica_env(r)->shares))
             return false;
         *ret_wait_ms = RETRY_MS;
         if (!scan(r, i, excess, now_ms, slot))

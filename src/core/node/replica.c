@@ -547,6 +547,7 @@ void replica_turn(struct replica *r) {
             break;
     }
     transfers_turn(r);
+    write_back_finish_iteration(r);
     review_sleep(r);
     events_notify(r);
     hand_over(r);

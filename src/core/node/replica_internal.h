@@ -267,6 +267,7 @@ struct controller_slot {
 struct write_back {
     struct mono awaited_until; /* a scan is waiting, unless this time has passed */
     unsigned rounds;           /* the write-backs since it began to wait */
+    bool is_served;            /* a scan has started, and none has been postponed since */
     struct mono retry_at;      /* the disk was full, and no write-back starts before this time */
 };
 
@@ -448,6 +449,8 @@ bool apply_is_suspended(const struct replica *r);
  * if an entry waits to be applied. Returns false if applying must pause or the replica has failed.
  */
 bool write_back_iterate(struct replica *r, bool has_entry);
+/* Lets applying continue if it has paused for a scan that has now started. */
+void write_back_finish_iteration(struct replica *r);
 
 /* commit_notice.c */
 bool commit_notice_has_clients(const struct replica *r, struct mono now);

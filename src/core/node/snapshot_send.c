@@ -330,12 +330,8 @@ static void transfer_start(struct replica *r, struct transfer *t) {
     int rc;
 
     if (count_state(r, TRANSFER_SENDING) >= TRANSFERS_MAX || !mono_reached(r->now, t->start_at) ||
-        fsm_applied_index(r->fsm) < t->min_index || is_withheld(r, t))
+        fsm_applied_index(r->fsm) < t->min_index || is_withheld(r, t) || !replica_can_scan(r))
         return;
-    if (!replica_can_scan(r)) {
-        t->start_at = mono_add_ms(r->now, REPLICA_STORE_WAIT_MS);
-        return;
-    }
     rc = replica_view_open(r, &t->view);
     if (rc == -EBUSY || rc == -ENOMEM || rc == -ENOSPC || rc == -EDQUOT) {
         t->start_at = mono_add_ms(r->now, AFTER_FAILURE_MS);

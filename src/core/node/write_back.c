@@ -19,14 +19,25 @@ bool replica_can_scan(struct replica *r) {
     const bool is_stuck = r->failed || apply_is_suspended(r) || !mono_reached(now, w->retry_at);
 
     if (!fsm_store_is_busy(r->fsm) && (is_stuck || fsm_write_back_is_short(r->fsm))) {
-        w->awaited_until = (struct mono){0};
+        w->is_served = true;
         return true;
     }
+    w->is_served = false;
     if (mono_reached(now, w->awaited_until))
         w->rounds = 0;
     w->awaited_until = mono_add_ms(now, AWAITED_MS);
     r->apply_at = mono_min(r->apply_at, mono_add_ms(now, REPLICA_STORE_WAIT_MS));
+    r->wants_turn |= !fsm_store_is_busy(r->fsm); /* the next step of the write-back can run */
     return false;
+}
+
+void write_back_finish_iteration(struct replica *r) {
+    struct write_back *w = &r->write_back;
+
+    /* The pause outlasts the first scan, so that the others can start in the same iteration. */
+    if (w->is_served)
+        w->awaited_until = (struct mono){0};
+    w->is_served = false;
 }
 
 static bool is_awaited(const struct replica *r) {

@@ -132,6 +132,9 @@ bool api_slice_is_over(const struct api_call *call);
  * scratch arena and call->data are preserved; pointers into the replicated state are not. The
  * caller must return at once. For unary methods only. */
 void api_yield(struct api_call *call, void *request, api_handler *then);
+/* Returns false if the state store can be scanned now. Otherwise it yields like api_yield() until
+ * that is possible, and returns true. */
+bool api_await_store(struct api_call *call, void *request, api_handler *then);
 
 /* ---- responses ------------------------------------------------------------------------------- */
 

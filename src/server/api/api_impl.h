@@ -41,6 +41,7 @@ struct api_scan {
     void (*slice)(struct api_scan *s);
     struct api_scan *next; /* private */
     bool queued;
+    bool awaits_store; /* it is queued, and runs when replica_can_scan() is true */
 };
 
 #define OLD_CLI_READS_MAX 256
@@ -115,6 +116,9 @@ void api_tick_update(struct api *a);
  */
 
 void scan_queue(struct api *a, struct api_scan *s);
+/* Returns false if the state store can be scanned now. Otherwise it queues @s, whose slice then
+ * runs as soon as that is possible, and returns true. */
+bool scan_await_store(struct api *a, struct api_scan *s);
 void scan_remove(struct api *a, struct api_scan *s); /* it is queued */
 
 /* ---- open streams: news, the tick, the end --------------------------------------------------- */

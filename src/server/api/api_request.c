@@ -131,6 +131,7 @@ struct api_yielded {
     struct arena arena; /* the scratch arena at the time of the yield */
     void *request;
     api_handler *then;
+    bool reads_state; /* @then reads the replicated state from the start */
 };
 
 bool api_slice_is_over(const struct api_call *call) {
@@ -151,7 +152,10 @@ static void resume(struct api_scan *scan) {
 
     call->yielded = NULL;
     arena_swap(&a->scratch, &y->arena);
-    y->then(call, y->request);
+    if (y->reads_state)
+        call->index = MAX(call->index, replica_applied(a->replica));
+    if (!y->reads_state || !api_reject_if_quarantined(call))
+        y->then(call, y->request);
     yielded_free(y, a, held_bytes);
 }
 
@@ -170,6 +174,15 @@ void api_yield(struct api_call *call, void *request, api_handler *then) {
     background_hold(a->background, y->arena.used_bytes);
     call->yielded = y;
     scan_queue(a, &y->scan);
+}
+
+bool api_await_store(struct api_call *call, void *request, api_handler *then) {
+    if (replica_can_scan(call->api->replica))
+        return false;
+    api_yield(call, request, then);
+    if (call->yielded)
+        call->yielded->scan.awaits_store = call->yielded->reads_state = true;
+    return true;
 }
 
 void api_cancel_deferred(struct api_call *call) {

@@ -83,10 +83,8 @@ static void slice(struct api_scan *scan) {
     struct listing *l = CONTAINER_OF(scan, struct listing, scan);
     int r;
 
-    if (!replica_can_scan(l->api->replica)) {
-        scan_queue(l->api, scan);
+    if (scan_await_store(l->api, scan))
         return;
-    }
     l->api->lists_held_bytes -= l->page.len;
     if (api_reject_if_quarantined(l->call)) { /* the listing started before the quarantine */
         listing_free(l);

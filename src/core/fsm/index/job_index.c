@@ -298,7 +298,7 @@ static int write_group(struct fsm *f, const struct index_group *g, struct kv_op 
     return 0;
 }
 
-/* Returns the operation that writes the index header, which ends each batch. */
+/* Returns the operation that writes the index header. */
 static struct kv_op head_op(struct job_index *x, uint64_t applied_index) {
     struct kv_op op = {.key = slice_of(INDEX_PREFIX, INDEX_PREFIX_BYTES),
                        .value = slice_of(x->head, sizeof(x->head)),

@@ -137,10 +137,8 @@ static void begin(struct api_scan *scan) {
     struct api_backup *b = CONTAINER_OF(scan, struct api_backup, scan);
     int rc;
 
-    if (!replica_can_scan(b->api->replica)) {
-        scan_queue(b->api, scan);
+    if (scan_await_store(b->api, scan))
         return;
-    }
     rc = replica_view_open(b->api->replica, &b->view);
     if (rc < 0) {
         fail(b, rc);

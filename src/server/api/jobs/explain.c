@@ -182,6 +182,9 @@ static void explain(struct api_call *call, void *request) {
     struct explanation x = {.call = call, .response = CHRONOS__V1__EXPLAIN_RESPONSE__INIT};
     const bool is_job = req->job_id[0] != '\0';
 
+    /* A schedule's explanation can need a search for an older failure. */
+    if (!is_job && api_await_store(call, request, explain))
+        return;
     x.response.subject = diagnosis_object(&call->api->scratch, is_job ? "job" : "schedule",
                                           is_job ? explain_id(&x, call->seq) : req->schedule);
     x.out_of_memory = x.out_of_memory || !x.response.subject;

@@ -28,6 +28,9 @@ void handle_get_schedule(struct api_call *call, void *request) {
 
     if (schedule_rpc_find(call, req->name, &s, &rec) != 0)
         return;
+    /* The health message can need a search for an older failure. */
+    if (rec->open_failures > 0 && api_await_store(call, request, handle_get_schedule))
+        return;
     r = schedule_rpc_view(call, s, rec, &a->scratch, &resp.schedule);
     if (r == 0)
         r = schedule_rpc_view_recent(call, rec, &a->scratch, resp.schedule);

@@ -140,6 +140,8 @@ static void check_load(bool gives_up) {
     await_batches(&w, r, 2);
     assert_false(submit(&w, slot, FEW_JOBS));
     assert_true(gives_up || replica_can_scan(r));
+    replica_turn(r); /* a snapshot or the retention can still start in this iteration */
+    assert_int_equal(answers[submitted - 1].count, 0);
     node_world_run(&w, gives_up ? 60 : 2);
     assert_int_equal(answers[submitted - 1].count, 1);
     node_world_close(&w);
