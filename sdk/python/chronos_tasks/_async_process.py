@@ -16,10 +16,10 @@ from typing import Any, NoReturn
 
 from . import _gevent
 from ._calls import log
-from ._channel import STOP, STOP_SIGNAL, Link, unframe
+from ._channel import SHUTTING_DOWN, STOP, STOP_SIGNAL, Link, unframe
 from ._execute import call_success_hooks_async, execute_async
 from ._handler import Context, Ending, Phase, current
-from ._process import TOO_LATE, C, HandlerProcess, Program
+from ._process import TOO_LATE, C, HandlerProcess, Program, abandoned_ending
 from ._system import lease_time
 
 TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to clean up.
@@ -46,6 +46,7 @@ class AsyncProcess(HandlerProcess[C]):
         self._has_unread_stop = False
         self._earlier_tasks: set[asyncio.Task[Any]] = set()  # In an isolated process, these preceded the attempt.
         self._is_executor_exhausted = False
+        self._abandoned: list[asyncio.Task[None]] = []  # The garbage collector must not finalize these handlers.
 
     async def serve(self) -> NoReturn:
         """Runs attempts until the process must exit or the parent shuts down the socket."""
@@ -56,10 +57,13 @@ class AsyncProcess(HandlerProcess[C]):
         await self._shut_down()
 
     async def _shut_down(self) -> NoReturn:
-        if self._is_exiting:  # An exit hook that closes a connection pool would wait for the attempt's tasks.
+        # An exit hook that closes a connection pool would wait for the attempt's tasks.
+        if self._is_exiting and not self._abandoned:
             await self._cancel_tasks(self._earlier_tasks)
         await self._program.hooks.call_exit_hooks_async()
-        await self._cancel_tasks({asyncio.current_task()})
+        # Any task that is not known to have preceded an abandoned handler may contain its cleanup.
+        spared = asyncio.all_tasks() - self._earlier_tasks if self._abandoned else set()
+        await self._cancel_tasks({asyncio.current_task(), *spared})
         self._exit()
 
     async def _cancel_tasks(self, exceptions: set[Any]) -> None:
@@ -104,9 +108,32 @@ class AsyncProcess(HandlerProcess[C]):
         elif kind != "stop":
             super()._handle(number, kind, body)
         elif number in self._running:
-            self._contexts[number]._stop(body)
+            self._stop_attempt(number, body)
+
+    def _stop_attempt(self, number: int, reason: str) -> None:
+        if (runners := self._contexts[number]._defer_stop(reason)) is None:
+            self._contexts[number]._stop(reason)
             # A task that is cancelled before its first step would not report.
             self._loop.call_soon(self._cancel, number)
+        for runner in set(runners or ()):
+            if isinstance(runner, asyncio.Task) and runner.get_loop() is self._loop:
+                runner.cancel()
+
+    def abandon(self, context: Context) -> None:
+        self._loop.call_soon_threadsafe(self._report_abandoned, context, context=self._variables.copy())
+
+    def _report_abandoned(self, abandoned: Context) -> None:
+        number = next((number for number, context in self._contexts.items() if context is abandoned), 0)
+        if not number or abandoned._has_ended:  # The handler has ended without awaiting its stage.
+            return
+        context = self._contexts[number]
+        self._abandoned.append(self._running.pop(number))
+        self._remove_attempt(number)
+        if not (self._is_isolated or self._link.status[SHUTTING_DOWN]):
+            self.send(0, "retire", "has a suspended handler, which may hold locks")
+        self._report(number, context, abandoned_ending(context), False)
+        if self._is_exiting:
+            self._closed.set()
 
     def _start(self, number: int, assignment: dict[str, Any]) -> None:
         if lease_time() > assignment["start_by"]:
@@ -142,7 +169,8 @@ class AsyncProcess(HandlerProcess[C]):
             os._exit(1)
         current.reset(token)
         context._advance(Phase.FINISHED)
-        await self._finish_attempt(number, context, ending, out_of_memory)
+        if number in self._running:  # Otherwise the handler was abandoned.
+            await self._finish_attempt(number, context, ending, out_of_memory)
 
     def _ending_of(self, error: BaseException, context: C) -> tuple[Ending, bool]:
         ending, out_of_memory = super()._ending_of(error, context)

@@ -31,7 +31,7 @@ A synchronous child starts an attempt only after it has read the attempt's numbe
 second socket. The parent holds the reading end too, so it can take back the tickets of unstarted
 attempts without any help from a busy child. The kernel gives each ticket to exactly one of them.
 
-If the app has stop hooks, a thread of the child reads the number of each attempt to stop from a third socket.
+If the app has stop hooks, a thread of the child reads each request to stop, as a STOP, from a third socket.
 
 A synchronous child does not read the channel during an attempt, so it receives "saved" on a fourth socket.
 """
@@ -54,8 +54,8 @@ STOP_SIGNAL = signal.SIGUSR1
 # A pool shares its status with all its children, and only the parent writes it. It has the lease_time() at which the
 # last successful poll was sent, followed by one byte for each flag.
 CONFIRMED = struct.Struct("d")
-STATUS_BYTES = CONFIRMED.size + 2
-DRAINING, CAN_SAVE = range(CONFIRMED.size, STATUS_BYTES)
+STATUS_BYTES = CONFIRMED.size + 3
+DRAINING, SHUTTING_DOWN, CAN_SAVE = range(CONFIRMED.size, STATUS_BYTES)
 
 # These are the causes of a replacement that the parent distinguishes.
 OVERSIZED = "reached max_memory"

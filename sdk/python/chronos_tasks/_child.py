@@ -264,7 +264,8 @@ class Child:
     def _call_stop_hooks(self, attempt: Attempt) -> None:
         if self.pool.program.hooks.stop:
             with contextlib.suppress(OSError):
-                _gevent.raw(self._alerts).send(TICKET.pack(attempt.number), socket.MSG_DONTWAIT)
+                alert = STOP.pack(attempt.number, attempt.stop_reason.encode())
+                _gevent.raw(self._alerts).send(alert, socket.MSG_DONTWAIT)
 
     def repeat_stop(self, attempt: Attempt, now: float) -> None:
         """Repeats the signal. Python misses one that reaches another thread, or arrives just before a blocking call."""

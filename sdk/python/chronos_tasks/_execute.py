@@ -287,6 +287,8 @@ async def execute_async(task: Executable, context: Context) -> bytes:
             result = _result(task, context, value)
         return result
     except BaseException as error:
+        if context._stages and context._stages.is_abandoned:  # The attempt already has its outcome.
+            raise
         with _failing(task, context, error) as final:
             if final is not None:
                 await _call_hooks_async(task, "on_failure", failure_hooks(task), lambda: final, context)

@@ -66,8 +66,8 @@ class Snooze(Exception):
 class Stopped(BaseException):
     """Raised inside a synchronous handler that must stop. Context.stop_reason gives the cause.
 
-    A stage also raises it, in any handler, to return the job during a drain. Like KeyboardInterrupt, it is not caught
-    by `except Exception`.
+    With Context.raise_on_return, a stage also raises it, in any handler, to return the job during a drain. Like
+    KeyboardInterrupt, it is not caught by `except Exception`.
     """
 
 
@@ -121,7 +121,7 @@ class Context:
 
     __slots__ = ("_assignment", "_notify", "_progress", "_phase", "_batch_names", "_is_final", "_convert_inputs",
                  "_completes_after_stop", "_has_expired", "_omitted_prefix", "_store", "_stages", "_types",
-                 "_is_returned", "is_async", "stop_reason", "__weakref__")
+                 "_is_returned", "is_async", "raise_on_return", "stop_reason", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -140,6 +140,8 @@ class Context:
         self._types: Conversions | None = None
         self._is_returned = False  # It is true if a stage has stopped the handler to return its job.
         self.is_async = is_async  # It is true if the handler is an async function.
+        # If the handler sets this, a drain raises Stopped in it, so that its cleanup runs. That must not undo a stage.
+        self.raise_on_return = False
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
         self.stop_reason: str | None = None
 
@@ -322,7 +324,8 @@ class Context:
         """Calls the function and saves its result, unless an earlier attempt has done so. Returns the result.
 
         The result is converted like that of a task, according to the function's annotation. If the worker is draining,
-        this method can raise Stopped instead of starting the stage, and another worker then resumes the job.
+        it can return the job instead of starting the stage. This call then never ends, so the handler's `finally`
+        blocks do not run, unless it has set raise_on_return.
         """
         name, call = checked_name(name), _bound(function, args, kwargs)
         return cast(T, self._own_stages().run(name, call, self._conversion(name, function)))
@@ -354,8 +357,12 @@ class Context:
     def _is_current(self) -> bool:
         return current.get(None) is self
 
-    def _may_return_job(self) -> bool:
-        return self._phase is Phase.HANDLING and not (self.stop_reason or self._assignment.get("at_most_once"))
+    def _may_resume(self) -> bool:
+        """Returns False if the job must not start twice, or if its handler already has an outcome."""
+        return self._phase is Phase.HANDLING and not self._assignment.get("at_most_once")
+
+    def _defer_stop(self, reason: str) -> list[object] | None:
+        return self._stages.defer_stop(reason) if self._stages else None
 
     def _return_job(self) -> Stopped:
         """Records that the job must resume in another attempt, and returns the exception that stops the handler."""

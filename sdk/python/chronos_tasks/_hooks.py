@@ -72,6 +72,9 @@ class Hooks:
     # These call an async function from synchronous code, and the reverse. Django needs its own adapters.
     run_coroutine: Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any] = field(default=_run_coroutine)
     run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = field(default=_run_in_thread)
+    # A test helper enters these before it runs a handler in another thread. That thread calls the yielded functions.
+    share_with_thread: list[Callable[[], contextlib.AbstractContextManager[Callable[[], None]]]] = field(
+        default_factory=list)
 
     def call_start_hooks(self) -> None:
         """Calls the on_process_start functions of a process that has no event loop."""

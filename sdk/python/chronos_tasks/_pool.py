@@ -20,6 +20,7 @@ from collections.abc import Callable
 from ._attempt import RELEASED, Attempt, Change, State
 from ._calls import log
 from ._channel import STATUS_BYTES, Link
+from ._checkpoint import Draft
 from ._child import Child, OwnDescriptors
 from ._errors import ChronosError
 from ._execute import failure_hooks
@@ -151,6 +152,8 @@ class Pool(abc.ABC):
                 self.queue_hooks(attempt, "")  # A handler that has blocked its event loop has not called on_failure.
             else:
                 attempt.stop_reason = ""  # The handler ended before the request.
+        elif kind == "end" and attempt.stop_reason in ("shutdown", "lost") and Draft.of(attempt.assignment).stages:
+            attempt.stop_reason = ""  # The request was deferred, so the handler's own outcome stands.
         self.ended(attempt, ending)
 
     def _end_attempts(self, child: Child, exit_text: str) -> None:

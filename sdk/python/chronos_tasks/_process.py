@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from typing import Any, Generic, NoReturn, TypeVar, cast
 
 from . import _logs
-from ._channel import ISOLATION, MAX_JOBS, OVERSIZED, STARVED, TICKET, Link, frame
+from ._channel import ISOLATION, MAX_JOBS, OVERSIZED, SHUTTING_DOWN, STARVED, STOP, Link, frame
 from ._errors import ChronosError
 from ._execute import Executable, call_failure_hooks, timeout_error
 from ._handler import RETURNED, Context, Ending, current, is_out_of_memory, raised
@@ -76,7 +76,7 @@ class HandlerProcess(Generic[C]):
             threading.Thread(target=self._call_stop_hooks, name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
         self._pid = os.getpid()
-        self._store = RemoteStore(link, program.hooks)
+        self._store = RemoteStore(link, program.hooks, self)
         self._jobs = 0
         if program.capture_logs:
             self._capture_class()
@@ -90,10 +90,25 @@ class HandlerProcess(Generic[C]):
         raise AssertionError(f"a handler process has received the unexpected message {kind!r}")
 
     def _call_stop_hooks(self) -> None:
-        while alert := self._link.alerts.recv(TICKET.size):
-            if (context := self._contexts.get(TICKET.unpack(alert)[0])) and not context._is_failing:
+        while alert := self._link.alerts.recv(STOP.size):
+            number, reason = STOP.unpack(alert)
+            if (context := self._contexts.get(number)) and not context._is_failing and (
+                    context._defer_stop(reason.decode()) != []):
                 for hook in self._program.hooks.stop:
                     hook(context)
+
+    def may_abandon(self) -> bool:
+        """Returns True if every job that may need the locks of a handler is requeued at the drain timeout."""
+        return self._is_isolated or bool(self._link.status[SHUTTING_DOWN]) and not any(
+            context._assignment.get("at_most_once") for context in list(self._contexts.values()))
+
+    def abandon(self, context: Context) -> None:
+        """Starts to end an attempt without its handler, unless suspend() does so. Any thread may call it."""
+
+    def suspend(self, context: Context) -> NoReturn:
+        """Blocks a thread of an abandoned handler until the process exits."""
+        while True:
+            threading.Event().wait()
 
     def _add_attempt(self, number: int, assignment: dict[str, Any], notify: Callable[[int, str, Any], None],
                      is_async: bool) -> C:
@@ -163,6 +178,10 @@ class HandlerProcess(Generic[C]):
             logging.shutdown()  # A logging handler may send its records in batches.
         # A thread can start a program after the last search. After any code but 0, the parent searches again.
         exit_process(int(self._is_exiting and threading.active_count() > 1))
+
+
+def abandoned_ending(context: Context) -> Ending:
+    return dict(LOST if context.stop_reason == "lost" else RETURNED)
 
 
 def needs_failure_hooks(task: Executable, context: Context) -> bool:

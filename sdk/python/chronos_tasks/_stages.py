@@ -2,6 +2,9 @@
 
 The handler sends only its changes. The Store applies them to the whole checkpoint one after another, so concurrent
 changes cannot overwrite each other. Any thread may call the methods here.
+
+If the worker requeues a job, its handler is abandoned: its calls of stage() and save() never end. An exception would
+run the handler's cleanup, which can undo a stage that the next attempt skips.
 """
 from __future__ import annotations
 
@@ -11,7 +14,7 @@ import enum
 import inspect
 import json
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
 from typing import Any, Protocol
 
@@ -53,6 +56,18 @@ class Store(Protocol):
     def interrupts_after(self, stage: str) -> bool:
         """Returns True if a test interrupts the handler after this stage."""
 
+    def may_abandon(self) -> bool:
+        """Returns False if the locks of an abandoned handler could make other jobs fail."""
+
+    def abandon(self, context: Any) -> bool:
+        """Starts to end the attempt without its handler. Returns False if the caller cannot be suspended."""
+
+    def suspend(self, context: Any) -> None:
+        """Blocks a thread of an abandoned handler permanently. It returns only if that is impossible."""
+
+    async def suspend_async(self, context: Any) -> None:
+        ...
+
 
 class StagedContext(Protocol):
     """The members of a handler's Context that its stages use. That class documents them."""
@@ -62,6 +77,7 @@ class StagedContext(Protocol):
     _is_returned: bool
     _store: Store | None
     is_async: bool
+    raise_on_return: bool
     stop_reason: str | None
 
     @property
@@ -78,7 +94,7 @@ class StagedContext(Protocol):
     def _is_current(self) -> bool:
         ...
 
-    def _may_return_job(self) -> bool:
+    def _may_resume(self) -> bool:
         ...
 
     def _return_job(self) -> BaseException:
@@ -102,7 +118,7 @@ class Conversions(Protocol):
         ...
 
 
-def _running_loop() -> asyncio.AbstractEventLoop | None:
+def running_loop() -> asyncio.AbstractEventLoop | None:
     try:
         return asyncio.get_running_loop()
     except RuntimeError:
@@ -131,7 +147,7 @@ async def _wait_async(start: Callable[[Done], None], seconds: float = -1) -> str
     future: asyncio.Future[str] = loop.create_future()
 
     def wake(problem: str) -> None:
-        if _running_loop() is not loop:
+        if running_loop() is not loop:
             with contextlib.suppress(RuntimeError):  # The loop has been closed.
                 loop.call_soon_threadsafe(wake, problem)
         elif not future.done():
@@ -167,14 +183,16 @@ class Stages:
         self._is_finishing = False  # It is true if the handler has raised an exception.
         self._is_stale = False
         self._is_interrupt_due = False
+        self._runners: dict[str, object] = {}  # The asyncio task or the thread of each running stage.
+        self._has_stages = bool(self._earlier)  # It is true once the job has started a stage.
+        self._deferred_stop = ""  # The reason of a request to stop that only the running stages have received.
+        self.is_abandoned = False
 
     def saved(self) -> Any:
         return snapshot(self._value)
 
-    def _store(self, blocking_call: str = "") -> Store:
+    def _store(self, is_blocking: bool = False) -> Store:
         """Returns the store, or raises an exception if the calling code cannot save."""
-        if blocking_call and self._context.is_async and _running_loop():
-            raise CheckpointError(f"{blocking_call}() would block the event loop; use `await {blocking_call}_async()`")
         if self._context._is_returned:  # A handler that has caught Stopped could record skipped stages as done.
             raise self._context._return_job()
         if self._is_stale:
@@ -182,13 +200,73 @@ class Stages:
         if (store := self._context._store) is None or self._context._has_ended:
             raise CheckpointError(ENDED)
         store.check()
-        if blocking_call:
+        if is_blocking:
             store.check_caller()
         return store
 
     async def _store_async(self) -> Store:
         await self._store().check_caller_async()
         return self._store()  # The attempt may have changed meanwhile.
+
+    # The abandonment of the handler
+
+    def _hides(self, reason: str | None) -> bool:
+        """Returns True if a request to stop with this reason must not reach the code outside the stages."""
+        return reason in ("shutdown", "lost") and self._has_stages and self._context._may_resume() and not (
+            self._is_finishing or self._context.raise_on_return)
+
+    def defer_stop(self, reason: str) -> list[object] | None:
+        """Returns the tasks and threads that a request to stop may interrupt, or None if it applies to the handler.
+
+        A handler that is outside its stages continues until it calls one, finishes or is killed.
+        """
+        with self._lock:
+            if self.is_abandoned:
+                return []
+            if not self._hides(reason):
+                return None
+            self._deferred_stop = reason
+            if self._runners:
+                self._context.stop_reason = self._context.stop_reason or reason
+            return list(self._runners.values())
+
+    def _abandon_if_requeued(self) -> bool:
+        """Decides about an exception that is on its way to the handler. Returns True if it must not arrive."""
+        context = self._context
+        with self._lock:
+            is_requeued = self._hides(context.stop_reason) or (
+                context._is_returned and context._may_resume() and not context.raise_on_return)
+            if is_requeued and not self.is_abandoned and context._store:
+                context._is_returned = True
+                self.is_abandoned = context._store.abandon(context)
+            return self.is_abandoned
+
+    def _guard(self, method: str, call: Callable[[], Any]) -> Any:
+        """Makes a blocking call for the handler, and does not return if the handler is abandoned."""
+        if self._context.is_async and running_loop():
+            raise CheckpointError(f"{method}() would block the event loop; use `await {method}_async()`")
+        try:
+            result = call()
+            if not self.is_abandoned:
+                return result
+        except BaseException:
+            if not self._abandon_if_requeued():
+                raise
+        assert self._context._store
+        self._context._store.suspend(self._context)
+        raise self._context._return_job()
+
+    async def _guard_async(self, call: Awaitable[Any]) -> Any:
+        try:
+            result = await call
+            if not self.is_abandoned:
+                return result
+        except BaseException as error:
+            if isinstance(error, GeneratorExit) or not self._abandon_if_requeued():
+                raise
+        assert self._context._store
+        await self._context._store.suspend_async(self._context)
+        raise self._context._return_job()
 
     # Saves
 
@@ -225,9 +303,12 @@ class Stages:
         self._raise_problem(stage, await _wait_async(lambda wake: self._send(store, stage, data, wake)))
 
     def save(self, value: object) -> None:
-        self._commit(self._store("save"), "", _encode_value(value))
+        self._guard("save", lambda: self._commit(self._store(is_blocking=True), "", _encode_value(value)))
 
     async def save_async(self, value: object) -> None:
+        await self._guard_async(self._save_async(value))
+
+    async def _save_async(self, value: object) -> None:
         await self._commit_async(await self._store_async(), "", _encode_value(value))
 
     # Stages
@@ -240,9 +321,9 @@ class Stages:
 
     def _may_return_job(self) -> bool:
         """Returns False after a failure, for which the handler may be undoing stages that a new attempt would skip."""
-        return not self._failed and self._context._may_return_job()
+        return not (self._failed or self._context.stop_reason) and self._context._may_resume()
 
-    def _claim(self, store: Store, name: str) -> _Claim:
+    def _claim(self, store: Store, name: str, runner: object) -> _Claim:
         """Decides about the call of a stage, and counts it as running if it must run. It may raise Stopped."""
         context = self._context
         with self._lock:
@@ -255,16 +336,19 @@ class Stages:
                 self._used.add(name)
                 return _Claim.SKIP
             self._raise_if_stopped()
+            if self._deferred_stop and self._hides(self._deferred_stop):
+                raise context._interruption(self._deferred_stop)
             if store.has_expired(context):
                 raise context._interruption("lost")
             if self._is_finishing and not (context._is_failing or self._may_be_nested()):
                 raise CheckpointError(f"stage {name!r} does not start, because its handler has raised an exception")
-            if store.is_draining() and self._may_return_job() and not self._may_be_nested():
+            if store.is_draining() and self._may_return_job() and not self._may_be_nested() and (
+                    context.raise_on_return or store.may_abandon()):
                 if self._running:
                     return _Claim.WAIT
                 raise context._return_job()
             self._used.add(name)
-            self._running[name] = context._is_current()
+            self._running[name], self._runners[name], self._has_stages = context._is_current(), runner, True
         return _Claim.RUN
 
     def _call_when_idle(self, wake: Done) -> None:
@@ -287,6 +371,7 @@ class Stages:
         finally:
             with self._lock:
                 self._running.pop(name, None)
+                self._runners.pop(name, None)
                 waiting, self._on_idle = ([], self._on_idle) if self._running else (self._on_idle, [])
             for wake in waiting:
                 wake("")
@@ -308,7 +393,14 @@ class Stages:
             raise
 
     def run(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        while (claim := self._claim(store := self._store("stage"), name)) is _Claim.WAIT:
+        return self._guard("stage", lambda: self._run(name, call, conversion))
+
+    async def run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
+        return await self._guard_async(self._run_async(name, call, conversion))
+
+    def _run(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
+        thread = threading.current_thread()
+        while (claim := self._claim(store := self._store(is_blocking=True), name, thread)) is _Claim.WAIT:
             _wait(self._call_when_idle)
         if claim is _Claim.SKIP:
             return conversion.from_stored(self._earlier[name])
@@ -322,8 +414,8 @@ class Stages:
             self._commit(store, name, data)
         return conversion.from_stored(json.loads(data))
 
-    async def run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        while (claim := self._claim(store := await self._store_async(), name)) is _Claim.WAIT:
+    async def _run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
+        while (claim := self._claim(store := await self._store_async(), name, asyncio.current_task())) is _Claim.WAIT:
             await _wait_async(self._call_when_idle)
         if claim is _Claim.SKIP:
             return conversion.from_stored(self._earlier[name])

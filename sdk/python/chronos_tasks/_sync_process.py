@@ -1,10 +1,13 @@
 """The process of synchronous handlers. It runs them in its main thread, where a signal interrupts them."""
 from __future__ import annotations
 
+import asyncio
+import contextvars
 import marshal
 import os
 import signal
 import threading
+import time
 from collections import deque
 from typing import Any, NoReturn
 
@@ -12,8 +15,10 @@ from . import _gevent
 from ._channel import LENGTH, STOP, STOP_SIGNAL, TICKET, Link
 from ._execute import call_success_hooks, execute
 from ._handler import Context, Ending, Phase, Stopped, current
-from ._process import TOO_LATE, C, HandlerProcess, Program
-from ._system import lease_time
+from ._process import TOO_LATE, C, HandlerProcess, Program, abandoned_ending
+from ._system import exit_process, lease_time
+
+SIGNAL_INTERVAL = 0.5  # Python can miss a signal, so a suspended thread repeats it at this interval.
 
 
 class SyncProcess(HandlerProcess[C]):
@@ -23,6 +28,7 @@ class SyncProcess(HandlerProcess[C]):
         self._assignments: deque[tuple[int, dict[str, Any]]] = deque()  # These have arrived, and need their tickets.
         self._number = 0
         self._running: C | None = None  # It is None while Stopped must not be raised.
+        self._variables = contextvars.copy_context()  # These are the context variables outside of attempts.
 
     def serve(self) -> NoReturn:
         """Runs one attempt at a time until the process must be replaced or the parent shuts down the sockets."""
@@ -60,11 +66,34 @@ class SyncProcess(HandlerProcess[C]):
 
     def _check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._link.stop)
-        if (context := self._running) and target == self._number and not context._is_failing:
+        if (context := self._running) and context._stages and context._stages.is_abandoned:
+            self._exit_without_handler(context)
+        if context and target == self._number and not context._is_failing:
             STOP.pack_into(self._link.stop, 0, 0, b"")
+            if (threads := context._defer_stop(reason.decode())) is not None and threading.main_thread() not in threads:
+                return
             self._running = None
             context._stop(reason.decode())
             _gevent.raise_in_handler(Stopped(context.stop_reason))
+
+    def suspend(self, context: Context) -> NoReturn:
+        if threading.current_thread() is threading.main_thread():
+            self._exit_without_handler(self._contexts[self._number])
+        while True:  # The signal makes the main thread leave the handler, wherever it is.
+            os.kill(self._pid, STOP_SIGNAL)
+            time.sleep(SIGNAL_INTERVAL)
+
+    def _exit_without_handler(self, context: C) -> NoReturn:
+        """Reports an abandoned attempt, and ends the process while the handler is still on the stack."""
+        self._running = None
+        try:
+            asyncio._set_running_loop(None)  # The exit hooks must not see an event loop of the handler.
+            context._advance(Phase.FINISHED)
+            self._remove_attempt(self._number)
+            self._report(self._number, context, abandoned_ending(context), False)
+            self._variables.run(self._shut_down)
+        finally:
+            exit_process(1)
 
     def _notify(self, number: int, kind: str, body: object) -> None:
         """Sends a handler's message. Stopped is deferred meanwhile, because it would truncate the message."""

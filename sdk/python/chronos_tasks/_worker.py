@@ -20,7 +20,7 @@ from typing import Any
 
 from ._attempt import RELEASED, Attempt, Key, State, key_of
 from ._calls import backoff, log
-from ._channel import CAN_SAVE, CONFIRMED, DRAINING
+from ._channel import CAN_SAVE, CONFIRMED, DRAINING, SHUTTING_DOWN
 from ._checkpoint import LEVEL
 from ._child import OwnDescriptors
 from ._errors import ApiError, ChronosError
@@ -207,7 +207,7 @@ class Session:
     def drain(self, timeout: float) -> None:
         """Stops taking jobs, and gives the running handlers `timeout` seconds."""
         self._drain_at = min(self._drain_at or math.inf, time.monotonic() + timeout)
-        self.pool.status[DRAINING] = True
+        self.pool.status[SHUTTING_DOWN] = self.pool.status[DRAINING] = True
         self._release(keep=0)
         self._poll_now()
         self._arm()

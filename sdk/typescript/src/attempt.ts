@@ -364,6 +364,12 @@ export class Attempt implements CheckpointOwner {
     return this.link.isDraining() && this.mayReturn() && !this.link.runsAtMostOnce?.();
   }
 
+  mayHideStop(): boolean {
+    const reason = this.stopReason;
+    const isRequeued = reason instanceof Stopped && (reason.cause === 'shutdown' || reason.cause === 'lost') && !this.assignment.at_most_once;
+    return isRequeued && this.isRunning && (this.link.isIsolated || this.link.outlastsReturn?.() === false);
+  }
+
   interruptsAfter(): boolean {
     return this.link.interruptsAfterStage?.() === true && this.mayReturn();
   }

@@ -31,6 +31,8 @@ export interface CheckpointOwner {
   throwIfStopped(): void;
   /** Returns true if the job must be returned instead of starting another stage. `throws` is that stage's `throwOnReturn`. */
   wantsReturn(throws: boolean): boolean;
+  /** Returns true if a request to stop requeues the job, and the process does not outlast a handler that never ends. */
+  mayHideStop(): boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
   /** Ends the attempt without waiting for its handler, so that the job runs again. Unless `aborts` is true, its signal stays intact. */
@@ -152,6 +154,24 @@ export class AttemptCheckpoint {
   /** Implements both forms of `TaskContext.stage`. */
   async stage(name: string, second: unknown, third?: unknown): Promise<unknown> {
     const [options, body] = (third === undefined ? [{}, second] : [second, third]) as [StageOptions<unknown>, unknown];
+    try {
+      return await this.runStage(name, options, body);
+    } catch (error) {
+      if (!(this.isParked || this.parkAfterStop(options)) || options.throwOnReturn) throw error;
+      return never();
+    }
+  }
+
+  /** Ends the attempt and returns true if the handler must not see a stop, for which it could undo stages that the next attempt skips. */
+  private parkAfterStop(options: StageOptions<unknown>): boolean {
+    if (this.isReturned || this.latest.stages === '' || !this.owner.mayHideStop() || options.throwOnReturn) return false;
+    this.isReturned = this.isParked = true;
+    this.close(new Stopped('shutdown'));
+    this.owner.returnJob(true);
+    return true;
+  }
+
+  private async runStage(name: string, options: StageOptions<unknown>, body: unknown): Promise<unknown> {
     this.checkName(name);
     if (typeof body !== 'function') throw new TypeError(`the last argument of the stage "${name}" must be a function, such as () => work()`);
     checkOptions('a stage', options, ['result', 'throwOnReturn']);

@@ -1,4 +1,4 @@
-"""The Python worker of test_stage_ledger.py. typescript/ledger_worker.mjs has the same task.
+"""The Python worker of test_stage_ledger.py. typescript/ledger_worker.mjs has the same stages.
 
 It records each event in the file LEDGER, outside of the cluster. KIND selects the kind of handler.
 """
@@ -34,17 +34,23 @@ async def work_async(key, stage):
 
 def run(key):
     tokens = []
-    for stage in range(STAGES):
-        tokens.append(context().stage(f"s{stage}", work, key, stage))
-        record("saved", key, stage)
+    try:
+        for stage in range(STAGES):
+            tokens.append(context().stage(f"s{stage}", work, key, stage))
+            record("saved", key, stage)
+    finally:
+        record("cleanup", key, len(tokens))
     return tokens
 
 
 async def run_async(key):
     tokens = []
-    for stage in range(STAGES):
-        tokens.append(await context().stage_async(f"s{stage}", work_async, key, stage))
-        record("saved", key, stage)
+    try:
+        for stage in range(STAGES):
+            tokens.append(await context().stage_async(f"s{stage}", work_async, key, stage))
+            record("saved", key, stage)
+    finally:
+        record("cleanup", key, len(tokens))
     return tokens
 
 

@@ -8,6 +8,7 @@ import contextlib
 import contextvars
 import dataclasses
 import enum
+import gc
 import inspect
 import json
 import os
@@ -234,6 +235,7 @@ async def await_drain():
 
 @task
 async def drained(catch=False):
+    context().raise_on_return = catch
     await stage("first", await_drain)
     try:
         await stage("second", note, "second")
@@ -244,6 +246,58 @@ async def drained(catch=False):
             raise
         await save("skipped")
     return context().attempt
+
+
+@app.on_process_exit
+def note_exit():
+    gc.collect()  # This must not finalize a suspended handler.
+    with open("exits", "a", encoding="ascii") as exits:
+        exits.write(f"{os.getpid()}\n")
+
+
+@contextlib.asynccontextmanager
+async def sandbox():
+    await stage("create", note, "create")
+    try:
+        yield
+    finally:
+        note("destroy")
+
+
+async def in_thread(name, function, *args):
+    if IS_ASYNC:
+        return await asyncio.to_thread(context().stage, name, function, *args)
+    return await together(lambda: stage(name, function, *args))
+
+
+async def gathered(name, function, *args):
+    """A synchronous handler uses an event loop of its own."""
+    async def gather():
+        call = asyncio.wait_for(context().stage_async(name, function, *args), 600)
+        note(f"results:{await asyncio.gather(call, return_exceptions=True)}")
+
+    await gather() if IS_ASYNC else asyncio.run(gather())
+
+
+@task
+async def sandboxed(way):
+    """Its cleanup undoes its first stage."""
+    async with sandbox():
+        await stage("wait", await_drain)
+        await (in_thread if way == "thread" else gathered if way == "gather" else stage)("use", note, "use")
+
+
+@task
+async def overdue(in_stage):
+    """It has the same cleanup, and waits for a file in a stage or outside of one."""
+    async def use():
+        try:
+            await gate("overdue")
+        finally:
+            note("left")
+
+    async with sandbox():
+        await (stage("use", use) if in_stage else use())
 
 
 async def pause(seconds=0.3):

@@ -215,19 +215,16 @@ def test_stale(c):
 def test_drain(c):
     for kind in KINDS:
         w = Worker(*kind, "-p", "7")
-        calls = ("drained", None, {}), ("drained", {"catch": True}, {}), ("cursor", None, {}), (
-            "drained", None, {"max_attempts": 1}), ("overlapping", None, {}), (
-            "overlapping", {"fails": True}, {}), ("refunding", None, {})
-        jobs = plain, catching, cursor, once, overlapping, failing, refunding = [
-            w.reached("waiting", task, value, **options) for task, value, options in calls]
+        calls = ("drained", None), ("drained", {"catch": True}), ("cursor", None), ("overlapping", None), (
+            "overlapping", {"fails": True}), ("refunding", None)
+        jobs = plain, catching, cursor, overlapping, failing, refunding = [
+            w.reached("waiting", task, value) for task, value in calls]
         c.equal(f"{w.name}: the worker leaves without waiting for its drain timeout", w.drain(), 0)
         c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
                 [(job.info().state, job.info().raw["failures"], w.noted(job),
                   job.info().raw["earlier_attempts"][0]["message"]) for job in (plain, catching)],
                 [("pending", 0, ["waiting"], "its worker is draining")] * 2)
         c.equal(f"{w.name}: that handler can no longer save", catching.info().checkpoint.value, None)
-        c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (once.info().result, w.noted(once)),
-                (1, ["waiting", "second"]))
         c.equal(f"{w.name}: a job is not returned while a stage runs, and only nested stages start meanwhile",
                 (overlapping.info().state, overlapping.info().checkpoint, w.noted(overlapping)),
                 ("pending", sdk.Checkpoint(None, {"nested": None, "first": None}), ["waiting", "nested"]))
@@ -240,7 +237,85 @@ def test_drain(c):
                 ([2, 2, 500], ["waiting", "second"]))
         c.equal(f"{w.name}: that includes the stage that had to wait", (finished(overlapping).result,
                 w.noted(overlapping)), (2, ["waiting", "nested", "second"]))
+        w.reached("overdue", "overdue", {"in_stage": True}, max_attempts=1)
+        once, neighbour = w.reached("waiting", "drained", max_attempts=1), w.reached("waiting", "drained")
+        w.process.terminate()
+        c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (finished(once).result, w.noted(once)),
+                (1, ["waiting", "second"]))
+        wait_for(lambda: neighbour.info().state != "running", WAIT_S)
+        c.equal(f"{w.name}: nor is a job that shares a process with such a job", neighbour.info().state,
+                "completed" if kind[0] == "shared" else "pending")
+        w.touch("overdue")
+        w.process.wait(WAIT_S * checks.patience())
+
+
+def test_cleanup(c):
+    for kind in KINDS:
+        w = Worker(*kind, "-p", "3")
+        jobs = [w.reached("waiting", "sandboxed", {"way": way}) for way in ("plain", "thread", "gather")]
+        c.equal(f"{w.name}: a drain runs no cleanup of a handler, and gather() gets no result",
+                (w.drain(), [(job.info().state, w.noted(job)) for job in jobs]),
+                (0, [("pending", ["create", "waiting"])] * 3))
+        c.check(f"{w.name}: the exit hooks run", len((w.directory / "exits").read_text().split()) >= (
+            1 if kind[0] == "shared" else 3))
+        w.start()
+        c.equal(f"{w.name}: the cleanup follows the last stage",
+                [(finished(job).state, w.noted(job)[2], w.noted(job)[-1]) for job in jobs],
+                [("completed", "use", "destroy")] * 3)
         w.drain()
+
+
+def test_drain_timeout(c):
+    for w in [Worker(*kind, "-p", "2", "--drain-timeout", "0.1") for kind in KINDS]:
+        jobs = [w.reached("overdue", "overdue", {"in_stage": in_stage}, kill_grace=grace)
+                for in_stage, grace in ((True, 600), (False, 1))]
+        c.equal(f"{w.name}: the drain timeout interrupts a stage, but not the rest of its handler",
+                (w.drain(), [(job.info().state, job.info().raw["failures"], w.noted(job)) for job in jobs]),
+                (0, [("pending", 0, ["create", "overdue", "left"]), ("pending", 0, ["create", "overdue"])]))
+        for job in jobs:
+            job.cancel()
+        w.start()
+        inside, outside = (w.reached("overdue", "overdue", {"in_stage": in_stage}, kill_grace=600)
+                           for in_stage in (True, False))
+        w.process.terminate()
+        wait_for(lambda: inside.info().state == "pending", WAIT_S)
+        w.touch("overdue")
+        c.equal(f"{w.name}: a handler that finishes within kill_grace completes its job",
+                (finished(outside).state, w.noted(outside)[-1], w.process.wait(WAIT_S * checks.patience())),
+                ("completed", "destroy", 0))
+
+
+def test_lost_cleanup(c):
+    """The test ends each attempt in the worker's name, and the worker lives on."""
+    for w in [Worker(*kind) for kind in KINDS]:
+        job = w.reached("overdue", "overdue", {"in_stage": True})
+        poll = wait_for(lambda: (poll := w.proxy.last_poll)["running"] and poll, WAIT_S)
+        report = {"attempt": poll["running"][0]["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"}
+        post(cluster.addresses, "ReportTasks", {"cursor": poll["cursor"], "reports": [report]}, "")
+        wait_for((w.directory / "exits").exists, WAIT_S)
+        c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stage, and its process is replaced",
+                (w.noted(job), finished(w.submit("count", {"saves": 1})).result), (["create", "overdue", "left"], 0))
+        w.drain()
+
+
+def test_operator_drain(c):
+    for kind in KINDS[2:]:
+        w = Worker(*kind)
+        job = w.reached("waiting", "sandboxed", {"way": "plain"})
+        cluster.cli("worker", "drain", worker_id := job.info().raw["worker_id"])
+        wait_for(lambda: job.info().state != "running", WAIT_S)
+        cluster.cli("worker", "undrain", worker_id)
+        c.equal(f"{w.name}: `worker drain` returns a job only if its process can end, and the job continues afterwards",
+                (finished(job).attempt, w.noted(job)),
+                (1 if kind[0] == "shared" else 2, ["create", "waiting", "use", "destroy"]))
+        w.drain()
+
+
+def test_helper_cleanup(c):
+    """It runs in a process of its own, which must exit although handlers remain suspended."""
+    code, output, errors = processes.run([sys.executable, ROOT / "tests/system/sdk/interrupted_tasks.py"], 60, env=ENV)
+    c.check("the test helpers run no cleanup of an interrupted handler", (code, output, errors) == (0, "ok\n", ""),
+            output + errors)
 
 
 def test_live_output(c):
@@ -416,5 +491,6 @@ if __name__ == "__main__":
     workers: list[Worker] = []
     lasting = [Worker(*kind) for kind in KINDS]
     checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_starved_stage, test_stops,
-               test_stale, test_drain, test_live_output, test_older_level, test_expired_lease, test_helpers, test_guide,
+               test_stale, test_drain, test_cleanup, test_drain_timeout, test_lost_cleanup, test_operator_drain,
+               test_live_output, test_older_level, test_expired_lease, test_helpers, test_helper_cleanup, test_guide,
                on_failure=lambda: print((workers[-1].directory / "log").read_text()[-2000:]))

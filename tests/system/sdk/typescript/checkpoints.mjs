@@ -129,6 +129,17 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal((await once.info()).result, 1);
     });
 
+    withWorker('the drain timeout interrupts a stage, and the rest of its handler only with throwOnReturn', async ({ remote, launch }) => {
+      const worker = launch({ concurrency: 2, drainTimeoutMs: 100 });
+      const jobs = await remote('overdue', { killGraceMs: 600_000 }).submitMany([false, true]);
+      await until(() => eventsOf(worker).length === 2);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      await until(() => worker.child.stdout.closed);
+      assert.deepEqual(eventsOf(worker).slice(2).sort(), ['destroy', 'left', 'left']);
+      for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
+    });
+
     if (!isolate) withWorker("an operator's drain keeps a job whose handler would never release its lock", async ({ remote, launch }) => {
       const worker = launch();
       const job = await remote('locking').submit({ delayMs: 0 });

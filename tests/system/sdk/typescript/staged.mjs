@@ -94,6 +94,16 @@ app.task('refunding', (_, context) => Promise.all([
   throw new Final('refunded');
 }));
 
+/** Its cleanup would undo its first stage. The second one outlasts the drain timeout. */
+app.task('overdue', async (throwOnReturn, { stage, signal }) => {
+  await stage('create', () => 1);
+  try {
+    await stage('use', { throwOnReturn }, () => (say('use'), sleep(600_000, 0, { signal }).finally(() => say('left'))));
+  } finally {
+    say('destroy');
+  }
+});
+
 let lock = Promise.resolve();
 /** Calls the functions of all jobs one after another, like a shared limiter. */
 function exclusive(body) {
