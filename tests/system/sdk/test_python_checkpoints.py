@@ -89,6 +89,12 @@ def finished(job):
     return job.wait(WAIT_S * checks.patience())
 
 
+def started_attempts(job):
+    """The job's result is its attempt's number. A delayed poll can take a returned job, which is then released."""
+    info = finished(job)
+    return info.result - sum(a["end"] == "ATTEMPT_END_RELEASED" for a in info.raw["earlier_attempts"])
+
+
 def test_resume(c):
     for w in lasting:
         job = w.submit("resume", retry=RETRY)
@@ -217,7 +223,7 @@ def test_drain(c):
         w = Worker(*kind, "-p", "7")
         calls = ("drained", None), ("drained", {"catch": True}), ("cursor", None), ("overlapping", None), (
             "overlapping", {"fails": True}), ("refunding", None)
-        jobs = plain, catching, cursor, overlapping, failing, refunding = [
+        plain, catching, cursor, overlapping, failing, refunding = [
             w.reached("waiting", task, value) for task, value in calls]
         c.equal(f"{w.name}: the worker leaves without waiting for its drain timeout", w.drain(), 0)
         c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
@@ -233,9 +239,10 @@ def test_drain(c):
         c.equal(f"{w.name}: a job is not returned while its handler processes a failure",
                 (refunding.info().error, w.noted(refunding)), ("refunded", ["waiting", "refund", "on_failure:None"]))
         w.start()
-        c.equal(f"{w.name}: the next worker resumes them", ([finished(job).result for job in jobs[:3]], w.noted(plain)),
-                ([2, 2, 500], ["waiting", "second"]))
-        c.equal(f"{w.name}: that includes the stage that had to wait", (finished(overlapping).result,
+        c.equal(f"{w.name}: the next worker resumes them",
+                (started_attempts(plain), started_attempts(catching), finished(cursor).result, w.noted(plain)),
+                (2, 2, 500, ["waiting", "second"]))
+        c.equal(f"{w.name}: that includes the stage that had to wait", (started_attempts(overlapping),
                 w.noted(overlapping)), (2, ["waiting", "nested", "second"]))
         w.reached("overdue", "overdue", {"in_stage": True}, max_attempts=1)
         once, neighbour = w.reached("waiting", "drained", max_attempts=1), w.reached("waiting", "drained")
