@@ -270,7 +270,12 @@ static void begin(struct server_backup *b, int64_t now_s) {
 }
 
 void server_backup_iterate(struct server_backup *b) {
-    if (b && b->awaits_store && !b->stopping)
+    if (!b || !b->awaits_store)
+        return;
+    if (b->stopping ||
+        (!b->for_upgrade && raft_role(replica_raft(b->server->replica)) != RAFT_LEADER))
+        b->awaits_store = false;
+    else
         begin(b, replica_wall(b->server->replica).ms / 1000);
 }
 
