@@ -380,6 +380,8 @@ def test_replace(c, w):
     play = w.play("ansible-playbook patch.yml --limit server2,server3", chronos_wait_seconds=3)
     c.check("a lost node stops the patch night", play.fails_with("Node 1 at 10.0.0.1:7400 is down"), play)
     c.equal("before it changes anything", (play.changed, lines("events")), ({2: 0}, events))
+    play = w.play("ansible-playbook site.yml --limit server4")
+    c.check("the role manages a worker host while a node is unreachable", play.changed_nothing(4), play)
     wait_for_tick()
 
     w.new_host(1)

@@ -10,6 +10,7 @@
   changed_when: false
   failed_when: false
   ignore_unreachable: true
+  ignore_errors: true  # Otherwise, run_once stops the play at an unreachable node, despite ignore_unreachable.
   check_mode: false
 
 - name: Choose a node
