@@ -14,8 +14,8 @@
       - chronos_notifiers is mapping
     fail_msg: >-
       Put each host into either chronos_nodes or chronos_workers, and give each node a chronos_address. chronos_users
-      is a list, and chronos_notifiers is a dictionary. chronos_settings cannot set edition, node.listen, node.data_dir
-      or worker.users.
+      is a list. chronos_notifiers is a dictionary, and each variable that it uses must be defined. chronos_settings
+      cannot set edition, node.listen, node.data_dir or worker.users.
 
 - name: Examine the host
   ansible.builtin.shell: |
@@ -28,6 +28,7 @@
     if test -e /etc/chronos/chronos.yaml && ! grep -qxF {{ chronos_header | quote }} /etc/chronos/chronos.yaml
     then echo unmanaged; fi
     if test -e /etc/chronos/chronos.yaml.started; then echo node; fi
+    if test -e {{ chronos_restart_marker }}; then echo interrupted; fi
   register: chronos_host
   changed_when: false
   check_mode: false

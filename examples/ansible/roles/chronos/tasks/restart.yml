@@ -17,6 +17,13 @@
       register: chronos_previous
       no_log: true  # A setting can contain a password.
 
+    # If this run is interrupted, the next one finds no difference in the settings, but must still restart the host.
+    - name: Record that the host needs a restart
+      ansible.builtin.file:
+        path: "{{ chronos_restart_marker }}"
+        state: touch
+        mode: "0644"
+
     - name: Write the settings
       ansible.builtin.copy:
         content: "{{ chronos_settings_text }}"
@@ -62,6 +69,11 @@
         systemctl restart {{ chronos_services | join(' ') }}
       changed_when: true
       failed_when: false  # The next task must stop the play.
+
+- name: Record that the host was restarted
+  ansible.builtin.file:
+    path: "{{ chronos_restart_marker }}"
+    state: absent
 
 - name: Stop if the host has not returned
   ansible.builtin.assert:

@@ -15,6 +15,7 @@
   check_mode: "{{ ansible_check_mode or 'serving' in chronos_host.stdout_lines }}"
   diff: false  # A setting can contain a password.
   register: chronos_written
+  changed_when: chronos_written.changed or 'interrupted' in chronos_host.stdout_lines
 
 - name: Start the services of a host that has joined
   ansible.builtin.systemd:

@@ -5,6 +5,9 @@ chronos_services: "{{ ['chronos', 'chronos-worker'] if chronos_is_node else ['ch
 chronos_listen: "{{ '[' ~ chronos_address ~ ']' if ':' in chronos_address else chronos_address }}:7400"
 chronos_retries: "{{ chronos_wait_seconds | int // 3 }}"
 
+# This file exists while a running host may have settings that its services have not read.
+chronos_restart_marker: /run/chronos-ansible-restart
+
 chronos_header: "# Ansible overwrites this file. Change the variable chronos_settings instead."
 chronos_own_settings:
   edition: 2
