@@ -156,6 +156,7 @@ MUTANTS = [
      "            p->maybe_skipped = true;", "            p->maybe_skipped = false;",
      {"says": "is applied twice|test_fenced_proposal_in_the_snapshot", "else": ["test_node_snapshots"]}),
     ("node-fence-below-its-level", "src/core/node/proposals.c",
-     "fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL ? raft_term(r->raft) : 0;", "raft_term(r->raft);",
+     "fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL && !(p->flags & REPLICA_PERISHABLE);",
+     "!(p->flags & REPLICA_PERISHABLE);",
      {"says": "relies on a fence below its feature level"}),
 ]

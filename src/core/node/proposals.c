@@ -284,10 +284,12 @@ static void drain_as_leader(struct replica *r, struct proposal_list *queue) {
 
 static void forward_one(struct replica *r, struct proposal *p, uint64_t leader) {
     Chronos__Internal__V1__ForwardProposal m = CHRONOS__INTERNAL__V1__FORWARD_PROPOSAL__INIT;
+    const bool is_fenced =
+        fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL && !(p->flags & REPLICA_PERISHABLE);
 
     m.id = p->origin;
     m.attempt = ++p->forwards;
-    m.term = p->term = fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL ? raft_term(r->raft) : 0;
+    m.term = p->term = is_fenced ? raft_term(r->raft) : 0;
     m.command.data = p->data->data;
     m.command.len = p->data->len;
     peers_queue_field(r, leader, 3, &m.base);

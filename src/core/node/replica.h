@@ -171,6 +171,9 @@ enum replica_propose_flags {
      * log entry with other such commands. The output then has only its own result, but the events
      * of all. */
     REPLICA_COMBINE = 1 << 4,
+    /* The command becomes outdated quickly, and apply cannot detect that. If a leader is lost
+     * before it responds, the command is not proposed again, and its result is REPLICA_UNKNOWN. */
+    REPLICA_PERISHABLE = 1 << 5,
 };
 
 /* Propose an encoded LogCommand (core/fsm/command.h command_encode), on any node. Consumes the
@@ -281,6 +284,9 @@ int replica_request_transfer(struct replica *r, uint64_t to, struct mono deadlin
  * loop. Otherwise the replica writes the changes in the background, and the caller should ask again
  * after about REPLICA_STORE_WAIT_MS. */
 bool replica_can_scan(struct replica *r);
+/* Does the same for a caller outside the replica that asks in every event-loop iteration. The
+ * write-back then advances in each of them, without waiting for a timer. */
+bool replica_poll_scan(struct replica *r);
 
 /* ---- views of the whole state (snapshots.c) ------------------------------------------------- */
 

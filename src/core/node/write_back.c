@@ -27,7 +27,13 @@ bool replica_can_scan(struct replica *r) {
         w->rounds = 0;
     w->awaited_until = mono_add_ms(now, AWAITED_MS);
     r->apply_at = mono_min(r->apply_at, mono_add_ms(now, REPLICA_STORE_WAIT_MS));
-    r->wants_turn |= !fsm_store_is_busy(r->fsm); /* the next step of the write-back can run */
+    return false;
+}
+
+bool replica_poll_scan(struct replica *r) {
+    if (replica_can_scan(r))
+        return true;
+    r->wants_turn |= !fsm_store_is_busy(r->fsm);
     return false;
 }
 

@@ -14,7 +14,7 @@ static struct api_scan *next_scan(struct api *a) {
         if (!s->awaits_store && !ready)
             ready = s;
     }
-    return waiting && replica_can_scan(a->replica) ? waiting : ready;
+    return waiting && replica_poll_scan(a->replica) ? waiting : ready;
 }
 
 static void on_idle(uv_idle_t *idle) {

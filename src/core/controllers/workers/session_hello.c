@@ -416,7 +416,8 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
          * therefore retried automatically only if the worker numbers its hello messages, which lets
          * the state machine detect the duplicate. */
         rc = replica_propose(s->replica, command,
-                             REPLICA_INTERNAL | (h->hello != 0 ? REPLICA_RETRY_SAFE : 0),
+                             REPLICA_INTERNAL |
+                                 (h->hello != 0 ? REPLICA_RETRY_SAFE : REPLICA_PERISHABLE),
                              MONO_NEVER, hello_done, s);
         if (rc != 0)
             s->proposals_in_flight--;
