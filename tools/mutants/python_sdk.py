@@ -44,7 +44,7 @@ MUTANTS = [
      "            asyncio.get_running_loop().call_later(0.2, self._send, store, name, data, bool)\n",
      system_test("sdk/test_stage_ledger.py", says="no acknowledged save is lost")),
     ("python-drain-ignores-running-stages", STAGES,
-     "return _Claim.WAIT", "pass",
+     "store.is_draining() and not self._running and", "store.is_draining() and",
      checkpoints("test_drain", "the worker leaves without|test_drain ran to its end|not returned while a stage runs")),
     ("python-report-overtakes-its-save", WORKER,
      "if key in self._reporting or key in self._saver.busy:", "if key in self._reporting:",

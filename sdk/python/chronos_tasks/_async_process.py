@@ -8,10 +8,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import contextvars
+import functools
 import os
 import signal
 import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NoReturn
 
 from . import _gevent
@@ -20,6 +22,7 @@ from ._channel import SHUTTING_DOWN, STOP, STOP_SIGNAL, Link, unframe
 from ._execute import call_success_hooks_async, execute_async
 from ._handler import Context, Ending, Phase, current
 from ._process import TOO_LATE, C, HandlerProcess, Program, abandoned_ending
+from ._stages import Stages, running_loop
 from ._system import lease_time
 
 TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to clean up.
@@ -31,6 +34,17 @@ FOREIGN_CANCELLATION = ("The worker has not stopped this job. If it has awaited 
 def _is_being_cancelled(task: asyncio.Task[Any]) -> bool:
     """Returns True if the task has received a call of cancel(). Before Python 3.11, that is not known."""
     return bool(getattr(task, "cancelling", bool)())
+
+
+def _freeze(task: asyncio.Task[Any]) -> None:
+    """Keeps a task from continuing after its current await. asyncio has no public function for this."""
+    waiter = getattr(task, "_fut_waiter")
+    if waiter is not None and not waiter.done():
+        for callback, _ in list(waiter._callbacks or ()):
+            if getattr(callback, "__self__", None) is task:
+                waiter.remove_done_callback(callback)
+    elif not task.done():  # Its next step has been scheduled.
+        task.get_loop().call_soon(_freeze, task)
 
 
 class AsyncProcess(HandlerProcess[C]):
@@ -46,7 +60,8 @@ class AsyncProcess(HandlerProcess[C]):
         self._has_unread_stop = False
         self._earlier_tasks: set[asyncio.Task[Any]] = set()  # In an isolated process, these preceded the attempt.
         self._is_executor_exhausted = False
-        self._abandoned: list[asyncio.Task[None]] = []  # The garbage collector must not finalize these handlers.
+        # Each abandoned attempt has its handler's task and the one that ends it. Neither may be garbage collected.
+        self._abandoned: dict[C, tuple[asyncio.Task[None], asyncio.Task[None]]] = {}
 
     async def serve(self) -> NoReturn:
         """Runs attempts until the process must exit or the parent shuts down the socket."""
@@ -111,29 +126,51 @@ class AsyncProcess(HandlerProcess[C]):
             self._stop_attempt(number, body)
 
     def _stop_attempt(self, number: int, reason: str) -> None:
-        if (runners := self._contexts[number]._defer_stop(reason)) is None:
-            self._contexts[number]._stop(reason)
+        context = self._contexts[number]
+        if not (stages := context._stages) or stages.defer_stop(reason) is None:
+            context._stop(reason)
             # A task that is cancelled before its first step would not report.
             self._loop.call_soon(self._cancel, number)
-        for runner in set(runners or ()):
-            if isinstance(runner, asyncio.Task) and runner.get_loop() is self._loop:
-                runner.cancel()
+        elif reason == "lost":  # The job cannot complete, and a kill would also end the other jobs of this process.
+            stages.abandon_after_stop()
+        else:
+            stages.cancel_tasks(functools.partial(self._cancel_stage, context))
+            self._flusher.start()  # The process may be killed.
+
+    def may_abandon(self) -> bool:
+        """Returns True if every job that may need the locks of a handler is requeued at the drain timeout.
+
+        In a shared process, it returns False in any other thread, because an executor would lose that thread.
+        """
+        return self._is_isolated or bool(self._link.status[SHUTTING_DOWN]) and running_loop() is self._loop and not any(
+            context._assignment.get("at_most_once") for context in self._contexts.values())
 
     def abandon(self, context: Context) -> None:
-        self._loop.call_soon_threadsafe(self._report_abandoned, context, context=self._variables.copy())
+        self._loop.call_soon_threadsafe(self._detach_handler, context, context=self._variables.copy())
 
-    def _report_abandoned(self, abandoned: Context) -> None:
+    def _detach_handler(self, abandoned: Context) -> None:
+        """Suspends the task of an abandoned handler, and leaves the end of its attempt to a new task."""
         number = next((number for number, context in self._contexts.items() if context is abandoned), 0)
         if not number or abandoned._has_ended:  # The handler has ended without awaiting its stage.
             return
-        context = self._contexts[number]
-        self._abandoned.append(self._running.pop(number))
-        self._remove_attempt(number)
+        context, handler, stages = self._contexts[number], self._running[number], abandoned._own_stages()
+        self._abandoned[context] = handler, asyncio.create_task(self._end_abandoned(number, context, stages))
+        if handler not in stages.runners():  # Otherwise its call of the stage suspends it.
+            _freeze(handler)
+
+    async def _end_abandoned(self, number: int, context: C, stages: Stages) -> None:
+        """Ends the running stages, and then takes the same steps as after any other handler."""
+        await asyncio.sleep(0)  # An eager task factory runs this before _detach_handler() has recorded the attempt.
         if not (self._is_isolated or self._link.status[SHUTTING_DOWN]):
             self.send(0, "retire", "has a suspended handler, which may hold locks")
-        self._report(number, context, abandoned_ending(context), False)
-        if self._is_exiting:
-            self._closed.set()
+        await stages.end_tasks(functools.partial(self._cancel_stage, context))
+        try:
+            thread = ThreadPoolExecutor(1)  # The default executor may have no free thread.
+            prepared = self._loop.run_in_executor(thread, self._prepare_abandoned, context)
+            thread.shutdown(wait=False)
+            await prepared
+        finally:
+            await self._finish_attempt(number, context, abandoned_ending(context), False)
 
     def _start(self, number: int, assignment: dict[str, Any]) -> None:
         if lease_time() > assignment["start_by"]:
@@ -146,7 +183,15 @@ class AsyncProcess(HandlerProcess[C]):
 
     def _cancel(self, number: int) -> None:
         if number in self._running and not self._contexts[number]._is_failing:
-            self._running[number].cancel()
+            self._cancel_task(self._contexts[number], self._running[number])
+
+    def _cancel_stage(self, context: C, task: asyncio.Task[Any]) -> None:
+        if task.get_loop() is self._loop:
+            self._cancel_task(context, task)
+
+    def _cancel_task(self, context: C, task: asyncio.Task[Any]) -> None:
+        """Cancels the task of a handler, or of one of its stages."""
+        task.cancel()
 
     async def _run(self, number: int, context: C) -> None:
         if number not in self._running:  # An eager task factory runs this before _start() has recorded the task.
@@ -169,7 +214,7 @@ class AsyncProcess(HandlerProcess[C]):
             os._exit(1)
         current.reset(token)
         context._advance(Phase.FINISHED)
-        if number in self._running:  # Otherwise the handler was abandoned.
+        if context not in self._abandoned:
             await self._finish_attempt(number, context, ending, out_of_memory)
 
     def _ending_of(self, error: BaseException, context: C) -> tuple[Ending, bool]:

@@ -31,7 +31,8 @@ A synchronous child starts an attempt only after it has read the attempt's numbe
 second socket. The parent holds the reading end too, so it can take back the tickets of unstarted
 attempts without any help from a busy child. The kernel gives each ticket to exactly one of them.
 
-If the app has stop hooks, a thread of the child reads each request to stop, as a STOP, from a third socket.
+If the app has stop hooks, a thread of the child reads each request to stop, as a STOP, from a third socket. A
+request that the child may have deferred is followed there by one with the reason KILL_SOON.
 
 A synchronous child does not read the channel during an attempt, so it receives "saved" on a fourth socket.
 """
@@ -51,6 +52,7 @@ TICKET = struct.Struct("=Q")
 # An async child writes the attempt whose code the signal interrupted, which may be blocking the event loop.
 STOP = struct.Struct("=Q16p")
 STOP_SIGNAL = signal.SIGUSR1
+KILL_SOON = "kill soon"
 # A pool shares its status with all its children, and only the parent writes it. It has the lease_time() at which the
 # last successful poll was sent, followed by one byte for each flag.
 CONFIRMED = struct.Struct("d")

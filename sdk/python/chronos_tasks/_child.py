@@ -24,7 +24,7 @@ from typing import Any, Protocol
 from . import _gevent
 from ._attempt import Attempt, Change, State
 from ._calls import log
-from ._channel import ISOLATION, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, frame, unframe
+from ._channel import ISOLATION, KILL_SOON, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, frame, unframe
 from ._checkpoint import ENDED
 from ._handler import Ending
 from ._process import Program
@@ -261,10 +261,15 @@ class Child:
         self.signal()
         self._call_stop_hooks(attempt)
 
-    def _call_stop_hooks(self, attempt: Attempt) -> None:
+    def announce_kill(self, attempt: Attempt) -> None:
+        """Lets the process call the stop hooks that it has deferred."""
+        attempt.is_kill_announced = True
+        self._call_stop_hooks(attempt, KILL_SOON)
+
+    def _call_stop_hooks(self, attempt: Attempt, reason: str = "") -> None:
         if self.pool.program.hooks.stop:
             with contextlib.suppress(OSError):
-                alert = STOP.pack(attempt.number, attempt.stop_reason.encode())
+                alert = STOP.pack(attempt.number, (reason or attempt.stop_reason).encode())
                 _gevent.raw(self._alerts).send(alert, socket.MSG_DONTWAIT)
 
     def repeat_stop(self, attempt: Attempt, now: float) -> None:

@@ -26,7 +26,6 @@ from ._handler import RETURNED, Context, Phase, current, raised
 from ._jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, parse_job, replaced_key, task_name, to_json,
                     unique_key)
 from ._local_store import LocalStore
-from ._stages import running_loop
 
 SNOOZES_MAX = 100
 KILL_GRACE_MS = 10_000  # The default of a node.
@@ -61,20 +60,9 @@ def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, fai
         end_attempt(context)
 
 
-def store_of(context: Context) -> LocalStore:
-    assert isinstance(context._store, LocalStore)
-    return context._store
-
-
 def end_attempt(context: Context) -> None:
     if context._phase is not Phase.FINISHED:
         context._advance(Phase.FINISHED)
-
-
-def _execute(task: Task[Any, Any, Any], context: Context) -> bytes:
-    if context.is_async:
-        return bytes(task._hooks.run_coroutine(functools.partial(execute_async, task, context)))
-    return execute(task, context)
 
 
 def _state(job: Job) -> str:
@@ -367,7 +355,7 @@ class Runner(Recorder):
         """Starts the job's next attempt, and handles the exception of its handler as a worker and a node would."""
         job.update(state="JOB_STATE_RUNNING", attempt=job["attempt"] + 1, started_at_ms=_now_ms(), worker_id="test")
         store = LocalStore(lambda stored: job.update(checkpoint=stored if any(
-            (stored["value"] is not None, stored["stages"])) else None), (lambda _: True) if self._interrupts else None)
+            (stored["value"] is not None, stored["stages"])) else None), lambda _: self._interrupts)
         with attempt_of(self._app, _request_of(job), job["id"], job["attempt"], job["failures"], lambda *_: None, store,
                         position=job["position"], worker_id="test", origin_id=job["origin_id"],
                         checkpoint=job["checkpoint"] and to_json(job["checkpoint"]), **self._upstream(job)) as call:
@@ -379,7 +367,7 @@ class Runner(Recorder):
                 if isinstance(error, KeyboardInterrupt) or not (
                         context._is_returned or isinstance(error, (Exception, SystemExit, asyncio.CancelledError))):
                     raise
-                if isinstance(error, asyncio.CancelledError) and context.is_async and running_loop() and _cancels(
+                if isinstance(error, asyncio.CancelledError) and context.is_async and _cancels(
                         asyncio.current_task()) != 0:
                     raise  # The submitting task may have been cancelled.
                 ending: Job = RETURNED if context._is_returned else raised(error, context._is_final)
@@ -425,13 +413,13 @@ class Runner(Recorder):
         return inspect.iscoroutinefunction(self._app.tasks[task_name(job["spec"])].function)
 
     def _run(self, job: Job) -> None:
-        if self._is_async(job) and not self._interrupts:
+        if self._is_async(job):
             self._app._hooks.run_coroutine(functools.partial(self._run_in_loop, job))
             return
         caller = current.get(None)
         with self._attempt(job) as (task, context):
             with self._timed(job, caller):
-                result = store_of(context).run(task._hooks, functools.partial(_execute, task, context))
+                result = execute(task, context)
             end_attempt(context)
             _finish(job, "completed", result=json.loads(result), checkpoint=None)
             call_success_hooks(task, result, context)
@@ -450,7 +438,7 @@ class Runner(Recorder):
         caller = current.get(None)
         with self._attempt(job) as (task, context):
             with self._timed(job, caller):
-                result = await store_of(context).run_async(functools.partial(execute_async, task, context))
+                result = await execute_async(task, context)
             end_attempt(context)
             _finish(job, "completed", result=json.loads(result), checkpoint=None)
             await call_success_hooks_async(task, result, context)

@@ -60,7 +60,8 @@ class Hooks:
     around_worker: list[Middleware] = field(default_factory=list)  # These run in the worker's parent process.
     process_start: list[Callable[[], object]] = field(default_factory=list)
     process_exit: list[Callable[[], object]] = field(default_factory=list)
-    # A separate thread calls these when an attempt is asked to stop, because its handler may be blocked.
+    # A separate thread calls these when an attempt is asked to stop, because its handler may be blocked. They are
+    # also called before the report of an abandoned handler, so they must tolerate a second call.
     stop: list[Callable[[Context], object]] = field(default_factory=list)
     process_crash: list[Callable[[Exception, Context], object]] = field(default_factory=list)
     failure: list[FailureHook] = field(default_factory=list)
@@ -72,9 +73,6 @@ class Hooks:
     # These call an async function from synchronous code, and the reverse. Django needs its own adapters.
     run_coroutine: Callable[[Callable[[], Coroutine[Any, Any, Any]]], Any] = field(default=_run_coroutine)
     run_in_thread: Callable[[Callable[[], Any]], Awaitable[Any]] = field(default=_run_in_thread)
-    # A test helper enters these before it runs a handler in another thread. That thread calls the yielded functions.
-    share_with_thread: list[Callable[[], contextlib.AbstractContextManager[Callable[[], None]]]] = field(
-        default_factory=list)
 
     def call_start_hooks(self) -> None:
         """Calls the on_process_start functions of a process that has no event loop."""

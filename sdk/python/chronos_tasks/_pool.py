@@ -30,6 +30,7 @@ from ._process import Crash, Program, crash_context, needs_failure_hooks, report
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
 CRASH_HOOKS_TIMEOUT = 30.0  # A process that calls crash or failure hooks has this long for each attempt.
 RESTART_DELAY_MAX = 5.0
+KILL_NOTICE = 1.0  # The stop hooks that a process has deferred get this many seconds before the kill.
 
 
 class Pool(abc.ABC):
@@ -214,6 +215,13 @@ class Pool(abc.ABC):
         attempt.kill_at = min(attempt.kill_at, time.monotonic() + grace)
         if attempt.state in (State.SENT, State.RUNNING):
             self._child_of(attempt).ask_to_stop(attempt, reason)
+        self.announce_kill(attempt, time.monotonic())
+
+    def announce_kill(self, attempt: Attempt, now: float) -> None:
+        """Notifies the process once if the kill is near, and it may have deferred the request to stop."""
+        if now >= attempt.kill_at - KILL_NOTICE and attempt.stop_reason in ("shutdown", "lost") and (
+                not attempt.is_kill_announced):
+            self._child_of(attempt).announce_kill(attempt)
 
     def repeat_stop(self, attempt: Attempt, now: float) -> None:
         if attempt.state is State.STOPPING:

@@ -19,13 +19,15 @@ from dataclasses import dataclass
 from typing import Any, Generic, NoReturn, TypeVar, cast
 
 from . import _logs
-from ._channel import ISOLATION, MAX_JOBS, OVERSIZED, SHUTTING_DOWN, STARVED, STOP, Link, frame
+from ._channel import ISOLATION, KILL_SOON, MAX_JOBS, OVERSIZED, STARVED, STOP, Link, frame
 from ._errors import ChronosError
 from ._execute import Executable, call_failure_hooks, timeout_error
+from ._files import Flusher
 from ._handler import RETURNED, Context, Ending, current, is_out_of_memory, raised
 from ._hooks import Hooks, logging_failure, synchronous
 from ._programs import kill_descendants, log_detached, own_children, repeat_kill, zombie_count
 from ._remote_store import RemoteStore
+from ._stages import Stages
 from ._system import exit_process, own_memory
 
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
@@ -73,10 +75,11 @@ class HandlerProcess(Generic[C]):
         self._is_exiting = False  # It is true once the report of an attempt waits for the exit of this process.
         self._contexts: dict[int, C] = {}  # The running attempts, by number.
         if program.hooks.stop:
-            threading.Thread(target=self._call_stop_hooks, name="chronos-stop", daemon=True).start()
+            threading.Thread(target=self._read_alerts, name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
         self._pid = os.getpid()
         self._store = RemoteStore(link, program.hooks, self)
+        self._flusher = Flusher()
         self._jobs = 0
         if program.capture_logs:
             self._capture_class()
@@ -89,18 +92,34 @@ class HandlerProcess(Generic[C]):
         """Handles a message from the parent. Each kind of process extends this method."""
         raise AssertionError(f"a handler process has received the unexpected message {kind!r}")
 
-    def _call_stop_hooks(self) -> None:
+    def _read_alerts(self) -> None:
+        """Calls the stop hooks. They can cause an exception in the handler, so a deferred request defers them too."""
         while alert := self._link.alerts.recv(STOP.size):
             number, reason = STOP.unpack(alert)
-            if (context := self._contexts.get(number)) and not context._is_failing and (
-                    context._defer_stop(reason.decode()) != []):
-                for hook in self._program.hooks.stop:
-                    hook(context)
+            if not (context := self._contexts.get(number)) or context._is_failing:
+                continue
+            if reason.decode() == KILL_SOON:
+                is_due = bool(context._stages and self._abandon_before_kill(context._stages))
+            else:
+                is_due = context._defer_stop(reason.decode()) != []
+            if is_due:
+                self._call_stop_hooks(context)
+
+    def _abandon_before_kill(self, stages: Stages) -> bool:
+        """Abandons a handler that has continued outside its stages, and then returns True."""
+        return not stages.runners() and stages.abandon_after_stop()
+
+    def _call_stop_hooks(self, context: Context) -> None:
+        for hook in self._program.hooks.stop:
+            hook(context)
+
+    def _prepare_abandoned(self, context: Context) -> None:
+        """Completes the work that must precede the report of an abandoned attempt. It can block."""
+        self._call_stop_hooks(context)
+        self._flusher.flush()
 
     def may_abandon(self) -> bool:
-        """Returns True if every job that may need the locks of a handler is requeued at the drain timeout."""
-        return self._is_isolated or bool(self._link.status[SHUTTING_DOWN]) and not any(
-            context._assignment.get("at_most_once") for context in list(self._contexts.values()))
+        return True
 
     def abandon(self, context: Context) -> None:
         """Starts to end an attempt without its handler, unless suspend() does so. Any thread may call it."""

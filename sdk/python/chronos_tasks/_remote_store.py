@@ -1,41 +1,25 @@
 """The Store of a handler process, which passes each save to the worker's main process."""
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import itertools
 import os
 import threading
-from typing import NoReturn, Protocol
 
 from ._channel import CAN_SAVE, CONFIRMED, DRAINING, Link, unframe
 from ._checkpoint import ENDED, LEVEL
 from ._errors import CheckpointError
 from ._handler import Context
 from ._hooks import Hooks
-from ._stages import Done
+from ._stages import Done, Process
 from ._system import lease_time
-
-
-class Process(Protocol):
-    """The part of a handler process that abandons handlers. Store documents the methods."""
-
-    def may_abandon(self) -> bool:
-        ...
-
-    def abandon(self, context: Context) -> None:
-        ...
-
-    def suspend(self, context: Context) -> NoReturn:
-        ...
 
 
 class RemoteStore:
     """An async process passes the replies to finish(). In a synchronous one, a thread reads them."""
 
     def __init__(self, link: Link, hooks: Hooks, process: Process) -> None:
-        self._process = process
-        self._suspended: list[asyncio.Future[None]] = []  # These keep their tasks from the garbage collector.
+        self.process: Process | None = process
         self._link = link
         self._hooks = hooks
         self._pid = os.getpid()
@@ -52,25 +36,6 @@ class RemoteStore:
 
     def interrupts_after(self, stage: str) -> bool:
         return False
-
-    def may_abandon(self) -> bool:
-        return self._process.may_abandon()
-
-    def abandon(self, context: Context) -> bool:
-        self._process.abandon(context)
-        return True
-
-    def suspend(self, context: Context) -> NoReturn:
-        self._process.suspend(context)
-
-    async def suspend_async(self, context: Context) -> NoReturn:
-        if not context.is_async:
-            self.suspend(context)
-        while True:
-            self._suspended.append(future := asyncio.get_running_loop().create_future())
-            with contextlib.suppress(asyncio.CancelledError):  # A timeout or a task group must not resume the handler.
-                await future
-            self._suspended.remove(future)
 
     def check(self) -> None:
         if os.getpid() != self._pid:

@@ -4,36 +4,48 @@ The handler sends only its changes. The Store applies them to the whole checkpoi
 changes cannot overwrite each other. Any thread may call the methods here.
 
 If the worker requeues a job, its handler is abandoned: its calls of stage() and save() never end. An exception would
-run the handler's cleanup, which can undo a stage that the next attempt skips.
+run the handler's cleanup, which can undo a stage that the next attempt skips. A call from inside a running stage always
+ends, so that the stage's own cleanup runs.
 """
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import enum
 import inspect
 import json
 import threading
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Protocol
+from typing import Any, NoReturn, Protocol
 
 from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
 from ._errors import CheckpointError, InvalidStage
 from ._jobs import parse_checkpoint, snapshot, to_json
 
+TASK_POLL = 0.005  # The end of interrupted stages is checked at this interval.
+Cancel = Callable[["asyncio.Task[Any]"], object]
 Done = Callable[[str], None]  # It receives the problem of a save, or "" once the save is committed.
 _enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", default=None)  # It is set inside a stage.
+_suspended: set[asyncio.Future[None]] = set()  # These keep the tasks of abandoned handlers from the garbage collector.
 
 
-class _Claim(enum.Enum):
-    RUN = enum.auto()
-    SKIP = enum.auto()  # An earlier attempt has finished the stage.
-    WAIT = enum.auto()  # The worker is draining, so the job is returned once the running stages have ended.
+class Process(Protocol):
+    """The part of a handler process that abandons handlers. `context` is the handler's Context."""
+
+    def may_abandon(self) -> bool:
+        """Returns False if other jobs could need the caller's thread, or the locks of its handler."""
+
+    def abandon(self, context: Any) -> None:
+        """Starts to end the attempt without its handler, unless suspend() does so. Any thread may call it."""
+
+    def suspend(self, context: Any) -> NoReturn:
+        """Blocks a thread of an abandoned handler until the process exits."""
 
 
 class Store(Protocol):
     """The connection between the attempts of a process and their checkpoints. `context` is the handler's Context."""
+
+    process: Process | None  # Without one, a stage raises Stopped to return its job.
 
     def is_draining(self) -> bool:
         ...
@@ -55,18 +67,6 @@ class Store(Protocol):
 
     def interrupts_after(self, stage: str) -> bool:
         """Returns True if a test interrupts the handler after this stage."""
-
-    def may_abandon(self) -> bool:
-        """Returns False if the locks of an abandoned handler could make other jobs fail."""
-
-    def abandon(self, context: Any) -> bool:
-        """Starts to end the attempt without its handler. Returns False if the caller cannot be suspended."""
-
-    def suspend(self, context: Any) -> None:
-        """Blocks a thread of an abandoned handler permanently. It returns only if that is impossible."""
-
-    async def suspend_async(self, context: Any) -> None:
-        ...
 
 
 class StagedContext(Protocol):
@@ -173,6 +173,7 @@ class Stages:
     def __init__(self, context: StagedContext) -> None:
         stored = parse_checkpoint(stored_in(context._assignment))
         self._context = context
+        self._process = context._store.process if context._store else None
         self._lock = threading.RLock()
         self._value = stored.value  # The last value that is known to be committed.
         self._earlier = stored.stages  # The results of the stages that earlier attempts have finished.
@@ -184,6 +185,7 @@ class Stages:
         self._is_stale = False
         self._is_interrupt_due = False
         self._runners: dict[str, object] = {}  # The asyncio task or the thread of each running stage.
+        self._cancelled: set[asyncio.Task[Any]] = set()  # A second cancellation would interrupt their cleanup.
         self._has_stages = bool(self._earlier)  # It is true once the job has started a stage.
         self._deferred_stop = ""  # The reason of a request to stop that only the running stages have received.
         self.is_abandoned = False
@@ -218,7 +220,7 @@ class Stages:
     def defer_stop(self, reason: str) -> list[object] | None:
         """Returns the tasks and threads that a request to stop may interrupt, or None if it applies to the handler.
 
-        A handler that is outside its stages continues until it calls one, finishes or is killed.
+        A handler that is outside its stages continues until it calls one, finishes, or abandon_after_stop() is called.
         """
         with self._lock:
             if self.is_abandoned:
@@ -228,18 +230,56 @@ class Stages:
             self._deferred_stop = reason
             if self._runners:
                 self._context.stop_reason = self._context.stop_reason or reason
+            return self.runners()
+
+    def runners(self) -> list[object]:
+        """Returns the asyncio task or the thread of each running stage."""
+        with self._lock:
             return list(self._runners.values())
 
-    def _abandon_if_requeued(self) -> bool:
-        """Decides about an exception that is on its way to the handler. Returns True if it must not arrive."""
-        context = self._context
+    def cancel_tasks(self, cancel: Cancel = asyncio.Task.cancel) -> None:
+        """Passes the task of each running stage to `cancel`, on its own event loop and at most once."""
+        def interrupt(task: asyncio.Task[Any]) -> None:
+            if task in self.runners() and task not in self._cancelled:  # It may have left its stage meanwhile.
+                self._cancelled.add(task)
+                cancel(task)
+
+        for runner in self.runners():
+            if isinstance(runner, asyncio.Task):
+                with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                    runner.get_loop().call_soon_threadsafe(interrupt, runner)
+
+    async def end_tasks(self, cancel: Cancel = asyncio.Task.cancel) -> None:
+        """Calls cancel_tasks(), and waits for the stages of the running event loop. It ignores a cancellation."""
+        self.cancel_tasks(cancel)
+        while any(isinstance(each, asyncio.Task) and each.get_loop() is running_loop() for each in self.runners()):
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(TASK_POLL)
+
+    def abandon_after_stop(self) -> bool:
+        """Abandons the handler wherever it is, if a request to stop was deferred. Returns True if this call did so."""
         with self._lock:
-            is_requeued = self._hides(context.stop_reason) or (
-                context._is_returned and context._may_resume() and not context.raise_on_return)
-            if is_requeued and not self.is_abandoned and context._store:
-                context._is_returned = True
-                self.is_abandoned = context._store.abandon(context)
-            return self.is_abandoned
+            if self.is_abandoned or not self._hides(self._deferred_stop):
+                return False
+            self._context.stop_reason = self._context.stop_reason or self._deferred_stop
+            return self._abandon_if_requeued()
+
+    def _abandon_if_requeued(self) -> bool:
+        """Abandons the handler if the worker requeues its job. Returns True if it is abandoned."""
+        context = self._context
+        is_requeued = self._hides(context.stop_reason) or (
+            context._is_returned and context._may_resume() and not context.raise_on_return)
+        if is_requeued and not self.is_abandoned and self._process:
+            context._is_returned = self.is_abandoned = True
+            self._process.abandon(context)
+        return self.is_abandoned
+
+    def _must_suspend(self, has_failed: bool) -> bool:
+        """Returns True if the result or the exception of a call must not reach the caller."""
+        with self._lock:
+            if self._may_be_nested():
+                return False
+            return self._abandon_if_requeued() if has_failed or self._is_stopped() else self.is_abandoned
 
     def _guard(self, method: str, call: Callable[[], Any]) -> Any:
         """Makes a blocking call for the handler, and does not return if the handler is abandoned."""
@@ -247,26 +287,33 @@ class Stages:
             raise CheckpointError(f"{method}() would block the event loop; use `await {method}_async()`")
         try:
             result = call()
-            if not self.is_abandoned:
+            if not self._must_suspend(has_failed=False):
                 return result
         except BaseException:
-            if not self._abandon_if_requeued():
+            if not self._must_suspend(has_failed=True):
                 raise
-        assert self._context._store
-        self._context._store.suspend(self._context)
-        raise self._context._return_job()
+        self._suspend()
+
+    def _suspend(self) -> NoReturn:
+        assert self._process
+        self._process.suspend(self._context)
 
     async def _guard_async(self, call: Awaitable[Any]) -> Any:
         try:
             result = await call
-            if not self.is_abandoned:
+            if not self._must_suspend(has_failed=False):
                 return result
         except BaseException as error:
-            if isinstance(error, GeneratorExit) or not self._abandon_if_requeued():
+            if isinstance(error, GeneratorExit) or not self._must_suspend(has_failed=True):
                 raise
-        assert self._context._store
-        await self._context._store.suspend_async(self._context)
-        raise self._context._return_job()
+        if not self._context.is_async:  # The suspension ends the process of a synchronous handler.
+            await self.end_tasks()
+            self._suspend()
+        while True:
+            _suspended.add(future := asyncio.get_running_loop().create_future())
+            with contextlib.suppress(asyncio.CancelledError):  # A timeout or a task group must not resume the handler.
+                await future
+            _suspended.remove(future)
 
     # Saves
 
@@ -291,9 +338,14 @@ class Stages:
         if problem:
             raise (InvalidStage if stage and problem != ENDED else CheckpointError)(problem)
 
+    def _is_stopped(self) -> bool:
+        """Returns True if a request to stop has ruled out the completion of the attempt."""
+        reason = self._context.stop_reason
+        return bool(reason) and (reason == "lost" or not self._context._completes_after_stop)
+
     def _raise_if_stopped(self) -> None:
         """Keeps a stopped attempt from starting a stage, and from saving a result that may be incomplete."""
-        if (reason := self._context.stop_reason) and (reason == "lost" or not self._context._completes_after_stop):
+        if (reason := self._context.stop_reason) and self._is_stopped():
             raise self._context._interruption(reason)
 
     def _commit(self, store: Store, stage: str, data: bytes) -> None:
@@ -323,8 +375,8 @@ class Stages:
         """Returns False after a failure, for which the handler may be undoing stages that a new attempt would skip."""
         return not (self._failed or self._context.stop_reason) and self._context._may_resume()
 
-    def _claim(self, store: Store, name: str, runner: object) -> _Claim:
-        """Decides about the call of a stage, and counts it as running if it must run. It may raise Stopped."""
+    def _claim(self, store: Store, name: str, runner: object) -> bool:
+        """Counts a stage as running and returns True, unless an earlier attempt has finished it. May raise Stopped."""
         context = self._context
         with self._lock:
             if context._is_returned:
@@ -334,7 +386,7 @@ class Stages:
                                    "name, for example by adding the index of the loop")
             if name in self._earlier:
                 self._used.add(name)
-                return _Claim.SKIP
+                return False
             self._raise_if_stopped()
             if self._deferred_stop and self._hides(self._deferred_stop):
                 raise context._interruption(self._deferred_stop)
@@ -342,14 +394,13 @@ class Stages:
                 raise context._interruption("lost")
             if self._is_finishing and not (context._is_failing or self._may_be_nested()):
                 raise CheckpointError(f"stage {name!r} does not start, because its handler has raised an exception")
-            if store.is_draining() and self._may_return_job() and not self._may_be_nested() and (
-                    context.raise_on_return or store.may_abandon()):
-                if self._running:
-                    return _Claim.WAIT
+            # While another stage runs, this one starts too. If it waited, a timeout of the handler could expire on it.
+            if store.is_draining() and not self._running and self._may_return_job() and (
+                    context.raise_on_return or not self._process or self._process.may_abandon()):
                 raise context._return_job()
             self._used.add(name)
             self._running[name], self._runners[name], self._has_stages = context._is_current(), runner, True
-        return _Claim.RUN
+        return True
 
     def _call_when_idle(self, wake: Done) -> None:
         with self._lock:
@@ -399,10 +450,7 @@ class Stages:
         return await self._guard_async(self._run_async(name, call, conversion))
 
     def _run(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        thread = threading.current_thread()
-        while (claim := self._claim(store := self._store(is_blocking=True), name, thread)) is _Claim.WAIT:
-            _wait(self._call_when_idle)
-        if claim is _Claim.SKIP:
+        if not self._claim(store := self._store(is_blocking=True), name, threading.current_thread()):
             return conversion.from_stored(self._earlier[name])
         with self._running_stage(store, name):
             with self._calling(name):
@@ -415,9 +463,7 @@ class Stages:
         return conversion.from_stored(json.loads(data))
 
     async def _run_async(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
-        while (claim := self._claim(store := await self._store_async(), name, asyncio.current_task())) is _Claim.WAIT:
-            await _wait_async(self._call_when_idle)
-        if claim is _Claim.SKIP:
+        if not self._claim(store := await self._store_async(), name, asyncio.current_task()):
             return conversion.from_stored(self._earlier[name])
         with self._running_stage(store, name):
             with self._calling(name):

@@ -16,9 +16,14 @@ from ._channel import LENGTH, STOP, STOP_SIGNAL, TICKET, Link
 from ._execute import call_success_hooks, execute
 from ._handler import Context, Ending, Phase, Stopped, current
 from ._process import TOO_LATE, C, HandlerProcess, Program, abandoned_ending
+from ._stages import Stages, running_loop
 from ._system import exit_process, lease_time
 
 SIGNAL_INTERVAL = 0.5  # Python can miss a signal, so a suspended thread repeats it at this interval.
+
+
+def _current_task() -> asyncio.Task[Any] | None:
+    return asyncio.current_task() if running_loop() else None
 
 
 class SyncProcess(HandlerProcess[C]):
@@ -70,11 +75,21 @@ class SyncProcess(HandlerProcess[C]):
             self._exit_without_handler(context)
         if context and target == self._number and not context._is_failing:
             STOP.pack_into(self._link.stop, 0, 0, b"")
-            if (threads := context._defer_stop(reason.decode())) is not None and threading.main_thread() not in threads:
+            if (stages := context._stages) and (runners := stages.defer_stop(reason.decode())) is not None and not (
+                    threading.main_thread() in runners or _current_task() in runners):
+                stages.cancel_tasks()
+                if reason == b"lost" and not runners and stages.abandon_after_stop():
+                    self._exit_without_handler(context)
+                self._flusher.start()  # The process may be killed.
                 return
             self._running = None
             context._stop(reason.decode())
             _gevent.raise_in_handler(Stopped(context.stop_reason))
+
+    def _abandon_before_kill(self, stages: Stages) -> bool:
+        if is_abandoned := super()._abandon_before_kill(stages):
+            os.kill(self._pid, STOP_SIGNAL)
+        return is_abandoned
 
     def suspend(self, context: Context) -> NoReturn:
         if threading.current_thread() is threading.main_thread():
@@ -87,7 +102,10 @@ class SyncProcess(HandlerProcess[C]):
         """Reports an abandoned attempt, and ends the process while the handler is still on the stack."""
         self._running = None
         try:
-            asyncio._set_running_loop(None)  # The exit hooks must not see an event loop of the handler.
+            if task := _current_task():  # The exit hooks must see neither a task nor an event loop of the handler.
+                asyncio._leave_task(task.get_loop(), task)
+            asyncio._set_running_loop(None)
+            self._prepare_abandoned(context)
             context._advance(Phase.FINISHED)
             self._remove_attempt(self._number)
             self._report(self._number, context, abandoned_ending(context), False)

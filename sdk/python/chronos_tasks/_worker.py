@@ -617,6 +617,7 @@ class Session:
             self.pool.stop(attempt, "lost", STALE_GRACE if silence > lost_after else LOST_KILL * lost_after - silence)
         elif attempt.stop_reason:
             self.pool.repeat_stop(attempt, now)
+            self.pool.announce_kill(attempt, now)
         elif 0 < limit <= now - attempt.started:
             self.pool.stop(attempt, "timeout")
         elif self._drain_at is not None and now >= self._drain_at:

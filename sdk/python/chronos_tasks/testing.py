@@ -13,7 +13,7 @@ from ._app import App, Task
 from ._batches import LOCAL_ID, Member, count, local_members, local_tasks
 from ._calls import Params, param_text
 from ._capture import Blocks, Recorder
-from ._eager import Runner, attempt_of, lacking_async_hooks, store_of
+from ._eager import Runner, attempt_of, lacking_async_hooks
 from ._execute import execute, execute_async
 from ._handler import Context, UpstreamFailure
 from ._hooks import Hooks, synchronous
@@ -117,8 +117,8 @@ def _attempt(app: App, request: JobRequest[Any], attempt: int = 1, failures: int
     token = local_members.set(members)
     tasks_token = local_tasks.set([result.task if isinstance(result, _Result) else "" for result in results or ()])
     try:
-        local = LocalStore(store, (lambda name: name == interrupt_after) if interrupt_after else None, draining)
-        with attempt_of(app, request, "test", attempt, failures, notify, local, **fields) as call:
+        with attempt_of(app, request, "test", attempt, failures, notify,
+                        LocalStore(store, lambda name: name == interrupt_after, draining), **fields) as call:
             try:
                 yield call
             except BaseException as error:
@@ -157,12 +157,11 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
 
     The handler resumes from `checkpoint`, and each checkpoint that it saves is appended to `saves`. After the stage
     `interrupt_after`, or with `draining` before the next stage, it is stopped, and this function raises Interrupted.
-    As on a worker, its cleanup does not run, so with these two arguments it gets a thread of its own.
     """
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
                   position, results, checkpoint, saves, interrupt_after, draining, tick, last_completed_tick) as call:
         task, context = call
-        result = store_of(context).run(task._hooks, functools.partial(_execute, app, task, context))
+        result = _execute(app, task, context)
         return cast(R, task.parse_result(json.loads(result)))
 
 
@@ -176,8 +175,7 @@ async def run_async(app: App, request: JobRequest[R], *, attempt: int = 1, failu
     """Does the same as run() on the running event loop."""
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
                   position, results, checkpoint, saves, interrupt_after, draining, tick, last_completed_tick) as call:
-        result = await store_of(call[1]).run_async(functools.partial(execute_async, *call))
-        return cast(R, call[0].parse_result(json.loads(result)))
+        return cast(R, call[0].parse_result(json.loads(await execute_async(*call))))
 
 
 def _batch_in(requests: Sequence[JobRequest[Any]]) -> tuple[list[JobRequest[Any]], JobRequest[Any]]:
@@ -285,8 +283,7 @@ def eager(app: App, *, propagate: bool = False, exact: bool = False,
     Retries, hooks, batches, `after` and the handles of jobs work as on a cluster, but nothing waits for a delay
     or has a time limit. With `propagate`, the submit raises the exception with which a job fails. If an outcome would
     differ on a cluster, as for a debounced job, a warning is logged. With `exact`, the block also raises RuntimeError.
-    With `interrupt`, each handler is stopped after every stage that it runs, and resumes in a new attempt. As on a
-    worker, its cleanup does not run, so each attempt gets a thread or an asyncio task of its own.
+    With `interrupt`, each handler is stopped after every stage that it runs, and resumes in a new attempt.
     """
     differences: list[str] = []
     with Blocks.of(app).opened(lambda outer: Runner(outer, app, propagate, interrupt, differences)) as requests:

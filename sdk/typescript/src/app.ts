@@ -1,6 +1,7 @@
 // The registry of an application's tasks.
 import { isDeepStrictEqual, types } from 'node:util';
 import { policyCheck, warnOfIdleRetryOn, warnOfUnknownOptions } from './advice';
+import { hasSuspendedHandler } from './checkpoint';
 import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } from './client';
 import type { Context, TaskHandler } from './context';
 import { checkSchema, type Schema } from './conversion';
@@ -101,6 +102,8 @@ const APP_OPTIONS = [
   'onSuccess',
 ] as const;
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
+/** The cleanup of an abandoned handler never ends its timers, so the process exits this long after a shutdown. */
+const SUSPENDED_EXIT_MS = 10_000;
 
 function checkName(name: string): void {
   if (typeof name === 'string' && /^[\w.:/-]{1,128}$/.test(name)) return;
@@ -378,6 +381,12 @@ export class App {
       await worker.done;
     } finally {
       for (const signal of SIGNALS) process.off(signal, stop);
+      if (signals > 0 && hasSuspendedHandler()) {
+        setTimeout(() => {
+          worker.log('exiting, because a timer or connection of an abandoned handler may keep the process alive; create it inside a stage');
+          process.exit();
+        }, SUSPENDED_EXIT_MS).unref();
+      }
     }
   }
 

@@ -60,7 +60,15 @@ interface Pending {
 
 const EMPTY: State = { value: 'null', valueBytes: 0, stages: '', stageBytes: 0 };
 
+let hasSuspended = false;
+
+/** Returns true if a handler of this process has received a promise that never settles. */
+export function hasSuspendedHandler(): boolean {
+  return hasSuspended;
+}
+
 function never(): Promise<never> {
+  hasSuspended = true;
   return new Promise(() => undefined);
 }
 
@@ -157,18 +165,29 @@ export class AttemptCheckpoint {
     try {
       return await this.runStage(name, options, body);
     } catch (error) {
-      if (!(this.isParked || this.parkAfterStop(options)) || options.throwOnReturn) throw error;
+      // A nested call must fail, so that the cleanup of the enclosing stage runs.
+      if (!(this.isParked || this.hidesStop) || this.isNested || options.throwOnReturn) throw error;
+      if (this.runningStages > 0) await this.idle(); // The other stages finish their cleanup first.
+      if (this.hidesStop) this.park();
       return never();
     }
   }
 
-  /** Ends the attempt and returns true if the handler must not see a stop, for which it could undo stages that the next attempt skips. */
-  private parkAfterStop(options: StageOptions<unknown>): boolean {
-    if (this.isReturned || this.latest.stages === '' || !this.owner.mayHideStop() || options.throwOnReturn) return false;
+  /** This is true if the handler must not see a stop, for which it could undo stages that the next attempt skips. */
+  private get hidesStop(): boolean {
+    return !this.isReturned && this.latest.stages !== '' && this.owner.mayHideStop();
+  }
+
+  /** This is true if the caller is inside a running stage. */
+  private get isNested(): boolean {
+    return current.getStore()?.isInStage === true && this.runningStages > 0;
+  }
+
+  /** Ends a stopped attempt without its handler. */
+  private park(): void {
     this.isReturned = this.isParked = true;
     this.close(new Stopped('shutdown'));
     this.owner.returnJob(true);
-    return true;
   }
 
   private async runStage(name: string, options: StageOptions<unknown>, body: unknown): Promise<unknown> {
@@ -183,25 +202,20 @@ export class AttemptCheckpoint {
       return this.read(json, options.result, what);
     }
 
-    const store = current.getStore();
+    if (this.isReturned) return this.returnJob(options);
+    this.owner.throwIfStopped();
     // A running stage may wait for a nested one, so that must start.
-    const isNested = store?.isInStage === true && this.runningStages > 0;
-    for (;;) {
-      if (this.isReturned) return this.returnJob(options);
-      this.owner.throwIfStopped();
-      if (this.isFinishing && !isNested) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
-      if (this.closedBy) throw this.closedBy;
-      if (isNested || !this.mayReturn || !this.owner.wantsReturn(options.throwOnReturn === true)) break;
-      if (this.runningStages === 0) return this.returnJob(options);
-      await this.idle();
-      this.checkName(name);
-    }
+    if (this.isFinishing && !this.isNested) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
+    if (this.closedBy) throw this.closedBy;
+    // While another stage runs, this one starts too. If it waited, a timeout of the handler could expire on it.
+    if (this.runningStages === 0 && this.mayReturn && this.owner.wantsReturn(options.throwOnReturn === true)) return this.returnJob(options);
     if (this.stageCount >= STAGES_MAX) {
       throw new InvalidStage(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
     }
     this.used.add(name);
     this.stageCount++;
     this.runningStages++;
+    const store = current.getStore();
     let result: unknown;
     try {
       // Another attempt may already have run the stage. A save finds that out.
@@ -215,7 +229,7 @@ export class AttemptCheckpoint {
       this.stageCount--;
       throw error;
     } finally {
-      // The handler sees the end of this stage first, so that no waiting stage starts if it rethrows the error.
+      // The handler sees the end of this stage before the waiting functions do.
       if (--this.runningStages === 0) for (const wake of this.onIdle.splice(0)) setImmediate(wake);
     }
     return this.owner.interruptsAfter(name) && this.runningStages === 0 && this.mayReturn ? this.returnJob(options) : result;

@@ -234,7 +234,7 @@ def connections(c, p):
     p.stop_all()
     c.check("the worker logs no exception", "Traceback" not in p.log()[logged:])
 
-    p.worker(count=1)
+    p.worker("--drain-timeout", "0.1", count=1)
     check_restart("persistent connections")
     for task in ("give_up", "give_up_async"):
         job = p.submit(task).wait(WAIT_S)
@@ -252,7 +252,14 @@ def connections(c, p):
         output = job.wait(WAIT_S).output
         c.check("stopping it cancels its statement, and lets it clean up",
                 poll_for(lambda: not p.query(sleeping), WAIT_S) and "cleaned up with" in output, output)
+    jobs = [p.client.submit(JobRequest.task(f"shop:slow_after_stage{kind}", kill_grace=2)) for kind in ("", "_async")]
+    c.require("two handlers run statements after a stage", poll_for(lambda: len(p.query(sleeping)) == 2, WAIT_S))
+    printed = p.log().count("cleaned up")
     p.stop_all()
+    c.equal("the drain timeout cancels those statements, and runs no cleanup",
+            (poll_for(lambda: not p.query(sleeping), WAIT_S), p.log().count("cleaned up")), (True, printed))
+    for job in jobs:
+        job.cancel()
 
     p.worker(count=1, SHOP_DATABASE_SETTINGS='{"CONN_MAX_AGE": 0}')
     p.call("session")

@@ -12,6 +12,7 @@ import gc
 import inspect
 import json
 import os
+import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -251,17 +252,21 @@ async def drained(catch=False):
 @app.on_process_exit
 def note_exit():
     gc.collect()  # This must not finalize a suspended handler.
+    if not IS_ASYNC:
+        asyncio.run(asyncio.sleep(0))  # An abandoned handler may have been inside a task.
     with open("exits", "a", encoding="ascii") as exits:
         exits.write(f"{os.getpid()}\n")
 
 
 @contextlib.asynccontextmanager
 async def sandbox():
-    await stage("create", note, "create")
-    try:
-        yield
-    finally:
-        note("destroy")
+    """The first stage writes the id of its process to a file, and does not flush it."""
+    with open(context().job_id, "a", encoding="ascii") as file:
+        await stage("create", lambda: [file.write(str(os.getpid())), note("create")])
+        try:
+            yield
+        finally:
+            note("destroy")
 
 
 async def in_thread(name, function, *args):
@@ -300,6 +305,45 @@ async def overdue(in_stage):
         await (stage("use", use) if in_stage else use())
 
 
+@task
+async def nested(in_loop=False):
+    """A nested stage starts a program and waits. With `in_loop`, a concurrent stage has a slower cleanup."""
+    async def inner():
+        program = subprocess.Popen(["sleep", "600"])
+        background.append(program)
+        with open("program", "w", encoding="ascii") as file:
+            file.write(str(program.pid))
+        await gate("overdue")
+
+    async def outer():
+        try:
+            await stage("inner", inner)
+        finally:
+            note("left")
+
+    async def wait(name, cleanup_s):
+        try:
+            note(name)
+            await asyncio.sleep(600)
+        finally:
+            await asyncio.sleep(cleanup_s)
+            note("left")
+
+    async def both():
+        await asyncio.gather(context().stage_async("a", wait, "a", 0), context().stage_async("b", wait, "overdue", 0.1))
+
+    async with sandbox():
+        if in_loop:
+            await both() if IS_ASYNC else asyncio.run(both())
+        else:
+            await stage("outer", outer)
+
+
+@task
+async def neighbour():
+    await gate("neighbour")
+
+
 async def pause(seconds=0.3):
     started = time.monotonic()
     await until(lambda: time.monotonic() > started + seconds)
@@ -307,13 +351,12 @@ async def pause(seconds=0.3):
 
 @task
 async def overlapping(fails=False):
-    """Its second stage is called during the drain, while the first one is running. That one then has a nested stage."""
+    """Its second stage is called during the drain, while the first one is running. That one waits for it."""
     events = []
 
     async def first():
         events.append("first")
         await until(lambda: "called" in events)
-        await pause()
         await stage("nested", note, "nested")
         if fails:
             raise Final("boom")
@@ -322,10 +365,11 @@ async def overlapping(fails=False):
         if context().attempt == 1:
             await until(lambda: events)
             await await_drain()
-        events.append("called")
         await stage("second", note, "second")
+        events.append("called")
 
     await together(lambda: stage("first", first), second)
+    await stage("last", note, "last")
     return context().attempt
 
 
@@ -338,22 +382,14 @@ def in_background(call):
 
 @task
 async def refunding():
-    """A stage fails while another one waits to return the job. The handler then undoes its work in a further stage."""
+    """A stage fails during a drain. The handler then undoes its work in a further stage."""
     async def fail():
-        variables.run(in_background, second())
-        await until(lambda: context().draining)
-        await pause()
+        await await_drain()
         raise ValueError
 
-    async def second():
-        await await_drain()
-        await stage("second", int)
-
-    variables = contextvars.copy_context()  # With these, the second stage is not nested in the first.
     try:
         await stage("first", fail)
     except ValueError:
-        await pause()
         await stage("refund", note, "refund")
         raise Final("refunded") from None
 

@@ -11,6 +11,7 @@ import os
 import pathlib
 import signal
 import sys
+import threading
 import time
 from typing import Any
 
@@ -55,6 +56,7 @@ class Worker:
                          "--drain-timeout", "600", *arguments]
         self._env = {**ENV, "CHRONOS_ADDRESS": self.proxy.address, "KIND": kind, "EDITION": edition}
         self.touch("ledger")
+        self.touch("exits")
         self.start()
         workers.append(self)
 
@@ -76,6 +78,13 @@ class Worker:
         lines = (self.directory / "ledger").read_text(encoding="ascii").splitlines()
         return [line.split()[1] for line in lines if line.split()[0] == job.id]
 
+    def written(self, job):
+        """Returns the process id that the job's first stage has written without a flush."""
+        return (self.directory / job.id).read_text(encoding="ascii")
+
+    def has_exited(self, job):
+        return self.written(job) in (self.directory / "exits").read_text(encoding="ascii").split()
+
     def reached(self, word, task, value=None, **options):
         job = self.submit(task, value, **options)
         wait_for(lambda: word in self.noted(job), WAIT_S)
@@ -87,6 +96,12 @@ class Worker:
 
 def finished(job):
     return job.wait(WAIT_S * checks.patience())
+
+
+def is_alive(cmdline):
+    with contextlib.suppress(OSError):
+        return bool(cmdline.read_bytes())  # That of a zombie is empty.
+    return False
 
 
 def started_attempts(job):
@@ -231,9 +246,10 @@ def test_drain(c):
                   job.info().raw["earlier_attempts"][0]["message"]) for job in (plain, catching)],
                 [("pending", 0, ["waiting"], "its worker is draining")] * 2)
         c.equal(f"{w.name}: that handler can no longer save", catching.info().checkpoint.value, None)
-        c.equal(f"{w.name}: a job is not returned while a stage runs, and only nested stages start meanwhile",
+        c.equal(f"{w.name}: a job is not returned while a stage runs, and further stages start meanwhile",
                 (overlapping.info().state, overlapping.info().checkpoint, w.noted(overlapping)),
-                ("pending", sdk.Checkpoint(None, {"nested": None, "first": None}), ["waiting", "nested"]))
+                ("pending", sdk.Checkpoint(None, dict.fromkeys(("second", "nested", "first"))),
+                 ["waiting", "second", "nested"]))
         c.equal(f"{w.name}: the failure of that stage takes precedence", (failing.info().error, w.noted(failing)[-1]),
                 ("boom", "on_failure:None"))
         c.equal(f"{w.name}: a job is not returned while its handler processes a failure",
@@ -242,8 +258,8 @@ def test_drain(c):
         c.equal(f"{w.name}: the next worker resumes them",
                 (started_attempts(plain), started_attempts(catching), finished(cursor).result, w.noted(plain)),
                 (2, 2, 500, ["waiting", "second"]))
-        c.equal(f"{w.name}: that includes the stage that had to wait", (started_attempts(overlapping),
-                w.noted(overlapping)), (2, ["waiting", "nested", "second"]))
+        c.equal(f"{w.name}: that includes the job with concurrent stages", (started_attempts(overlapping),
+                w.noted(overlapping)[3:]), (2, ["last"]))
         w.reached("overdue", "overdue", {"in_stage": True}, max_attempts=1)
         once, neighbour = w.reached("waiting", "drained", max_attempts=1), w.reached("waiting", "drained")
         w.process.terminate()
@@ -259,26 +275,31 @@ def test_drain(c):
 def test_cleanup(c):
     for kind in KINDS:
         w = Worker(*kind, "-p", "3")
-        jobs = [w.reached("waiting", "sandboxed", {"way": way}) for way in ("plain", "thread", "gather")]
+        jobs = [w.reached("waiting", "sandboxed", {"way": way}) for way in ("plain", "gather", "thread")]
+        c.equal(f"{w.name}: the worker leaves", w.drain(), 0)
+        if kind[0] == "shared":
+            c.equal(f"{w.name}: a drain blocks no thread of the executor", jobs.pop().info().state, "completed")
         c.equal(f"{w.name}: a drain runs no cleanup of a handler, and gather() gets no result",
-                (w.drain(), [(job.info().state, w.noted(job)) for job in jobs]),
-                (0, [("pending", ["create", "waiting"])] * 3))
-        c.check(f"{w.name}: the exit hooks run", len((w.directory / "exits").read_text().split()) >= (
-            1 if kind[0] == "shared" else 3))
+                [(job.info().state, w.noted(job)) for job in jobs], [("pending", ["create", "waiting"])] * len(jobs))
+        c.equal(f"{w.name}: the process of each abandoned handler flushes its files, and runs the exit hooks",
+                [w.has_exited(job) for job in jobs], [True] * len(jobs))
         w.start()
         c.equal(f"{w.name}: the cleanup follows the last stage",
                 [(finished(job).state, w.noted(job)[2], w.noted(job)[-1]) for job in jobs],
-                [("completed", "use", "destroy")] * 3)
+                [("completed", "use", "destroy")] * len(jobs))
         w.drain()
 
 
 def test_drain_timeout(c):
-    for w in [Worker(*kind, "-p", "2", "--drain-timeout", "0.1") for kind in KINDS]:
-        jobs = [w.reached("overdue", "overdue", {"in_stage": in_stage}, kill_grace=grace)
-                for in_stage, grace in ((True, 600), (False, 1))]
-        c.equal(f"{w.name}: the drain timeout interrupts a stage, but not the rest of its handler",
-                (w.drain(), [(job.info().state, job.info().raw["failures"], w.noted(job)) for job in jobs]),
-                (0, [("pending", 0, ["create", "overdue", "left"]), ("pending", 0, ["create", "overdue"])]))
+    for w in [Worker(*kind, "-p", "3", "--drain-timeout", "0.1") for kind in KINDS]:
+        jobs = [*(w.reached("overdue", "nested", {"in_loop": in_loop}, kill_grace=600) for in_loop in (False, True)),
+                w.reached("overdue", "overdue", {"in_stage": False}, kill_grace=1)]
+        c.equal(f"{w.name}: the drain timeout runs the cleanup of enclosing and concurrent stages, and no other",
+                (w.drain(), [w.noted(job)[1:] for job in jobs]),
+                (0, [["overdue", "left"], ["a", "overdue", "left", "left"], ["overdue"]]))
+        c.equal(f"{w.name}: it requeues the jobs, and their files are flushed",
+                [(job.info().state, job.info().raw["failures"], bool(w.written(job))) for job in jobs],
+                [("pending", 0, True)] * 3)
         for job in jobs:
             job.cancel()
         w.start()
@@ -293,15 +314,25 @@ def test_drain_timeout(c):
 
 
 def test_lost_cleanup(c):
-    """The test ends each attempt in the worker's name, and the worker lives on."""
-    for w in [Worker(*kind) for kind in KINDS]:
-        job = w.reached("overdue", "overdue", {"in_stage": True})
-        poll = wait_for(lambda: (poll := w.proxy.last_poll)["running"] and poll, WAIT_S)
-        report = {"attempt": poll["running"][0]["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"}
-        post(cluster.addresses, "ReportTasks", {"cursor": poll["cursor"], "reports": [report]}, "")
-        wait_for((w.directory / "exits").exists, WAIT_S)
-        c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stage, and its process is replaced",
-                (w.noted(job), finished(w.submit("count", {"saves": 1})).result), (["create", "overdue", "left"], 0))
+    """The test ends attempts in the worker's name, and the worker lives on."""
+    for w in [Worker(*kind, "-p", "3") for kind in KINDS]:
+        neighbour = w.reached("neighbour", "neighbour", max_attempts=1)
+        jobs = [w.reached("overdue", "nested"), w.reached("overdue", "overdue", {"in_stage": False})]
+        poll = wait_for(lambda: len((poll := w.proxy.last_poll)["running"]) == 3 and poll, WAIT_S)
+        reports = [{"attempt": each["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"} for each in poll["running"]
+                   if each["attempt"]["job_id"] != neighbour.id]
+        post(cluster.addresses, "ReportTasks", {"cursor": poll["cursor"], "reports": reports}, "")
+        wait_for(lambda: all(map(w.written, jobs)), WAIT_S)
+        if w.name != "shared, edition 2":
+            program = pathlib.Path("/proc", (w.directory / "program").read_text(), "cmdline")
+            c.check(f"{w.name}: the program of a lost attempt ends", poll_for(lambda: not is_alive(program), WAIT_S))
+        w.touch("overdue")  # The abandoned handlers must not continue.
+        c.equal(f"{w.name}: the worker takes further jobs", finished(w.submit("count", {"saves": 1})).result, 0)
+        w.touch("neighbour")
+        c.equal(f"{w.name}: the loss does not affect another job", finished(neighbour).state, "completed")
+        c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stages, and its process exits",
+                (poll_for(lambda: all(map(w.has_exited, jobs)), WAIT_S), [w.noted(job)[1:] for job in jobs]),
+                (True, [["overdue", "left"], ["overdue"]]))
         w.drain()
 
 
@@ -316,13 +347,6 @@ def test_operator_drain(c):
                 (finished(job).attempt, w.noted(job)),
                 (1 if kind[0] == "shared" else 2, ["create", "waiting", "use", "destroy"]))
         w.drain()
-
-
-def test_helper_cleanup(c):
-    """It runs in a process of its own, which must exit although handlers remain suspended."""
-    code, output, errors = processes.run([sys.executable, ROOT / "tests/system/sdk/interrupted_tasks.py"], 60, env=ENV)
-    c.check("the test helpers run no cleanup of an interrupted handler", (code, output, errors) == (0, "ok\n", ""),
-            output + errors)
 
 
 def test_live_output(c):
@@ -447,6 +471,17 @@ def test_helpers(c):
                 (steps.submit(150).result()[1], parallel.submit().result(), calls),
                 (151, [0, 1, 2], [*range(150), 0, 1, 2]))
     calls.clear()
+    threads = []
+
+    @app.task
+    def tidy():
+        try:
+            sdk.context().stage("a", int)
+        finally:
+            threads.append(threading.current_thread())
+
+    interrupted(testing.run, app, tidy.request(), interrupt_after="a")
+    c.equal("an interrupted handler runs its cleanup, in the test's thread", threads, [threading.current_thread()])
     with testing.eager(app):
         job = steps.submit(1, True)
         c.equal("a failed job of eager() has its checkpoint", job.info().checkpoint, sdk.Checkpoint(None, {"s0": 0}))
@@ -499,5 +534,5 @@ if __name__ == "__main__":
     lasting = [Worker(*kind) for kind in KINDS]
     checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_starved_stage, test_stops,
                test_stale, test_drain, test_cleanup, test_drain_timeout, test_lost_cleanup, test_operator_drain,
-               test_live_output, test_older_level, test_expired_lease, test_helpers, test_helper_cleanup, test_guide,
+               test_live_output, test_older_level, test_expired_lease, test_helpers, test_guide,
                on_failure=lambda: print((workers[-1].directory / "log").read_text()[-2000:]))

@@ -204,15 +204,14 @@ class AsyncProcess(_Process, _async_process.AsyncProcess[Context]):
         self._handling.add(context)
         return context
 
-    def _cancel(self, number: int) -> None:
+    def _cancel_task(self, context: Context, task: asyncio.Task[Any]) -> None:
         """Cancels a handler, and marks the others, because they may await a future that it then cancels."""
-        if number in self._running and not (context := self._contexts[number])._is_failing:
-            tracer.cancel(self._running[number])
-            if context in self._handling:
-                if not self._cancelled:  # Otherwise all of them are marked already.
-                    for other in self._handling:
-                        other._saw_stop = True
-                self._cancelled.add(context)
+        tracer.cancel(task)
+        if context in self._handling:
+            if not self._cancelled:  # Otherwise all of them are marked already.
+                for other in self._handling:
+                    other._saw_stop = True
+            self._cancelled.add(context)
 
     def _ending_of(self, error: BaseException, context: Context) -> tuple[Ending, bool]:
         tracer.mark_handled_error()
@@ -225,6 +224,8 @@ class AsyncProcess(_Process, _async_process.AsyncProcess[Context]):
         self._handling.remove(context)
         self._cancelled.discard(context)
         self._read_timeout(context)
+        if context in self._abandoned:  # Its tasks never end, and their cancellation could run the handler's cleanup.
+            context._tasks.clear()
         if context._exit and isinstance(ending, dict) and "output" in ending:
             ending = explain_exit(ending, context._exit)
         elif context._disturbed_by and isinstance(ending, dict) and "output" in ending:

@@ -109,21 +109,6 @@ def install(app: App) -> None:
     app._hooks.before_save_async.append(_reject_transaction_async)
 
 
-@contextlib.contextmanager
-def sharing() -> Iterator[Callable[[], None]]:
-    """Yields a function with which another thread takes this thread's connections, and so a test's transaction."""
-    def take() -> None:
-        for connection in shared:
-            connections[connection.alias] = connection
-
-    shared = connections.all()
-    with contextlib.ExitStack() as stack:
-        for connection in shared:
-            connection.inc_thread_sharing()
-            stack.callback(connection.dec_thread_sharing)
-        yield take
-
-
 def _reject_transaction() -> None:
     for connection in connections.all():
         if connection.in_atomic_block or _in_transaction(connection):

@@ -78,7 +78,6 @@ app._program = (getattr(settings, "SETTINGS_MODULE", None) or "").partition(".")
 # With these adapters, the ORM runs in the thread that holds the caller's connection.
 app._hooks.run_coroutine = lambda function: async_to_sync(function)()  # type: ignore
 app._hooks.run_in_thread = lambda function: sync_to_async(function)()  # type: ignore
-app._hooks.share_with_thread.append(_connections.sharing)
 
 
 def discover() -> None:

@@ -17,7 +17,8 @@ from .._logs import thread_attempt
 log = logging.getLogger("chronos_tasks")
 
 _running: dict[Any, Context] = {}  # The driver's connections that are executing a statement, with their attempts.
-_cancelling = threading.Lock()  # It keeps a cancellation from reaching the next statement of the connection.
+# This keeps a cancellation from reaching the next statement of the connection. A signal handler can also take it.
+_cancelling = threading.RLock()
 
 
 def install(app: App) -> None:

@@ -136,8 +136,16 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       worker.child.kill('SIGTERM');
       assert.equal(await worker.exit, 0);
       await until(() => worker.child.stdout.closed);
-      assert.deepEqual(eventsOf(worker).slice(2).sort(), ['destroy', 'left', 'left']);
+      assert.deepEqual(eventsOf(worker).slice(2).sort(), ['destroy', 'left', 'left', 'left']);
       for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
+    });
+
+    if (edition === 2 && !isolate) withWorker('the timer of an abandoned handler does not keep the process alive', async ({ remote, launch }) => {
+      const worker = launch();
+      await remote('beating').submit();
+      await until(() => eventsOf(worker).length === 1);
+      worker.child.kill('SIGTERM');
+      await until(() => worker.child.exitCode === 0 && worker.output.includes('an abandoned handler may keep the process alive'));
     });
 
     if (!isolate) withWorker("an operator's drain keeps a job whose handler would never release its lock", async ({ remote, launch }) => {
@@ -168,7 +176,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal(await worker.exit, 0);
       assert.equal((await refunding.info()).failureMessage, 'refunded');
       const { state, failures, checkpoint } = await overlap.info();
-      assert.deepEqual([state, failures, namesOf(checkpoint)], ['JOB_STATE_PENDING', 0, ['short', 'nested', 'long']]);
+      assert.deepEqual([state, failures, namesOf(checkpoint)], ['JOB_STATE_PENDING', 0, ['short', 'next', 'nested', 'long']]);
     });
 
     withWorker('a stage that was stopped runs again, and a stopped handler can save', async ({ remote, launch }) => {

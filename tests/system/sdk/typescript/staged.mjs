@@ -68,13 +68,13 @@ app.task('drained', { onFailure }, async (_, context) => {
   return attempt;
 });
 
-/** The stage "short" is followed by another one while the stage "long" is running, which then starts a nested one. */
+/** The stage "short" is followed by another one, for which the stage "long" waits. That one then starts a nested stage. */
 app.task('overlap', async (_, context) => {
   const { stage } = context;
   let isDone = false;
   await Promise.all([
     stage('long', () => waitFor(() => isDone).then(() => stage('nested', () => 1))),
-    stage('short', () => (say('short'), waitFor(() => context.draining))).then(() => ((isDone = true), stage('next', () => 1))),
+    stage('short', () => (say('short'), waitFor(() => context.draining))).then(() => stage('next', () => 1)).then(() => (isDone = true)),
   ]);
   await stage('last', () => say('last'));
 });
@@ -84,7 +84,7 @@ app.task('sibling', (_, { stage }) => Promise.all([
   stage('bad', () => Promise.reject(new Error('status 429'))),
 ]));
 
-/** A stage fails while another one waits to return the job. The handler then undoes its work in a further stage. */
+/** A stage fails during a drain, after a concurrent one has finished. The handler then undoes its work in a further stage. */
 app.task('refunding', (_, context) => Promise.all([
   context.stage('first', () => waitFor(() => context.draining).then(() => sleep(200)).then(() => Promise.reject(new Error('declined')))),
   (say('waiting'), waitFor(() => context.draining)).then(() => context.stage('second', () => 1)),
@@ -94,13 +94,28 @@ app.task('refunding', (_, context) => Promise.all([
   throw new Final('refunded');
 }));
 
-/** Its cleanup would undo its first stage. The second one outlasts the drain timeout. */
+/** Its cleanup would undo its first stage. A nested stage and a concurrent one outlast the drain timeout. */
 app.task('overdue', async (throwOnReturn, { stage, signal }) => {
   await stage('create', () => 1);
   try {
-    await stage('use', { throwOnReturn }, () => (say('use'), sleep(600_000, 0, { signal }).finally(() => say('left'))));
+    const wait = () => sleep(600_000, 0, { signal });
+    await Promise.all([
+      stage('outer', { throwOnReturn }, () => stage('use', () => (say('use'), wait())).finally(() => say('left'))),
+      throwOnReturn || stage('other', () => wait().finally(() => sleep(100).then(() => say('left')))),
+    ]);
   } finally {
     say('destroy');
+  }
+});
+
+/** Only its cleanup ends its timer. */
+app.task('beating', async (_, context) => {
+  const timer = setInterval(() => {}, 1000);
+  try {
+    await context.stage('first', () => (say('first'), waitFor(() => context.draining)));
+    await context.stage('second', () => 1);
+  } finally {
+    clearInterval(timer);
   }
 });
 

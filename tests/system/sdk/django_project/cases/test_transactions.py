@@ -13,7 +13,7 @@ from django.db import transaction
 from django.test import TestCase, TransactionTestCase
 from django.test.utils import CaptureQueriesContext
 
-from chronos_tasks import ApiError, Client, JobRequest, context, testing
+from chronos_tasks import ApiError, Client, JobRequest, testing
 from chronos_tasks.django import _transactions, app, submit_on_commit, submit_via_outbox
 from chronos_tasks.django.management.commands import chronos_outbox
 from chronos_tasks.django.models import OutboxJob
@@ -264,20 +264,6 @@ class UnitTests(TestCase):
             self.client.post("/checkout", {"amount": "9.90"})
             relay()
             self.assertEqual((Invoice.objects.get().amount, count_orders.submit().result()), (Decimal("9.90"), 1))
-
-    def test_interrupted_tasks_share_the_transaction(self):
-        @app.task
-        def count_in_stage() -> int:
-            return context().stage("count", Order.objects.count)
-
-        @app.task
-        async def count_in_stage_async() -> int:
-            return await context().stage_async("count", sync_to_async(lambda: Order.objects.count()))
-
-        Order.objects.create()
-        with testing.eager(app, propagate=True, interrupt=True):
-            jobs = [task.submit().info() for task in (count_in_stage, count_in_stage_async)]
-        self.assertEqual([(job.result, job.attempt) for job in jobs], [(Order.objects.count(), 2)] * 2)
 
 
 class AsyncHandlers(TestCase):

@@ -72,6 +72,21 @@ async def slow_statement_async():
 
 
 @app.task
+def slow_after_stage():
+    context().stage("first", int)
+    slow_statement.function()
+
+
+@app.task
+async def slow_after_stage_async():
+    await context().stage_async("first", int)
+    try:
+        await sync_to_async(lambda: connection.cursor().execute("SELECT pg_sleep(600)"))()
+    finally:
+        print("cleaned up")
+
+
+@app.task
 async def without_thread():
     with mock.patch("threading.Thread.start", side_effect=RuntimeError("can't start new thread")):
         await sync_to_async(Order.objects.create)(pk=-1)
