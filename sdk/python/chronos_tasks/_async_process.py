@@ -36,17 +36,6 @@ def _is_being_cancelled(task: asyncio.Task[Any]) -> bool:
     return bool(getattr(task, "cancelling", bool)())
 
 
-def _freeze(task: asyncio.Task[Any]) -> None:
-    """Keeps a task from continuing after its current await. asyncio has no public function for this."""
-    waiter = getattr(task, "_fut_waiter")
-    if waiter is not None and not waiter.done():
-        for callback, _ in list(waiter._callbacks or ()):
-            if getattr(callback, "__self__", None) is task:
-                waiter.remove_done_callback(callback)
-    elif not task.done():  # Its next step has been scheduled.
-        task.get_loop().call_soon(_freeze, task)
-
-
 class AsyncProcess(HandlerProcess[C]):
     """Create it in the task that has run the start hooks, and call serve() there."""
 
@@ -131,7 +120,7 @@ class AsyncProcess(HandlerProcess[C]):
             context._stop(reason)
             # A task that is cancelled before its first step would not report.
             self._loop.call_soon(self._cancel, number)
-        elif reason == "lost":  # The job cannot complete, and a kill would also end the other jobs of this process.
+        elif reason == "lost" and stages.runners():  # Outside its stages, only a kill can end the handler safely.
             stages.abandon_after_stop()
         else:
             stages.cancel_tasks(functools.partial(self._cancel_stage, context))
@@ -149,14 +138,12 @@ class AsyncProcess(HandlerProcess[C]):
         self._loop.call_soon_threadsafe(self._detach_handler, context, context=self._variables.copy())
 
     def _detach_handler(self, abandoned: Context) -> None:
-        """Suspends the task of an abandoned handler, and leaves the end of its attempt to a new task."""
+        """Keeps the task of an abandoned handler, and leaves the end of its attempt to a new task."""
         number = next((number for number, context in self._contexts.items() if context is abandoned), 0)
         if not number or abandoned._has_ended:  # The handler has ended without awaiting its stage.
             return
         context, handler, stages = self._contexts[number], self._running[number], abandoned._own_stages()
         self._abandoned[context] = handler, asyncio.create_task(self._end_abandoned(number, context, stages))
-        if handler not in stages.runners():  # Otherwise its call of the stage suspends it.
-            _freeze(handler)
 
     async def _end_abandoned(self, number: int, context: C, stages: Stages) -> None:
         """Ends the running stages, and then takes the same steps as after any other handler."""

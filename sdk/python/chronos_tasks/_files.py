@@ -1,7 +1,6 @@
 """The flush of open files. An abandoned handler never closes its files, which can hold writes of finished stages."""
 from __future__ import annotations
 
-import _thread
 import contextlib
 import gc
 import io
@@ -25,9 +24,10 @@ class Flusher:
         self._searched_at = 0.0
 
     def start(self) -> None:
-        """Calls flush() in the background. Unlike Thread.start(), it never waits, so a signal handler may call it."""
-        with contextlib.suppress(RuntimeError):  # The process cannot start a thread.
-            _thread.start_new_thread(self.flush, ())
+        """Calls flush() in the background."""
+        # The process may be unable to start a thread, and gevent cannot wait for that in a signal handler.
+        with contextlib.suppress(RuntimeError, AssertionError):
+            threading.Thread(target=self.flush, name="chronos-search", daemon=True).start()
 
     def flush(self) -> None:
         called_at = time.monotonic()

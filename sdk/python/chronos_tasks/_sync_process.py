@@ -9,6 +9,7 @@ import signal
 import threading
 import time
 from collections import deque
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from . import _gevent
@@ -24,6 +25,16 @@ SIGNAL_INTERVAL = 0.5  # Python can miss a signal, so a suspended thread repeats
 
 def _current_task() -> asyncio.Task[Any] | None:
     return asyncio.current_task() if running_loop() else None
+
+
+def _call_without_loop(function: Callable[..., object], *args: object) -> None:
+    """Calls a function in this thread, or in a new one if the handler is running an event loop here."""
+    if running_loop():
+        thread = threading.Thread(target=function, args=args, name="chronos-exit")
+        thread.start()
+        thread.join()
+    else:
+        function(*args)
 
 
 class SyncProcess(HandlerProcess[C]):
@@ -102,14 +113,12 @@ class SyncProcess(HandlerProcess[C]):
         """Reports an abandoned attempt, and ends the process while the handler is still on the stack."""
         self._running = None
         try:
-            if task := _current_task():  # The exit hooks must see neither a task nor an event loop of the handler.
-                asyncio._leave_task(task.get_loop(), task)
-            asyncio._set_running_loop(None)
-            self._prepare_abandoned(context)
+            _call_without_loop(self._prepare_abandoned, context)
             context._advance(Phase.FINISHED)
             self._remove_attempt(self._number)
             self._report(self._number, context, abandoned_ending(context), False)
-            self._variables.run(self._shut_down)
+            _call_without_loop(self._variables.run, self._program.hooks.call_exit_hooks)
+            self._exit()
         finally:
             exit_process(1)
 

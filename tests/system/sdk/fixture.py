@@ -155,6 +155,7 @@ async def first_stage_async(path):
 
 async def staged_async(path):
     current = sdk.context()
+    current.raise_on_return = True  # Otherwise, only a shutdown returns a job from a shared process.
     return [await current.stage_async("first", lambda: first_stage_async(path)),
             await current.stage_async("second", lambda: current.attempt)]
 

@@ -317,8 +317,10 @@ def test_lost_cleanup(c):
     """The test ends attempts in the worker's name, and the worker lives on."""
     for w in [Worker(*kind, "-p", "3") for kind in KINDS]:
         neighbour = w.reached("neighbour", "neighbour", max_attempts=1)
-        jobs = [w.reached("overdue", "nested"), w.reached("overdue", "overdue", {"in_stage": False})]
-        poll = wait_for(lambda: len((poll := w.proxy.last_poll)["running"]) == 3 and poll, WAIT_S)
+        jobs = [w.reached("overdue", "nested")]
+        if w.name.startswith("sync"):  # An async handler outside its stages is killed with its process.
+            jobs.append(w.reached("overdue", "overdue", {"in_stage": False}))
+        poll = wait_for(lambda: len((poll := w.proxy.last_poll)["running"]) == 1 + len(jobs) and poll, WAIT_S)
         reports = [{"attempt": each["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"} for each in poll["running"]
                    if each["attempt"]["job_id"] != neighbour.id]
         post(cluster.addresses, "ReportTasks", {"cursor": poll["cursor"], "reports": reports}, "")
@@ -332,7 +334,7 @@ def test_lost_cleanup(c):
         c.equal(f"{w.name}: the loss does not affect another job", finished(neighbour).state, "completed")
         c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stages, and its process exits",
                 (poll_for(lambda: all(map(w.has_exited, jobs)), WAIT_S), [w.noted(job)[1:] for job in jobs]),
-                (True, [["overdue", "left"], ["overdue"]]))
+                (True, [["overdue", "left"], ["overdue"]][:len(jobs)]))
         w.drain()
 
 
