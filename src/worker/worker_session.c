@@ -408,7 +408,7 @@ static void cb_rejected(void *arg, bool as_copy) {
         w->copy_at = as_copy ? mono_add_ms(clock_mono(), COPY_MS) : (struct mono){0};
     else if (mono_reached(clock_mono(), w->copy_at))
         /* Only a failure is repeated, so a late rejection cannot undo "host keep-identity". */
-        w->copy_at = identity_keep_copy(w->data_path) < 0 ? (struct mono){0} : MONO_NEVER;
+        w->copy_at.ns = identity_keep_copy(w->data_path) < 0 ? 0 : MONO_NEVER.ns;
 }
 
 static void cb_taken(void *arg, const char *node) {

@@ -51,6 +51,8 @@ static int run(struct kv *kv, const struct fsm_script *s) {
             r = sched_offer(sched, f, &(struct sched_liveness){0}, &(struct slice){0}, items, 1, &n,
                             &plan);
         sched_applied(sched, i + 1);
+        if (r == 0 && i % 14 == 6 && (r = fsm_prepare_write_back(f)) == FSM_WRITE_BACK_MORE)
+            r = 0;
         if (r == 0 && i % 7 == 6)
             r = fsm_write_back(f);
         if (r == 0 && i == s->count / 2 && !restarted) {

@@ -20,6 +20,12 @@ static enum host_permit after_cron(int64_t tick_ms, int64_t cron_ran_ms) {
 }
 
 static void test_tick_that_a_cron_daemon_may_have_run(_unused_ void **state) {
+    const struct host_facts ahead = {.now_ms = NOW_MS,
+                                     .tick_ms = TICK_MS,
+                                     .cron_ran_ms = NOW_MS + MINUTE_MS,
+                                     .is_unwatched = true};
+
+    assert_int_equal(host_permit(&ahead), HOST_CRON_RAN);
     assert_int_equal(after_cron(TICK_MS, TICK_MS + 1), HOST_CRON_RAN);
     assert_int_equal(after_cron(TICK_MS, NOW_MS), HOST_CRON_RAN);
     assert_int_equal(after_cron(TICK_MS, TICK_MS - 1), HOST_PERMITTED);
