@@ -633,9 +633,10 @@ void sim_poller_wake(struct sim_poller *p) {
             poll_cancel(p->poll);
             p->poll = NULL;
         }
-        if (!p->poll)
+        /* The calls above can complete the poll. The next one needs the cursor of its response. */
+        if (!p->poll && !p->response)
             poll_next(p);
-        else if (!p->reporting && (m = request_of(p))->n_reports > 0)
+        else if (p->poll && !p->reporting && (m = request_of(p))->n_reports > 0)
             call(p, m, reported, &p->reporting);
     }
     wake_in(p, p->poll ? w->beat_ns : 50 * NS_PER_MS);
