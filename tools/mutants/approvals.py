@@ -1,4 +1,5 @@
 """Bugs in approval steps, and in the last completed tick of a run."""
+from mutants import system_test
 
 APPROVAL = "src/core/fsm/workflows/approval.c"
 TICKS = "src/core/fsm/schedules/completed_ticks.c"
@@ -22,7 +23,8 @@ MUTANTS = [
     ("approvals-rerun-ignores-a-new-step", RERUN,
      "!s->current_definition && bypasses_new_approval(f, w->rec.spec, ret)", "false", caught(ANSWER)),
     ("approvals-rerun-ignores-a-new-dependency", RERUN,
-     "adds_condition(&now, i, w)))", "adds_condition(&now, i, &now)))", caught(ANSWER)),
+     "adds_condition(&now, i, w)))", "adds_condition(&now, i, &now)))",
+     system_test("schedules/test_approvals.py", "test_added_later", says="now requires an approval")),
     ("approvals-wait-counts-toward-the-backstop", "src/core/fsm/schedules/schedule_backstop.c",
      " || schedule_awaits_approval(f)", "", caught("ticks without a success")),
     ("periods-upstream-is-ignored", TICKS, "r = is_covered_upstream(f, o);", "r = 1;", caught("a gap")),
