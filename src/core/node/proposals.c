@@ -282,6 +282,8 @@ static void drain_as_leader(struct replica *r, struct proposal_list *queue) {
     }
 }
 
+#define FORWARD_RETRY_MS 10
+
 static void forward_one(struct replica *r, struct proposal *p, uint64_t leader) {
     Chronos__Internal__V1__ForwardProposal m = CHRONOS__INTERNAL__V1__FORWARD_PROPOSAL__INIT;
     const bool is_fenced =
@@ -300,7 +302,7 @@ static void drain_to_leader(struct replica *r, struct proposal_list *queue, uint
     const struct peer *peer = peer_find(r, leader);
 
     drop_overtaken(r, queue);
-    if (!peer || !peer->up)
+    if (!peer || !peer->up || !mono_reached(r->now, r->proposals.forward_at))
         return; /* wait in the channel: the link or the leader will change */
     while (queue->head && r->proposals.forwarded < FORWARDED_MAX) {
         forward_one(r, queue->head, leader);
@@ -468,6 +470,7 @@ void proposals_leader_changed(struct replica *r) {
     struct proposal *p = r->proposals.in_flight.head;
 
     r->proposals.raft_full = false;
+    r->proposals.forward_at = (struct mono){0};
     while (p) {
         struct proposal *next = p->next;
 
@@ -505,6 +508,8 @@ void proposals_on_forward_result(struct replica *r,
             full.status = REPLICA_UNKNOWN;
         proposal_answer(r, p, &full);
     } else {
+        /* A node that has restarted counts as the leader here until the election timeout. */
+        r->proposals.forward_at = mono_add_ms(r->now, FORWARD_RETRY_MS);
         requeue(r, p);
     }
 }

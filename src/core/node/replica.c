@@ -572,6 +572,8 @@ struct mono replica_deadline(const struct replica *r) {
     d = mono_min(d, scrub_deadline(r));
     d = mono_min(d, persist_deadline(r));
     d = mono_min(d, controllers_deadline(r));
+    if (!mono_reached(r->now, r->proposals.forward_at))
+        d = mono_min(d, r->proposals.forward_at);
     if (r->reads.unasked > 0 && raft_leader(r->raft) != 0)
         d = mono_min(d, r->reads.retry_at);
     return mono_min(d, membership_deadline(r));

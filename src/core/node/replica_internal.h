@@ -68,6 +68,9 @@ struct proposals {
     uint64_t next_origin;
     size_t forwarded; /* in state FORWARDED */
     bool raft_full;   /* do not try again before something commits */
+    /* The leader has rejected a proposal. Until another one is known, nothing is forwarded before
+     * this time. */
+    struct mono forward_at;
     /* For REPLICA_COMBINE: the groups that the next turn proposes, and their members. */
     struct combined *combined_first, *combined_last;
     size_t combined_count;

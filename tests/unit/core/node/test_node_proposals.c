@@ -158,6 +158,27 @@ static void test_fence(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: a follower does not repeat a rejected proposal in a busy loop, and still delivers it.
+ * Method: the leader restarts before the election timeout. A loop would never let the world settle.
+ */
+static void test_leader_restarted(void **state) {
+    struct node_world w;
+    unsigned old = node_world_begin(&w, 3), follower = (old + 1) % 3;
+    struct answer a;
+
+    (void) state;
+    node_world_run(&w, 1000);
+    node_world_crash(&w, old, SIM_DISK_KEEP_ALL, 0);
+    node_world_restart(&w, old);
+    assert_int_equal(node_world_submit(&w, follower, "", 0, MONO_NEVER, &a), 0);
+    node_world_settle(&w);
+    assert_int_equal(replica_leader(w.nodes[follower].replica), w.nodes[old].id);
+    assert_int_equal(a.count, 0);
+    node_world_run(&w, 3000);
+    assert_true(a.count == 1 && a.status == REPLICA_OK);
+    node_world_close(&w);
+}
+
 /* Goal: the late answers of an old leader do not affect the next transmission of a proposal.
  * Method: the proposal is lost, and the answers arrive while its repetition is on the way. */
 static void test_late_answers(void **state) {
@@ -522,6 +543,7 @@ int main(void) {
         cmocka_unit_test(test_forwarded),
         cmocka_unit_test(test_late_copy),
         cmocka_unit_test(test_fence),
+        cmocka_unit_test(test_leader_restarted),
         cmocka_unit_test(test_late_answers),
         cmocka_unit_test(test_answer_lost),
         cmocka_unit_test(test_leader_lost),
