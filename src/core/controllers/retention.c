@@ -7,7 +7,8 @@
  *
  * Scanning and removing cost credit. Each finished job earns more than its own removal costs, so
  * removal keeps up with any load, and takes a fixed share of it. Time earns the credit for catching
- * up. Thread: the loop. */
+ * up, but not during a removal or for half as long after it. In a large store a removal is slow,
+ * and a follower that had no time left could never catch up. Thread: the loop. */
 #include "core/controllers/controllers.h"
 
 #include "core/fsm/command.h"
@@ -55,6 +56,7 @@ struct removal {
     struct replica *replica; /* NULL if the slot is free */
     uint64_t first, last;
     struct fsm_excess size;
+    struct mono proposed_at;
 };
 
 struct retention {
@@ -233,8 +235,10 @@ static void done(void *arg, const struct replica_proposed *res) {
     struct removal *x = arg;
     struct replica *r = x->replica;
     struct retention *t = retention_of(r);
+    const struct mono now = replica_iteration_at(r);
     bool all = res->status == REPLICA_OK;
 
+    t->paid_at.ns = MAX(t->paid_at.ns, now.ns + mono_diff_ns(now, x->proposed_at) / 2);
     for (size_t i = 0; all && i < res->output->results_count; i++)
         all = res->output->results[i].code == FSM_OK;
     if (!all && replica_is_leader(r) && res->status != REPLICA_STOPPING) {
@@ -243,7 +247,7 @@ static void done(void *arg, const struct replica_proposed *res) {
         insert(t, (struct range){.first = x->first,
                                  .last = x->last,
                                  .due = FSM_REMOVABLE_AT(again_ms, again_ms)});
-        t->next_at = mono_min(t->next_at, mono_add_ms(replica_iteration_at(r), RETRY_MS));
+        t->next_at = mono_min(t->next_at, mono_add_ms(now, RETRY_MS));
     }
     *x = (struct removal){0};
 }
@@ -264,8 +268,11 @@ static int propose(struct replica *r, const struct fsm_old_jobs *o, struct remov
     body.items = pointers;
     rc = replica_propose_own(r, &cmd, REPLICA_OWN_TERM, done, x);
     if (rc == 0)
-        *x = (struct removal){
-            .replica = r, .first = o->seqs[0], .last = o->seqs[o->count - 1], .size = o->size};
+        *x = (struct removal){.replica = r,
+                              .first = o->seqs[0],
+                              .last = o->seqs[o->count - 1],
+                              .size = o->size,
+                              .proposed_at = replica_iteration_at(r)};
     return rc;
 }
 
@@ -422,11 +429,21 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
 
 /* ---- the controller -------------------------------------------------------------------------- */
 
+static void earn_from_time(struct retention *t, struct mono now) {
+    int64_t earned = (int64_t) (mono_diff_ns(now, t->paid_at) / (NS_PER_MS / CREDIT_PER_MS));
+
+    for (size_t i = 0; i < PROPOSALS_MAX; i++)
+        if (t->removals[i].replica)
+            earned = 0;
+    t->credit = MAX(t->credit, MIN(t->credit + earned, CREDIT_FOR_SCAN));
+    t->paid_at.ns = MAX(t->paid_at.ns, now.ns);
+}
+
 static void iterate(struct replica *r) {
     struct retention *t = retention_of(r);
     const struct fsm *f = replica_fsm(r);
     struct mono now = replica_iteration_at(r);
-    int64_t wait_ms = PAUSE_MS, earned;
+    int64_t wait_ms = PAUSE_MS;
 
     if (!replica_leads(r) || !mono_reached(now, t->next_at))
         return;
@@ -434,9 +451,7 @@ static void iterate(struct replica *r) {
         t->next_at = MONO_NEVER;
         return;
     }
-    earned = (int64_t) (mono_diff_ns(now, t->paid_at) / (NS_PER_MS / CREDIT_PER_MS));
-    t->credit = MAX(t->credit, MIN(t->credit + earned, CREDIT_FOR_SCAN));
-    t->paid_at = now;
+    earn_from_time(t, now);
     share_enter(replica_env(r)->shares, SHARE_MAINTENANCE);
     sweep(t, now);
     if (!replica_wall_steps(r))

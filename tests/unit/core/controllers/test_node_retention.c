@@ -151,6 +151,28 @@ static void test_count_under_light_load(void **state) {
     }
 }
 
+/* One removal takes a second here, because the disk is slow. */
+static void test_catching_up_leaves_time_for_other_work(void **state) {
+    const struct raft *raft = replica_raft(w.nodes[0].replica);
+    uint64_t left;
+
+    (void) state;
+    for (int i = 0; i < 9; i++)
+        finish_jobs(BATCH_MAX, false);
+    commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
+    w.nodes[0].hold_disk = true;
+    node_world_run(&w, 1000);
+    assert_int_equal(raft_last_index(raft), replica_applied(w.nodes[0].replica) + 1);
+    w.nodes[0].hold_disk = false;
+    node_world_settle(&w);
+    left = stored();
+
+    node_world_run(&w, 400);
+    assert_int_equal(stored(), left);
+    node_world_run(&w, 1000);
+    assert_int_equal(stored(), 100);
+}
+
 static void test_alarm_for_a_limit_that_cannot_be_met(void **state) {
     (void) state;
     commit(cmd_retention(&(Chronos__Internal__V1__SetRetention){.max_jobs = 100}, 0));
@@ -202,10 +224,15 @@ static void test_alarm_for_keys(void **state) {
 int main(void) {
 #define CASE(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        CASE(test_count_under_heavy_load),   CASE(test_age_under_heavy_load),
-        CASE(test_queue_under_heavy_load),   CASE(test_idle_queue_beside_busy_one),
-        CASE(test_count_under_light_load),   CASE(test_alarm_for_a_limit_that_cannot_be_met),
-        CASE(test_alarm_for_falling_behind), CASE(test_alarm_for_keys),
+        CASE(test_count_under_heavy_load),
+        CASE(test_age_under_heavy_load),
+        CASE(test_queue_under_heavy_load),
+        CASE(test_idle_queue_beside_busy_one),
+        CASE(test_count_under_light_load),
+        CASE(test_alarm_for_a_limit_that_cannot_be_met),
+        CASE(test_alarm_for_falling_behind),
+        CASE(test_alarm_for_keys),
+        CASE(test_catching_up_leaves_time_for_other_work),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
