@@ -1,5 +1,8 @@
 ---
 # Prepares one host for maintenance. Use it in a play with "serial: 1" and "any_errors_fatal: true".
+- name: Check the names of the variables
+  ansible.builtin.import_tasks: check_names.yml
+
 - name: Identify the worker
   ansible.builtin.import_tasks: identify.yml
 

@@ -1,7 +1,19 @@
 ---
 # Only new hosts run these tasks. A join token travels on standard input, and each task that handles one has no_log.
 # Such a task does not fail, because its error would be hidden. The task after it shows the error.
-- name: Check that a new node does not have a member's address
+- name: Check that a new node does not have the address of a running node
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_running | length == 0
+    fail_msg: >-
+      Node {{ chronos_running | join(', ') }} is running at {{ chronos_listen }}. If it is the node of this host, it has
+      started during this run, so repeat the run. Otherwise, give {{ inventory_hostname }} its own chronos_address.
+  vars:
+    chronos_running: >-
+      {{ chronos_members | selectattr('client_address', '==', chronos_listen) | selectattr('is_alive') | map(attribute='id') | list }}
+  when: chronos_is_node
+
+- name: Check that a new node has the address of another member only to replace it
   ansible.builtin.assert:
     quiet: true
     that: chronos_holders | length == 0 or chronos_replaces | int in chronos_holders

@@ -1,4 +1,7 @@
 ---
+- name: Check the names of the variables
+  ansible.builtin.import_tasks: check_names.yml
+
 - name: Check the variables
   ansible.builtin.assert:
     quiet: true
@@ -124,8 +127,8 @@
 
 - name: Replace cron
   ansible.builtin.command: chronos cron enable {{ '--dry-run' if ansible_check_mode else '--yes' }} --output json
-  register: chronos_cron
-  changed_when: chronos_cron.rc == 0 and (chronos_cron.stdout | from_json).changed
+  register: chronos_handover
+  changed_when: chronos_handover.rc == 0 and (chronos_handover.stdout | from_json).changed
   check_mode: false
   when:
     - chronos_replace_cron | bool

@@ -5,6 +5,20 @@ chronos_services: "{{ ['chronos', 'chronos-worker'] if chronos_is_node else ['ch
 chronos_listen: "{{ '[' ~ chronos_address ~ ']' if ':' in chronos_address else chronos_address }}:7400"
 chronos_retries: "{{ chronos_wait_seconds | int // 3 }}"
 
+# The names that a user may set, and the names that this file defines.
+chronos_options: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | from_yaml | list }}"
+chronos_derived: "{{ lookup('ansible.builtin.file', role_path ~ '/vars/main.yml') | from_yaml | list }}"
+# The tasks register or set these variables, which still exist in a later play.
+chronos_results: [chronos_created, chronos_drained, chronos_first, chronos_found, chronos_handover, chronos_host,
+                  chronos_is_new, chronos_local, chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers,
+                  chronos_node_token, chronos_previous, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes,
+                  chronos_stale_workers, chronos_status, chronos_survey, chronos_worker_status, chronos_worker_token,
+                  chronos_written]
+# hostvars lacks the variables of roles, so a derived name that appears there comes from the user.
+chronos_unknown: >-
+  {{ (query('ansible.builtin.varnames', '^chronos_') | difference(chronos_options + chronos_derived + chronos_results)
+      + hostvars[inventory_hostname] | list | intersect(chronos_derived)) | sort }}
+
 # This file exists while a running host may have settings that its services have not read.
 chronos_restart_marker: /run/chronos-ansible-restart
 

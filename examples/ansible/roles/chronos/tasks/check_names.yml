@@ -1,0 +1,10 @@
+---
+# Ansible ignores a variable that nothing reads, so a misspelled option would silently keep its default.
+- name: Check the names of the variables
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_unknown | length == 0
+    fail_msg: >-
+      The role does not accept {{ chronos_unknown | join(', ') }}. Correct the name, or give a variable of your own another
+      prefix. The role's variables are {{ chronos_options | join(', ') }}.
+  any_errors_fatal: true

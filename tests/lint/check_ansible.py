@@ -1,0 +1,112 @@
+#!/usr/bin/env tools/python
+"""Goal: the Ansible role rejects a misspelled variable or a duplicate address and names the remedy.
+
+Method: ansible-playbook runs the example's playbooks with a program that always fails in place of ssh. A host that
+passes the checks is therefore reported as unreachable. tests/package/test_ansible.py runs the role on booted hosts.
+"""
+import json
+import os
+import pathlib
+import shutil
+import subprocess
+import tempfile
+
+import yaml
+
+from tests.system.lib import checks
+
+EXAMPLE = pathlib.Path(__file__).resolve().parents[2] / "examples/ansible"
+ROLE = EXAMPLE / "roles/chronos"
+ACCEPTED = "unreachable"
+
+
+def load(path):
+    return yaml.safe_load(path.read_text(encoding="utf-8"))
+
+
+def results_of(tasks):
+    """Yields the names of the variables that these tasks register or set."""
+    for task in tasks:
+        yield from [task["register"]] if "register" in task else task.get("ansible.builtin.set_fact", ())
+        for key in "block", "rescue", "always":
+            yield from results_of(task.get(key, ()))
+
+
+RESULTS = sorted({name for path in ROLE.glob("tasks/*.yml") for name in results_of(load(path))})
+
+
+def run(plays, nodes, *options):
+    """Runs plays on nodes with the given variables. Returns the error of each host that has one, or ACCEPTED."""
+    with tempfile.TemporaryDirectory() as directory:
+        home = pathlib.Path(directory)
+        (home / "plays.yml").write_text(yaml.safe_dump(plays), encoding="utf-8")
+        hosts = {name: {"chronos_address": "10.0.0.1", **variables} for name, variables in nodes.items()}
+        (home / "inventory.yml").write_text(yaml.safe_dump({"chronos_nodes": {"hosts": hosts}}), encoding="utf-8")
+        done = subprocess.run(
+            ["ansible-playbook", "-i", "inventory.yml", "plays.yml", *options], cwd=home, stdin=subprocess.DEVNULL,
+            capture_output=True, text=True, check=False, timeout=300,
+            env={"PATH": os.environ["PATH"], "HOME": directory, "LC_ALL": "C.UTF-8", "ANSIBLE_HOME": directory,
+                 "ANSIBLE_ROLES_PATH": str(ROLE.parent), "ANSIBLE_SSH_EXECUTABLE": shutil.which("false"),
+                 "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3"})
+    outcomes = {}
+    for line in done.stdout.splitlines():
+        if line.startswith("fatal: ["):
+            host = line.removeprefix("fatal: [").partition("]")[0].split()[0]
+            outcomes[host] = ACCEPTED if "UNREACHABLE!" in line else json.loads(line.partition(" => ")[2])["msg"]
+    if not outcomes:
+        raise checks.Abort(done.stdout + done.stderr)
+    return outcomes
+
+
+def rejected(outcome):
+    """Returns the names that an error of the role rejects."""
+    return outcome.partition("does not accept ")[2].partition(". ")[0].split(", ")
+
+
+def test_results(c):
+    c.equal("chronos_results lists the variables that the tasks register or set",
+            sorted(load(ROLE / "vars/main.yml")["chronos_results"]), RESULTS)
+
+
+def test_misspelled(c):
+    site, = load(EXAMPLE / "site.yml")
+    found = run([{**site, "vars": {"chronos_user": []}}],
+                {"one": {"chronos_notifier": {}, "chronos_cron": True}, "two": {"chronos_retries": 1}},
+                "-e", "chronos_replace=1")
+    c.equal("the role names the unknown variables of the inventory, the play and the command line",
+            rejected(found["one"]), ["chronos_cron", "chronos_notifier", "chronos_replace", "chronos_user"])
+    c.check("and lists the valid ones", all(name in found["one"] for name in load(ROLE / "defaults/main.yml")), found)
+    c.check("a derived value cannot be set", "chronos_retries" in rejected(found["two"]), found)
+    found = run(load(EXAMPLE / "patch.yml"), {"one": {"chronos_drain_timout": "1h"}})
+    c.equal("the patch night rejects one too", rejected(found["one"]), ["chronos_drain_timout"])
+
+
+def test_accepted(c):
+    options = {**load(ROLE / "defaults/main.yml"), "chronos_address": "10.0.0.1", "my_chronos_hook": "x"}
+    earlier = {"hosts": "all", "gather_facts": False, "tasks": [
+        {"ansible.builtin.import_role": {"name": "chronos", "tasks_from": "check_names"}},
+        {"ansible.builtin.set_fact": dict.fromkeys(RESULTS, "")}]}
+    for playbook in "site.yml", "patch.yml":
+        c.equal(f"{playbook} accepts every option, and the results of an earlier play",
+                run([earlier, *load(EXAMPLE / playbook)], {"one": options}), {"one": ACCEPTED})
+
+
+def test_address(c):
+    def member(is_alive, **variables):
+        return {"chronos_members": [{"id": 2, "client_address": "10.0.0.1:7400", "is_alive": is_alive}], **variables}
+
+    found = run([{"hosts": "all", "gather_facts": False,
+                  "vars": {"chronos_new_nodes": ["a"], "chronos_seed": "{{ inventory_hostname }}"},
+                  "tasks": [{"ansible.builtin.import_role": {"name": "chronos", "tasks_from": "join"}}]}],
+                {"running": member(True), "forced": member(True, chronos_replaces=2), "lost": member(False),
+                 "replaced": member(False, chronos_replaces=2), "new": member(True, chronos_address="10.0.0.4")})
+    for host in "running", "forced":
+        c.equal(f"{host}: a running node is not offered for replacement", found[host],
+                "Node 2 is running at 10.0.0.1:7400. If it is the node of this host, it has started during this run, "
+                f"so repeat the run. Otherwise, give {host} its own chronos_address.")
+    c.check("the address of a lost node suggests its replacement", "-e chronos_replaces=2" in found["lost"], found)
+    c.equal("a replacement and a new address are accepted", [found["replaced"], found["new"]], [ACCEPTED] * 2)
+
+
+if __name__ == "__main__":
+    checks.run(test_results, test_misspelled, test_accepted, test_address)
