@@ -252,7 +252,8 @@ int completed_ticks_check_job(struct fsm *f, struct apply *a, const struct recor
     /* A command worker sends a message only if it has skipped the command. An older one has not
      * given the value to the job. */
     if (!s || w->tasks || completed_ticks_coverage(f, rec) == COVERS_NOTHING ||
-        (rec->failure_message.len == 0 && words_have(w->abilities, ' ', ABILITY, strlen(ABILITY))))
+        (rec->failure_message.len == 0 && w->abilities &&
+         words_have(w->abilities, ' ', ABILITY, strlen(ABILITY))))
         return 0;
     r = schedule_load(f, a, s);
     if (r == 0)

@@ -128,6 +128,8 @@ static void test_clock_set_back(void **state) {
 static void test_older_worker(void **state) {
     (void) state;
     (void) run(10, SUCCESS);
+    register_worker("");
+    (void) run(15, SUCCESS);
     register_worker("workflows");
     (void) run(20, SUCCESS);
     register_worker("last_tick");
