@@ -208,7 +208,9 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         lasts = what_lasts(req, s);
         if (!lasts)
             return EXIT_CODE_OK;
-        r = last_word(jobs, req, &warned);
+        r = drain_jobs_note_timeout(jobs, req);
+        if (r == EXIT_CODE_OK)
+            r = last_word(jobs, req, &warned);
         if (r != EXIT_CODE_OK)
             return r;
         if (is_undrained(req, s))

@@ -23,7 +23,7 @@ struct drain_job {
     bool once;       /* max_attempts is 1, so it cannot be requeued */
     bool at_boot;    /* it is the run of an @reboot entry */
     bool running;    /* it was running at the last drain_jobs_look() */
-    bool late;       /* it was running on a polling worker after the timeout */
+    bool late;       /* it was still running after the timeout */
     bool alone;      /* its attempt ended without being stopped; set by drain_jobs_settle */
     bool in_time;    /* it also finished the job, and before the timeout */
     char outcome[256];
@@ -178,15 +178,25 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
     return r;
 }
 
+int drain_jobs_note_timeout(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) {
+    int r;
+
+    if (d->has_expired || cli_now_ms() < d->until_ms)
+        return 0;
+    d->has_expired = true;
+    r = drain_jobs_look(d, req);
+    for (struct drain_job *j = d->first; j; j = j->next)
+        j->late = j->running;
+    return r;
+}
+
 /* ---- warnings ------------------------------------------------------------------------------- */
 
 static void warn_of_tasks(struct drain_jobs *d, bool has_expired) {
     size_t n = 0;
 
-    for (struct drain_job *j = d->first; j; j = j->next) {
+    for (const struct drain_job *j = d->first; j; j = j->next)
         n += j->running;
-        j->late = j->running && has_expired;
-    }
     if (n > 0 && has_expired)
         fprintf(stderr, "The drain timeout has expired. Still waiting for %zu task%s.\n", n,
                 n == 1 ? "" : "s");

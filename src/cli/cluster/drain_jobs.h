@@ -14,6 +14,7 @@ struct drain_jobs {
     size_t count;
     int64_t until_ms; /* when the remaining attempts are stopped */
     bool has_started; /* the cluster has accepted the drain */
+    bool has_expired; /* drain_jobs_note_timeout() has seen the timeout pass */
     bool has_tasks;
     bool is_polling; /* the worker polls for tasks, so the drain stops none of them */
 };
@@ -28,6 +29,10 @@ void drain_jobs_done(struct drain_jobs *d);
 /* Records the jobs that are running on the workers selected by @req. Returns 0, or the exit code
  * after printing the error. */
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) _must_check_;
+/* If the timeout has just expired, records the jobs that are still running. They have not finished
+ * in time, even if a user cancels them during their cleanup. Returns as drain_jobs_look() does. */
+int drain_jobs_note_timeout(struct drain_jobs *d,
+                            const Chronos__V1__SetDrainRequest *req) _must_check_;
 /* Lists on standard error the running jobs that the drain may have to stop, because their own time
  * limit does not expire before the drain timeout. If @last is true, the message is worded as a
  * final warning. For a polling worker, it explains that its tasks continue, and @last means that

@@ -159,6 +159,27 @@ def test_why(c: checks.Checks) -> None:
     w.stop()
 
 
+def test_cancel_during_cleanup(c: checks.Checks) -> None:
+    w = Cluster(1, flags=["--edition=2"])
+    path = start(w, 'until test -e $FILE; do sleep 0.2; done')
+    job = w.must("job", "list").splitlines()[1].split()[0]
+    waiting = processes.start([BIN, "worker", "drain", w.nodes[0].worker_id, "--timeout=1ms", "--wait", "-a",
+                               w.addresses], stdout=subprocess.PIPE, stderr=subprocess.PIPE)
+    for line in waiting.stderr:  # The last warning follows the command's look at the jobs after the timeout.
+        if b"are still running" in line:
+            break
+    checks.wait_for(lambda: "is being stopped" in w.must("why", job), 20, 0.2)
+    w.must("job", "cancel", job)
+    why = w.must("why", job)
+    c.check("why announces no restart", "was cancelled and is being" in why and "restarts" not in why
+            and "returns to" not in why, why)
+    path.touch()
+    out = waiting.communicate(timeout=60)[0].decode()
+    c.check("the job has not finished in time",
+            f"{job} Cancelled after the drain timeout" in out and "0 of 1 jobs finished before" in out, out)
+    w.stop()
+
+
 def test_complete_after_stop(c: checks.Checks) -> None:
     w = Cluster(1, flags=["--edition=2", "--worker.complete_after_stop"])
     jobs = []
@@ -176,4 +197,4 @@ def test_complete_after_stop(c: checks.Checks) -> None:
 
 if __name__ == "__main__":
     checks.run(test_default, test_drain, test_shutdown, test_impatient, test_edition_drain, test_edition_shutdown,
-               test_overrides, test_why, test_complete_after_stop)
+               test_overrides, test_why, test_cancel_during_cleanup, test_complete_after_stop)
