@@ -52,6 +52,11 @@ def c_texts(source: str) -> Iterator[Text]:
                line_at(source, match.start()), not is_help or bool(re.search(r"\.examples =\s*$", before[-40:])))
 
 
+def alarm_texts(source: str) -> Iterator[Text]:
+    """Reads the table of alarms, in which {} stands for the object of an alarm, or for the options that select it."""
+    return c_texts(source.replace("--failed {}", "--failed --queue %s --task %s").replace(" {}", " %s"))
+
+
 def stored_texts(source: str) -> Iterator[Text]:
     """Reads the state machine, whose texts can be part of the digest. They name commands and keep their wording."""
     return ((text, line, False) for text, line, _ in c_texts(source))
@@ -119,6 +124,7 @@ FOLDERS = ("docs", "examples", "packaging", "proto", "sdk/python/chronos_tasks",
 # The name of a source, its files, and their reader. The first row that matches a file applies.
 SOURCES = (
     ("alarms and why", r"proto/.*\.proto", schema_texts),
+    ("alarms and why", r"src/lib/diagnosis/alarm\.c", alarm_texts),
     ("alarms and why", r"src/(lib/diagnosis/|core/(node|controllers)/(?!notify/)|.*explain).*\.[ch]", c_texts),
     ("notifications", r"src/core/controllers/notify/.*\.[ch]", c_texts),
     ("errors and help", r"src/core/fsm/.*\.[ch]", stored_texts),

@@ -234,11 +234,12 @@ static int run_reopen(void *values, char **rest, _unused_ size_t rest_count) {
         return cli_error("%s: the job is not a batch; use \"chronos job retry %s\"", reply->job->id,
                          reply->job->id);
     r = cli_job_retry(c, &v->common, reply->job, v->from_start);
-    if (r == 0 && reply->job->batch->n_cancelled_dependents == 0)
+    /* A filter can have cancelled the callback together with the batch, which does not list it. */
+    if (r == 0 && reply->job->state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED &&
+        reply->job->batch->n_cancelled_dependents == 0)
         fprintf(stderr,
-                "No callback is retried: the batch cancelled none that your token can see. If one "
-                "was cancelled by id or by filter, use \"chronos job retry ID\". To add "
-                "one, submit it with --after.\n");
+                "If you also cancelled a callback of this batch, retry it with \"chronos job retry "
+                "ID\".\n");
     return r;
 }
 

@@ -17,7 +17,7 @@
 
 struct advice {
     Chronos__V1__ActionKind kind;
-    const char *text;
+    const char *text; /* "{}" stands for the result of operand_of() */
 };
 
 /* Monitoring depends on the names, so they never change. */
@@ -119,7 +119,7 @@ static const struct alarm_type {
                      .advice = {MANUAL("Give its clients a new token, and then revoke this one")}},
     [ALARM_CALENDAR] = {"calendar", "cluster", .related = "calendar", .per_object = true,
                         .advice = {MANUAL(
-                            "Add later dates with \"chronos calendar add NAME FILE\", or "
+                            "Add later dates with \"chronos calendar add {} FILE\", or "
                             "remove the calendar from its schedules")}},
     [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",
                               .advice = {MANUAL(
@@ -129,7 +129,7 @@ static const struct alarm_type {
                                        {ACTION(LIST_TASK_RETRIES), "To see those of retrying jobs"},
                                        MANUAL(
                                            "After the fix, dismiss the failures or run \"chronos "
-                                           "job retry --failed --queue QUEUE --task TASK\"")}},
+                                           "job retry --failed {}\"")}},
     [ALARM_QUEUE_STALLED] = {"queue_stalled", "queue",
                              .advice = {{ACTION(SHOW_QUEUE), "Check its workers and limits"}}},
     [ALARM_SETTINGS] = {"settings", "node", .lasting = true,
@@ -145,7 +145,7 @@ static const struct alarm_type {
                                         {ACTION(LIST_QUEUE_RETRIES),
                                          "To see those of retrying jobs"},
                                         MANUAL("After the fix, dismiss the failures or run "
-                                               "\"chronos job retry --failed --queue QUEUE\"")}},
+                                               "\"chronos job retry --failed --queue {}\"")}},
     [ALARM_QUEUE_NO_WORKER] = {"no_worker", "queue",
                                .advice = {MANUAL("Start a matching worker"),
                                           {ACTION(SHOW_QUEUE), "To see the queue's workers"}}},
@@ -297,13 +297,14 @@ static const char *operand_of(const struct alarm *x, char out[ALARM_TEXT_BYTES])
 
 static const char *describe(const struct alarm *x, const char *name, char out[ALARM_TEXT_BYTES]) {
     const struct advice *advice = types[x->kind].advice;
-    char command[ALARM_TEXT_BYTES], operand[ALARM_TEXT_BYTES];
+    char text[ALARM_TEXT_BYTES], command[ALARM_TEXT_BYTES], buffer[ALARM_TEXT_BYTES];
+    const char *operand = operand_of(x, buffer);
 
     (void) snprintf(out, ALARM_TEXT_BYTES, "%s%s%s", name, name[0] ? ": " : "", x->cause);
     for (size_t i = 0; i < ADVICE_MAX && advice[i].text; i++)
-        append_action(out, advice[i].text,
-                      labels_fill(action_kind_command(advice[i].kind), operand_of(x, operand),
-                                  command, sizeof(command)));
+        append_action(
+            out, labels_fill(advice[i].text, operand, text, sizeof(text)),
+            labels_fill(action_kind_command(advice[i].kind), operand, command, sizeof(command)));
     return out;
 }
 
@@ -343,7 +344,7 @@ static Chronos__V1__Alarm *message_of(const struct alarm *x, struct arena *a) {
     const char *queue = x->queues ? x->queues : "";
     struct message *m =
         arena_alloc(a, sizeof(*m) + (1 + strlen(queue) / 2) * sizeof(Chronos__V1__ObjectRef *));
-    char node[24], operand[ALARM_TEXT_BYTES];
+    char node[24], operand[ALARM_TEXT_BYTES], filled[ALARM_TEXT_BYTES];
     bool ok;
 
     if (!m)
@@ -375,8 +376,11 @@ static Chronos__V1__Alarm *message_of(const struct alarm *x, struct arena *a) {
         ok = m->related[m->alarm.n_related++];
     }
     for (size_t i = 0; ok && i < ADVICE_MAX && own->advice[i].text; i++) {
-        m->actions[i] = diagnosis_action(a, own->advice[i].kind, own->advice[i].text,
-                                         operand_of(x, operand), 0);
+        const char *id = operand_of(x, operand);
+        const char *text =
+            arena_strdup(a, labels_fill(own->advice[i].text, id, filled, sizeof(filled)));
+
+        m->actions[i] = text ? diagnosis_action(a, own->advice[i].kind, text, id, 0) : NULL;
         ok = m->actions[m->alarm.n_actions++];
         if (ok && is_of_task(x))
             m->actions[i]->target = m->alarm.subject;

@@ -390,7 +390,7 @@ def test_calendar(w):
     w.command(f"calendar set holidays {STATE}/days")
     w.command("schedule create report --cron @daily --skip-days holidays -- true")
     write(STATE / "days", "2031-07-04\n")
-    w.follow(w.alarm("calendar"), "calendar", NAME="holidays", FILE=STATE / "days")
+    w.follow(w.alarm("calendar"), "calendar", FILE=STATE / "days")
     w.expect_health("calendar")
     days = w.command("calendar get holidays")
     w.c.check("the earlier holiday remains", "2030-07-04" in days and "2031-07-04" in days, days)
@@ -408,7 +408,7 @@ def test_failing(w):
             errors = w.follow(message, listing)
             w.c.check(f"it shows the {count} jobs", re.search(rf"^\w+ +{count} ", errors, re.M), errors)
         w.repair(kind)
-        w.follow(message, "job retry", QUEUE=kind, TASK="invoice")
+        w.follow(message, "job retry")
         w.expect_health(name, 300)
 
 

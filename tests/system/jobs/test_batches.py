@@ -182,8 +182,8 @@ def test_two_upstream_batches(c: Checks, w: Batches) -> None:
     c.check("the first reopen reports the callback", code == 1 and callback in err, (code, err))
     w.cli("job", "reopen", batches[1])
     c.equal("the second one runs it", w.wait(w.client.get(callback).retried_as).state, COMPLETED)
-    c.check("a reopen without a callback says so",
-            "No callback" in w.cluster.cli("job", "reopen", w.failed_batch(w.shell("false")))[2])
+    c.equal("a failed batch without a callback is reopened without a notice",
+            w.cluster.cli("job", "reopen", w.failed_batch(w.shell("false")))[2], "")
     batch = w.batch(queue="withdrawn")
     callback = w.submit(rpc.noop(after=[batch], queue="withdrawn"))
     w.cli("job", "cancel", "-q", "withdrawn")

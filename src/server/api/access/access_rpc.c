@@ -185,11 +185,14 @@ bool access_read_grant(struct api_call *call, const Chronos__V1__CreateTokenRequ
     for (size_t i = 0; i < req->n_rights; i++)
         rec->rights |= 1U << req->rights[i];
     if (rec->rights >> CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_WORK & 1U) {
-        /* Only the queues of a token limit its polls. */
-        if (!may_submit || req->n_schedules > 0)
+        if (!may_submit)
             return api_fail(call, RPC_INVALID_ARGUMENT,
-                            "rights: the right to work needs the submitter or operator role, and "
-                            "can be limited to queues, but not to schedules");
+                            "rights: the right to work needs the submitter or operator role");
+        /* Only the queues of a token limit its polls. */
+        if (req->n_schedules > 0)
+            return api_fail(call, RPC_INVALID_ARGUMENT,
+                            "rights: the right to work cannot be limited to schedules; limit the "
+                            "token to queues, which also covers the schedules of those queues");
         if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_BROKER_LEVEL) {
             api_fail_error(call, ERR_VERSION);
             return false;
