@@ -299,6 +299,8 @@ export interface EarlierAttempt {
   outputBytes: number;
   /** This is the cause of the failure, if end is ATTEMPT_END_FAILED. */
   failureReason: FailureReason;
+  /** The attempt had ended this many milliseconds before finishedAtMs, for example because its worker was stopped or unreachable. It is 0 for a delay of less than one second, for a task, and below feature level 8. */
+  reportDelayMs?: number;
   /** These are the last 4 KiB of a failed attempt's output, which for a task end with the traceback. A job keeps 16 KiB of them and drops the oldest first. They require feature level 5, and ListJobs returns them only with withOutput. */
   outputTail: string;
 }
@@ -457,7 +459,7 @@ export interface Job {
   waitReason: WaitReason;
   /** This is the error of a failed job, in one line. A job that has neither failed nor completed has the error of its latest failed attempt. */
   lastError: string;
-  /** The last attempt ran for this many milliseconds, at least 1. It is 0 if no attempt has started, and if the last one is still running or was lost. Unlike finishedAtMs - startedAtMs, it never includes the wait for a retry. */
+  /** The last attempt ran for this many milliseconds, at least 1. It is 0 if no attempt has started, and if the last one is still running or was lost. Unlike finishedAtMs - startedAtMs, it never includes the wait for a retry. From feature level 8 on, it also excludes the time by which a command worker's report was late. */
   durationMs: number;
   /** RunJobsNow has added this many retries to those of the retry policy. */
   extraRetries: number;
@@ -701,6 +703,14 @@ export interface ScheduleSpec {
   source: string;
 }
 
+/** OwnPause is the state of a schedule's own pause, regardless of the pauses that apply to all schedules. */
+export interface OwnPause {
+  /** This is true if the schedule has a pause of its own. */
+  paused?: boolean;
+  /** That pause ends at this timestamp. If 0, it lasts until the schedule is resumed. */
+  untilMs?: number;
+}
+
 /** Promises contains the outcome of each deadline of a tick. */
 export interface Promises {
   /** This is the outcome of startWithinMs. */
@@ -723,7 +733,7 @@ export interface RunOutcome {
   startedAtMs: number;
   /** The run finished at this timestamp. It is 0 while the run is open. */
   endedAtMs: number;
-  /** The run took this many milliseconds, including retry delays. It is 0 if open or never started. */
+  /** The run took this many milliseconds, including retry delays. It is 0 if open or never started. From feature level 8 on, it ends when the last command did, even if the result arrived later. */
   durationMs: number;
   /** This is the cause, if the run failed. */
   failureReason: FailureReason;
@@ -799,6 +809,10 @@ export interface TickOutcome {
   drained: boolean;
   /** With TICK_REASON_OVERLAP, this is true if an open run was waiting for an approval. The tick then misses no deadline. */
   awaitedApproval?: boolean;
+  /** With RUN_ON_EACH, this many matching workers got no job in this run because they were drained. A worker that was also lost counts in lostWorkers instead. It is 0 below feature level 8. */
+  drainedWorkers?: number;
+  /** These are up to five of those workers, ordered by id. */
+  drainedWorkerIds?: string[];
 }
 
 /** ScheduleHealth summarizes whether the due runs of a schedule start and succeed. */
@@ -871,6 +885,8 @@ export interface Schedule {
   pauseReason: string;
   /** This is the pause that pauseReason describes. */
   pauseScope: PauseScope;
+  /** This field is set only while all work is paused, when the other fields describe that pause. Releases up to 0.7.0 do not set it. */
+  ownPause?: OwnPause;
   /** Every tick up to this timestamp has a recorded outcome. */
   watermarkMs: number;
   /** This is the timestamp of the next tick, even during a pause, or 0 if there is none. After very long exclusions it may be only a lower bound. */
@@ -1051,7 +1067,7 @@ export interface RunStep {
   startedAtMs: number;
   /** The step finished at this timestamp. It is 0 until then. */
   endedAtMs: number;
-  /** The step has taken this many milliseconds so far, including retry delays. It is 0 if the step has not started. */
+  /** The step has taken this many milliseconds so far, including retry delays. It is 0 if the step has not started. Like Job.durationMs, it excludes the time by which the result was late. */
   durationMs: number;
   /** This is the cause, if the step failed. */
   failureReason: FailureReason;
@@ -1201,7 +1217,7 @@ export interface SubmitJobResult {
   holderId: string;
   /** If the idempotency key was already used with a different request, that request created this job. */
   existingJobId: string;
-  /** In SubmitJobs, these texts report that a job of another task has the unique key. */
+  /** In SubmitJobs, these texts report that a job of another task has the unique key, or that an option has no effect. The latter is reported only for the first accepted job of the call to which the same text applies. */
   warnings: string[];
 }
 

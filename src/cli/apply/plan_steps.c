@@ -89,10 +89,20 @@ static void add_change(struct plan *p, struct step *s, struct schedule_change ch
     s->changes = must_have(arena_memdup(p->arena, &change, sizeof(change)));
 }
 
-static void compare_pause(struct plan *p, struct step *s, enum schedule_pause was,
+static void compare_pause(struct plan *p, struct step *s, const Chronos__V1__Schedule *stored,
                           struct buf *keys) {
     static const char *const words[] = {"unknown", "true", "false"};
+    const Chronos__V1__OwnPause *own = stored->own_pause; /* set while all work is paused */
+    const int64_t until_ms = own ? own->until_ms : stored->paused_until_ms;
+    enum schedule_pause was = schedule_own_pause(stored);
 
+    if (own)
+        was = own->paused ? SCHEDULE_PAUSE_ON : SCHEDULE_PAUSE_OFF;
+    if (s->pause == SCHEDULE_PAUSE_ON && was == SCHEDULE_PAUSE_ON && until_ms != 0)
+        text_warn(
+            "%s has \"paused: true\", but its current pause ends at %s; to keep it paused, "
+            "run \"chronos schedule pause %s\"",
+            s->name, text_time_zoned(until_ms, (char[32]){0}), s->name);
     if (s->pause == was)
         s->pause = SCHEDULE_PAUSE_UNSAID;
     if (s->pause != SCHEDULE_PAUSE_UNSAID)
@@ -177,13 +187,7 @@ static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *
     s->redefined = b.len > 0;
     if (s->redefined)
         s->changes = schedule_spec_changes(stored->spec, visible, p->arena);
-    if (s->pause == SCHEDULE_PAUSE_ON && schedule_own_pause(stored) == SCHEDULE_PAUSE_ON &&
-        stored->paused_until_ms != 0)
-        text_warn(
-            "%s has \"paused: true\", but its current pause ends at %s; to keep it paused, "
-            "run \"chronos schedule pause %s\"",
-            s->name, text_time_zoned(stored->paused_until_ms, (char[32]){0}), s->name);
-    compare_pause(p, s, schedule_own_pause(stored), &b);
+    compare_pause(p, s, stored, &b);
     r = compare_owner(p, s, stored, &b);
     if (b.len > 0) {
         s->action = ACTION_UPDATE;

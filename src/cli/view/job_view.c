@@ -324,7 +324,7 @@ static void print_earlier(const Chronos__V1__Job *j) {
 
         text_fieldf(i == 0 ? "Previous" : "", "%u on %s, %s, %s: %s", x->attempt, x->worker_id,
                     text_time(x->started_at_ms, when),
-                    text_elapsed(x->finished_at_ms - x->started_at_ms, took),
+                    text_elapsed(x->finished_at_ms - x->report_delay_ms - x->started_at_ms, took),
                     end_text(x, end, sizeof(end)));
     }
 }

@@ -180,6 +180,8 @@ static void add_details(struct table *t, const Chronos__V1__TickOutcome *o) {
                 "previous job unfinished");
     put_workers(&b, o->lost_worker_ids, o->n_lost_worker_ids, o->lost_workers,
                 "worker lost or stopped");
+    put_workers(&b, o->drained_worker_ids, o->n_drained_worker_ids, o->drained_workers,
+                "worker drained");
     table_add(t, NULL, "%.*s%s%s%s", (int) b.len, (const char *) b.data,
               o->fired ? schedule_broken_text(o->promises, broken) : "", line[0] ? ": " : "", line);
 }

@@ -47,6 +47,9 @@
 #define FSM_LOST_TICKS_LEVEL 8  /* lost ticks run once; additions to calendars lose no day */
 #define FSM_QUEUE_ALARM_LEVEL 8 /* the recipients of a queue are notified of its alarms */
 #define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */
+#define FSM_DRAINED_IDS_LEVEL 8 /* the history names the drained workers that a run omits */
+#define FSM_LATE_REPORT_LEVEL 8 /* durations exclude the delay of a late report */
+#define FSM_LATE_REPORT_MS 1000 /* a report is late if its attempt ended at least this long ago */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
 

@@ -469,7 +469,7 @@ static const char *difference(const struct jm_job *j, const Chronos__Internal__V
     if (!same_refusals(j, r))
         return "refusals";
     if (r->created_at_ms != j->created_ms || r->started_at_ms != j->started_ms ||
-        r->finished_at_ms != j->finished_ms)
+        r->finished_at_ms != j->finished_ms || r->report_delay_ms != j->report_delay_ms)
         return "times";
     if (r->created_index != j->created_index || r->updated_index != j->updated_index)
         return "indices";

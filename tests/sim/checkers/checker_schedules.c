@@ -338,6 +338,8 @@ static void check_line(struct schedule_model *m, struct sim_node *n, struct mode
         differs(w, n, s, "skipped workers", t->skipped_workers, l->skipped_workers);
     else if (t->lost_workers != l->lost_workers)
         differs(w, n, s, "lost workers", t->lost_workers, l->lost_workers);
+    else if (t->drained_workers != l->drained_workers)
+        differs(w, n, s, "drained workers", t->drained_workers, l->drained_workers);
     else if (t->workflow != (run != NULL))
         differs(w, n, s, "the workflow flag", t->workflow != 0, run != NULL);
     else if (run && run->state != 0 && run->jobs > 1 && t->deciding_job_seq != run->deciding_seq)

@@ -305,6 +305,7 @@ static void assign(struct sim_worker *wk, const Chronos__V1__NodeAssign *list) {
                          !list->assignments[i]->inputs_error[0] &&
                          sim_worker_can_start(wk, seq, list->assignments[i]->spec),
             .has_result = w->checker.model->jobs->level >= JM_WORKFLOW_LEVEL && seq % 4 != 0,
+            .began_at = w->now_ns,
             .ends_at = w->now_ns + ns};
         a->returns_items = sim_returns_items(w, seq);
         a->has_result = a->has_result || a->returns_items;
@@ -494,7 +495,16 @@ struct report {
     char id[JOB_ID_BYTES_MAX], result[32];
 };
 
-static Chronos__V1__AttemptReport *fill_report(struct report *x, const struct sim_attempt *a) {
+/* Returns the timestamp of @at_ns for the report of @a. Some reports come from a wrong clock. */
+static int64_t report_time_ms(const struct world *w, const struct sim_attempt *a, uint64_t at_ns) {
+    static const int64_t skews_ms[] = {0, 0, 0, -5000, 300};
+
+    return w->wall_base_ms + (int64_t) (at_ns / NS_PER_MS) +
+           skews_ms[a->token % ARRAY_LEN(skews_ms)];
+}
+
+static Chronos__V1__AttemptReport *fill_report(const struct world *w, struct report *x,
+                                               const struct sim_attempt *a) {
     const char *output = "error: no input\n";
     Chronos__V1__AttemptReport *r = &x->body;
 
@@ -520,6 +530,8 @@ static Chronos__V1__AttemptReport *fill_report(struct report *x, const struct si
     if (a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_COMPLETED && a->bad_response)
         r->result_error = sim_text("the body of the response exceeds 64 KiB");
     r->started = a->started;
+    r->started_at_ms = report_time_ms(w, a, a->began_at);
+    r->finished_at_ms = report_time_ms(w, a, MIN(a->ends_at, w->now_ns));
     r->skipped = a->skipped && a->outcome == CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
     r->host_continues =
         r->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED && a->token % 4 == 0;
@@ -537,7 +549,7 @@ static bool report_some(struct sim_worker *wk) {
     for (struct sim_attempt *a = wk->attempts; a && list.n_reports < REPORTS_MAX; a = a->next) {
         if (!a->ended || a->gone || a->reported_on == wk->session_gen + 1)
             continue;
-        pointers[list.n_reports] = fill_report(&reports[list.n_reports], a);
+        pointers[list.n_reports] = fill_report(wk->world, &reports[list.n_reports], a);
         list.n_reports++;
         record_report(wk, a);
         a->reported_on = wk->session_gen + 1;

@@ -22,7 +22,7 @@ struct sim_attempt {
     uint64_t seq;
     uint32_t attempt;
     uint64_t token;
-    uint64_t ends_at;
+    uint64_t began_at, ends_at;
     bool ended;
     bool lease_lost;       /* asked to stop; it ignores that and is killed shortly after */
     bool late;             /* the worker no longer owns it, but reports it anyway */

@@ -32,18 +32,20 @@
 #define JM_HTTP_LEVEL                                                                              \
     5 /* a 202 ends a series of failures, and an unusable response is recorded                     \
        */
-#define JM_DEADLINE_LEVEL 6   /* tasks wait for an unreachable worker as long as commands */
-#define JM_BROKER_LEVEL 7     /* recorded starts, and jobs that cannot be retried */
-#define JM_STOPS_LEVEL 7      /* the rules for the stops of crontab entries */
-#define JM_KEEP_PAUSE_LEVEL 8 /* a timed pause can keep a longer one */
-#define JM_CHECKPOINT_LEVEL 8 /* tasks can save checkpoints */
-#define JM_RECEIPT_LEVEL 8    /* polling workers can confirm their assignments */
-#define JM_LOST_BOOT_LEVEL 8  /* a lost host's @reboot entries are cancelled */
-#define JM_LOST_TICKS_LEVEL 8 /* backfills of lost ticks, and conditional edits of calendars */
-#define JM_CALLBACK_LEVEL 7   /* a batch is kept as long as its automatic key */
-#define JM_APPS_LEVEL 5       /* shared losses of tasks are excused, and steps use all slots */
-#define JM_BACKSTOP_LEVEL 5   /* a breaker excuses a limited number of failures */
-#define JM_HOSTS_LEVEL 5      /* interruptions, goodbyes and retired schedules */
+#define JM_DEADLINE_LEVEL 6    /* tasks wait for an unreachable worker as long as commands */
+#define JM_BROKER_LEVEL 7      /* recorded starts, and jobs that cannot be retried */
+#define JM_STOPS_LEVEL 7       /* the rules for the stops of crontab entries */
+#define JM_KEEP_PAUSE_LEVEL 8  /* a timed pause can keep a longer one */
+#define JM_CHECKPOINT_LEVEL 8  /* tasks can save checkpoints */
+#define JM_RECEIPT_LEVEL 8     /* polling workers can confirm their assignments */
+#define JM_LOST_BOOT_LEVEL 8   /* a lost host's @reboot entries are cancelled */
+#define JM_LATE_REPORT_LEVEL 8 /* durations exclude the delay of a report */
+#define JM_DRAINED_IDS_LEVEL 8 /* the history counts the drained workers of a run */
+#define JM_LOST_TICKS_LEVEL 8  /* backfills of lost ticks, and conditional edits of calendars */
+#define JM_CALLBACK_LEVEL 7    /* a batch is kept as long as its automatic key */
+#define JM_APPS_LEVEL 5        /* shared losses of tasks are excused, and steps use all slots */
+#define JM_BACKSTOP_LEVEL 5    /* a breaker excuses a limited number of failures */
+#define JM_HOSTS_LEVEL 5       /* interruptions, goodbyes and retired schedules */
 
 struct schedule_model;
 
@@ -237,6 +239,7 @@ struct jm_job {
     const struct jm_worker *refused[FSM_REFUSALS_MAX]; /* they could not start it */
     size_t refusals;
     int64_t created_ms, started_ms, finished_ms;
+    int64_t report_delay_ms; /* the time up to finished_ms that is not part of its duration */
     uint64_t created_index, updated_index;
     struct jm_spec spec;
     uint64_t queue_hash;

@@ -541,6 +541,17 @@ static Chronos__Internal__V1__UpdateJobStatus as_stopped(Chronos__Internal__V1__
     return x;
 }
 
+/* The reported end and the reported duration are both lower bounds for the end of the attempt. */
+static void note_late_report(struct job_model *m, struct jm_job *j,
+                             const Chronos__Internal__V1__UpdateJobStatus *x) {
+    const int64_t ended_ms = MAX(x->finished_at_ms, j->started_ms + x->ran_ms);
+
+    if (m->now_ms - ended_ms < 1000)
+        return;
+    j->report_delay_ms = m->now_ms - ended_ms;
+    m->stats[SIM_STAT_REPORTS_DELAYED]++;
+}
+
 /* @from_host is true if @x is the result of a run that its host has started. */
 static struct jm_result update(struct job_model *m, const Chronos__Internal__V1__UpdateJobStatus *x,
                                bool from_host) {
@@ -616,6 +627,8 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
             m->level >= JM_STOPS_LEVEL && x->stopped && to == JM_STATE(CANCELLED) && !j->cancel;
         if (from_host && x->finished_at_ms > 0)
             j->finished_ms = MIN(MAX(x->finished_at_ms, j->started_ms), m->now_ms);
+        else if (m->level >= JM_LATE_REPORT_LEVEL && x->finished_at_ms > 0)
+            note_late_report(m, j, x);
         j->failure_reason = reason;
         j->exit_code = x->exit_code;
         j->printed = x->output_tail.len > 0;

@@ -64,6 +64,20 @@ uint32_t model_count_lost(struct schedule_model *m, const struct jm_job *job) {
     return lost;
 }
 
+uint32_t model_count_drained(struct schedule_model *m, const struct jm_job *job) {
+    const struct model_schedule *s = schedule_model_find(m, job->schedule_seq);
+    uint32_t capable = 0, drained = 0;
+
+    for (const struct jm_worker *w = m->job_model->workers; w; w = w->next) {
+        if (w->old_process || w->ephemeral || !jm_is_capable(w, &job->spec.wants))
+            continue;
+        capable++;
+        drained += !w->lost && !jm_takes_work(m->job_model, w) &&
+                   !(job->per_host && open_on(m, s, w->id) > 0);
+    }
+    return capable > 1 ? drained : 0; /* the job waits for a sole worker */
+}
+
 size_t model_count_hosts(struct schedule_model *m, const struct jm_job *job,
                          uint32_t *ret_skipped) {
     const struct model_schedule *s = schedule_model_find(m, job->schedule_seq);

@@ -84,7 +84,7 @@ struct model_line { /* of the history */
     int64_t decided_at_ms;
     int64_t steps_ms; /* of the clock, in all, until then */
     uint64_t generation;
-    uint32_t skipped_workers, lost_workers;
+    uint32_t skipped_workers, lost_workers, drained_workers;
     uint64_t after;      /* a hash of the name of the upstream schedule that prevented the run */
     bool apart;          /* it shares no line with what came before */
     bool news;           /* not compared yet */
@@ -451,6 +451,8 @@ enum jm_host_action model_host_action(struct schedule_model *m, const struct jm_
 size_t model_count_hosts(struct schedule_model *m, const struct jm_job *job, uint32_t *ret_skipped);
 /* Counts the workers that get no job of the run @job only because they are lost. */
 uint32_t model_count_lost(struct schedule_model *m, const struct jm_job *job);
+/* Counts those that get none only because they are drained. */
+uint32_t model_count_drained(struct schedule_model *m, const struct jm_job *job);
 /* Updates s->failing after @job, a run's job or its retry, has finished. */
 void model_note_worker(struct schedule_model *m, struct model_schedule *s,
                        const struct jm_job *job);

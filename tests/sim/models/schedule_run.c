@@ -415,6 +415,10 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, s
         l->lost_workers = model_count_lost(m, &template);
     if (l->lost_workers > 0)
         sim_count(m->world, SIM_STAT_HOSTS_LOST);
+    if (s->on_each && m->level >= JM_DRAINED_IDS_LEVEL)
+        l->drained_workers = model_count_drained(m, &template);
+    if (l->drained_workers > 0)
+        sim_count(m->world, SIM_STAT_HOSTS_DRAINED);
     r = jm_create_all(m->job_model, &template, s->on_each ? &spec : NULL, NULL);
     r.seq = open_run(m, s, l, r);
     model_period_begin(m, s, l, &template, r.seq);

@@ -57,6 +57,16 @@ def test_noop(c: Checks, w: Fixture) -> None:
         c.equal(f"the warnings for {fields}", ["no effect" in text for text in warnings], [True] * len(fields))
 
 
+def test_bulk_submit(c: Checks, w: Fixture) -> None:
+    env, grace = {"env": {"A": "b"}}, {"kill_grace_ms": 1}
+    specs = [{}, env | {"queue": "not a queue"}, env, grace, {"retry": {"times": 1, "final_exit_codes": [3]}},
+             {"output_limit_bytes": 1}, {"prefer": "gpu", "host": "absent"}, *[env, grace, {}] * 100]
+    results = w.client.submit_many([rpc.noop(**fields) for fields in specs]).results
+    c.equal("each warning goes to the first accepted job that it concerns",
+            [(i, text.split()[0]) for i, result in enumerate(results) for text in result.warnings],
+            [(2, "the"), (3, "kill_grace"), (4, "retry_final"), (5, "output_limit"), (6, "prefer")])
+
+
 def test_schedule_options(c: Checks, w: Fixture) -> None:
     for i, options in enumerate(SCHEDULE_OPTIONS):
         for cron in "@manual", "@daily":
@@ -80,5 +90,5 @@ def test_uneven_steps(c: Checks, w: Fixture) -> None:
 
 if __name__ == "__main__":
     world = Fixture(1, workers=False)
-    checks.run(*checks.bind(world, test_job_options, test_noop, test_schedule_options, test_guesses,
+    checks.run(*checks.bind(world, test_job_options, test_noop, test_bulk_submit, test_schedule_options, test_guesses,
                             test_uneven_steps, test_two_warnings))

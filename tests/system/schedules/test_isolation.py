@@ -93,6 +93,34 @@ def test_drained_host(c, w):
     w.cli("schedule", "delete", "patch")
 
 
+def test_drained_host_is_named(c, w):
+    w.cli("schedule", "create", "nightly", "--cron", "@manual", "--on", "each", "--", "true")
+    w.cli("worker", "drain", "web2")
+    w.cli("schedule", "trigger", "nightly")
+    c.require("the run completes on web1", w.wait_jobs("nightly", rpc.COMPLETED, 1))
+    c.check("the history names web2", "skipped on web2 (worker drained)" in w.history("nightly")[0])
+    why = w.cli("why", "nightly")
+    c.check("so does why", "no job for web2, which was drained" in why, why)
+    schedule = w.json("schedule", "get", "nightly")
+    c.equal("the worker is not reported as lost, and the schedule is healthy",
+            (schedule["last_tick"]["lost_workers"], schedule["health"]["reason"]), (0, "HEALTH_REASON_NONE"))
+    err = w.cluster.cli("job", "submit", "--on", "each", "--wait", "--", "true")[2]
+    c.check("a submit warns", "1 drained worker gets no job: web2\n" in err, err)
+    err = w.cluster.cli("job", "submit", "--on", "each", "--require", "worker=web2", "--", "true")[2]
+    c.check("unless its only job waits for that worker", "no job" not in err, err)
+
+    w.cli("worker", "drain", "web1")
+    w.cli("schedule", "trigger", "nightly")
+    c.check("a run without any worker names both", "skipped on web1, web2 (worker drained)" in w.history("nightly")[0])
+    w.cli("worker", "undrain", "web2")
+    c.require("its job runs on the first to return", w.wait_jobs("nightly", rpc.COMPLETED, 2))
+    c.check("which is then no longer named", "skipped on web1 (worker drained)" in w.history("nightly")[0])
+    w.cli("worker", "undrain", "web1")
+    w.cli("schedule", "trigger", "nightly")
+    c.check("a run on both names none", "skipped" not in w.history("nightly")[0] + w.cli("why", "nightly"))
+    c.require("and completes", w.wait_jobs("nightly", rpc.COMPLETED, 4))
+
+
 def test_slot_limit(c, w):
     path, wait = w.hang("hang-slots")
     w.cli("schedule", "create", "hangs", "--cron", "@manual", "--overlap", "allow", "--host", "web1", "--shell", wait)
@@ -137,5 +165,6 @@ def test_dead_host(c, w):
 
 if __name__ == "__main__":
     world = Isolation()
-    checks.run(*checks.bind(world, test_hanging_host, test_drained_host, test_slot_limit, test_dead_host),
+    checks.run(*checks.bind(world, test_hanging_host, test_drained_host, test_drained_host_is_named, test_slot_limit,
+                            test_dead_host),
                on_failure=world.cluster.print_logs)

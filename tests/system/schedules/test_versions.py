@@ -269,6 +269,24 @@ def test_plain_files(c: checks.Checks, w: World) -> None:
            "not recorded as its owner", "--allow shell")
 
 
+def test_drift_in_a_cluster_pause(c: checks.Checks, w: World) -> None:
+    def apply(name: str, paused: str, *options: str) -> Result:
+        return w.schedule("apply", "-", "--source", name, *options, stdin=document(name, more=f"paused: {paused}"))
+
+    apply("halted", "true")
+    apply("active", "false")
+    w.cli("cluster", "pause")
+    for name, paused, other in ("halted", "true", "false"), ("active", "false", "true"):
+        expect(c, f"paused: {paused} is no drift", apply(name, paused, "--check"), 0, "1 unchanged")
+        expect(c, "but its change is", apply(name, other, "--check"), 1, f"paused: {paused} -> {other}")
+    w.cli("schedule", "pause", "active", "--until", "1h")
+    expect(c, "a timed pause is noticed", apply("active", "true", "--check"), 0, "its current pause ends at")
+    expect(c, "apply can end it", apply("active", "false"), 0, "paused: true -> false")
+    w.cli("cluster", "resume")
+    c.equal("the pauses outlast that of the cluster",
+            [w.json("schedule", "get", name)["paused"] for name in ("halted", "active")], [True, False])
+
+
 def test_recipe(c: checks.Checks, w: World) -> None:
     recipe = manual.section(GUIDE, "A CI recipe")
     review, deploy = (w.cli(*shlex.split(line)[1:]).strip() for line in manual.blocks(recipe, "sh")[0].splitlines())
@@ -322,4 +340,5 @@ def test_recipe(c: checks.Checks, w: World) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_revisions, test_all_keys, test_limit_and_restore, test_permissions,
-                            test_source_names, test_ownership, test_plain_files, test_recipe))
+                            test_source_names, test_ownership, test_plain_files, test_drift_in_a_cluster_pause,
+                            test_recipe))

@@ -67,7 +67,7 @@ function attemptsOf(job: Job): Attempt[] {
       attempt: x.attempt,
       worker: x.worker_id,
       // The end of a lost attempt is the time at which the loss was noticed.
-      took: x.end === 'ATTEMPT_END_LOST' ? -1 : x.finished_at_ms - x.started_at_ms,
+      took: x.end === 'ATTEMPT_END_LOST' ? -1 : x.finished_at_ms - x.report_delay_ms - x.started_at_ms,
       how: `${labelOf(attemptEndLabels, x.end, 'finished')}${signal}${code}`,
       message: x.message,
     };

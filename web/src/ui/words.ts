@@ -408,7 +408,8 @@ function workersText(what: string, count: number, ids: string[], why: string): s
 export const reasonText = (t: TickOutcome): string =>
   tickReasonText(t) +
   workersText('skipped', t.skipped_workers, t.skipped_worker_ids, 'previous job unfinished') +
-  workersText('not run', t.lost_workers, t.lost_worker_ids, 'worker lost');
+  workersText('not run', t.lost_workers, t.lost_worker_ids, 'worker lost') +
+  workersText('not run', t.drained_workers, t.drained_worker_ids, 'worker drained');
 
 export const outcomeText = (t: TickOutcome): string =>
   t.waiting ? 'waiting' : t.fired ? 'fired' : t.reason === 'TICK_REASON_UNRECORDED' ? 'no record' : 'not run';

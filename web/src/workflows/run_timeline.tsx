@@ -55,7 +55,7 @@ function attemptSpans(step: RunStep, job: Attempts | undefined, end: number): Sp
     kind: x.end === 'ATTEMPT_END_SNOOZED' || x.end === 'ATTEMPT_END_RELEASED' ? 'off' : 'bad',
     label: `Attempt ${String(x.attempt)}, ${labelOf(attemptEndLabels, x.end, 'finished')}`,
     from: x.started_at_ms,
-    to: x.finished_at_ms,
+    to: x.finished_at_ms - x.report_delay_ms,
   }));
   if (job.earlier_attempts.at(-1)?.attempt !== job.attempt)
     spans.push({ kind, label: `Attempt ${String(job.attempt)}, ${kinds[kind].toLowerCase()}`, from: job.started_at_ms, to: end });

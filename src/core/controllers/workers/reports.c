@@ -58,6 +58,13 @@ static void take_result(const char *result, struct arena *arena,
     u->final = true;
 }
 
+/* Returns true if @r may have been delayed. Only such a report takes its times into the log. */
+static bool is_late(const Chronos__V1__AttemptReport *r, const struct reporter *from) {
+    return from->level >= FSM_LATE_REPORT_LEVEL && !from->runs_tasks && r->started_at_ms > 0 &&
+           r->started_at_ms <= r->finished_at_ms &&
+           r->finished_at_ms <= from->now_ms - FSM_LATE_REPORT_MS;
+}
+
 int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *from,
                    struct arena *arena, Chronos__Internal__V1__UpdateJobStatus *ret) {
     int message_len = (int) utf8_cut(slice_of_text(r->message), FSM_MESSAGE_BYTES_MAX);
@@ -84,6 +91,10 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
     ret->skipped = r->skipped && !from->runs_tasks && from->level >= FSM_SKIP_LEVEL;
     ret->stopped = r->stopped && from->level >= FSM_STOPS_LEVEL;
     ret->unrepeatable = r->unrepeatable && from->level >= FSM_BROKER_LEVEL;
+    if (is_late(r, from)) {
+        ret->finished_at_ms = r->finished_at_ms;
+        ret->ran_ms = r->finished_at_ms - r->started_at_ms;
+    }
     if (from->runs_tasks) {
         ret->output_bytes = MAX(r->output_bytes, r->output_tail.len);
         if (r->outcome == OUTCOME(FAILED) && r->reason == REASON(UNSPECIFIED))

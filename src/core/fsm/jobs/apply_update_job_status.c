@@ -296,6 +296,8 @@ static int keep(struct fsm *f, const struct apply *a, const struct item_update *
     }
     if (rec->host_attempt == rec->attempt && s->finished_at_ms > 0)
         rec->finished_at_ms = MIN(MAX(s->finished_at_ms, rec->started_at_ms), a->now_ms);
+    else
+        rec->report_delay_ms = attempts_report_delay_ms(f, a, rec, s);
     keep_result(f, s, event, rec);
     return r;
 }

@@ -115,6 +115,20 @@ static int write_list(struct fsm *f, const struct kept *k, const struct record_a
     return 0;
 }
 
+int64_t attempts_report_delay_ms(const struct fsm *f, const struct apply *a,
+                                 const struct record_job *rec, const struct item_update *report) {
+    int64_t delay_ms;
+
+    if (f->feature_level < FSM_LATE_REPORT_LEVEL || report->finished_at_ms <= 0 ||
+        report->ran_ms < 0 || report->ran_ms > a->now_ms - rec->started_at_ms)
+        return 0;
+    /* The first estimate is too high if the worker's clock is behind. The second is too high if a
+     * clock was set during the attempt, or if its start was delayed. */
+    delay_ms =
+        MIN(a->now_ms - report->finished_at_ms, a->now_ms - rec->started_at_ms - report->ran_ms);
+    return delay_ms >= FSM_LATE_REPORT_MS ? delay_ms : 0;
+}
+
 int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
                   Chronos__V1__AttemptEnd end, const struct item_update *report) {
     struct record_attempt next = {
@@ -141,6 +155,7 @@ int attempts_keep(struct fsm *f, const struct apply *a, struct record_job *rec,
         next.exit_code = report->exit_code;
         next.term_signal = report->term_signal;
         next.output_bytes = report->output_bytes;
+        next.report_delay_ms = attempts_report_delay_ms(f, a, rec, report);
         if (end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_FAILED &&
             f->feature_level >= FSM_FAILURES_LEVEL)
             next.output_tail = tail_of(report->output_tail);

@@ -67,7 +67,11 @@ int each_survey(const struct fsm *f, struct slice spec, const struct each_overla
             add_worker(&ret->skipped, w);
         else if (!fsm_worker_is_connected(f, w) && is_able(w, &asks, spec))
             add_worker(&ret->lost, w); /* lost, or awaited after a restore */
+        else if (w->draining && is_able(w, &asks, spec))
+            add_worker(&ret->drained, w);
     }
+    if (ret->able == 1) /* the run's single job waits for that worker */
+        ret->drained = (struct each_workers){0};
     return 0;
 }
 

@@ -132,6 +132,9 @@ enum job_event retries_judge(const struct fsm *f, const struct apply *a, uint64_
 
 /* ---- attempts.c -------------------- */
 
+/* Returns how long ago the running attempt of @rec ended, if @report is late, and otherwise 0. */
+int64_t attempts_report_delay_ms(const struct fsm *f, const struct apply *a,
+                                 const struct record_job *rec, const struct item_update *report);
 /* Adds the running attempt to the earlier attempts in @rec, when the attempt ends but the job does
  * not. The new list is valid until the next call. @report is the worker's report, or NULL if the
  * worker was lost. */

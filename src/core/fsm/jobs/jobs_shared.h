@@ -161,6 +161,7 @@ struct each_survey {
     size_t jobs;                 /* those of them that get a job */
     struct each_workers skipped; /* workers, matching or not, that are busy and get no job */
     struct each_workers lost;    /* the other workers that would match if they were not lost */
+    struct each_workers drained; /* the remaining ones that would match if they were not drained */
 };
 
 /* Evaluates @overlap, which may be NULL, for a run with the job @spec. Returns 0 or -ENOMEM. */

@@ -143,10 +143,20 @@ static bool has_snoozed(const struct record_job *rec) {
     return record_last_attempt(rec, 0).end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_SNOOZED;
 }
 
+/* Returns the duration of the attempt of @rec that @event ends. */
+static int64_t attempt_ms(const struct apply *a, const struct record_job *rec,
+                          enum job_event event) {
+    const int64_t delay_ms = event == JOB_EVENT_FAIL_RETRY
+                                 ? record_last_attempt(rec, 0).report_delay_ms
+                                 : rec->report_delay_ms;
+
+    return (rec->finished_at_ms ? rec->finished_at_ms : a->now_ms) - delay_ms - rec->started_at_ms;
+}
+
 void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                  const struct record_job *rec, enum job_event event) {
     struct fsm_tally *t = j->lane->queue->tally;
-    int64_t run_ms = (rec->finished_at_ms ? rec->finished_at_ms : a->now_ms) - rec->started_at_ms;
+    int64_t run_ms = attempt_ms(a, rec, event);
     int64_t now_ms = a->now_ms - f->clock_steps_ms, wait_ms = now_ms - tally_ready_ms(rec);
 
     if (f->tally.observe && !record_job_needs_no_worker(rec))

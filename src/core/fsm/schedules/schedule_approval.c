@@ -74,9 +74,9 @@ int schedule_approval_waited(struct fsm *f, struct apply *a, struct fsm_run *run
         if (job.approval.len > 0)
             waited_ms += took_ms;
         else
-            worked_ms = MAX(worked_ms, took_ms);
+            worked_ms = MAX(worked_ms, took_ms - job.report_delay_ms);
     }
     /* Another step may have run during the wait. */
-    run->waited_ms = MAX(MIN(waited_ms, run->ended_ms - run->began_ms - worked_ms), (int64_t) 0);
+    run->waited_ms = MAX(MIN(waited_ms, fsm_run_duration_ms(run) - worked_ms), (int64_t) 0);
     return 0;
 }

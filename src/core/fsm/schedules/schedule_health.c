@@ -19,12 +19,13 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define NUMBERS 12 /* varints per run in the record */
+#define NUMBERS 12 /* varints per run in the record, without the optional one */
 #define VARINT_BYTES_MAX 10
 #define LEVEL 3
-#define SKIPPED_BIT 64U /* both are stored with the deadline outcomes */
+#define SKIPPED_BIT 64U /* these bits are stored with the deadline outcomes */
 #define OWN_VALUES_BIT 128U
-#define WAITED_SHIFT 8 /* the bits above them hold waited_ms */
+#define LATE_REPORT_BIT 256U /* one more varint follows, which is report_delay_ms */
+#define WAITED_SHIFT 9       /* the bits above them hold waited_ms */
 
 struct runs {
     struct fsm_run items[FSM_SCHEDULE_RUNS_MAX + 1]; /* oldest first */
@@ -33,7 +34,12 @@ struct runs {
 
 /* ---- record encoding ------------------------------------------------------------------------- */
 
-static struct fsm_run run_of(const uint64_t n[NUMBERS]) {
+/* Returns the count of the numbers of the run that starts at @n. */
+static size_t numbers_of(const uint64_t n[NUMBERS]) {
+    return n[11] & LATE_REPORT_BIT ? NUMBERS + 1 : NUMBERS;
+}
+
+static struct fsm_run run_of(const uint64_t *n) {
     return (struct fsm_run){
         .first_job = n[0],
         .jobs = (uint32_t) n[1],
@@ -47,6 +53,7 @@ static struct fsm_run run_of(const uint64_t n[NUMBERS]) {
         .began_ms = n[10] > 0 ? (int64_t) (n[9] - (n[10] - 1)) : 0,
         .ended_ms = (int64_t) n[9],
         .waited_ms = (int64_t) (n[11] >> WAITED_SHIFT),
+        .report_delay_ms = numbers_of(n) > NUMBERS ? (int64_t) n[NUMBERS] : 0,
         .promises = (unsigned) n[11] & (SKIPPED_BIT - 1),
         .own_values = n[11] & OWN_VALUES_BIT,
         .skipped = n[11] & SKIPPED_BIT,
@@ -55,7 +62,7 @@ static struct fsm_run run_of(const uint64_t n[NUMBERS]) {
 
 static bool read_runs(struct slice packed, struct runs *ret) {
     struct wire_reader r = wire_reader_of(packed);
-    uint64_t n[NUMBERS];
+    uint64_t n[NUMBERS + 1];
     int rc;
 
     ret->count = 0;
@@ -63,20 +70,23 @@ static bool read_runs(struct slice packed, struct runs *ret) {
         if (ret->count == FSM_SCHEDULE_RUNS_MAX || n[0] == 0 || n[1] == 0 || n[1] > UINT32_MAX ||
             n[2] > n[1] || n[5] < S_COMPLETED || n[5] > S_CANCELLED)
             return false;
+        if (numbers_of(n) > NUMBERS &&
+            (numbers_next(&r, n + NUMBERS, 1) != 0 || n[NUMBERS] >= n[10]))
+            return false;
         ret->items[ret->count++] = run_of(n);
     }
     return rc == WIRE_END;
 }
 
 static int pack_runs(struct fsm *f, const struct runs *runs) {
-    uint8_t *packed = arena_alloc(&f->arena, runs->count * NUMBERS * VARINT_BYTES_MAX + 1);
+    uint8_t *packed = arena_alloc(&f->arena, runs->count * (NUMBERS + 1) * VARINT_BYTES_MAX + 1);
     uint8_t *p = packed;
 
     if (!packed)
         return -ENOMEM;
     for (size_t i = 0; i < runs->count; i++) {
         const struct fsm_run *x = &runs->items[i];
-        const uint64_t n[NUMBERS] = {
+        const uint64_t n[NUMBERS + 1] = {
             x->first_job,
             x->jobs,
             x->bad,
@@ -89,10 +99,12 @@ static int pack_runs(struct fsm *f, const struct runs *runs) {
             (uint64_t) x->ended_ms,
             x->began_ms == 0 ? 0 : (uint64_t) (x->ended_ms - x->began_ms) + 1,
             x->promises | (x->skipped ? SKIPPED_BIT : 0) | (x->own_values ? OWN_VALUES_BIT : 0) |
+                (x->report_delay_ms > 0 ? LATE_REPORT_BIT : 0) |
                 (uint64_t) x->waited_ms << WAITED_SHIFT,
+            (uint64_t) x->report_delay_ms,
         };
 
-        for (size_t k = 0; k < NUMBERS; k++)
+        for (size_t k = 0; k < numbers_of(n); k++)
             p = wire_put_varint(p, n[k]);
     }
     f->work->rec.runs = slice_of(packed, (size_t) (p - packed));
@@ -137,7 +149,7 @@ int64_t health_longest_ms(const struct record_schedule *rec) {
         return 0;
     for (const struct fsm_run *x = runs.items; x < runs.items + runs.count; x++)
         if (x->state == S_COMPLETED && x->began_ms != 0)
-            longest_ms = MAX(longest_ms, x->ended_ms - x->began_ms - x->waited_ms);
+            longest_ms = MAX(longest_ms, fsm_run_duration_ms(x) - x->waited_ms);
     return longest_ms;
 }
 
@@ -194,10 +206,12 @@ int64_t health_usual_ms(const struct record_schedule *rec) {
 
 size_t fsm_schedule_runs(const Chronos__Internal__V1__ScheduleRecord *rec,
                          struct fsm_run ret[FSM_SCHEDULE_RUNS_MAX]) {
-    size_t count = MIN(rec->n_runs / NUMBERS, (size_t) FSM_SCHEDULE_RUNS_MAX);
+    size_t count = 0;
 
-    for (size_t i = 0; i < count; i++)
-        ret[i] = run_of(rec->runs + i * NUMBERS);
+    for (size_t at = 0; count < FSM_SCHEDULE_RUNS_MAX && at + NUMBERS <= rec->n_runs &&
+                        at + numbers_of(rec->runs + at) <= rec->n_runs;
+         at += numbers_of(rec->runs + at))
+        ret[count++] = run_of(rec->runs + at);
     return count;
 }
 
@@ -214,7 +228,7 @@ int64_t fsm_schedule_usual_ms(const struct fsm_run *runs, size_t count) {
     ASSERT(count <= FSM_SCHEDULE_RUNS_MAX);
     for (size_t i = 0; i < count; i++)
         if (runs[i].state == S_COMPLETED && runs[i].began_ms != 0)
-            took_ms[n++] = runs[i].ended_ms - runs[i].began_ms - runs[i].waited_ms;
+            took_ms[n++] = fsm_run_duration_ms(&runs[i]) - runs[i].waited_ms;
     if (n < FSM_SCHEDULE_RUNS_USUAL)
         return 0;
     qsort(took_ms, n, sizeof(took_ms[0]), by_size);
@@ -406,6 +420,27 @@ static bool is_routine_cancellation(const struct fsm *f, const struct record_job
            !(rec->cancel_requested && rec->attempt > 0);
 }
 
+static void set_report_delay(struct fsm_run *run, int64_t delay_ms) {
+    run->report_delay_ms = run->began_ms == 0 ? 0 : MIN(delay_ms, run->ended_ms - run->began_ms);
+}
+
+/* Sets run->report_delay_ms. It is the delay of the job @last, which has finished the run, unless
+ * another of the run's jobs has ended during that time. Returns 0 or a negative error. */
+static int find_report_delay(struct fsm *f, struct apply *a, uint64_t last, int64_t delay_ms,
+                             struct fsm_run *run) {
+    for (uint64_t seq = run->first_job; delay_ms > 0 && seq < run->first_job + run->jobs; seq++) {
+        struct record_job job;
+        const int r = seq == last ? STORE_NOT_FOUND : jobs_read_ended(f, a, seq, &job);
+
+        if (r < 0)
+            return r;
+        if (r == 0)
+            delay_ms = MIN(delay_ms, run->ended_ms - job.finished_at_ms + job.report_delay_ms);
+    }
+    set_report_delay(run, MAX(delay_ms, (int64_t) 0));
+    return 0;
+}
+
 int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *rec,
                      const struct run_end *end) {
     struct fsm_run run = {
@@ -425,6 +460,7 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     };
     struct fsm_run failed;
     struct health_change c;
+    const int64_t delay_ms = rec->report_delay_ms;
     const bool is_stopped = run.state == S_CANCELLED && rec->host_stopped;
     bool is_partial = false;
     int r;
@@ -437,6 +473,8 @@ int health_run_ended(struct fsm *f, struct apply *a, const struct record_job *re
     } else {
         r = read_failed(f, a, &run);
     }
+    if (r == 0)
+        r = find_report_delay(f, a, end->last, delay_ms, &run);
     if (r == 0)
         r = schedule_approval_waited(f, a, &run);
     if (r == 0)
@@ -505,6 +543,7 @@ static int mend(struct fsm *f, struct apply *a, struct runs *runs, size_t at, ui
     run->job_seq = seq;
     run->began_ms = rec->began_ms == 0 ? 0 : MIN(rec->began_ms + f->clock_steps_ms, a->now_ms);
     run->ended_ms = a->now_ms;
+    set_report_delay(run, rec->report_delay_ms);
     take_facts(run, rec);
     backstop_run_completed(f, a->now_ms);
     if (at + 1 == runs->count)

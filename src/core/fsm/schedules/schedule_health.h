@@ -34,13 +34,19 @@ struct fsm_run {
     Chronos__V1__FailureReason reason;
     int32_t exit_code;
     int32_t term_signal;
-    int64_t began_ms;  /* 0 if it never started */
-    int64_t ended_ms;  /* 0 if it has not finished */
-    int64_t waited_ms; /* the part of its duration in which it only waited for approvals */
+    int64_t began_ms;        /* 0 if it never started */
+    int64_t ended_ms;        /* 0 if it has not finished */
+    int64_t waited_ms;       /* the part of its duration in which it only waited for approvals */
+    int64_t report_delay_ms; /* its last command had ended this long before ended_ms */
     unsigned promises;
     bool skipped; /* it is cancelled because a guard or a held lock kept its command from running */
     bool own_values; /* as in JobRecord */
 };
+
+/* Returns the duration of the finished run @x, or 0 if it never started. */
+static inline int64_t fsm_run_duration_ms(const struct fsm_run *x) {
+    return x->began_ms == 0 ? 0 : x->ended_ms - x->report_delay_ms - x->began_ms;
+}
 
 /* Stores the most recent finished runs of @rec in @ret, oldest first, and returns their count. */
 size_t fsm_schedule_runs(const Chronos__Internal__V1__ScheduleRecord *rec,

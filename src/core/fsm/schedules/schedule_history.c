@@ -102,6 +102,8 @@ static struct record_tick line_of(const struct fsm *f, const struct apply *a,
         .skipped_worker_ids = o->skipped_worker_ids,
         .lost_workers = o->lost_workers,
         .lost_worker_ids = o->lost_worker_ids,
+        .drained_workers = o->drained_workers,
+        .drained_worker_ids = o->drained_worker_ids,
         .started_by = o->started_by,
         .host_run = o->host_run,
         .drained = o->drained,
@@ -403,8 +405,8 @@ int history_find(struct fsm *f, struct apply *a, const struct record_schedule *s
         if (tick_s < line.tick_s || tick_s > line.last_tick_s || line.trigger != trigger ||
             line.reason == (int32_t) REASON(WITHDRAWN) || (found == 0 && !line.fired))
             continue;
-        line.after = line.skipped_worker_ids = line.lost_worker_ids = line.started_by =
-            (struct slice){0};
+        line.after = line.skipped_worker_ids = line.lost_worker_ids = line.drained_worker_ids =
+            line.started_by = (struct slice){0};
         *ret = line;
         *ret_ordinal = i - 1;
         found = 0;

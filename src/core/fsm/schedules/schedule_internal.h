@@ -194,8 +194,8 @@ struct outcome {
     struct slice after;       /* name of the upstream schedule; see schedule_follow_internal.h */
     bool apart;               /* do not merge it into the previous history line */
     uint32_t skipped_workers; /* see struct each_survey */
-    uint32_t lost_workers;
-    struct slice skipped_worker_ids, lost_worker_ids;
+    uint32_t lost_workers, drained_workers;
+    struct slice skipped_worker_ids, lost_worker_ids, drained_worker_ids;
     struct slice started_by; /* history_add() sets it */
     bool by_host;            /* the schedule's host has decided it, or is drained */
     bool quiet;              /* as in RecordHostTicksItem */

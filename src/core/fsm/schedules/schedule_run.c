@@ -72,13 +72,19 @@ static bool is_keyed(const struct fsm *f, const struct apply *a, int32_t cause) 
            (f->feature_level < FSM_KEYS_LEVEL || a->keeps_runs || cause == (int32_t) REASON(RERUN));
 }
 
-static int note_lost_workers(struct fsm *f, const struct host_plan *plan, struct outcome *o) {
+static int note_absent_workers(struct fsm *f, const struct host_plan *plan, struct outcome *o) {
     struct each_survey survey = plan ? plan->survey : (struct each_survey){0};
     int r = plan ? 0 : each_survey(f, schedule_job_spec(f->work), NULL, &survey);
 
     o->lost_workers = survey.lost.count;
     o->lost_worker_ids = slice_of_text(survey.lost.ids);
-    return r < 0 ? r : fsm_detach(f, &o->lost_worker_ids);
+    if (r == 0)
+        r = fsm_detach(f, &o->lost_worker_ids);
+    if (r < 0 || f->feature_level < FSM_DRAINED_IDS_LEVEL)
+        return r;
+    o->drained_workers = survey.drained.count;
+    o->drained_worker_ids = slice_of_text(survey.drained.ids);
+    return fsm_detach(f, &o->drained_worker_ids);
 }
 
 /* Returns true if the run of the tick @o is separate work from the schedule's other runs. Only
@@ -138,7 +144,7 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
         o->skipped_worker_ids = slice_of_text(plan->survey.skipped.ids);
     }
     if (w->rec.on_each && f->feature_level >= FSM_RUNS_LEVEL)
-        r = note_lost_workers(f, plan, o);
+        r = note_absent_workers(f, plan, o);
     for (uint64_t i = 0; r == 0 && i <= res.more_jobs; i++)
         r = schedule_add_open(w, res.job_seq + i);
     return r == 0 && res.more_jobs > 0 ? each_add(f, res.job_seq, res.more_jobs + 1) : r;

@@ -93,6 +93,7 @@ static void add_to_summary(struct record_run_summary *s, const struct record_job
 int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t count) {
     struct record_run_summary s = {.state = S_COMPLETED, .ended_ms = a->now_ms - f->clock_steps_ms};
     uint8_t packed[SUMMARY_BYTES_MAX], *end;
+    int64_t worked_until_ms = 0;
     struct overlay_entry *e;
     struct record_job rec;
     int r;
@@ -104,7 +105,10 @@ int steps_job_ended(struct fsm *f, struct apply *a, uint64_t first, uint32_t cou
         if (r != 0)
             return r < 0 ? r : ERR_CORRUPT;
         add_to_summary(&s, &rec);
+        worked_until_ms = MAX(worked_until_ms, rec.finished_at_ms - rec.report_delay_ms);
     }
+    if (f->feature_level >= FSM_LATE_REPORT_LEVEL)
+        s.report_delay_ms = MAX(a->now_ms - worked_until_ms, (int64_t) 0);
     r = jobs_open_ended(f, a, first, &rec, &e);
     end = wire_encode(record_shape_run_summary.table, record_shape_run_summary.len, &s, packed);
     rec.run_summary = slice_of(packed, (size_t) (end - packed));

@@ -221,7 +221,8 @@ const char *convert_skip_reason(const Chronos__Internal__V1__JobRecord *rec) {
 static int64_t duration_ms(const struct record_job *rec) {
     const struct record_attempt last = record_last_attempt(rec, 0);
     const bool is_earlier = last.attempt == rec->attempt;
-    const int64_t end_ms = is_earlier ? last.finished_at_ms : rec->finished_at_ms;
+    const int64_t end_ms = is_earlier ? last.finished_at_ms - last.report_delay_ms
+                                      : rec->finished_at_ms - rec->report_delay_ms;
     const bool was_lost =
         is_earlier ? last.end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_LOST
                    : rec->failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST;

@@ -172,17 +172,28 @@ char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) 
     return unknown_labels(f, job->require, suggests, arena);
 }
 
+/* Returns a warning about the workers @list, which are in the @state, or NULL if it is empty. */
+static char *omitted_text(struct api_call *call, struct each_workers *list, const char *state) {
+    if (list->count == 0)
+        return NULL;
+    list->ids[strlen(list->ids) - 1] = '\0'; /* the final space */
+    return arena_printf(&call->api->scratch, "%u %s worker%s no job: %s%s", list->count, state,
+                        list->count == 1 ? " gets" : "s get",
+                        access_is_scoped(access_token(call)) ? "(hidden)" : list->ids,
+                        list->count > EACH_SKIPPED_IDS_MAX ? " ..." : "");
+}
+
 char *placement_omitted_workers(struct api_call *call, const Chronos__V1__JobSpec *job) {
     struct arena *arena = &call->api->scratch;
     const struct slice spec = pack_slice(&job->base, arena);
     struct each_survey s;
+    char *lost, *drained;
 
-    if (!spec.data || each_survey(replica_fsm(call->api->replica), spec, NULL, &s) < 0 ||
-        s.lost.count == 0)
+    if (!spec.data || each_survey(replica_fsm(call->api->replica), spec, NULL, &s) < 0)
         return NULL;
-    s.lost.ids[strlen(s.lost.ids) - 1] = '\0'; /* the final space */
-    return arena_printf(arena, "%u lost or stopped worker%s no job: %s%s", s.lost.count,
-                        s.lost.count == 1 ? " gets" : "s get",
-                        access_is_scoped(access_token(call)) ? "(hidden)" : s.lost.ids,
-                        s.lost.count > EACH_SKIPPED_IDS_MAX ? " ..." : "");
+    lost = omitted_text(call, &s.lost, "lost or stopped");
+    drained = omitted_text(call, &s.drained, "drained");
+    if (lost && drained)
+        return arena_printf(arena, "%s; %s", lost, drained);
+    return lost ? lost : drained;
 }

@@ -10,7 +10,7 @@
  * the labels or the user that @job names, or may call its URL. Returns NULL otherwise, or if out of
  * memory. */
 char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job);
-/* Like placement_warning(), but names the lost workers that RUN_ON_EACH omits for @job. */
+/* Like placement_warning(), but names the lost and drained workers that RUN_ON_EACH omits. */
 char *placement_omitted_workers(struct api_call *call, const Chronos__V1__JobSpec *job);
 /* If no known worker has @task, returns a similar name that a worker has, in the scratch arena.
  * Otherwise, and for a scoped token, returns NULL. */

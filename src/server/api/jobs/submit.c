@@ -363,7 +363,14 @@ struct bulk {
     struct {
         struct item_error *refused; /* owned; NULL if the job was submitted */
         struct unique_note note;
+        const char *unused; /* as in struct single */
     } jobs[];
+};
+
+/* The warnings about unused options that a response already has. */
+struct sent_warnings {
+    const char *texts[UNUSED_OPTION_JOB_TEXTS];
+    size_t count;
 };
 
 static void bulk_free(void *data) {
@@ -431,10 +438,31 @@ static Chronos__V1__SubmitJobResult *bulk_result(struct api_call *call, struct i
     return out->job_ids ? out : NULL;
 }
 
+/* Adds the warning @unused to @out, unless an earlier result of the response has it. The response
+ * is also valid without it, so a lack of memory is ignored. */
+static void warn_once(struct sent_warnings *sent, const char *unused, struct arena *arena,
+                      Chronos__V1__SubmitJobResult *out) {
+    char **warnings;
+
+    for (size_t i = 0; i < sent->count; i++)
+        if (sent->texts[i] == unused)
+            return;
+    ASSERT(sent->count < ARRAY_LEN(sent->texts));
+    sent->texts[sent->count++] = unused;
+    warnings = arena_alloc(arena, (out->n_warnings + 1) * sizeof(*warnings));
+    if (!warnings)
+        return;
+    for (size_t i = 0; i < out->n_warnings; i++)
+        warnings[i] = out->warnings[i];
+    warnings[out->n_warnings++] = (char *) (uintptr_t) unused; /* only read */
+    out->warnings = warnings;
+}
+
 static void bulk_answer(struct api_call *call, const struct bulk *b,
                         const struct fsm_result *results, uint64_t index) {
     struct api *a = call->api;
     Chronos__V1__SubmitJobsResponse resp = CHRONOS__V1__SUBMIT_JOBS_RESPONSE__INIT;
+    struct sent_warnings sent = {0};
     bool accepted = false;
     size_t next = 0;
 
@@ -444,10 +472,13 @@ static void bulk_answer(struct api_call *call, const struct bulk *b,
         const struct fsm_result *res = b->jobs[i].refused ? NULL : &results[next++];
 
         resp.results[i] = bulk_result(call, b->jobs[i].refused, b->jobs[i].note, res);
-        if (!resp.results[i])
+        if (!resp.results[i]) {
             resp.results = NULL;
-        else if (resp.results[i]->code == RPC_OK)
+        } else if (resp.results[i]->code == RPC_OK) {
             accepted = true;
+            if (b->jobs[i].unused)
+                warn_once(&sent, b->jobs[i].unused, &a->scratch, resp.results[i]);
+        }
     }
     resp.n_results = b->count;
     resp.index = index;
@@ -528,6 +559,7 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
         return r;
     b->submitted++;
     b->jobs[i].note = unique_note_of(item->spec);
+    b->jobs[i].unused = unused_option_of_job(item->spec);
     /* If the arena is full, submit_encode() packs the item. */
     packed = arena_alloc(&call->api->scratch, item->spec_bytes);
     if (packed)

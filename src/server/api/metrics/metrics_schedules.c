@@ -48,7 +48,7 @@ static void take_last_success(const Chronos__Internal__V1__ScheduleRecord *rec,
     for (const struct fsm_run *x = runs; x < runs + count; x++)
         if (x->state == CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED &&
             x->ended_ms == out->success_ms)
-            out->duration_ms = x->began_ms != 0 ? x->ended_ms - x->began_ms : 0;
+            out->duration_ms = fsm_run_duration_ms(x);
 }
 
 static void add_queues_of(const struct fsm *f, struct metrics_schedules *all,

@@ -149,7 +149,7 @@ static bool state_host(struct explanation *x, const struct fsm_schedule *s,
     if (facts.is_held)
         explain_state(x, SITUATION(PAUSED), "does not start, because %s",
                       host_permit_because(HOST_HELD));
-    *ret_defers_boot = rec->boot_worker[0] != '\0' &&
+    *ret_defers_boot = rec->boot_worker[0] != '\0' && w->abilities &&
                        words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits")) &&
                        (view.cron_start->by_host || fsm_feature_level(f) >= FSM_STOPS_LEVEL);
     return true;
@@ -284,6 +284,33 @@ static const char *skip_reason(struct explanation *x, const Chronos__Internal__V
     return t->drained ? "its worker was drained" : tick_reason_because(t->reason);
 }
 
+/* Names the first of the @count workers that have no job in a run, if there are any. */
+static void add_omitted(struct explanation *x, char *const *ids, size_t ids_count, uint32_t count,
+                        const char *why) {
+    const char *names = "";
+
+    for (size_t i = 0; i < ids_count; i++)
+        names = explain_text(x, "%s%s%s", names, i > 0 ? ", " : "", ids[i]);
+    if (count > ids_count)
+        names = explain_text(x, "%s and %zu more", names, count - ids_count);
+    if (count > 0)
+        explain_detail(x, "That run has no job for %s, which %s %s", names,
+                       count == 1 ? "was" : "were", why);
+}
+
+static void add_omitted_workers(struct explanation *x, const Chronos__Internal__V1__TickRecord *t) {
+    Chronos__V1__TickOutcome o = CHRONOS__V1__TICK_OUTCOME__INIT;
+
+    if (schedule_rpc_skipped_workers(explain_fsm(x), t, &x->call->api->scratch, &o) == -ENOMEM) {
+        x->out_of_memory = true;
+        return;
+    }
+    add_omitted(x, o.skipped_worker_ids, o.n_skipped_worker_ids, o.skipped_workers,
+                "still busy with an earlier run");
+    add_omitted(x, o.lost_worker_ids, o.n_lost_worker_ids, o.lost_workers, "lost or stopped");
+    add_omitted(x, o.drained_worker_ids, o.n_drained_worker_ids, o.drained_workers, "drained");
+}
+
 static void add_last_tick(struct explanation *x, const Chronos__Internal__V1__ScheduleRecord *rec) {
     struct api *a = x->call->api;
     Chronos__Internal__V1__TickRecord *t;
@@ -303,6 +330,7 @@ static void add_last_tick(struct explanation *x, const Chronos__Internal__V1__Sc
         explain_detail(x, "The last tick, %s, has no record, and may or may not have run", at);
     else
         explain_detail(x, "The last tick, %s, was skipped because %s", at, skip_reason(x, t));
+    add_omitted_workers(x, t);
 }
 
 /* Describes the last of the @n @runs if its command was skipped, and counts the skipped runs in a

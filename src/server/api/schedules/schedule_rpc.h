@@ -142,9 +142,9 @@ int schedule_rpc_waiting_reason(struct api_call *call, uint64_t job_seq, char **
 char *schedule_rpc_dependency_warning(struct api *a,
                                       const Chronos__Internal__V1__ScheduleRecord *rec,
                                       struct arena *arena);
-/* Copies the workers that the run of @tick skipped to @out. Returns 0 or -ENOMEM. */
-int schedule_rpc_skipped_workers(const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
-                                 Chronos__V1__TickOutcome *out) _must_check_;
+/* Copies the workers that the run of @tick skipped to @out. Returns 0 or a negative error. */
+int schedule_rpc_skipped_workers(struct fsm *f, const Chronos__Internal__V1__TickRecord *tick,
+                                 struct arena *arena, Chronos__V1__TickOutcome *out) _must_check_;
 /* Adds what lists have only when they are asked for it: its time in words, and which of its newest
  * ticks were not run. 0, -ENOMEM, kv errors. */
 int schedule_rpc_view_recent(struct api_call *call,

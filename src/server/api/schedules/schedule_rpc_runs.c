@@ -64,7 +64,7 @@ static Chronos__V1__RunOutcome *of_run(const struct fsm_run *run, struct slice l
     o->state = run->state;
     o->started_at_ms = run->began_ms;
     o->ended_at_ms = run->ended_ms;
-    o->duration_ms = run->began_ms == 0 ? 0 : run->ended_ms - run->began_ms;
+    o->duration_ms = fsm_run_duration_ms(run);
     o->failure_reason = run->reason;
     o->exit_code = run->exit_code;
     o->term_signal = run->term_signal;
@@ -299,7 +299,7 @@ static Chronos__V1__RunOutcome *of_job(uint64_t seq, const Chronos__Internal__V1
     o->started_at_ms = schedule_rpc_first_start_ms(rec);
     o->ended_at_ms = rec->finished_at_ms;
     if (rec->started_at_ms > 0 && rec->finished_at_ms > rec->started_at_ms)
-        o->duration_ms = rec->finished_at_ms - rec->started_at_ms;
+        o->duration_ms = rec->finished_at_ms - rec->report_delay_ms - rec->started_at_ms;
     o->failure_reason = rec->failure_reason;
     o->exit_code = rec->exit_code;
     o->term_signal = rec->term_signal;
@@ -328,7 +328,8 @@ static int extend_to_run(struct fsm *f, uint64_t first, struct arena *arena,
     }
     o->state = job->run_summary->state;
     o->ended_at_ms = job->run_summary->ended_ms + job->ended_steps_ms;
-    o->duration_ms = o->started_at_ms > 0 ? MAX(o->ended_at_ms - o->started_at_ms, (int64_t) 0) : 0;
+    o->duration_ms = o->ended_at_ms - job->run_summary->report_delay_ms - o->started_at_ms;
+    o->duration_ms = o->started_at_ms > 0 ? MAX(o->duration_ms, (int64_t) 0) : 0;
     o->jobs_not_completed = o->state != STATE(COMPLETED);
     return 0;
 }
@@ -418,10 +419,33 @@ static int split_ids(const char *ids, struct arena *arena, char ***ret, size_t *
     return 0;
 }
 
-int schedule_rpc_skipped_workers(const Chronos__Internal__V1__TickRecord *tick, struct arena *arena,
-                                 Chronos__V1__TickOutcome *out) {
+/* If no worker accepted work, the run has one job, which the first worker to return takes. That
+ * worker has not been omitted. Returns 0 or a negative error. */
+static int set_drained_workers(struct fsm *f, const Chronos__Internal__V1__TickRecord *tick,
+                               struct arena *arena, Chronos__V1__TickOutcome *out) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+    struct record_job job;
+    size_t count = 0;
+    int r = split_ids(tick->drained_worker_ids, arena, &out->drained_worker_ids, &count);
+
+    if (r < 0 || count == 0 || (r = fsm_read_job_flat(f, tick->job_seq, &own, &job)) < 0)
+        return r;
+    out->drained_workers = tick->drained_workers;
+    for (size_t i = 0; i < count; i++) {
+        if (r == 0 && slice_is(job.worker_id, out->drained_worker_ids[i]))
+            out->drained_workers--;
+        else
+            out->drained_worker_ids[out->n_drained_worker_ids++] = out->drained_worker_ids[i];
+    }
+    return 0;
+}
+
+int schedule_rpc_skipped_workers(struct fsm *f, const Chronos__Internal__V1__TickRecord *tick,
+                                 struct arena *arena, Chronos__V1__TickOutcome *out) {
     int r = split_ids(tick->lost_worker_ids, arena, &out->lost_worker_ids, &out->n_lost_worker_ids);
 
+    if (r == 0)
+        r = set_drained_workers(f, tick, arena, out);
     out->lost_workers = tick->lost_workers;
     out->skipped_workers = tick->skipped_workers;
     return r < 0 ? r

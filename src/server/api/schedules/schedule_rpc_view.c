@@ -185,7 +185,7 @@ Chronos__V1__TickOutcome *schedule_rpc_outcome(struct api_call *call,
     o->started_by = rec->started_by;
     o->dropped_by_pause = tick_was_dropped_by_pause(rec);
     if (!o->job_id || schedule_rpc_deadlines(rec->promises, arena, &o->promises) < 0 ||
-        schedule_rpc_skipped_workers(rec, arena, o) < 0)
+        schedule_rpc_skipped_workers(replica_fsm(call->api->replica), rec, arena, o) < 0)
         return NULL;
     redact_tick(call, o);
     return o;
@@ -220,6 +220,21 @@ static int view_last_tick(struct api_call *call, const Chronos__Internal__V1__Sc
     return out->last_tick ? 0 : -ENOMEM;
 }
 
+static bool has_own_pause(struct api *a, const struct fsm_schedule *s) {
+    return s->paused &&
+           (s->paused_until_ms == 0 || s->paused_until_ms > replica_wall(a->replica).ms);
+}
+
+static int view_own_pause(struct api *a, const struct fsm_schedule *s, struct arena *arena,
+                          Chronos__V1__Schedule *out) {
+    Chronos__V1__OwnPause own = CHRONOS__V1__OWN_PAUSE__INIT;
+
+    own.paused = has_own_pause(a, s);
+    own.until_ms = own.paused ? s->paused_until_ms : 0;
+    out->own_pause = arena_memdup(arena, &own, sizeof(own));
+    return out->own_pause ? 0 : -ENOMEM;
+}
+
 static int view_state(struct api *a, const struct fsm_schedule *s,
                       const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
                       Chronos__V1__Schedule *out) {
@@ -247,7 +262,9 @@ static int view_state(struct api *a, const struct fsm_schedule *s,
     out->remaining_runs = s->runs_left == UINT64_MAX ? 0 : s->runs_left;
     out->alarm = rec->alarm;
     out->updated_index = rec->updated_index;
-    return 0;
+    return pause.scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK
+               ? view_own_pause(a, s, arena, out)
+               : 0;
 }
 
 static int view_next(struct api *a, const struct fsm_schedule *s,
@@ -333,8 +350,7 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
     if (r != 0)
         return r;
     /* A host needs to see an entry's own pause even while all work is paused. */
-    if (call->lists_own && s->paused &&
-        (s->paused_until_ms == 0 || s->paused_until_ms > replica_wall(a->replica).ms)) {
+    if (call->lists_own && has_own_pause(a, s)) {
         out->pause_scope = CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_SCHEDULE;
         out->pause_reason = rec->pause_reason;
     }

@@ -5,6 +5,7 @@
 
 #define IS_CHANGED(value, name) ((value) != 0 && (value) != SCHEMA_##name##_DEFAULT)
 
+/* A new sentence must be counted in UNUSED_OPTION_JOB_TEXTS. */
 const char *unused_option_of_job(const Chronos__V1__JobSpec *s) {
     const bool is_task = s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
     const bool is_http = s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP;

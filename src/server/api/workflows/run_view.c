@@ -170,7 +170,7 @@ static void copy_state(struct building *b, const struct record_job *job, bool fi
         out->started_at_ms =
             job->began_ms + (finished ? job->ended_steps_ms : fsm_clock_steps_ms(b->fsm));
     out->ended_at_ms = job->finished_at_ms;
-    out->duration_ms = elapsed_ms(b, out->started_at_ms, out->ended_at_ms);
+    out->duration_ms = elapsed_ms(b, out->started_at_ms, out->ended_at_ms - job->report_delay_ms);
     out->failure_reason = (Chronos__V1__FailureReason) job->failure_reason;
     out->exit_code = job->exit_code;
     out->term_signal = job->term_signal;
@@ -249,10 +249,16 @@ static int build_params(struct building *b, Chronos__V1__Run *out) {
     return 0;
 }
 
+/* Returns the end of the finished step @s, without the delay of a late report. */
+static int64_t end_of_work_ms(const Chronos__V1__RunStep *s) {
+    return s->started_at_ms > 0 ? MIN(s->started_at_ms + s->duration_ms, s->ended_at_ms)
+                                : s->ended_at_ms;
+}
+
 /* Sets the state and the times of @out from its steps. */
 static void summarize(const struct building *b, Chronos__V1__Run *out) {
     bool open = false, failed = false, cancelled = false;
-    int64_t ended_ms = 0;
+    int64_t ended_ms = 0, worked_until_ms = 0;
 
     for (size_t i = 0; i < out->n_steps; i++) {
         const Chronos__V1__RunStep *s = out->steps[i];
@@ -263,6 +269,7 @@ static void summarize(const struct building *b, Chronos__V1__Run *out) {
         failed = failed || s->state == STATE(FAILED);
         cancelled = cancelled || (s->state == STATE(CANCELLED) && s->skipped == 0);
         ended_ms = MAX(ended_ms, s->ended_at_ms);
+        worked_until_ms = MAX(worked_until_ms, end_of_work_ms(s));
         if (s->started_at_ms > 0 &&
             (out->started_at_ms == 0 || s->started_at_ms < out->started_at_ms))
             out->started_at_ms = s->started_at_ms;
@@ -272,7 +279,7 @@ static void summarize(const struct building *b, Chronos__V1__Run *out) {
     else
         out->state = failed ? STATE(FAILED) : cancelled ? STATE(CANCELLED) : STATE(COMPLETED);
     out->ended_at_ms = open ? 0 : ended_ms;
-    out->duration_ms = elapsed_ms(b, out->started_at_ms, out->ended_at_ms);
+    out->duration_ms = elapsed_ms(b, out->started_at_ms, open ? 0 : worked_until_ms);
 }
 
 static int build_run(struct building *b, Chronos__V1__Run *out) {
