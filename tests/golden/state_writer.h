@@ -28,8 +28,10 @@ void write_end(struct writer *w, Chronos__Internal__V1__UpdateJobStatus end, con
 /* Returns the specification of a job that runs "true" in a shell. */
 Chronos__V1__JobSpec shell_spec(void);
 
-/* Each of these functions raises the state by one level. Afterwards, the files have every command,
- * kind of record and kind of job of that level, as tests/lint/check_golden.py requires. */
+/* Each of these functions writes the features of one level. Afterwards, the files have every
+ * command, kind of record and kind of job of that level, as tests/lint/check_golden.py requires.
+ * Each first raises the level, except that write_level_7() raises it to 8. */
 void write_level_5(struct writer *w);
 void write_level_6(struct writer *w);
 void write_level_7(struct writer *w);
+void write_level_8(struct writer *w);

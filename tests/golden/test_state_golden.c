@@ -603,6 +603,7 @@ static void write_entries(struct writer *w) {
     write_level_5(w);
     write_level_6(w);
     write_level_7(w);
+    write_level_8(w);
 }
 
 static void write_records(struct kv *kv) {

@@ -1,4 +1,4 @@
-/* Writes the entries of the golden state at feature level 7, and asserts their effects.
+/* Writes the entries of the golden state for the features of level 7, and asserts their effects.
  *
  * Each stored field of level 7 is set in at least one record when the level's last entry is
  * applied. Two rules are absent, because no log entry can restore a state: RUN_ON_EACH includes the
@@ -50,14 +50,15 @@ uint64_t write_tick(struct writer *w, uint64_t seq) {
     return last_tick(w, seq)->job_seq;
 }
 
-/* An administrator finalizes a held upgrade. The timers that level 6 has left then expire, so that
- * they do not disturb the later entries. */
+/* An administrator finalizes a held upgrade. It skips level 7, because only that writes the records
+ * of level_6_workflows.c. The golden state of release 0.7.0 has the entries at level 7 itself. The
+ * timers that level 6 has left then expire, so that they do not disturb the later entries. */
 static void write_finalize(struct writer *w) {
     const Chronos__Internal__V1__AuditRecord *audit;
 
-    put_ok(w, "set_node_knows_7", cmd_set_node(1, 0xd1, "", "", 7, w->now_ms));
-    put_ok(w, "set_other_node_knows_7", cmd_set_node(3, 0xd3, "", "", 7, w->now_ms));
-    audit = put_audited(w, "set_feature_level_7", "FinalizeUpgrade", cmd_set_feature_level(7, 0));
+    put_ok(w, "set_node_knows_8", cmd_set_node(1, 0xd1, "", "", 8, w->now_ms));
+    put_ok(w, "set_other_node_knows_8", cmd_set_node(3, 0xd3, "", "", 8, w->now_ms));
+    audit = put_audited(w, "set_feature_level_8", "FinalizeUpgrade", cmd_set_feature_level(8, 0));
     assert_string_equal(audit->kind, "feature level");
     while (fsm_due_ms(w->x.f) <= w->now_ms)
         write_due(w, 0);
@@ -77,14 +78,6 @@ static void write_work_right(struct writer *w) {
     access.token = &token;
     audit = put_audited(w, "create_work_token", "CreateToken", COMMAND(SET_ACCESS, access, 0));
     assert_string_equal(audit->values, "role=submitter\nallow=work\n");
-}
-
-/* The record of a limit key's starts from level 6 has expired, so a start creates another. */
-static void write_limited_start(struct writer *w) {
-    Chronos__V1__JobSpec spec = shell_spec();
-
-    spec.limit_key = pb_text("tenant-1");
-    write_attempt(w, put_spec(w, "submit_limited", spec), "");
 }
 
 /* A worker keeps the drain of its host's node when it moves to another node. */
@@ -116,6 +109,5 @@ void write_level_7(struct writer *w) {
     write_level_7_each(w);
     write_level_7_jobs(w);
     write_level_7_notifications(w);
-    write_limited_start(w);
     write_drained_move(w);
 }

@@ -53,6 +53,17 @@ NAMED_SCHEDULES = """source: billing
 schedules:
   - {name: invoices, cron: "@manual", job: {noop: true}}
 """
+LEVEL_8_SCHEDULES = """edition: 2
+source: level-8
+schedules:
+  - name: release
+    cron: "@manual"
+    steps:
+      - {name: gate, approval: {prompt: "Publish?", timeout: 30d, notify_to: [none]}}
+      - {name: publish, after: [gate], job: {noop: true}}
+  - {name: incremental, cron: "@manual", job: {command: ["true"]}}
+  - {name: fleet, cron: "@manual", job: {command: ["true"], run_on: each}}
+"""
 PAUSES_ROUTE = "queues/billing?period=ACTIVITY_PERIOD_HOUR"
 
 
@@ -66,7 +77,8 @@ def get(w: Cluster, route: str, token: str = "") -> Any:
 def stored(value: Any) -> Any:
     """Returns a response without its volatile fields."""
     if isinstance(value, dict):
-        return {name: stored(field) for name, field in value.items() if name not in VOLATILE}
+        volatile = VOLATILE | ({"duration_ms"} if value.get("ended_at_ms") == 0 else set())  # The run is still open.
+        return {name: stored(field) for name, field in value.items() if name not in volatile}
     return [stored(item) for item in value] if isinstance(value, list) else value
 
 
@@ -130,7 +142,7 @@ class Writer:
         self.receiver = Receiver()
         self.provider = Provider()
         self.issuer = self.provider.url + "/ci"
-        self.flags = ["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1",
+        self.flags = ["--edition", "2", "--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1",
                       "--oidc.ci_issuers", self.issuer, "--oidc.ca", certificates.path("ca.pem")]
 
     def run(self, *args: str, stdin: str = "") -> str:
@@ -223,6 +235,71 @@ class Writer:
                              "--retry-jitter", "0.5", "--", "false")
         checks.wait_for(lambda: (j := client.get(jitter)).attempt == 1 and j.state == rpc.PENDING, 20)
         return token, unrepeatable
+
+    def write_checkpoints(self) -> None:
+        """Adds a failed task that has a checkpoint with stages, a retry that resumes it, and one that starts over."""
+        self.run("notify", "rule", "--queue", "long*", "--to", "none")
+        checkpoint = {"value": {"row": 17}, "stages": [{"name": "download", "result": [1, 2]}, {"name": "check"}]}
+        jobs = [self.submit(name, "--queue", "long", "--task", "import") for name in ("resumes", "starts over")]
+        with TaskWorker(self.w.nodes[0].address, ["import"], self.worker_token, slots=1, queues=["long"],
+                        confirms_receipt=True) as worker:
+            for job in jobs:
+                assignment = worker.take()
+                worker.report([assignment], "RECEIVED")
+                worker.report([assignment], "SAVED", save_number=1, checkpoint=checkpoint)
+                worker.report([assignment], "FAILED", message="no space")
+                self.wait(job, rpc.FAILED)
+        self.run("job", "retry", jobs[0])
+        self.run("job", "retry", "--from-start", jobs[1])
+
+    def write_level_8_runs(self) -> None:
+        """Adds an approved and a rejected run, a completed tick, and a job with its own retention."""
+        self.run("schedule", "apply", "-f", "-", stdin=LEVEL_8_SCHEDULES)
+        for decision in ("approve", "--value", '{"limit":5}'), ("reject",):
+            run = self.run("schedule", "trigger", "release").split()[0]
+            self.run("workflow", decision[0], run, *decision[1:], "--reason", "the totals were compared")
+            self.wait_idle()
+        first = self.run("schedule", "trigger", "incremental")
+        self.wait(first, rpc.COMPLETED)
+        tick_ms = self.w.nodes[0].client.get(first).tick_ms
+        checks.wait_for(lambda: time.time() > tick_ms / 1000 + 1.1, 5)  # The next run needs a later tick.
+        second = self.run("schedule", "trigger", "incremental")
+        self.wait(second, rpc.COMPLETED)
+        if self.w.nodes[0].client.get(second).last_completed_tick_ms != tick_ms:
+            raise checks.Abort("the second run has not received the tick of the first")
+        self.wait(self.w.nodes[0].client.submit(rpc.noop(name="kept for a day", keep_ms=86_400_000)).job_id,
+                  rpc.COMPLETED)
+
+    def write_level_8_waiting(self) -> str:
+        """Adds an open approval with a tick that it has skipped, and a pause that has outlasted a timed one.
+
+        Returns a token with the right to approve.
+        """
+        self.run("schedule", "trigger", "release")
+        self.w.cli("schedule", "trigger", "release", env={"CHRONOS_TOKEN": self.w.token})
+        if not get(self.w, "schedules/release")["schedule"]["last_tick"]["awaited_approval"]:
+            raise checks.Abort("the approval has not kept the next tick from running")
+        self.run("queue", "pause", "frozen", "--reason", "audit")
+        self.run("queue", "pause", "frozen", "--until", "1h")
+        return self.run("token", "create", "approver", "--role", "viewer", "--allow", "approve")
+
+    def write_late_report(self) -> None:
+        """Adds a job whose result was delayed, and a run that omits its worker, which is drained afterwards."""
+        with self.session(worker_id="slow", abilities="edition:2") as exchange:
+            job = self.submit("late result", "--host", "slow", "--", "true")
+            attempt = exchange("assign", heartbeat={"sequence": 1}).assignments[0].attempt
+            now_ms = int(time.time() * 1000)
+            time.sleep(1.5)
+            exchange("report_ack", reports={"reports": [{
+                "attempt": attempt, "outcome": "ATTEMPT_OUTCOME_COMPLETED", "started": True,
+                "started_at_ms": now_ms, "finished_at_ms": now_ms + 1}]})
+            late = self.w.nodes[0].client.get(job)
+            if late.duration_ms > late.finished_at_ms - late.started_at_ms - 1000:
+                raise checks.Abort(f"the duration includes the delay: {late}")
+            self.run("cluster", "drain", "--worker", "slow")
+            self.wait(self.run("schedule", "trigger", "fleet"), rpc.COMPLETED)
+            if "slow" not in get(self.w, "schedules/fleet")["schedule"]["last_tick"]["drained_worker_ids"]:
+                raise checks.Abort("the run does not name the drained worker")
 
     def task_pauses(self) -> Json:
         """Returns the stored part of the response to PAUSES_ROUTE. Each node counts the rest of the activity itself."""
@@ -328,7 +405,7 @@ class Writer:
 
     def routes(self) -> Iterator[str]:
         yield from ("login-rules", "secrets", "notifiers", "calendars/holidays", "queues/imports", "runs",
-                    "calendars/team-days", "queues/tenants", "queues/billing", "hosts",
+                    "calendars/team-days", "queues/tenants", "queues/billing", "queues/frozen", "hosts", "approvals",
                     "audit?name=admin&page_size=1000")
         for job in self.w.nodes[0].client.list():
             if not job.spec.name.startswith("filler"):
@@ -348,13 +425,17 @@ class Writer:
         self.write_level_6_jobs()
         superseded = self.write_replacements()
         self.write_schedules()
+        self.write_level_8_runs()
+        self.write_late_report()
         self.write_waiting()
         work_token, unrepeatable = self.write_level_7_jobs()
+        self.write_checkpoints()
+        approve_token = self.write_level_8_waiting()
         self.write_workers()
         self.write_unfinished()
         return {"superseded": superseded, "keyed": submit_keyed(self.w), "worker_token": self.worker_token,
                 "unrepeatable": unrepeatable,
                 "callers": {token: stored(get(self.w, "caller", token))
-                            for token in (self.w.token, *tokens, work_token)},
+                            for token in (self.w.token, *tokens, work_token, approve_token)},
                 "responses": {PAUSES_ROUTE: self.task_pauses(),
                               **{route: stored(get(self.w, route)) for route in self.routes()}}}
