@@ -463,15 +463,15 @@ class App:
             task._spec.get("queue") in ("", "default") for task in self.tasks.values())
 
     def _warn_of_outdated_schedules(self, worker_token: str) -> None:
-        """Logs the declared schedules that need a synchronization, if the app's token can read them."""
+        """Logs the declared schedules that need a synchronization, if the token can read them."""
         if not self._schedules:
             return
-        calls = self.client._calls
         # The worker itself reports an unreachable cluster, and a submit reports an unusable token.
-        with contextlib.suppress(ChronosError, ValueError), self.client:
-            if worker_token and calls._endpoints.token.get() in ("", worker_token):
-                return
-            if names := self.client._run(calls.outdated_schedules(self._schedules)):
+        with contextlib.suppress(ChronosError, ValueError):
+            token = self.client._calls._endpoints.token.get() or worker_token
+            with Client(self._address, token=token, tls=self._tls) as client:
+                names = client._run(client._calls.outdated_schedules(self._schedules))
+            if names:
                 log.warning("declared schedules are missing from the cluster or have other times: %s; run %s",
                             ", ".join(names), self._sync_command)
 

@@ -1,8 +1,9 @@
 // The registry of an application's tasks.
-import { isDeepStrictEqual, types } from 'node:util';
+import { types } from 'node:util';
 import { policyCheck, warnOfIdleRetryOn, warnOfUnknownOptions } from './advice';
 import { hasSuspendedHandler } from './checkpoint';
 import { Client, CLIENT_OPTIONS, type ClientOptions, type SubmitManyOptions } from './client';
+import { Connection } from './connection';
 import type { Context, TaskHandler } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { tokenSource } from './credentials';
@@ -401,13 +402,14 @@ export class App {
     return worker;
   }
 
-  /** Logs the declared schedules that need a synchronization, if the app's token can read them. */
+  /** Logs the declared schedules that need a synchronization, if the token can read them. */
   async #warnOfOutdatedSchedules(worker: Worker, options: WorkerOptions): Promise<void> {
-    const { token } = this.client.settings;
-    const workerToken = tokenSource(options) ?? token;
-    if (this.#schedules.size === 0 || (workerToken && (!token || isDeepStrictEqual(token, workerToken)))) return;
+    if (this.#schedules.size === 0) return;
+    const { settings, connection: own, decode } = this.client;
+    const workerToken = settings.token ? undefined : tokenSource(options);
+    const connection = workerToken ? new Connection({ ...settings, token: workerToken }, own.callTimeoutMs, decode) : own;
     await worker.ready();
-    const names = (await outdated(this.client, this.#schedules)).join(', ');
+    const names = (await outdated(connection, this.#schedules)).join(', ');
     const problem = 'declared schedules are missing from the cluster or have other times';
     if (names) worker.log(`${problem}: ${names}; call syncSchedules()`);
   }

@@ -1,6 +1,7 @@
 // Makes the cluster's schedules match those that an app declares.
 import { isDeepStrictEqual } from 'node:util';
 import type { Client } from './client';
+import type { Connection } from './connection';
 import { ChronosError } from './errors';
 import { encode, isUserData, query } from './json';
 import { APP_LABEL, LABELS_MAX, NAMESPACE_LABEL, ownerOf, SDK_LABEL } from './namespace';
@@ -171,13 +172,13 @@ export async function synchronize(client: Client, app: Declarations, dryRun: boo
 }
 
 /** @internal Returns the names of the declared schedules that the cluster lacks, or has with other times. */
-export async function outdated(client: Client, declared: ReadonlyMap<string, Declaration>): Promise<string[]> {
+export async function outdated(connection: Connection, declared: ReadonlyMap<string, Declaration>): Promise<string[]> {
   const deadline = performance.now() + CHECK_MS;
   const times = (cron: string | readonly string[], zone = ''): string => JSON.stringify([[cron].flat(), zone || 'UTC']);
   const names: string[] = [];
   for (const [name, { cron, options }] of declared) {
     try {
-      const { schedule } = await client.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name }, deadline);
+      const { schedule } = await connection.json<api.ScheduleResponse>('POST', '/v1/GetSchedule', { name }, deadline);
       if (times(schedule.spec.cron, schedule.spec.timeZone) !== times(cron, options.timeZone)) names.push(name);
     } catch (error) {
       if (!(error instanceof ChronosError && error.code === 'NOT_FOUND')) throw error;

@@ -20,6 +20,12 @@ from tests.system.lib.cluster import Cluster
 LEASE_S = round(min(1 + checks.patience(), 6))
 WAIT_S = 30
 COMPLETED = "JOB_STATE_COMPLETED"
+UNSYNCED_APP = """import { App } from 'chronos-tasks';
+const tokenFile = 'one.token';
+const app = new App({ name: 'unsynced', edition: 2, %s });
+app.task('report', { cron: '0 3 1 1 *' }, () => {});
+await app.run({ %s });
+"""
 
 
 class Shop:
@@ -100,6 +106,20 @@ def test_order(c: checks.Checks, shop: Shop) -> None:
     c.equal("the declared schedule exists", shop.schedules(), ["shop.digest"])
 
 
+def test_unsynchronized_schedules(c: checks.Checks, shop: Shop) -> None:
+    token = shop.cluster.must("token", "create", "one", "--role", "submitter", "--kind", "task", "--queue", "unsynced",
+                              "--allow", "work")
+    (shop.directory / "one.token").write_text(token, encoding="ascii")
+    for owner, options in (("app", ("tokenFile", "")), ("worker", ("", "tokenFile"))):
+        (shop.directory / "unsynced.js").write_text(UNSYNCED_APP % options, encoding="ascii")
+        worker = shop.start("unsynced.js", owner)
+        c.check(f"if only the {owner} has a token, the worker warns of schedules that are not synchronized",
+                poll_for(lambda log=f"{owner}.log": "unsynced.report; call syncSchedules()" in shop.read(log), WAIT_S),
+                shop.read(f"{owner}.log"))
+        worker.terminate()
+        worker.wait(WAIT_S * checks.patience())
+
+
 def test_poison_jobs(c: checks.Checks, shop: Shop) -> None:
     export = shop.start_export("poisoning")
     jobs = [shop.http("/thumbnails", image=image) for image in ("crash", "cat", "loop", "dog")]
@@ -161,5 +181,6 @@ def test_deploy(c: checks.Checks, shop: Shop) -> None:
 
 if __name__ == "__main__":
     world = Shop()
-    checks.run(*checks.bind(world, test_order, test_poison_jobs, test_token_rotation, test_outage, test_deploy),
+    checks.run(*checks.bind(world, test_order, test_unsynchronized_schedules, test_poison_jobs, test_token_rotation,
+                            test_outage, test_deploy),
                on_failure=lambda: print(world.read("1.log")[-3000:], world.read("2.log")[-3000:]))
