@@ -23,6 +23,7 @@ from ._execute import call_success_hooks_async, execute_async
 from ._handler import Context, Ending, Phase, current
 from ._process import TOO_LATE, C, HandlerProcess, Program, abandoned_ending
 from ._stages import Stages, running_loop
+from ._suspension import await_suspendable
 from ._system import lease_time
 
 TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to clean up.
@@ -120,7 +121,7 @@ class AsyncProcess(HandlerProcess[C]):
             context._stop(reason)
             # A task that is cancelled before its first step would not report.
             self._loop.call_soon(self._cancel, number)
-        elif reason == "lost" and stages.runners():  # Outside its stages, only a kill can end the handler safely.
+        elif reason == "lost":  # The job cannot complete, and a kill would also end the other jobs of this process.
             stages.abandon_after_stop()
         else:
             stages.cancel_tasks(functools.partial(self._cancel_stage, context))
@@ -193,7 +194,7 @@ class AsyncProcess(HandlerProcess[C]):
                 self.send(number, "started", None)
                 await call_success_hooks_async(task, assignment["result"], context)
             else:
-                ending = await execute_async(task, context)
+                ending = await await_suspendable(execute_async(task, context), context)
             context._reject_late_result()
         except BaseException as error:
             ending, out_of_memory = self._ending_of(error, context)

@@ -128,6 +128,17 @@ def _call(task: Executable, context: Context) -> bytes:
     return _result(task, context, value)
 
 
+async def _call_async(task: Executable, context: Context) -> bytes:
+    try:
+        value = task.function(**_arguments(task, context))
+        value = await value if inspect.iscoroutine(value) else value
+    except BaseException as error:
+        if context._stages and _is_own_failure(error):
+            await context._stages.finish_async(_time_for_stages(context, error))
+        raise
+    return _result(task, context, value)
+
+
 def failure_hooks(task: Executable) -> list[FailureHook]:
     return [*filter(None, [task._on_failure]), *task._hooks.failure]
 
@@ -275,16 +286,11 @@ async def execute_async(task: Executable, context: Context) -> bytes:
     _bind(task, context)
     try:
         await task._find_input_tasks(context)
+        if not (chain := task._hooks.around_task):
+            return await _call_async(task, context)
         async with contextlib.AsyncExitStack() as stack:
-            await enter_async(stack, task._hooks.around_task, context)
-            try:
-                value = task.function(**_arguments(task, context))
-                value = await value if inspect.iscoroutine(value) else value
-            except BaseException as error:
-                if context._stages and _is_own_failure(error):
-                    await context._stages.finish_async(_time_for_stages(context, error))
-                raise
-            result = _result(task, context, value)
+            await enter_async(stack, chain, context)
+            result = await _call_async(task, context)
         return result
     except BaseException as error:
         if context._stages and context._stages.is_abandoned:  # The attempt already has its outcome.

@@ -364,6 +364,11 @@ class Context:
     def _defer_stop(self, reason: str) -> list[object] | None:
         return self._stages.defer_stop(reason) if self._stages else None
 
+    def _suspends_task(self) -> bool:
+        """Returns True if the handler is abandoned, and the current task is not running one of its stages."""
+        stages = self._stages
+        return stages is not None and stages.is_abandoned and asyncio.current_task() not in stages.runners()
+
     def _return_job(self) -> Stopped:
         """Records that the job must resume in another attempt, and returns the exception that stops the handler."""
         self._is_returned, self.stop_reason = True, self.stop_reason or "shutdown"

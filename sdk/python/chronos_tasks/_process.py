@@ -135,6 +135,8 @@ class HandlerProcess(Generic[C]):
         context = self._contexts[number] = cast(C, self._context_class(
             assignment, functools.partial(notify, number), is_async, self._program.complete_after_stop))
         context._store = self._store
+        if assignment.get("checkpoint") and not context._has_ended:
+            context._own_stages()  # A stop before the first call of a stage must not undo those of earlier attempts.
         if self._is_isolated:
             assert len(self._contexts) == 1 and not self._is_exiting, "an isolated process has another attempt"
             _logs.sole_attempt = context

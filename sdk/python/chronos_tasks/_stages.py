@@ -21,12 +21,12 @@ from typing import Any, NoReturn, Protocol
 from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
 from ._errors import CheckpointError, InvalidStage
 from ._jobs import parse_checkpoint, snapshot, to_json
+from ._suspension import suspend_task
 
 TASK_POLL = 0.005  # The end of interrupted stages is checked at this interval.
 Cancel = Callable[["asyncio.Task[Any]"], object]
 Done = Callable[[str], None]  # It receives the problem of a save, or "" once the save is committed.
 _enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", default=None)  # It is set inside a stage.
-_suspended: set[asyncio.Future[None]] = set()  # These keep the tasks of abandoned handlers from the garbage collector.
 
 
 class Process(Protocol):
@@ -309,11 +309,19 @@ class Stages:
         if not self._context.is_async:  # The suspension ends the process of a synchronous handler.
             await self.end_tasks()
             self._suspend()
-        while True:
-            _suspended.add(future := asyncio.get_running_loop().create_future())
-            with contextlib.suppress(asyncio.CancelledError):  # A timeout or a task group must not resume the handler.
-                await future
-            _suspended.remove(future)
+        await suspend_task()
+
+    def suspend_after_stop(self, release: Callable[[], object]) -> None:
+        """Does not return if a stop hook has caused an exception outside the stages of a job that is requeued.
+
+        Before it blocks the thread, it calls `release`.
+        """
+        is_on_loop = self._context.is_async and running_loop()
+        if _enclosing.get() is not self and not is_on_loop and self._must_suspend(has_failed=True):
+            try:
+                release()
+            finally:
+                self._suspend()
 
     # Saves
 

@@ -109,7 +109,7 @@ class Project:
 
 def stop(process):
     process.terminate()
-    return process.wait(WAIT_S)
+    return process.wait(WAIT_S * checks.patience())
 
 
 def install(c, p):
@@ -252,8 +252,9 @@ def connections(c, p):
         output = job.wait(WAIT_S).output
         c.check("stopping it cancels its statement, and lets it clean up",
                 poll_for(lambda: not p.query(sleeping), WAIT_S) and "cleaned up with" in output, output)
-    jobs = [p.client.submit(JobRequest.task(f"shop:slow_after_stage{kind}", kill_grace=2)) for kind in ("", "_async")]
-    c.require("two handlers run statements after a stage", poll_for(lambda: len(p.query(sleeping)) == 2, WAIT_S))
+    jobs = [p.client.submit(JobRequest.task(f"shop:slow_after_stage{kind}", kill_grace=2))
+            for kind in ("", "_async", "_in_thread")]
+    c.require("three handlers run statements after a stage", poll_for(lambda: len(p.query(sleeping)) == 3, WAIT_S))
     printed = p.log().count("cleaned up")
     p.stop_all()
     c.equal("the drain timeout cancels those statements, and runs no cleanup",

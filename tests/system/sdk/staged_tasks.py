@@ -306,6 +306,22 @@ async def overdue(in_stage):
 
 
 @task
+async def resumed():
+    """It has the same cleanup. Its second attempt waits before it reaches the stage that the first one has finished."""
+    if not context().saved:
+        await stage("create", note, "create")
+        await save(True)
+        raise Snooze(0)
+    with open(context().job_id, "a", encoding="ascii") as file:
+        file.write(str(os.getpid()))
+        try:
+            await gate("overdue")
+            await stage("create", note, "create")
+        finally:
+            note("destroy")
+
+
+@task
 async def nested(in_loop=False):
     """A nested stage starts a program and waits. With `in_loop`, a concurrent stage has a slower cleanup."""
     async def inner():
@@ -413,17 +429,20 @@ async def sibling():
     async def paid():
         note("paid")
         started.append(True)
+        await until(lambda: failing or context().attempt > 1)
         await pause()
 
     async def both():
         await stage("paid", paid)
         await stage("next", note, f"next:{context().attempt}")
 
+    started: list[bool] = []
+    failing: list[bool] = []
     if context().attempt > 1:
         return await both()
-    started: list[bool] = []
     in_background(error_of(both()))
     await until(lambda: started)
+    failing.append(True)
     raise RuntimeError("boom")
 
 

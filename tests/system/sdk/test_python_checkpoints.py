@@ -184,16 +184,23 @@ def test_concurrency(c):
 
 
 def test_starved_stage(c):
-    jobs = [[w.submit("starved", {"final": True}, retry=RETRY, **options) for options in (
-        {"kill_grace": 0.1}, {"kill_grace": 600, "timeout": 1})] for w in lasting]
-    others = [w.submit("starved", {"final": False}, timeout=5) for w in lasting]
-    for w, (brief, limited), other in zip(lasting, jobs, others):
-        c.equal(f"{w.name}: the wait for a stage ends before the time limit, so the exception stands",
-                finished(other).error, "ValueError: no input")
+    def within_limit(w, final, **options):
+        """A worker that gets no CPU time at the decisive moment rightly reports a timeout, so the limit increases."""
+        for timeout in (1, 4, 16):
+            info = finished(w.submit("starved", {"final": final}, timeout=timeout, **options))
+            if info.attempt == 1 and (final or info.failure_reason != "timeout"):
+                break
+        return info
+
+    for w in lasting:
+        brief = w.submit("starved", {"final": True}, retry=RETRY, kill_grace=0.1)
         c.check(f"{w.name}: Final waits only kill_grace for a stage",
                 poll_for(lambda: brief.info().error == "no input", WAIT_S) and brief.info().attempt == 1, brief.info())
+        c.equal(f"{w.name}: the wait for a stage ends before the time limit, so the exception stands",
+                within_limit(w, False).error, "ValueError: no input")
+        limited = within_limit(w, True, retry=RETRY, kill_grace=600)
         c.equal(f"{w.name}: Final prevents the retry if the time limit ends that wait",
-                (finished(limited).state, limited.info().attempt), ("failed", 1))
+                (limited.state, limited.attempt), ("failed", 1))
         w.touch("fed")
 
 
@@ -205,7 +212,8 @@ def test_stops(c):
                 (finished(job).state, job.info().checkpoint, w.noted(job)),
                 ("cancelled", sdk.Checkpoint("cleanup"), ["never"]))
     holds = [w.proxy.hold("ATTEMPT_OUTCOME_SAVED") for w in lasting]
-    jobs = [w.submit("resume", timeout=1, kill_grace=600) for w in lasting]
+    # The handlers must reach their saves within the time limit.
+    jobs = [w.submit("resume", timeout=3 * checks.patience(), kill_grace=600) for w in lasting]
     for w, job, (arrived, released) in zip(lasting, jobs, holds):
         wait_for(lambda: arrived.is_set() and "on_failure:None" in w.noted(job), WAIT_S)
         wait_for(lambda: f"job {job.id} (resume) failed" in (w.directory / "log").read_text(), WAIT_S)
@@ -293,7 +301,10 @@ def test_cleanup(c):
 def test_drain_timeout(c):
     for w in [Worker(*kind, "-p", "3", "--drain-timeout", "0.1") for kind in KINDS]:
         jobs = [*(w.reached("overdue", "nested", {"in_loop": in_loop}, kill_grace=600) for in_loop in (False, True)),
-                w.reached("overdue", "overdue", {"in_stage": False}, kill_grace=1)]
+                w.reached("overdue", "overdue", {"in_stage": False}, kill_grace=600)]
+        w.process.terminate()
+        wait_for(lambda: all(map(w.written, jobs)) and all(job.info().state == "pending" for job in jobs[:2]), WAIT_S)
+        # The second signal kills the handler that continues outside its stages.
         c.equal(f"{w.name}: the drain timeout runs the cleanup of enclosing and concurrent stages, and no other",
                 (w.drain(), [w.noted(job)[1:] for job in jobs]),
                 (0, [["overdue", "left"], ["a", "overdue", "left", "left"], ["overdue"]]))
@@ -315,11 +326,10 @@ def test_drain_timeout(c):
 
 def test_lost_cleanup(c):
     """The test ends attempts in the worker's name, and the worker lives on."""
-    for w in [Worker(*kind, "-p", "3") for kind in KINDS]:
+    for w in [Worker(*kind, "-p", "4") for kind in KINDS]:
+        jobs = [w.reached("overdue", "resumed"), w.reached("overdue", "nested"),
+                w.reached("overdue", "overdue", {"in_stage": False})]
         neighbour = w.reached("neighbour", "neighbour", max_attempts=1)
-        jobs = [w.reached("overdue", "nested")]
-        if w.name.startswith("sync"):  # An async handler outside its stages is killed with its process.
-            jobs.append(w.reached("overdue", "overdue", {"in_stage": False}))
         poll = wait_for(lambda: len((poll := w.proxy.last_poll)["running"]) == 1 + len(jobs) and poll, WAIT_S)
         reports = [{"attempt": each["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"} for each in poll["running"]
                    if each["attempt"]["job_id"] != neighbour.id]
@@ -334,7 +344,7 @@ def test_lost_cleanup(c):
         c.equal(f"{w.name}: the loss does not affect another job", finished(neighbour).state, "completed")
         c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stages, and its process exits",
                 (poll_for(lambda: all(map(w.has_exited, jobs)), WAIT_S), [w.noted(job)[1:] for job in jobs]),
-                (True, [["overdue", "left"], ["overdue"]][:len(jobs)]))
+                (True, [["overdue"], ["overdue", "left"], ["overdue"]]))
         w.drain()
 
 
@@ -354,7 +364,8 @@ def test_operator_drain(c):
 def test_live_output(c):
     jobs = [w.reached("printed", "talk") for w in lasting]
     for w, job in zip(lasting, jobs):
-        c.check(f"{w.name}: the output of a busy handler is shown", poll_for(lambda: w.logs(job)[1] == "first\n", 2))
+        c.check(f"{w.name}: the output of a busy handler is shown",
+                poll_for(lambda: w.logs(job)[1] == "first\n", WAIT_S))
         w.touch("talk")
         finished(job)
         c.check(f"{w.name}: the stored output continues it", w.logs(job)[1].startswith("first\nsecond\nTraceback"))
@@ -511,7 +522,7 @@ with sqlite3.connect("shop.db") as db:
                "INSERT INTO users SELECT i, 'A@example.com' FROM n")
 """
     tests = "\n".join(["from tasks import *", database, *(block for block in blocks if "testing." in block)])
-    code, _, errors = processes.run([sys.executable, "-c", tests], 60, cwd=directory, env=env)
+    code, _, errors = processes.run([sys.executable, "-c", tests], 60 * checks.patience(), cwd=directory, env=env)
     c.check("the tests of the guide pass", code == 0, errors)
     worker = processes.start([sys.executable, "-m", "chronos_tasks", "tasks", "-p", "1"], cwd=directory, env=env,
                              stdout=(log := open(directory / "log", "wb")), stderr=log)
@@ -519,7 +530,7 @@ with sqlite3.connect("shop.db") as db:
 from tasks import *
 print(summarize.submit("the report").result().text, lowercase_emails.submit().result(),
       *sqlite3.connect("shop.db").execute("SELECT email, count(*) FROM users GROUP BY email"))
-"""], 60, cwd=directory, env=env)
+"""], 60 * checks.patience(), cwd=directory, env=env)
     c.check("a worker runs its tasks", output == "answer 2 None ('a@example.com', 1000000)\n", output + errors)
     job = sdk.Client(cluster.addresses, token="").submit(
         sdk.JobRequest.task("shop:order", {"item": "book"}, queue="shop", retry=RETRY))

@@ -87,6 +87,11 @@ async def slow_after_stage_async():
 
 
 @app.task
+async def slow_after_stage_in_thread():
+    await sync_to_async(slow_after_stage.function)()
+
+
+@app.task
 async def without_thread():
     with mock.patch("threading.Thread.start", side_effect=RuntimeError("can't start new thread")):
         await sync_to_async(Order.objects.create)(pk=-1)
