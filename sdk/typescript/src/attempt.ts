@@ -9,6 +9,7 @@ import { encodeProgress, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
 import { DEFAULTS } from './schema';
 import { type Assignment, type AttemptEvent, monotonicMs, type SaveReply } from './shared';
+import { divideSignal } from './stage-signal';
 
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /** An assignment can arrive this late, which delays the worker's estimate of its total timeout. */
@@ -112,7 +113,7 @@ class AttemptContext implements TaskContext {
   }
 
   get signal(): AbortSignal {
-    return this.#owner.signal;
+    return this.#owner.visibleSignal;
   }
 
   get isLastAttempt(): boolean {
@@ -138,7 +139,7 @@ class AttemptContext implements TaskContext {
 
   // These are properties, so that a handler can destructure its context.
   readonly throwIfStopped = (): void => {
-    this.#owner.throwIfStopped();
+    this.#owner.throwIfAborted();
   };
 
   readonly save = (value: unknown): Promise<void> => this.#owner.checkpoint.save(value);
@@ -175,6 +176,8 @@ export class Attempt implements CheckpointOwner {
   private readonly graceMs: number;
   /** It is created on demand, because it costs more than the rest of a short attempt. */
   private controller: AbortController | undefined;
+  /** Once the handler has called a stage, this controls the signal for the code inside the stages. */
+  private stageController: AbortController | undefined;
   /** Ends the wait for the handler. It is set only during that wait. */
   private reject: ((error: unknown) => void) | undefined;
   /** After an uncaught error, this timer ends the wait for the handler. */
@@ -183,7 +186,7 @@ export class Attempt implements CheckpointOwner {
   private codec: Codec | undefined;
   /** It is created on demand, because most handlers have no checkpoint. */
   private openedCheckpoint: AttemptCheckpoint | undefined;
-  /** It is set if a stage has returned the job without a notice to the handler. The signal is then never aborted. */
+  /** It is set if the job is requeued without a notice to the handler. The signal outside the stages is then never aborted. */
   private parkedBy: Stopped | undefined;
   /** After the handler has thrown, this timer ends the wait for its running stages. */
   private stagesTimer: NodeJS.Timeout | undefined;
@@ -210,6 +213,11 @@ export class Attempt implements CheckpointOwner {
     return (this.controller ??= new AbortController()).signal;
   }
 
+  /** Inside a stage, this is the signal of the stages itself, which also works with `AbortSignal.any()`. */
+  get visibleSignal(): AbortSignal {
+    return this.stageController && this.isInStage() ? this.stageController.signal : this.signal;
+  }
+
   get checkpoint(): AttemptCheckpoint {
     if (this.openedCheckpoint) return this.openedCheckpoint;
     const { task, checkpoint, cannot_save: cannotSave } = this.assignment;
@@ -221,7 +229,7 @@ export class Attempt implements CheckpointOwner {
     return (this.openedCheckpoint = opened);
   }
 
-  /** This is the reason of the signal, or that of a return which has not aborted the signal. */
+  /** This is the reason of the signal, or that of a stop which the handler does not see. */
   protected get stopReason(): unknown {
     return this.parkedBy ?? (this.controller?.signal.reason as unknown);
   }
@@ -237,7 +245,9 @@ export class Attempt implements CheckpointOwner {
     const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
     this.codec = registry.codec;
     this.abortsOnFailure = registry.rules.abortOnFailure;
-    this.runAt = performance.now();
+    // The time limit includes the delay with which a new handler process receives its first attempt.
+    const { sent_at_ms: sentAtMs } = this.assignment;
+    this.runAt = performance.now() - (sentAtMs ? monotonicMs() - sentAtMs : 0);
     const end = (outcome: Outcome<string>): void => {
       this.ended = true;
       this.openedCheckpoint?.close(endedError());
@@ -307,6 +317,7 @@ export class Attempt implements CheckpointOwner {
 
   /** Asks the handler to stop. */
   stop(cause: StopCause, hasExpired = isExpiry(cause, this.assignment)): void {
+    if (cause === 'shutdown' || cause === 'lost') this.hideStop(cause);
     // Without a lease, a save would wait for longer than the handler may run.
     if (cause === 'lost') this.openedCheckpoint?.close(new Stopped(cause));
     if (this.isFailing) return;
@@ -333,9 +344,19 @@ export class Attempt implements CheckpointOwner {
     return true;
   }
 
-  throwIfStopped(): void {
+  /** Implements `Context.throwIfStopped`. */
+  throwIfAborted(): void {
     this.link.readStops();
     this.controller?.signal.throwIfAborted();
+  }
+
+  throwIfStopped(): void {
+    this.throwIfAborted();
+    if (this.parkedBy) throw this.parkedBy;
+  }
+
+  beforeStage(): void {
+    this.stageController ??= divideSignal(this.signal, this.isInStage.bind(this));
   }
 
   progress(fraction: number, text: string): void {
@@ -362,12 +383,6 @@ export class Attempt implements CheckpointOwner {
     if (!throws && this.link.outlastsReturn?.()) return false;
     // The handler may hold a lock that its neighbours need. One that cannot be requeued would fail at the drain timeout.
     return this.link.isDraining() && this.mayReturn() && !this.link.runsAtMostOnce?.();
-  }
-
-  mayHideStop(): boolean {
-    const reason = this.stopReason;
-    const isRequeued = reason instanceof Stopped && (reason.cause === 'shutdown' || reason.cause === 'lost') && !this.assignment.at_most_once;
-    return isRequeued && this.isRunning && (this.link.isIsolated || this.link.outlastsReturn?.() === false);
   }
 
   interruptsAfter(): boolean {
@@ -414,6 +429,28 @@ export class Attempt implements CheckpointOwner {
     return !this.assignment.at_most_once && this.isRunning && !this.wasInterrupted;
   }
 
+  private isInStage(): boolean {
+    const store = current.getStore();
+    return store?.isInStage === true && store.context === this.context;
+  }
+
+  /** If the handler could undo a finished stage, stops only the running stages, and then ends the attempt without the handler. */
+  private hideStop(cause: StopCause): void {
+    const hasCheckpoint = this.openedCheckpoint ?? this.assignment.checkpoint;
+    const stages = hasCheckpoint && this.mayReturn() ? this.checkpoint.hideStop() : undefined;
+    if (!stages) return;
+    const reason = (this.parkedBy = new Stopped(cause));
+    if (this.link.outlastsReturn?.()) {
+      const advice = 'acquire them inside a stage, or use throwOnReturn';
+      this.link.log(`abandoning the handler of job ${this.context.jobId}, because ${reason.message}; it keeps its locks and connections, so ${advice}`);
+    }
+    this.abortStages(reason);
+    void stages.then(() => {
+      this.isRunning = false;
+      this.reject?.(reason);
+    });
+  }
+
   /** Returns the time for which the running stages may delay an error. It ends shortly before the time limit, so the error stands. */
   private timeForStagesMs(error: unknown): number {
     const { run_timeout_ms: limitMs = 0 } = this.assignment;
@@ -429,6 +466,12 @@ export class Attempt implements CheckpointOwner {
     current.run({ context: this.context, attempt: this }, () => {
       controller.abort(reason);
     });
+    this.abortStages(reason);
+  }
+
+  private abortStages(reason: unknown): void {
+    const controller = this.stageController;
+    if (controller) current.run({ context: this.context, attempt: this, isInStage: true }, controller.abort.bind(controller), reason);
   }
 
   /** Calls a handler, and then exactly one of the two callbacks. */
@@ -444,7 +487,7 @@ export class Attempt implements CheckpointOwner {
       // If the handler has blocked the event loop beyond its time limit, its remaining work must stop too.
       if (this.checksStopsAtEnd()) this.link.readStops();
       // An interrupted handler cannot succeed, and an uncaught error takes precedence over its consequences.
-      if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.signal.reason);
+      if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.stopReason);
       else settle(callback, value);
     };
     const onResult = (result: unknown): void => {

@@ -2,6 +2,7 @@
 //
 // Each save contains the changes of all earlier ones, whether or not they have been acknowledged. Concurrent saves therefore
 // never lose each other, and the acknowledgement of a save also covers the earlier ones.
+import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { StageOptions } from './context';
 import { checkSchema, type Schema } from './conversion';
 import { current } from './current';
@@ -28,11 +29,12 @@ export interface Codec {
 export interface CheckpointOwner {
   /** Sends the JSON text of a checkpoint. `acknowledge` must follow, for this save or a later one. */
   sendSave(number: number, checkpoint: string): void;
+  /** Throws if the attempt was asked to stop, even if the caller's signal does not show that. */
   throwIfStopped(): void;
+  /** It is called before a stage can start. */
+  beforeStage?(): void;
   /** Returns true if the job must be returned instead of starting another stage. `throws` is that stage's `throwOnReturn`. */
   wantsReturn(throws: boolean): boolean;
-  /** Returns true if a request to stop requeues the job, and the process does not outlast a handler that never ends. */
-  mayHideStop(): boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
   /** Ends the attempt without waiting for its handler, so that the job runs again. Unless `aborts` is true, its signal stays intact. */
@@ -53,6 +55,8 @@ interface State {
 interface Pending {
   number: number;
   state: State;
+  /** If true, a running stage waits for the save, so its promise must settle. */
+  isInStage: boolean;
   promise: Promise<void>;
   resolve: () => void;
   reject: (error: Error) => void;
@@ -62,13 +66,12 @@ const EMPTY: State = { value: 'null', valueBytes: 0, stages: '', stageBytes: 0 }
 
 let hasSuspended = false;
 
-/** Returns true if a handler of this process has received a promise that never settles. */
+/** Returns true if this process has abandoned a handler. */
 export function hasSuspendedHandler(): boolean {
   return hasSuspended;
 }
 
 function never(): Promise<never> {
-  hasSuspended = true;
   return new Promise(() => undefined);
 }
 
@@ -121,8 +124,10 @@ export class AttemptCheckpoint {
   /** These functions are called when no stage is running. */
   private readonly onIdle: (() => void)[] = [];
   private isReturned = false;
-  /** If true, the job has been returned, and no call may fail. The handler could take an error for a failure, and undo its stages. */
+  /** If true, the handler is abandoned, and no call outside its stages may end. It could undo stages that the next attempt skips. */
   private isParked = false;
+  /** This is the option `throwOnReturn` of the handler's latest call of a stage, apart from nested calls. */
+  private acceptsStop = false;
   /** If true, the handler has thrown, and only the running stages may finish. */
   private isFinishing = false;
   /** The number of stages that have finished or are running. */
@@ -150,10 +155,11 @@ export class AttemptCheckpoint {
 
   /** Implements `TaskContext.save`. It never throws, but rejects its promise. */
   save(value: unknown): Promise<void> {
-    if (this.isParked) return never();
+    const { isNested } = this;
+    if (this.isParked && !isNested) return never();
     const what = 'the saved value';
     try {
-      return this.commit(withValue(this.latest, this.encode(value, what, this.codec.isStrict)), what);
+      return this.commit(withValue(this.latest, this.encode(value, what, this.codec.isStrict)), what, isNested);
     } catch (error) {
       return Promise.reject(asCheckpointError(error) as Error);
     }
@@ -163,31 +169,38 @@ export class AttemptCheckpoint {
   async stage(name: string, second: unknown, third?: unknown): Promise<unknown> {
     const [options, body] = (third === undefined ? [{}, second] : [second, third]) as [StageOptions<unknown>, unknown];
     try {
-      return await this.runStage(name, options, body);
+      const result = await this.runStage(name, options, body);
+      if (this.mayEnd(options)) return result;
     } catch (error) {
-      // A nested call must fail, so that the cleanup of the enclosing stage runs.
-      if (!(this.isParked || this.hidesStop) || this.isNested || options.throwOnReturn) throw error;
-      if (this.runningStages > 0) await this.idle(); // The other stages finish their cleanup first.
-      if (this.hidesStop) this.park();
-      return never();
+      if (this.mayEnd(options)) throw error;
     }
+    return never();
   }
 
-  /** This is true if the handler must not see a stop, for which it could undo stages that the next attempt skips. */
-  private get hidesStop(): boolean {
-    return !this.isReturned && this.latest.stages !== '' && this.owner.mayHideStop();
+  /**
+   * Abandons the handler of a job that is requeued, and returns a promise for the end of its running stages. Returns undefined if
+   * the handler must see the request to stop instead, because it has no stage to undo or has asked for that.
+   */
+  hideStop(): Promise<void> | undefined {
+    if (this.latest.stages === '' || this.acceptsStop) return undefined;
+    this.park();
+    return this.runningStages > 0 ? this.idle() : nextIteration();
+  }
+
+  /** Returns true if a call of `stage` may end now. A nested call must, so that the cleanup of the enclosing stage runs. */
+  private mayEnd(options: StageOptions<unknown>): boolean {
+    return !this.isParked || this.isNested || options.throwOnReturn === true;
   }
 
   /** This is true if the caller is inside a running stage. */
   private get isNested(): boolean {
-    return current.getStore()?.isInStage === true && this.runningStages > 0;
+    return this.runningStages > 0 && current.getStore()?.isInStage === true;
   }
 
-  /** Ends a stopped attempt without its handler. */
+  /** Keeps the pending and later calls outside the stages from ending. */
   private park(): void {
-    this.isReturned = this.isParked = true;
-    this.close(new Stopped('shutdown'));
-    this.owner.returnJob(true);
+    hasSuspended = this.isParked = true;
+    for (const save of this.pending) if (!save.isInStage) save.resolve = save.reject = () => undefined;
   }
 
   private async runStage(name: string, options: StageOptions<unknown>, body: unknown): Promise<unknown> {
@@ -195,6 +208,7 @@ export class AttemptCheckpoint {
     if (typeof body !== 'function') throw new TypeError(`the last argument of the stage "${name}" must be a function, such as () => work()`);
     checkOptions('a stage', options, ['result', 'throwOnReturn']);
     checkSchema(options.result, `the option result of the stage "${name}"`);
+    if (!this.isNested) this.acceptsStop = options.throwOnReturn === true;
     const what = `the result of the stage "${name}"`;
     const json = this.inherited.get(name);
     if (json !== undefined) {
@@ -203,6 +217,7 @@ export class AttemptCheckpoint {
     }
 
     if (this.isReturned) return this.returnJob(options);
+    this.owner.beforeStage?.();
     this.owner.throwIfStopped();
     // A running stage may wait for a nested one, so that must start.
     if (this.isFinishing && !this.isNested) throw new CheckpointError(`the stage "${name}" cannot start after its handler has thrown`, 'FAILED_PRECONDITION');
@@ -219,7 +234,7 @@ export class AttemptCheckpoint {
     let result: unknown;
     try {
       // Another attempt may already have run the stage. A save finds that out.
-      if (this.owner.mayBeLost()) await this.commit(this.latest, what);
+      if (this.owner.mayBeLost()) await this.commit(this.latest, what, true);
       const given = await current.run(store && { ...store, isInStage: true }, body as () => unknown);
       result = await this.finishStage(name, given, options.result, what);
       this.failed.delete(name);
@@ -264,7 +279,6 @@ export class AttemptCheckpoint {
   /** Fails the pending saves and all later ones. The cluster may still store the pending ones. */
   close(error: Error): void {
     this.closedBy ??= error;
-    if (this.isParked) return;
     for (const { promise, reject } of this.pending.splice(0)) {
       promise.catch(() => undefined); // A handler does not have to await its last save.
       reject(error);
@@ -280,17 +294,17 @@ export class AttemptCheckpoint {
     return new Promise((resolve) => this.onIdle.push(resolve));
   }
 
-  /** Returns the job unless that has happened, and then returns the promise for a call of `stage`. */
-  private returnJob({ throwOnReturn = false }: StageOptions<unknown>): Promise<never> {
+  /** Returns the job unless that has happened, and then throws Stopped. `stage` decides whether its caller receives that. */
+  private returnJob({ throwOnReturn = false }: StageOptions<unknown>): never {
     if (!this.isReturned) {
       this.owner.throwIfStopped();
       if (this.closedBy) throw this.closedBy;
       this.isReturned = true;
-      this.isParked = !throwOnReturn;
+      if (!throwOnReturn) this.park();
       this.close(new Stopped('shutdown'));
       this.owner.returnJob(throwOnReturn);
     }
-    return this.isParked && !throwOnReturn ? never() : Promise.reject(new Stopped('shutdown'));
+    throw new Stopped('shutdown');
   }
 
   private checkName(name: unknown): void {
@@ -313,7 +327,8 @@ export class AttemptCheckpoint {
     try {
       const json = this.encode(schema ? await sendable(schema, given, { what, task: this.task, isStrict }) : given, what, isStrict && !schema);
       const result = schema ? await this.read(json, schema, what) : this.codec.decode(json);
-      await this.commit(withStage(this.latest, name, json), what);
+      if (schema) this.owner.throwIfStopped(); // A handler that has seen a stop meanwhile may be undoing this stage.
+      await this.commit(withStage(this.latest, name, json), what, true);
       return result;
     } catch (error) {
       throw asCheckpointError(error, InvalidStage);
@@ -337,7 +352,7 @@ export class AttemptCheckpoint {
     return json;
   }
 
-  private commit(state: State, what: string): Promise<void> {
+  private commit(state: State, what: string, isInStage: boolean): Promise<void> {
     if (this.closedBy) throw this.closedBy;
     const bytes = state.valueBytes + state.stageBytes;
     if (bytes > BYTES_MAX) {
@@ -351,7 +366,7 @@ export class AttemptCheckpoint {
       resolve = onSaved;
       reject = onFailed;
     });
-    this.pending.push({ number, state, promise, resolve, reject });
+    this.pending.push({ number, state, isInStage, promise, resolve, reject });
     this.owner.sendSave(number, textOf(state));
     return promise;
   }

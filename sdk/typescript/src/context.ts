@@ -66,7 +66,8 @@ export interface Context {
   readonly tracestate: string;
   /**
    * This signal is aborted when the handler must stop, with `Stopped` or an uncaught error as the reason. In edition 2, it
-   * is also aborted with an AbortError after the handler has thrown.
+   * is also aborted with an AbortError after the handler has thrown. If the worker requeues a job that has finished a stage, it
+   * is aborted only for the code inside the stages.
    */
   readonly signal: AbortSignal;
   /** Throws the reason of `signal` if the handler must stop. Unlike `signal`, it also works in code that blocks the event loop. */
@@ -83,6 +84,7 @@ export interface StageOptions<Given, Result = Given> {
   /**
    * If true, the call aborts the signal and throws Stopped when it returns the job, instead of never settling. Set it if the
    * handler holds a lock, a connection or a slot of a limiter that other jobs need. A `catch` block must then undo nothing.
+   * Until the next call of a stage, every request to stop also reaches the handler.
    */
   throwOnReturn?: boolean | undefined;
 }

@@ -16,7 +16,7 @@ import { type Finished, FROM_WORKER_FD, type FromProcess, MARKER, markOf, readLi
 import { TAG } from './proc';
 import type { Registry } from './registry';
 import type { Host, Runner } from './runner';
-import { type Assignment, NO_SERIAL, type SaveReply } from './shared';
+import { type Assignment, monotonicMs, NO_SERIAL, type SaveReply } from './shared';
 import { backoffMs } from './transport';
 
 export interface PoolOptions {
@@ -117,7 +117,7 @@ export class Pool implements Runner {
     member.job = { serial, assignment, hasStarted: false };
     this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0 });
     this.sendDrain(member);
-    this.send(member, { type: 'run', serial, assignment });
+    this.send(member, { type: 'run', serial, assignment: { ...assignment, sent_at_ms: monotonicMs() } });
   }
 
   stop(serial: number, cause: StopCause): void {

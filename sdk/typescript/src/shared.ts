@@ -56,6 +56,8 @@ export interface Assignment {
   checkpoint?: Checkpoint | null;
   /** If true, the job's `maxAttempts` is 1. */
   at_most_once?: boolean;
+  /** The worker sets this to the value of `monotonicMs` at which it has sent the attempt to a handler process. */
+  sent_at_ms?: number;
   /** The worker sets this if the cluster's feature level has no checkpoints. */
   cannot_save?: boolean;
 }

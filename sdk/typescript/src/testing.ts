@@ -122,7 +122,6 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       if (aborts) abort?.(interruption);
     },
     mayBeLost: () => false,
-    mayHideStop: () => false,
   });
   const context: TaskContext = {
     jobId: 'jtest',

@@ -17,8 +17,8 @@ def test_cases(c: checks.Checks) -> None:
     current, held = (Cluster(1, workers=False, flags=(*flags, *more)) for more in ((), ("--cluster.hold_level", "7")))
     env = {"PATH": os.environ["PATH"], "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": current.addresses,
            "OLD_ADDRESS": held.addresses}
-    code, output, errors = processes.run(["node", "--test-reporter=tap", "checkpoints.mjs"], seconds=600, env=env,
-                                         cwd=project)
+    code, output, errors = processes.run(["node", "--test-reporter=tap", "checkpoints.mjs"],
+                                         seconds=600 * checks.patience(), env=env, cwd=project)
     failed = "; ".join(re.findall(r"^ +not ok \d+ - (.*)", output, re.MULTILINE))
     c.check("the cases of checkpoints pass", code == 0 and "pass" in output, f"{failed}\n{output}{errors}")
 

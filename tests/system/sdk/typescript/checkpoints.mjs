@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
-import { describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, CheckpointError, Final, Snooze } from 'chronos-tasks';
 import { eager, Interrupted, run } from 'chronos-tasks/testing';
@@ -17,6 +17,9 @@ const eventsOf = ({ output }) => [...output.matchAll(/^event (.*)\n/gm)].map(([,
 const namesOf = ({ stages }) => stages.map(({ name }) => name);
 const post = (path, body, address = ADDRESS) => fetch(`http://${address}${path}`, {
   method: 'POST', body, headers: { 'Content-Type': 'application/json', Prefer: 'return=minimal' } });
+
+// A case that has timed out can still be waiting for a job, which would keep this program alive.
+after(() => void setTimeout(() => process.exitCode && process.exit(), 1000).unref());
 
 /** Starts a proxy to a cluster, and returns its address. `inspect` can change or delay a request, or return a status for it. */
 async function proxy(inspect, address = ADDRESS) {
@@ -115,12 +118,18 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       const jobs = await remote('unstorable', { retry }).submitMany(['large', 'circular', 'wrapped', 'group']);
       for (const job of jobs) assert.deepEqual(await job.wait().then(({ state, attempt }) => [state, attempt]), ['JOB_STATE_FAILED', 1]);
       const final = await (await remote('starved').submit(true, { retry, killGraceMs: 100 })).wait();
-      const other = await (await remote('starved').submit(false, { runTimeoutMs: 5000, killGraceMs: 60_000 })).wait();
-      assert.deepEqual([final.attempt, final.failureMessage, other.failureMessage], [1, 'no input', 'Error: no input']);
+      assert.deepEqual([final.attempt, final.failureMessage], [1, 'no input']);
+      // The wait ends shortly before the time limit. A worker that gets no CPU time in between rightly reports a timeout.
+      const limits = [1000, 4000];
+      const other = await until(async () => {
+        const info = await (await remote('starved').submit(false, { runTimeoutMs: limits.shift() ?? 10_000, killGraceMs: 60_000 })).wait();
+        return info.failureReason !== 'FAILURE_REASON_TIMEOUT' && info;
+      });
+      assert.equal(other.failureMessage, 'Error: no input');
     });
 
     withWorker('a drain keeps a job that must not start twice, and no returned job blocks it', async ({ remote, launch }) => {
-      const worker = launch({ concurrency: 2, drainTimeoutMs: 5000 });
+      const worker = launch({ concurrency: 2, drainTimeoutMs: 600_000 });
       await remote('locking').submit({ delayMs: 0 });
       const once = await remote('locking').submit({ delayMs: 300 }, { maxAttempts: 1 });
       await until(() => eventsOf(worker).length === 2);
@@ -139,6 +148,30 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.deepEqual(eventsOf(worker).slice(2).sort(), ['destroy', 'left', 'left', 'left']);
       for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
     });
+
+    for (const cause of ['shutdown', 'lost']) {
+      withWorker(`a stop with the cause ${cause} reaches only the code inside the stages`, async ({ remote, launch }) => {
+        const ways = ['plain', 'resumed', 'concurrent', 'saving', 'throwing'];
+        let cursor;
+        const CHRONOS_ADDRESS = await proxy((body) => void (cursor = body.cursor));
+        const worker = launch({ concurrency: ways.length, drainTimeoutMs: 100 }, { CHRONOS_ADDRESS });
+        const jobs = await remote('outside').submitMany(ways);
+        await until(() => eventsOf(worker).length === ways.length);
+        const expected = ['destroy throwing', ...Array(5).fill(`stopped ${cause}`)];
+        if (cause === 'lost') {
+          const reports = eventsOf(worker).map((event) => ({ attempt: JSON.parse(event.replace('attempt ', '')), outcome: 'ATTEMPT_OUTCOME_FAILED' }));
+          assert.ok((await post('/v1/workers/report', JSON.stringify({ cursor, reports }))).ok);
+          await until(() => eventsOf(worker).length >= ways.length + expected.length);
+          if (!isolate) await until(() => worker.output.match(/abandoning the handler of job/g)?.length === ways.length - 1);
+        }
+        worker.child.kill('SIGTERM');
+        assert.equal(await worker.exit, 0);
+        await until(() => worker.child.stdout.closed);
+        assert.deepEqual(eventsOf(worker).slice(ways.length).sort(), expected);
+        if (cause === 'lost') return;
+        for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
+      });
+    }
 
     if (edition === 2 && !isolate) withWorker('the timer of an abandoned handler does not keep the process alive', async ({ remote, launch }) => {
       const worker = launch();

@@ -1,5 +1,6 @@
 // A worker whose tasks save checkpoints, for checkpoints.mjs. WORKER has its options, and APP those of its app. It prints
 // events as lines that start with "event".
+import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, Final, Snooze } from 'chronos-tasks';
@@ -105,6 +106,37 @@ app.task('overdue', async (throwOnReturn, { stage, signal }) => {
     ]);
   } finally {
     say('destroy');
+  }
+});
+
+/** Its cleanup would undo its first stage. It waits outside its stages, in the given way, until it is stopped. */
+app.task('outside', async (way, context) => {
+  const { stage, save, saved, signal, jobId, attempt, fencingToken } = context;
+  const create = () => stage('create', { throwOnReturn: way === 'throwing' }, () => 1);
+  const wait = (given) => sleep(600_000, 0, { signal: given, ref: false });
+  const poll = async (check) => {
+    for (; ; await sleep(10, 0, { ref: false })) check();
+  };
+  const waits = {
+    timer: () => wait(signal),
+    combined: () => wait(AbortSignal.any?.([context.signal]) ?? context.signal),
+    flag: () => poll(() => signal.aborted && assert.fail(signal.reason)),
+    method: () => poll(() => signal.throwIfAborted()),
+    check: () => poll(context.throwIfStopped),
+  };
+  if (way !== 'resumed' || !saved) await create();
+  if (way === 'resumed' && !saved) throw await save(true).then(() => new Snooze(0));
+  try {
+    const names = Object.keys(waits);
+    const calls = names.map((name) => waits[name]());
+    const report = (error) => say('stopped', (error.name === 'Stopped' ? error : error.cause).cause);
+    if (way === 'concurrent') calls.push(...names.map((name) => stage(name, () => waits[name]().catch(report))));
+    if (way === 'saving') calls.push((async () => { for (;;) await save(1); })());
+    if (way === 'concurrent') await stage('started', () => 1); // All stages are running when this one has been saved.
+    say('attempt', JSON.stringify({ job_id: jobId, attempt, fencing_token: fencingToken }));
+    await Promise.race(calls);
+  } finally {
+    say('destroy', way);
   }
 });
 

@@ -11,12 +11,18 @@ import { App } from 'chronos-tasks';
 
 const waitMs = () => 90_000 * Math.max(1, loadavg()[0] / cpus().length);
 
+/** Fails when a case has taken too long for the current load. Unlike the option `timeout`, it lets the case end its workers. */
+async function expiry(signal) {
+  for (const start = Date.now(); Date.now() - start < 30_000 + waitMs(); ) await sleep(1000, 0, { signal, ref: false });
+  assert.fail('the case has timed out');
+}
+
 /**
  * Defines a case. `task` registers a task in the case's queue, and `start` starts a worker for that queue. `launch`
  * starts Node.js with the arguments, and passes it the queue and the worker's options in WORKER.
  */
 export function withApp(name, body, appOptions) {
-  test(name, { timeout: 120_000 }, async () => {
+  test(name, async ({ signal }) => {
     const queue = `case-${randomUUID()}`;
     const app = new App({ name: queue, ...appOptions });
     const [workers, programs, logs] = [[], [], []];
@@ -35,7 +41,7 @@ export function withApp(name, body, appOptions) {
       return program;
     };
     try {
-      await body({ app, queue, task, remote, start, launch, logs });
+      await Promise.race([body({ app, queue, task, remote, start, launch, logs }), expiry(signal)]);
     } catch (error) {
       for (const { output } of programs) console.error(output.slice(-3000));
       throw error;
