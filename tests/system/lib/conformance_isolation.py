@@ -24,6 +24,10 @@ def stopped_handler(c, s):
     job_id = s.started("swallow")
     s.client.call("cancel", id=job_id)
     c.equal("a handler that returns after a cancellation is cancelled", s.finished(job_id).state, rpc.CANCELLED)
+    # This worker would release the next job if the replacement of its handler process started slowly.
+    worker.terminate()
+    exit_code(worker)
+    worker = s.worker(drain_timeout_ms=100)
     job_id = s.started("swallow")
     worker.terminate()
     c.equal("a handler that returns at shutdown is released",

@@ -145,6 +145,7 @@ def first_task(c, p):
     token = {"CHRONOS_TOKEN_FILE": "shop.token"}
     c.equal("the guide's migration succeeds", p.manage(*migrate[2:], **token)[0], 0)
     p.start(*start[1:], **token)
+    wait_for(lambda: re.search(r"is ready: .*shop:add\b", p.log()), WAIT_S)  # A long wait would print a notice.
     code, output = p.manage(*submit[2:], **token)
     # Django 6 first reports the models that its shell has imported.
     c.check("the guide's first example prints its result", code == 0 and f"\n{output}".endswith(f"\n{documented}"),
