@@ -15,6 +15,8 @@ import { listen, until, withApp } from './support.mjs';
 const ADDRESS = process.env.CHRONOS_ADDRESS;
 const eventsOf = ({ output }) => [...output.matchAll(/^event (.*)\n/gm)].map(([, event]) => event);
 const namesOf = ({ stages }) => stages.map(({ name }) => name);
+/** Returns the number of a finished job's attempts, except those that a busy worker has released. */
+const startsOf = ({ earlierAttempts }) => 1 + earlierAttempts.filter(({ end }) => end !== 'ATTEMPT_END_RELEASED').length;
 const post = (path, body, address = ADDRESS) => fetch(`http://${address}${path}`, {
   method: 'POST', body, headers: { 'Content-Type': 'application/json', Prefer: 'return=minimal' } });
 
@@ -116,9 +118,9 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       launch();
       const retry = { times: 1, delayMs: 1 };
       const jobs = await remote('unstorable', { retry }).submitMany(['large', 'circular', 'wrapped', 'group']);
-      for (const job of jobs) assert.deepEqual(await job.wait().then(({ state, attempt }) => [state, attempt]), ['JOB_STATE_FAILED', 1]);
+      for (const job of jobs) assert.deepEqual(await job.wait().then((info) => [info.state, startsOf(info)]), ['JOB_STATE_FAILED', 1]);
       const final = await (await remote('starved').submit(true, { retry, killGraceMs: 100 })).wait();
-      assert.deepEqual([final.attempt, final.failureMessage], [1, 'no input']);
+      assert.deepEqual([startsOf(final), final.failureMessage], [1, 'no input']);
       // The wait ends shortly before the time limit. A worker that gets no CPU time in between rightly reports a timeout.
       const limits = [1000, 4000];
       const other = await until(async () => {

@@ -15,7 +15,8 @@ async function waitFor(condition) {
 }
 
 app.task('resume', async (_, context) => {
-  const { stage, save, attempt, saved } = context;
+  const { stage, save, failures, saved } = context;
+  const attempt = failures === 0 ? 1 : saved + 1; // Unlike context.attempt, this omits the attempts that a busy worker has released.
   const first = await stage('first', () => (say('first'), { attempt, id: 12345678901234567891n }));
   const date = await stage('date', { result: DATE }, () => (say('date'), new Date(attempt)));
   const nothing = await stage('nothing', () => void say('nothing'));
