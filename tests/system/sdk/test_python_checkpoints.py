@@ -509,6 +509,7 @@ def test_guide(c):
     """The first block of each example defines a task, and the second one tests it. A worker then runs both tasks."""
     directory = pathlib.Path(temporary_directory())
     blocks = manual.blocks((ROOT / "docs/guide/long-tasks.md").read_text(encoding="utf-8"), "python")
+    del blocks[0]  # test_python_sdk.py runs the first example.
     (directory / "tasks.py").write_text("\n".join(block for block in blocks if "testing." not in block))
     (directory / "pipeline.py").write_text(
         "calls = []\ndef ask_model(prompt):\n    calls.append(prompt)\n    return f'answer {len(calls)}'\n"

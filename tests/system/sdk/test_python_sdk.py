@@ -87,7 +87,7 @@ def test_wheel(c, w):
 
 def test_first_tasks(c, w):
     programs = {"chronos": BIN, "python3": w.python, "chronos-tasks": str(w.directory / "venv/bin/chronos-tasks")}
-    for page in ("tasks.md", "python.md", "migrating-from-celery.md"):
+    for page in ("tasks.md", "python.md", "long-tasks.md", "migrating-from-celery.md"):
         text, (start, submit), documented = manual.first_task(f"docs/guide/{page}")
         (folder := w.directory / f"first-{page}").mkdir()
         (folder / "tasks.py").write_text(manual.blocks(text, "python")[0], encoding="utf-8")
