@@ -13,3 +13,15 @@ size_t config_find(const char *name);
 /* Parses c->edition_text, and gives each setting that was not given its default in that edition.
  * It can be called again after another source has been read. Returns 0, or 1 with *reterr. */
 int config_apply_edition(struct config *c, struct errtext *reterr) _must_check_;
+
+/* Sets *reterr to the origin of @setting, such as "chronos.yaml:12: node.id" or "--node.id",
+ * followed by @why. Returns 1. */
+int config_reject(const struct config *c, const char *setting, struct errtext *reterr,
+                  const char *why);
+/* Returns true if @s is neither NULL nor empty. */
+bool config_has_text(const char *s);
+/* Replaces an empty string with NULL, because an empty value leaves a setting unset. */
+void config_drop_empty(const char **text);
+/* These are parts of config_finish(), and have its results. */
+int config_finish_network(struct config *c, struct errtext *reterr) _must_check_;
+int config_check_outbound(struct config *c, struct errtext *reterr) _must_check_;
