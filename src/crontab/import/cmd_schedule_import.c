@@ -20,6 +20,7 @@ static void print_specs(struct import *m, bool paused) {
     bool has_mail = false;
     struct buf b = {.max = OUT_BYTES_MAX};
 
+    import_describe_service(m);
     for (size_t i = 0; i < l.count; i++) {
         has_mail = has_mail || crontab_recipients(l.items[i])[0];
         schedule_spec_strip(l.items[i]);
@@ -58,10 +59,12 @@ static int import_files(struct import *m, const struct import_values *v) {
     struct crontab_mail mail = {.dry_run = v->dry_run, .out = cli_prose(v->o.common.output)};
     int r = import_prepare(m);
 
-    if (r == 0)
-        import_warn_about_pauses(m, v->paused);
+    if (r != 0)
+        return r;
+    import_describe_service(m);
+    import_warn_about_pauses(m, v->paused);
     /* Paused schedules leave time to configure the worker. */
-    if (r == 0 && !import_users_allowed(m) && !v->paused && !v->dry_run)
+    if (!import_users_allowed(m) && !v->paused && !v->dry_run)
         r = cli_usage("import: nothing was changed");
     /* Validate first, so that an import that is rejected creates no notifiers. */
     if (r == 0 && !v->dry_run)

@@ -79,18 +79,23 @@ int import_detect(struct import *m) {
     return cli_usage("--dialect: expected one of %s", names);
 }
 
-int import_check_daemon(const struct import *m, FILE *out) {
-    _cleanup_(freep) char *description = text_line(m->daemon.description);
+static void print_service(const struct import *m, FILE *out) {
     _cleanup_(freep) char *dropped = text_line(m->daemon.dropped);
     const char *kept = m->daemon.service;
 
-    fprintf(out, "\nCron daemon: %s\nTime zone: %s\n", description, m->daemon.zone);
     if (kept && kept[0])
         fprintf(out, "Settings of cron's service that the entries keep%s:%s\n",
                 m->installation ? "" : ", unless they raise a priority or a hard limit", kept);
     if (dropped[0])
         fprintf(out, "Settings of cron's service that the entries lose: %s\n",
                 dropped + (dropped[0] == ' '));
+}
+
+int import_check_daemon(const struct import *m, FILE *out) {
+    _cleanup_(freep) char *description = text_line(m->daemon.description);
+
+    fprintf(out, "\nCron daemon: %s\nTime zone: %s\n", description, m->daemon.zone);
+    print_service(m, out);
     (void) fflush(out);
     return m->daemon.objection ? cli_error("%s: %s", m->command, m->daemon.objection) : 0;
 }
@@ -105,6 +110,20 @@ static bool is_daemons(const struct import *m, const struct crontab_file *f) {
            (m->is_local && m->daemon.is_identified && crontab_files_is_crons(f->identity));
 }
 
+/* Returns true if the entries of @f get the settings of this machine's cron service. */
+static bool has_service(const struct import *m, const struct crontab_file *f) {
+    return m->is_local || is_handed_over(m, f);
+}
+
+void import_describe_service(const struct import *m) {
+    bool applies = false;
+
+    for (size_t i = 0; i < m->files.count; i++)
+        applies = applies || has_service(m, &m->files.items[i]);
+    if (applies && m->count > 0)
+        print_service(m, stderr);
+}
+
 /* A plain import of Debian's files keeps accepting CRON_TZ and the other syntax that this daemon
  * lacks, as earlier releases did. Otherwise, a repeated import would move entries or fail. */
 static struct cron_dialect dialect_of(const struct import *m, const struct crontab_file *f) {
@@ -113,7 +132,7 @@ static struct cron_dialect dialect_of(const struct import *m, const struct cront
 
     if (m->o->dialect || is_handed_over(m, f) || (is_daemons(m, f) && d->family == CRON_CRONIE))
         result = *d;
-    result.service = m->is_local || is_handed_over(m, f) ? m->daemon.service : NULL;
+    result.service = has_service(m, f) ? m->daemon.service : NULL;
     return result;
 }
 

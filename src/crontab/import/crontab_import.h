@@ -83,6 +83,9 @@ void import_done(struct import *m);
 int import_detect(struct import *m) _must_check_;
 /* Prints the daemon and its time zone. Fails if Chronos might behave unlike that daemon. */
 int import_check_daemon(const struct import *m, FILE *out) _must_check_;
+/* Prints the settings of cron's service that the entries keep and lose. Call import_read() first.
+ */
+void import_describe_service(const struct import *m);
 /* Returns the options for reading @f into m->entries. */
 struct crontab_options import_reader_options(struct import *m, const struct crontab_file *f);
 /* Parses m->files, and prints every invalid line. */

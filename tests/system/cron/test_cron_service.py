@@ -127,6 +127,12 @@ def test_import(c: checks.Checks, w: World) -> None:
                                     *options)
         c.equal(f"only a file of this host gets the settings: {options}", ("job:" in out, "UMask=0077" in out),
                 (True, is_local))
+        plan = w.cluster.cli("schedule", "import", "/run/saved", "--user", "ann", "--dry-run", "--worker", "web1",
+                             *options)[2]
+        for text in err, plan:
+            c.equal("and its import lists what is kept and lost",
+                    ("UMask=0077" in listed(text, "entries keep"), "MemoryMax=" in listed(text, "entries lose")),
+                    (is_local, is_local))
     c.check("a note says that the YAML sends no mail", "job.mail_to" in err, err)
 
 
