@@ -243,6 +243,35 @@ def test_overrides(c, w):
     c.check("which is finished, also for @reboot", checks.poll_for(lambda: w.schedules()["web1-warm"]["finished"], 10))
 
 
+def test_dry_run(c, w):
+    def apply(old, new, *options, token=w.cluster.token):
+        exported = w.cluster.cli("schedule", "export", "planned", env={"CHRONOS_TOKEN": token})[1]
+        c.require(f"the export contains {old}", old in exported, exported)
+        write("/run/planned.yaml", exported.replace(old, new))
+        code, _, err = w.cluster.cli("schedule", "apply", "-f", "/run/planned.yaml", "--source", "app", *options,
+                                     env={"CHRONOS_TOKEN": token})
+        return code, err
+
+    tab(APP, "KEY=right", "# chronos: planned", "0 3 31 1 * root /opt/planned")
+    w.settle()
+    for old, new, remedy in (("0 3 31 1 *", "0 4 31 1 *", "edit that file"), ("/opt/planned", "true", "edit that file"),
+                             ("right", "wrong", "edit that file"), ("name: planned", "name: copy", "remove that label")):
+        for options in ["--dry-run"], []:
+            code, err = apply(old, new, *options)
+            c.check(f"{new} is rejected with {options}", code == 1 and remedy in err, (code, err))
+    viewer = w.cluster.must("token", "create", "planner", "--role", "viewer").strip()
+    c.equal("a viewer's plan is checked too", apply("0 3 31 1 *", "0 4 31 1 *", "--dry-run", token=viewer)[0], 1)
+    spec = w.schedules()["planned"]["spec"]
+    for value in "right", "wrong", "(hidden)":
+        spec["job"]["env"]["KEY"] = value
+        c.equal(f"but its preview does not depend on the hidden value: {value}",
+                rpc_status(w, viewer, "/v1/schedules/preview", {"spec": spec}), 200)
+    for options in ["--dry-run"], []:
+        c.equal(f"a setting is accepted with {options}", apply("timeout: none", "timeout: 1h", *options)[0], 0)
+    os.unlink(APP)
+    w.settle()
+
+
 def test_pause_follows_its_entry(c, w):
     def paused():
         return [s["spec"]["job"]["shell"] for s in w.schedules().values() if s["paused"]]
@@ -474,7 +503,7 @@ def test_migrated_host(c, w):
 def main():
     cron_host.enter()
     w = World()
-    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_pause_follows_its_entry,
+    checks.run(*checks.bind(w, test_enable, test_edits, test_overrides, test_dry_run, test_pause_follows_its_entry,
                             test_adopted_pause, test_credential, test_cron_returns, test_other_implementation,
                             test_hanging_mail,
                             test_long_mail, test_stale_boot_entry, test_restore,

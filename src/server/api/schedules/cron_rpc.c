@@ -9,6 +9,7 @@
 #include "core/controllers/workers/cron_report.h"
 #include "core/fsm/access/hosts.h"
 #include "lib/codec/pack.h"
+#include "lib/secrets/masked.h"
 #include "server/api/access/access.h"
 
 #include "chronos/v1/cron_service.pb-c.h"
@@ -280,10 +281,10 @@ static bool is_hidden_from_host(const struct api_call *call, const Chronos__V1__
     return h && !patterns_within(job->queue, h->token.queues);
 }
 
-bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
-                     const Chronos__Internal__V1__ScheduleRecord *rec) {
-    const Chronos__V1__ScheduleSpec *stored =
-        rec ? validate_schedule_stored(rec, &call->api->scratch) : NULL;
+/* Does the work of cron_rpc_allows(). @stored is the definition in @rec. */
+static bool allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                   const Chronos__V1__ScheduleSpec *stored,
+                   const Chronos__Internal__V1__ScheduleRecord *rec) {
     const bool was_mirrored = stored && cron_entry_is_mirrored(stored);
     const bool is_active = was_mirrored && !cron_entry_is_retired(stored);
     const char *file = stored ? schedule_spec_label(stored, CRONTAB_FILE_LABEL) : "";
@@ -313,4 +314,32 @@ bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spe
                  " marks a schedule that mirrors a crontab; remove "
                  "that label, or run \"chronos cron enable\" on the host");
     return !call->ended;
+}
+
+bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                     const Chronos__Internal__V1__ScheduleRecord *rec) {
+    return allows(call, spec, rec ? validate_schedule_stored(rec, &call->api->scratch) : NULL, rec);
+}
+
+/* Hidden values are not compared, because a viewer could otherwise test guesses for them. */
+bool cron_rpc_allows_plan(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                          const Chronos__Internal__V1__ScheduleRecord *rec) {
+    struct arena *scratch = &call->api->scratch;
+    Chronos__V1__ScheduleSpec *stored = rec ? validate_schedule_stored(rec, scratch) : NULL;
+    Chronos__V1__ScheduleSpec copy = *spec;
+    struct slice job;
+
+    if (!stored || !cron_entry_is_mirrored(stored))
+        return allows(call, spec, stored, rec);
+    job = pack_slice(&spec->job->base, scratch);
+    copy.job =
+        job.data ? chronos__v1__job_spec__unpack(arena_pb(scratch), job.len, job.data) : NULL;
+    if (copy.job && schedule_rpc_unmask(call, &copy, rec) != 0)
+        return false;
+    if (copy.job &&
+        (access_sees_values(access_token(call)) ||
+         (masked_hide(copy.job, scratch) == 0 && masked_hide(stored->job, scratch) == 0)))
+        return allows(call, &copy, stored, rec);
+    api_fail_memory(call);
+    return false;
 }

@@ -219,6 +219,9 @@ void schedule_rpc_list(struct api_call *call, struct slice request, uint32_t pag
  * Otherwise fails the call. @spec is NULL for a deletion, and @rec for a new schedule. */
 bool cron_rpc_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                      const Chronos__Internal__V1__ScheduleRecord *rec);
+/* Does the same for a preview. @spec must not be NULL, and may contain masked values. */
+bool cron_rpc_allows_plan(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
+                          const Chronos__Internal__V1__ScheduleRecord *rec);
 /* Sets io->cron_start from io->spec. Returns 0 or -ENOMEM. */
 int cron_rpc_view(struct api *a, const struct fsm_schedule *s,
                   const Chronos__Internal__V1__ScheduleRecord *rec, struct arena *arena,
