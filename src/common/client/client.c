@@ -29,6 +29,15 @@ struct client_node {
     struct rpc_channel *channel; /* owned */
 };
 
+/* The tries of one call or stream. */
+struct tries {
+    struct retry policy;
+    /* The last reason that a node has given for being unavailable. Its code is RPC_OK if there is
+     * none. */
+    struct client_error cause;
+    size_t cause_node;
+};
+
 struct client {
     uv_loop_t loop;
     bool loop_open;
@@ -39,8 +48,8 @@ struct client {
     size_t nodes_count;
     size_t current;
     uint64_t timeout_ms;
-    struct retry retry;        /* of the call */
-    struct retry stream_retry; /* of the stream: calls come in between */
+    struct tries call;
+    struct tries stream; /* separate, because calls can occur between its tries */
     struct mono started;
     bool maybe_done; /* by a try of the call before its last */
     bool shows_codes;
@@ -116,8 +125,8 @@ int client_new(const char *addresses, uint64_t timeout_ms, struct client **ret,
     /* Jitter needs no secret: the clock does when the system has no entropy yet. */
     if (getrandom(&seed, sizeof(seed), GRND_NONBLOCK) != (ssize_t) sizeof(seed))
         seed ^= (uint64_t) getpid() << 32;
-    c->retry.rng = rng_seed(seed);
-    c->stream_retry.rng = rng_seed(~seed);
+    c->call.policy.rng = rng_seed(seed);
+    c->stream.policy.rng = rng_seed(~seed);
     if (uv_loop_init(&c->loop) < 0) {
         errtext_set(reterr, "cannot create the event loop");
         return -ENOMEM;
@@ -131,7 +140,7 @@ int client_new(const char *addresses, uint64_t timeout_ms, struct client **ret,
     if (r != 0)
         return r;
     /* Commands run at one moment spread over the nodes. */
-    c->current = (size_t) rng_below(&c->retry.rng, c->nodes_count);
+    c->current = (size_t) rng_below(&c->call.policy.rng, c->nodes_count);
     *ret = TAKE_PTR(c);
     return 0;
 }
@@ -181,6 +190,7 @@ static int refresh_token(struct client *c) {
 
 struct outcome {
     bool done;
+    bool was_slow;              /* the try took at least RETRY_LEAST_MS */
     struct client_error *error; /* borrowed; code, message, reason, has_hint */
     uint64_t retry_after_ms;
     char leader[CLIENT_ADDRESS_BYTES_MAX];
@@ -243,7 +253,7 @@ static void on_unary(void *arg, const struct rpc_result *res) {
 
 /* What cannot be sent again has all the time there is. */
 static uint64_t try_timeout_ms(const struct client *c, bool repeatable) {
-    uint64_t left = mono_diff_ns(c->retry.deadline, now_mono()) / NS_PER_MS + 1;
+    uint64_t left = mono_diff_ns(c->call.policy.deadline, now_mono()) / NS_PER_MS + 1;
 
     return c->nodes_count > 1 && repeatable ? MIN(left, (uint64_t) CLIENT_TRY_MS) : left;
 }
@@ -269,14 +279,15 @@ static void wait_ms(struct client *c, uint64_t ms) {
 
 /* ---- repetition ---------------------------------------------------------------------------- */
 
-static void start(struct client *c, struct retry *r) {
+static void start(struct client *c, struct tries *t) {
     c->started = now_mono();
-    r->deadline = mono_add_ms(c->started, c->timeout_ms);
-    r->attempts = 0;
+    t->policy.deadline = mono_add_ms(c->started, c->timeout_ms);
+    t->policy.attempts = 0;
+    t->cause.code = RPC_OK;
 }
 
 void client_stream_start(struct client *c) {
-    start(c, &c->stream_retry);
+    start(c, &c->stream);
 }
 
 /* The leader's address is the best next choice; a node that is away is the worst. */
@@ -315,17 +326,41 @@ static struct call_answer answer_of(const struct client_error *e) {
     return (struct call_answer){.code = e->code, .reason = e->reason, .has_hint = e->has_hint};
 }
 
-static bool repeat(struct client *c, struct retry *policy, const struct outcome *o,
-                   bool repeatable) {
-    const struct client_error *e = o->error;
+/* Returns true if @e only shows that the node could not be reached or has not responded. */
+static bool is_silence(const struct client_error *e) {
+    return e->reason == RPC_REASON_UNSENT ||
+           (e->reason == RPC_REASON_NONE && e->code == RPC_DEADLINE_EXCEEDED);
+}
+
+/* Updates t->cause after the current node has failed with @e. The cause is out of date once the
+ * node that reported it can no longer be reached. */
+static void note_cause(const struct client *c, struct tries *t, const struct client_error *e) {
+    if (e->reason == RPC_REASON_UNSENT && t->cause_node == c->current) {
+        t->cause.code = RPC_OK;
+    } else if (!is_silence(e) && e->reason != RPC_REASON_NONE &&
+               client_exit_code(e) == EXIT_CODE_UNAVAILABLE) {
+        t->cause = *e;
+        t->cause_node = c->current;
+    }
+}
+
+/* Prepares the next try. Returns false if there is none. o->error is then the error to report:
+ * unreachable nodes can be the cause of a lost quorum, but only a live node can describe it. */
+static bool repeat(struct client *c, struct tries *t, const struct outcome *o, bool repeatable) {
+    struct client_error *e = o->error;
     const struct call_answer a = answer_of(e);
     const struct retry_answer answer = {.next = call_rule_next(&a, repeatable),
                                         .retry_after_ms = o->retry_after_ms,
-                                        .was_slow = e->code == RPC_DEADLINE_EXCEEDED};
+                                        .was_slow =
+                                            o->was_slow || e->code == RPC_DEADLINE_EXCEEDED};
     uint64_t delay = 0;
 
-    if (!retry_next(policy, now_mono(), &answer, c->nodes_count, &delay))
+    note_cause(c, t, e);
+    if (!retry_next(&t->policy, now_mono(), &answer, c->nodes_count, &delay)) {
+        if (is_silence(e) && t->cause.code != RPC_OK && answer.next != CALL_GIVE_UP)
+            *e = t->cause;
         return false;
+    }
     choose_next(c, o, answer.next);
     notice(c, e, delay);
     wait_ms(c, delay);
@@ -335,6 +370,8 @@ static bool repeat(struct client *c, struct retry *policy, const struct outcome 
 /* One try at the current node; *o says how it went. */
 static void try_once(struct client *c, const char *path, struct bytes *request, bool repeatable,
                      struct outcome *o) {
+    const struct mono slow_from = mono_add_ms(now_mono(), RETRY_LEAST_MS);
+
     if (!request || refresh_token(c) < 0 ||
         rpc_unary(c->nodes[c->current].channel, path, request, try_timeout_ms(c, repeatable),
                   /* wait_ready= */ false, on_unary, o) < 0) {
@@ -345,13 +382,14 @@ static void try_once(struct client *c, const char *path, struct bytes *request, 
     }
     while (!o->done)
         (void) uv_run(&c->loop, UV_RUN_ONCE);
+    o->was_slow = mono_reached(now_mono(), slow_from);
 }
 
 /* Try until it succeeds, or may not go on. */
 static void try_all(struct client *c, const struct call_rule *rule, struct bytes *request,
                     bool repeatable, struct outcome *o) {
     const ProtobufCMessageDescriptor *reply = o->descriptor;
-    struct client_error *e = o->error, no_leader = {0};
+    struct client_error *e = o->error;
     bool unclear = false;
 
     do {
@@ -362,12 +400,7 @@ static void try_all(struct client *c, const struct call_rule *rule, struct bytes
         try_once(c, rule->path, request, repeatable, o);
         a = answer_of(e);
         unclear = unclear || (o->done && e->code != RPC_OK && !call_rule_nothing_done(&a));
-        if (e->reason == RPC_REASON_NO_LEADER)
-            no_leader = *e;
-    } while (o->done && e->code != RPC_OK && repeat(c, &c->retry, o, repeatable));
-    /* Unreachable nodes are the cause of a lost quorum, but only a live node can report it. */
-    if (no_leader.code != RPC_OK && c->nodes_count > 1 && e->reason == RPC_REASON_UNSENT)
-        *e = no_leader;
+    } while (o->done && e->code != RPC_OK && repeat(c, &c->call, o, repeatable));
     e->is_unclear =
         unclear && rule->kind != CALL_READS && !(c->maybe_done && call_rule_settles(rule, e->code));
     e->look = e->is_unclear ? rule->look : NULL;
@@ -381,13 +414,13 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
     _cleanup_(bytes_unrefp) struct bytes *b = pack_bytes(request);
     struct outcome o = {.descriptor = reply, .error = reterr};
 
-    start(c, &c->retry);
+    start(c, &c->call);
     try_all(c, rule, b, repeatable, &o);
     reterr->request = request->descriptor;
     reterr->shows_code = c->shows_codes;
     if (reterr->code != RPC_OK)
         return (int) reterr->code;
-    c->retry.attempts++;
+    c->call.policy.attempts++;
     *ret_reply = o.reply;
     return 0;
 }
@@ -425,7 +458,7 @@ int client_feature_level(struct client *c, uint32_t *ret, struct client_error *r
 }
 
 uint32_t client_attempts(const struct client *c) {
-    return c->retry.attempts;
+    return c->call.policy.attempts;
 }
 
 bool client_maybe_done(const struct client *c) {
@@ -514,16 +547,15 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
     return (int) reterr->code;
 }
 
-bool client_stream_retry(struct client *c, const struct client_error *e, bool progress,
+bool client_stream_retry(struct client *c, struct client_error *e, bool progress,
                          const struct client_stream_handler *h) {
-    struct client_error last = *e;
-    const struct outcome o = {.error = &last};
+    const struct outcome o = {.error = e};
 
     if (progress)
         client_stream_start(c);
     if (h->on_tick)
         h->on_tick(h->arg);
-    return repeat(c, &c->stream_retry, &o, /* repeatable= */ true);
+    return repeat(c, &c->stream, &o, /* repeatable= */ true);
 }
 
 /* ---- codes --------------------------------------------------------------------------------- */

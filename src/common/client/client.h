@@ -81,9 +81,10 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
                   const ProtobufCMessageDescriptor *reply, const struct client_stream_handler *h,
                   struct client_error *reterr) _must_check_;
 
-/* After a failed stream: move to the next node and wait as the policy says. False = give up.
- * @progress  messages came since the last call, so the time starts anew */
-bool client_stream_retry(struct client *c, const struct client_error *e, bool progress,
+/* Selects the next node after a stream has failed with @e, and waits as the retry policy requires.
+ * Returns false if the caller must give up, and then sets @e to the error to report. @progress
+ * restarts the timeout, and must be true if messages have arrived since the last call. */
+bool client_stream_retry(struct client *c, struct client_error *e, bool progress,
                          const struct client_stream_handler *h) _must_check_;
 
 /* Forget the failed streams and start the overall time anew, before a fresh stream. */

@@ -254,6 +254,7 @@ static void call_expire(struct rpc_stream *s) {
         a.res.turned_away = s->channel->turned_away;
     }
     answer_set(&a, RPC_DEADLINE_EXCEEDED, e.s);
+    a.res.unsent = !s->stream.conn && !s->stream.sent;
     call_answer(s, &a);
 }
 
