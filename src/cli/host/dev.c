@@ -411,6 +411,16 @@ static int start_nodes(struct dev *d, struct errtext *why) {
     return 0;
 }
 
+/* Sets the variable of same_user.h for the nodes and their workers. Returns 0 or -errno. */
+static int make_private(const struct dev *d) {
+    char ports[DEV_NODES_MAX * sizeof(",65535")] = "";
+
+    for (size_t i = 0; i < d->o->nodes; i++)
+        (void) snprintf(strchr(ports, '\0'), sizeof(ports) - strlen(ports), "%s%s",
+                        i > 0 ? "," : "", strrchr(d->nodes[i].address, ':') + 1);
+    return setenv(SAME_USER_VARIABLE, ports, 1) < 0 ? -errno : 0;
+}
+
 static void open_handles(struct dev *d) {
     (void) uv_timer_init(&d->loop, &d->poll);
     d->poll.data = d;
@@ -441,8 +451,8 @@ int dev_run(const struct dev_options *o) {
     open_handles(&d);
     d.request = bytes_new(0);
     r = d.request ? rpc_client_new(&d.loop, &d.rpc, &why) : -ENOMEM;
-    if (r == 0 && o->is_private && setenv(SAME_USER_VARIABLE, "1", 1) < 0)
-        r = -errno;
+    if (r == 0 && o->is_private)
+        r = make_private(&d);
     if (r == 0)
         r = start_nodes(&d, &why);
     if (r != 0) {

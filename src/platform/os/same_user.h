@@ -8,6 +8,7 @@
 #include <netinet/in.h>
 #include <stdbool.h>
 
+/* Its value lists the client ports of the cluster, separated by commas. */
 #define SAME_USER_VARIABLE "CHRONOS_SAME_USER"
 
 /* Returns true if this user or root has an open TCP socket with these addresses. If @remote is

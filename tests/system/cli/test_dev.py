@@ -113,6 +113,25 @@ def test_private(c: checks.Checks) -> None:
     dev.stop()
 
 
+def test_private_http_job(c: checks.Checks) -> None:
+    def request(site: str) -> tuple[int, str]:
+        code, out, errors = cli("job", "submit", "--wait", "--http", f"http://{site}/v1/cluster",
+                                address=f"127.0.0.1:{dev.port}")
+        return code, out + errors
+
+    checks.need_root("start a helper that switches to another user")
+    dev = Dev("--edition", "2")
+    for site in f"127.0.0.1:{dev.port}", f"localhost:{dev.port + 10}", f"127.0.0.1:{dev.port + 20}":
+        code, text = request(site)
+        c.check(f"a request to {site} names the cause and the remedy",
+                code == 1 and "as the user nobody" in text and "ordinary user" in text, text)
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        code, text = request(f"127.0.0.1:{closed.getsockname()[1]}")
+    c.check("another failed request does not", code == 1 and "nobody" not in text, text)
+    dev.stop()
+
+
 def test_slow_rejection(c: checks.Checks) -> None:
     """The server closes the first connection, and does not accept the next one before the command's time is over."""
     with socket.create_server(("127.0.0.1", 0)) as server:
@@ -125,4 +144,4 @@ def test_slow_rejection(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_banner, test_edition, test_private, test_slow_rejection)
+    checks.run(test_banner, test_edition, test_private, test_private_http_job, test_slow_rejection)
