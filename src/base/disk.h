@@ -26,6 +26,12 @@ enum disk_open_flags {
 
 #define DISK_BLOCK_BYTES 4096U
 
+/* The capacity of a file system, as an unprivileged writer sees it. */
+struct disk_usage {
+    uint64_t free_bytes, total_bytes;
+    uint64_t free_inodes, total_inodes; /* the total is 0 if the file system has no fixed number */
+};
+
 struct disk_ops {
     int (*open)(void *ctx, const char *name, int flags, struct disk_file **ret_file);
     void (*close)(void *ctx, struct disk_file *f);
@@ -42,8 +48,8 @@ struct disk_ops {
     /* Calls @each for every file name, in no particular order; a non-zero result stops and is
      * returned. */
     int (*list)(void *ctx, int (*each)(void *arg, const char *name), void *arg);
-    /* Space of the file system that holds the directory, as an unprivileged writer sees it. */
-    int (*space)(void *ctx, uint64_t *ret_free, uint64_t *ret_total);
+    /* Describes the file system that contains the directory. */
+    int (*space)(void *ctx, struct disk_usage *ret);
 };
 
 struct disk {

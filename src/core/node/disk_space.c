@@ -1,4 +1,4 @@
-/* Free space on the data directory's file system.
+/* Free space and free inodes on the data directory's file system.
  *
  * It is checked once a second, or less often while the node sleeps. Below the reserve clients'
  * submits are refused while there is still room for everything that gives space back or ends work:
@@ -21,6 +21,8 @@
                           */
 #define RESERVE_PART 20U /* of the file system: 5% */
 #define HYSTERESIS_PART 10U /* of the reserve: must be free beyond it before submits go on */
+/* A node needs few files. On a large file system, 5% of the inodes would be needlessly many. */
+#define RESERVE_INODES_MAX 10000ULL
 #define MIB (1024ULL * 1024)
 
 static bool peer_is_low(const struct replica *r, uint64_t id) {
@@ -82,11 +84,18 @@ static void hand_over(struct replica *r) {
     replica_transfer_leadership(r, to);
 }
 
+/* Returns true if @available is too little, given that it was so before if @was_low. */
+static bool is_below(uint64_t available, uint64_t reserve, bool was_low) {
+    return available < (was_low ? reserve + reserve / HYSTERESIS_PART : reserve);
+}
+
 static void judge(struct replica *r) {
     struct disk_space *d = &r->disk_space;
     uint64_t reserve = MAX(r->o.disk_reserve_bytes, d->total_bytes / RESERVE_PART);
     bool quota = r->snapshots.no_room == -EDQUOT; /* the file system's numbers do not show it */
-    bool low = quota || d->free_bytes < (d->low ? reserve + reserve / HYSTERESIS_PART : reserve);
+    const uint64_t inode_reserve = MIN(d->found.total_inodes / RESERVE_PART, RESERVE_INODES_MAX);
+    const bool lacks_bytes = is_below(d->free_bytes, reserve, d->low);
+    bool low = quota || lacks_bytes || is_below(d->found.free_inodes, inode_reserve, d->low);
 
     if (r->o.disk_reserve_bytes == 0)
         low = false; /* switched off */
@@ -94,8 +103,9 @@ static void judge(struct replica *r) {
         log_warn(r->env.log,
                  low ? "disk is nearly full; rejecting new jobs"
                      : "disk has enough free space again",
-                 "free_bytes=%llu reserve_bytes=%llu", (unsigned long long) d->free_bytes,
-                 (unsigned long long) reserve);
+                 "free_bytes=%llu reserve_bytes=%llu free_inodes=%llu reserve_inodes=%llu",
+                 (unsigned long long) d->free_bytes, (unsigned long long) reserve,
+                 (unsigned long long) d->found.free_inodes, (unsigned long long) inode_reserve);
     if (low != d->low)
         replica_snapshot_now(r); /* what the log can give back; what could not be made durable */
     d->low = low;
@@ -108,6 +118,12 @@ static void judge(struct replica *r) {
         alarm_set(&d->alarm, ALARM_DISK_FULL, "",
                   "the disk quota of the data directory is exhausted; new jobs are rejected if too "
                   "few nodes have free space");
+    else if (!lacks_bytes)
+        alarm_set(&d->alarm, ALARM_DISK_FULL, "",
+                  "%llu inodes free of %llu, of which %llu are reserved, so the file system must "
+                  "have fewer files; new jobs are rejected if too few nodes have free space",
+                  (unsigned long long) d->found.free_inodes,
+                  (unsigned long long) d->found.total_inodes, (unsigned long long) inode_reserve);
     else
         alarm_set(&d->alarm, ALARM_DISK_FULL, "",
                   "%llu MiB free of %llu MiB, of which %llu MiB are reserved; new jobs are "
@@ -123,7 +139,7 @@ static void look_run(struct disk_job *job) {
     struct disk_space *d = CONTAINER_OF(job, struct disk_space, job);
     const struct disk *disk = &d->replica->env.disk;
 
-    d->result = disk->ops->space(disk->ctx, &d->job_free, &d->job_total);
+    d->result = disk->ops->space(disk->ctx, &d->found);
 }
 
 static void look_done(struct disk_job *job) {
@@ -139,8 +155,8 @@ static void look_done(struct disk_job *job) {
         return;
     }
     d->known = true;
-    d->free_bytes = d->job_free;
-    d->total_bytes = d->job_total;
+    d->free_bytes = d->found.free_bytes;
+    d->total_bytes = d->found.total_bytes;
     if (!r->failed)
         judge(r);
 }

@@ -209,7 +209,7 @@ struct disk_space {
     struct replica *replica;
     bool busy;
     int result;
-    uint64_t job_free, job_total; /* the job's */
+    struct disk_usage found; /* by the job */
     bool known;
     uint64_t free_bytes, total_bytes;
     bool low;              /* here */

@@ -257,20 +257,21 @@ static int op_list(void *ctx, int (*each)(void *arg, const char *name), void *ar
 }
 
 /* f_bavail, not f_bfree: what the file system keeps for root is no space for us. */
-static int op_space(void *ctx, uint64_t *ret_free, uint64_t *ret_total) {
+static int op_space(void *ctx, struct disk_usage *ret) {
     const struct disk_posix *d = self_of(ctx);
     struct statvfs st;
     int r;
 
-    ASSERT(ret_free);
-    ASSERT(ret_total);
+    ASSERT(ret);
     do
         r = fstatvfs(d->dir_fd, &st);
     while (r < 0 && errno == EINTR);
     if (r < 0)
         return -errno;
-    *ret_free = (uint64_t) st.f_bavail * st.f_frsize;
-    *ret_total = (uint64_t) st.f_blocks * st.f_frsize;
+    *ret = (struct disk_usage){.free_bytes = (uint64_t) st.f_bavail * st.f_frsize,
+                               .total_bytes = (uint64_t) st.f_blocks * st.f_frsize,
+                               .free_inodes = st.f_favail,
+                               .total_inodes = st.f_files};
     return 0;
 }
 

@@ -461,12 +461,12 @@ static int op_datasync(void *ctx, struct disk_file *f) {
 /* ---- construction and control ---- */
 
 /* No operation on a file: no fault hits it and it is not counted. */
-static int op_space(void *ctx, uint64_t *ret_free, uint64_t *ret_total) {
+static int op_space(void *ctx, struct disk_usage *ret) {
     const struct sim_disk *d = (const struct sim_disk *) ctx;
+    const uint64_t total = d->capacity_bytes > 0 ? d->capacity_bytes : UNLIMITED_BYTES;
+    const uint64_t unused = total - MIN(total, d->used_bytes);
 
-    *ret_total = d->capacity_bytes > 0 ? d->capacity_bytes : UNLIMITED_BYTES;
-    *ret_free = *ret_total - MIN(*ret_total, d->used_bytes);
-    *ret_free = MIN(*ret_free, d->free_bytes_max);
+    *ret = (struct disk_usage){.free_bytes = MIN(unused, d->free_bytes_max), .total_bytes = total};
     return d->crashed ? ERR_CRASHED : 0;
 }
 

@@ -428,6 +428,43 @@ def test_failed_sync(c):
     mounts.unmount(bad.data_dir)
 
 
+def test_inodes(c):
+    """A tmpfs with nr_inodes=0 reports no inodes at all, as btrfs does."""
+    cluster = Cluster(1, COMMON, start=False, workers=False)
+    node = cluster.nodes[0]
+    os.makedirs(node.data_dir, mode=0o700, exist_ok=True)
+
+    def start_with(inodes):
+        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m,mode=0700,nr_inodes={inodes}", "tmpfs",
+                        node.data_dir], check=True)
+        cluster.start()
+        checks.wait_for(lambda: node.status().nodes[0].disk_free_bytes, 30)
+        c.check(f"with nr_inodes={inodes}, the node has no alarm", takes_jobs(node) and not alarms(cluster),
+                alarms(cluster))
+
+    def stop():
+        node.kill()
+        node.wait(30)
+        mounts.unmount(node.data_dir)
+
+    start_with(2000)
+    fillers = [pathlib.Path(node.data_dir, f"filler{i}") for i in range(os.statvfs(node.data_dir).f_favail - 50)]
+    for path in fillers:
+        path.touch()
+    c.check("an alarm precedes the use of the last inode", checks.poll_for(
+        lambda: any("disk_full" in a and "inodes free of 2000" in a and "fewer files" in a for a in alarms(cluster)),
+        30, 0.2), alarms(cluster))
+    c.check("new jobs are rejected", not takes_jobs(node))
+    for path in fillers:
+        path.unlink()
+    c.check("deleting files ends the alarm", checks.poll_for(lambda: not alarms(cluster), 30, 0.2), alarms(cluster))
+    c.check("and jobs are accepted again", checks.poll_for(lambda: takes_jobs(node), HEALED_S))
+    stop()
+    start_with(0)
+    c.equal("that file system has no inode count", os.statvfs(node.data_dir).f_files, 0)
+    stop()
+
+
 if __name__ == "__main__":
     checks.run(test_while_appending, test_while_snapshots_are_made, test_no_room_for_a_snapshot,
-               test_no_room_for_the_log, test_disk_stays_full, test_failed_sync)
+               test_no_room_for_the_log, test_disk_stays_full, test_failed_sync, test_inodes)

@@ -42,7 +42,7 @@ static uint64_t fake_random(void *ctx) {
     return n->random += 0x9e3779b97f4a7c15ULL;
 }
 
-static int fake_space(void *ctx, uint64_t *ret_free, uint64_t *ret_total) {
+static int fake_space(void *ctx, struct disk_usage *ret) {
     struct node_world_node *n = NULL;
 
     /* The disk's context is the simulated disk: find whose it is. */
@@ -51,8 +51,8 @@ static int fake_space(void *ctx, uint64_t *ret_free, uint64_t *ret_total) {
             sim_disk_interface(space_world->nodes[i].disk)->ctx == ctx)
             n = &space_world->nodes[i];
     assert_non_null(n);
-    *ret_total = n->disk_total > 0 ? n->disk_total : 1ULL << 40;
-    *ret_free = n->disk_total > 0 ? n->disk_free : *ret_total;
+    *ret = (struct disk_usage){.total_bytes = n->disk_total > 0 ? n->disk_total : 1ULL << 40};
+    ret->free_bytes = n->disk_total > 0 ? n->disk_free : ret->total_bytes;
     return 0;
 }
 

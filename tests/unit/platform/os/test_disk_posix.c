@@ -162,7 +162,7 @@ static void test_cloexec(void **state) {
 /* Goal: how much room there is, for this process. Method: what statvfs says, asked right before and
  * right after; when others use the disk in between, once more. */
 static void test_space(void **state) {
-    uint64_t free_bytes = 0, total = 0;
+    struct disk_usage u = {0};
     struct statvfs st, again;
     char dir[64];
     struct disk_posix *d = NULL;
@@ -173,12 +173,12 @@ static void test_space(void **state) {
     assert_int_equal(disk_posix_open(dir, &d, &disk, NULL), 0);
     do {
         assert_int_equal(statvfs(dir, &st), 0);
-        assert_int_equal(disk.ops->space(disk.ctx, &free_bytes, &total), 0);
+        assert_int_equal(disk.ops->space(disk.ctx, &u), 0);
         assert_int_equal(statvfs(dir, &again), 0);
     } while (st.f_bavail != again.f_bavail);
-    assert_true(free_bytes == (uint64_t) st.f_bavail * st.f_frsize);
-    assert_true(total == (uint64_t) st.f_blocks * st.f_frsize);
-    assert_true(free_bytes > 0 && free_bytes <= total);
+    assert_true(u.free_bytes == (uint64_t) st.f_bavail * st.f_frsize);
+    assert_true(u.total_bytes == (uint64_t) st.f_blocks * st.f_frsize);
+    assert_true(u.free_bytes > 0 && u.free_bytes <= u.total_bytes);
     d = disk_posix_close(d);
     os_test_rmdir(dir);
 }
