@@ -280,15 +280,22 @@ static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment
 }
 
 /* A boot starts its runs before the mirror can update the cluster. A stale @reboot entry is thus
- * normal after an edit while the worker was stopped, and its run is cancelled instead of failed. */
+ * normal after an edit while the worker was stopped, and its run is cancelled instead of failed.
+ * So is a tick that cron may have run, as on a replacement host, because a retry would repeat it.
+ */
 static void report_stale_entry(struct worker *w, const struct ref *ref,
                                const Chronos__V1__Assignment *a) {
-    report_simple(w, ref,
-                  is_boot_entry(a) ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED
-                                   : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED,
-                  CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START,
-                  "this host's crontabs no longer have this version of the entry, or the host "
-                  "does not mirror them; run \"chronos cron status\" there");
+    const bool is_crons = worker_cron_note_stray(w->cron) && a->is_entry && !a->is_extra;
+
+    report_simple(
+        w, ref,
+        is_boot_entry(a) || is_crons ? CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED
+                                     : CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED,
+        CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START,
+        is_crons ? "this host does not mirror its crontabs, so cron may have run the entry; "
+                   "to take the entries over, run \"chronos cron enable\" there"
+                 : "this host's crontabs no longer have this version of the entry, or the host "
+                   "does not mirror them; run \"chronos cron status\" there");
 }
 
 /* Returns true if the host does not start the crontab entry of @a, after reporting that. */

@@ -242,7 +242,8 @@ static void note_connection(struct worker *w) {
                  err_name(r));
     w->copy_at.ns = 0;
     worker_publish(w);
-    cron_mirror_connected(w->mirror, w->incarnation, booted && r == 0);
+    if (!worker_cron_owes_missed(w->cron))
+        cron_mirror_connected(w->mirror, w->incarnation, booted && r == 0);
     set_status(w, "connected to", session_node(w->session), "");
 }
 

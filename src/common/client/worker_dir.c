@@ -229,6 +229,15 @@ enum cron_mode worker_dir_cron_mode(const char *dir) {
     return CRON_MODE_OFF;
 }
 
+enum cron_mode worker_dir_mirror_mode(const char *dir) {
+    const enum cron_mode mode = worker_dir_cron_mode(dir);
+    char path[PATH_MAX];
+
+    return mode == CRON_MODE_OFF && access(worker_dir_cron_path(dir, "stray", path), F_OK) == 0
+               ? CRON_MODE_WATCH
+               : mode;
+}
+
 int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) {
     char path[PATH_MAX];
     int r = files_replace(worker_dir_cron_path(dir, "mode", path), mode_names[mode]);
@@ -236,6 +245,10 @@ int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) {
     if (r == 0 && mode != CRON_MODE_MIRROR) { /* nothing will keep the copy up to date */
         (void) unlink(worker_dir_cron_path(dir, "schedules", path));
         (void) unlink(worker_dir_cron_path(dir, "schedules.new", path));
+    }
+    if (r == 0) { /* these files belong to the previous mode */
+        (void) unlink(worker_dir_cron_path(dir, "missed", path));
+        (void) unlink(worker_dir_cron_path(dir, "stray", path));
     }
     return r < 0 ? r : files_sync_path(worker_dir_cron_path(dir, "", path));
 }

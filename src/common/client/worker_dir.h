@@ -8,6 +8,9 @@
  *     cron/paused    pauses all entries until that copy is next read from the cluster
  *     cron/claim     the minutes that the worker has decided; locked until it begins to stop
  *     cron/journal   the runs that the cluster has yet to record
+ *     cron/missed    the ticks that a stopped worker missed before `cron disable`
+ * (WorkerCronReport) cron/stray     exists if the cluster has sent a mirrored entry while the mode
+ * was off
  *
  * Thread: any, but worker_dir_use_credentials() modifies the environment. */
 #pragma once
@@ -91,6 +94,8 @@ void worker_dir_use_credentials(const struct worker_facts *f);
 /* Writes the path of the file @name in cron/ to @out, and returns it. */
 char *worker_dir_cron_path(const char *dir, const char *name, char out[PATH_MAX]);
 enum cron_mode worker_dir_cron_mode(const char *dir);
+/* Returns the mode of the mirror process. With cron/stray, it watches although the mode is off. */
+enum cron_mode worker_dir_mirror_mode(const char *dir);
 /* Stores the mode durably. cron/ must exist. Returns 0 or -errno. */
 int worker_dir_set_cron_mode(const char *dir, enum cron_mode mode) _must_check_;
 struct claim_file worker_dir_pack_claim(const struct host_claim *c);

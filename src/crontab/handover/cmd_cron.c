@@ -4,6 +4,7 @@
 #include "crontab/handover/cmd_cron.h"
 #include "crontab/host/cron_daemon.h"
 #include "crontab/host/cron_unit.h"
+#include "crontab/handover/cron_gap.h"
 #include "crontab/handover/cron_handover.h"
 #include "crontab/handover/cron_single.h"
 #include "crontab/host/crontab_edit.h"
@@ -136,19 +137,24 @@ static int restore_lines(void) {
 /* Lets cron run the entries, and then sets the mode @after. Cron starts first, because the mirror
  * yields to it even if this process dies. The worker refuses the runs of the schedules from now on,
  * even if they cannot be ended yet. It can still start a tick that was due earlier, unless it
- * @was_away at that tick and has not checked that the line existed. Returns 0 or 1. */
-static int hand_back(struct mirror *x, const char *dir, enum cron_mode after, bool was_away,
-                     struct errtext *reterr) {
+ * was away at that tick and has not checked that the line existed. Returns 0 or 1. */
+static int hand_back(struct mirror *x, const char *dir, enum cron_mode after,
+                     const struct cron_gap *gap, struct errtext *reterr) {
     struct errtext why;
 
     if (host_rules_start_daemon(dir, reterr) ||
         cron_begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
         set_mode(x, CRON_MODE_RETIRE, reterr) ||
-        mirror_allow(x, /* at_once= */ was_away, NULL, reterr))
+        mirror_allow(x, /* at_once= */ gap->was_away, NULL, reterr))
         return 1;
     (void) unlink(CRON_HELD_FILE); /* it must not affect a later handover */
-    if (mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
-        set_mode(x, after, &why))
+    if (cron_gap_store(gap, dir))
+        fputs(
+            "The schedules run nothing. When the worker is started, it records the missed ticks "
+            "and ends the schedules.\n",
+            stderr);
+    else if (mirror_fetch(x, &why) || mirror_apply(x, /* with_migrated= */ true, &why) ||
+             set_mode(x, after, &why))
         fprintf(stderr,
                 "The schedules run nothing, and will end when the worker is connected: %s\n",
                 why.s);
@@ -438,7 +444,7 @@ int cron_enable(struct mirror *x, const struct cron_values *v) {
             (before == CRON_MODE_MIRROR && cron_daemon_pid() == 0))
             return cli_error("cron enable: %s; nothing was changed", why.s);
         return hand_back(x, v->data_dir, before == CRON_MODE_WATCH ? before : CRON_MODE_OFF,
-                         /* was_away= */ false, &second) == 0
+                         &(struct cron_gap){0}, &second) == 0
                    ? cli_error("cron enable: %s; cron still runs the entries", why.s)
                    : cli_error("cron enable: %s, and %s", why.s, second.s);
     }
@@ -497,22 +503,11 @@ static void describe_boots(const struct mirror *x, struct buf *out) {
     free(c.items);
 }
 
-/* Names the minutes up to @minute_ms that neither the worker nor cron has run. */
-static void warn_about_gap(struct progress p, int64_t minute_ms) {
-    char from[32], to[32];
-
-    if (p.minute_ms < minute_ms)
-        fprintf(stderr,
-                "The worker was %s, so entries that were due from %s to %s may not have run. "
-                "Cron does not catch them up.\n",
-                p.is_worker_running ? "behind" : "stopped",
-                text_time_zoned(p.minute_ms + MINUTE_MS, from), text_time_zoned(minute_ms, to));
-}
-
 int cron_disable(struct mirror *x, const struct cron_values *v) {
     const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
     const bool is_mirrored = mode == CRON_MODE_MIRROR;
     _cleanup_(buf_done) struct buf stops = {.max = SCHEDULE_ARENA_BYTES};
+    _cleanup_(cron_gap_done) struct cron_gap gap = {0};
     struct progress progress;
     struct errtext why;
     int64_t minute_ms;
@@ -530,17 +525,19 @@ int cron_disable(struct mirror *x, const struct cron_values *v) {
     }
     minute_ms = begin_handover();
     progress = read_progress(v->data_dir);
+    gap.was_away = progress.minute_ms < minute_ms;
+    gap.is_stopped = !progress.is_worker_running;
     if (is_mirrored)
         describe_boots(x, &stops);
-    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF,
-                                /* was_away= */ progress.minute_ms < minute_ms, &why)
+    if (is_mirrored && (gap.was_away || gap.is_stopped))
+        cron_gap_find(&gap, x, v->data_dir, minute_ms);
+    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &gap, &why)
                     : host_rules_start_daemon(v->data_dir, &why))
         return cli_error("cron disable: %s%s", why.s,
                          is_mirrored && cron_daemon_pid() == 0
                              ? "; Chronos still runs the entries until its worker stops"
                              : "");
-    if (is_mirrored)
-        warn_about_gap(progress, minute_ms);
+    cron_gap_warn(&gap);
     r = is_mirrored ? restore_lines() : 0;
     fprintf(cli_prose(v->output),
             "Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
@@ -599,7 +596,7 @@ static const struct arg_command cmd_disable = {
     .summary = "give this host's crontabs back to cron",
     .details =
         "No entry runs twice. If the worker is catching up earlier minutes, the command waits\n"
-        "for it. The minutes that a stopped or unresponsive worker has missed are skipped.\n"
+        "for it. It lists the ticks that a stopped or unresponsive worker has missed.\n"
         "The command also works without the cluster. Cron ignores holds, drains and pauses, so\n"
         "the command lists those that are in effect.",
     .examples = "  sudo chronos cron disable",

@@ -176,13 +176,6 @@ static void review(struct mirror *x, bool fetched) {
                    "worker's log, and check this host's clock\n");
 }
 
-static bool has_mirrored(struct mirror *x) {
-    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
-        if (e->stored && cron_entry_is_mirrored(e->stored) && !cron_entry_is_retired(e->stored))
-            return true;
-    return mirror_removed(x).count > 0;
-}
-
 /* Without the cluster, the worker follows its last copy of the schedules. */
 static void print_offline(struct mirror *x) {
     size_t local = 0;
@@ -217,10 +210,8 @@ static int status(struct mirror *x, const struct cron_values *v) {
         fprintf(stderr, "The crontabs cannot be compared with the cluster: %s\n", why.s);
     if (mode != CRON_MODE_MIRROR && fetched)
         mirror_find_disagreements(x, /* is_switch= */ false);
-    if ((mode == CRON_MODE_OFF || mode == CRON_MODE_WATCH) && fetched && has_mirrored(x))
-        must_print(&x->problems,
-                   "this host does not mirror its crontabs, but the cluster has mirrored schedules "
-                   "for it; run \"chronos cron enable\", or delete the schedules\n");
+    if ((mode == CRON_MODE_OFF || mode == CRON_MODE_WATCH) && fetched)
+        (void) mirror_find_stray(x);
     if (mode == CRON_MODE_MIRROR && !fetched) {
         mirror_load(x);
         mirror_pair(x);

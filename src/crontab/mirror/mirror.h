@@ -97,6 +97,9 @@ bool mirror_lacks_level(const struct mirror *x, const Chronos__V1__ScheduleSpec 
 /* Applies the differences. An entry that the cluster rejects is added to x->problems. Migrated
  * lines are skipped unless @with_migrated is true. */
 int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) _must_check_;
+/* For a host that does not mirror its crontabs, adds a problem and returns true if the cluster
+ * still runs mirrored schedules for it, as after a reinstallation or a restore. */
+bool mirror_find_stray(struct mirror *x);
 /* Adds the migrated entries that disagree with their schedules to x->problems. If @is_switch is
  * true, these are the entries that mirroring would double or revert. */
 void mirror_find_disagreements(struct mirror *x, bool is_switch);
@@ -121,7 +124,9 @@ const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e)
 enum host_permit mirror_permit(struct mirror *x, const struct import_entry *e);
 /* Returns true if the worker's list for this boot has the paired entry @e in @state. */
 bool mirror_is_listed(struct mirror *x, const struct import_entry *e, enum host_boot_state state);
-/* Returns the packed table of the paired entries, and updates the rest of x->cache. */
+/* Returns the table that starts with the paired entries, and updates the rest of x->cache. */
+Chronos__Internal__V1__HostTable mirror_make_table(struct mirror *x);
+/* Does the same, and packs the table. */
 struct slice mirror_table(struct mirror *x);
 /* Like mirror_table(), while a cron daemon runs. The table is empty, and its cron_ran_ms is -1. */
 struct slice mirror_table_for_cron(struct mirror *x);

@@ -290,12 +290,15 @@ static void compare(struct loop *l, struct mirror *x, enum cron_mode mode) {
 }
 
 static void watch(struct loop *l, struct mirror *x) {
+    char path[PATH_MAX];
     struct errtext why;
 
     l->read_ms = steady_ms() + WATCH_MS;
     /* An unreachable cluster has other alarms. */
     if (mirror_read(x, &why) == 0 && mirror_fetch(x, &why) == 0) {
         x->problems.len = 0; /* invalid lines concern only cron */
+        if (!mirror_find_stray(x))
+            (void) unlink(worker_dir_cron_path(l->dir, "stray", path));
         mirror_find_disagreements(x, /* is_switch= */ false);
         summarize(&x->problems, 0, l->rejected);
     }
@@ -310,7 +313,7 @@ static bool pass(struct loop *l) {
     struct errtext why = {""};
     bool changed = false;
     int r = mirror_init(&x, l->dir, &why) || mirror_lock(&x, &why);
-    const enum cron_mode mode = worker_dir_cron_mode(l->dir);
+    const enum cron_mode mode = worker_dir_mirror_mode(l->dir);
 
     if (r == 0 && mode == CRON_MODE_MIRROR &&
         load_cache(l)) /* the previous holder of the lock has replaced the copy */

@@ -182,6 +182,10 @@ int mirror_save(struct mirror *x, struct errtext *reterr) {
     mirror_load(x); /* for the entries that have no schedule yet */
     if (mirror_list(x, reterr) != 0)
         return 1;
+    /* The worker may stop before it sees cron's exit. Its successor would then assume that cron has
+     * run in between, and would catch up no tick. */
+    if (!cron_daemon_runs())
+        (void) mirror_make_table(x);
     (void) mirror_pack_cache(x, &packed);
     r = mirror_write_cache(x->dir, &packed);
     if (r == 0)
@@ -441,7 +445,22 @@ int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) {
     return r == 0 || is_rejection(r) ? 0 : fail(&e, reterr);
 }
 
-/* ---- migrated hosts -------------------------------------------------------------------------- */
+/* ---- other hosts ----------------------------------------------------------------------------- */
+
+bool mirror_find_stray(struct mirror *x) {
+    bool found = mirror_removed(x).count > 0;
+
+    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
+        found = found || (e->stored && cron_entry_is_mirrored(e->stored) &&
+                          !cron_entry_is_retired(e->stored));
+    if (found)
+        must_print(
+            &x->problems,
+            "this host does not mirror its crontabs, but the cluster has mirrored schedules "
+            "for it, which run nothing; run \"chronos cron enable\" on the host, or pause and "
+            "delete the schedules\n");
+    return found;
+}
 
 static bool was_edited(struct mirror *x, const struct import_entry *e) {
     for (const struct schedule_change *c = schedule_spec_changes(e->stored, e->spec, &x->m.arena);

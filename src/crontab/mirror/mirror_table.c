@@ -209,7 +209,7 @@ bool mirror_is_listed(struct mirror *x, const struct import_entry *e, enum host_
     return found;
 }
 
-struct slice mirror_table(struct mirror *x) {
+Chronos__Internal__V1__HostTable mirror_make_table(struct mirror *x) {
     Chronos__Internal__V1__HostTable table = CHRONOS__INTERNAL__V1__HOST_TABLE__INIT;
     Chronos__Internal__V1__HostCache *cache = &x->cache;
     const size_t bytes = (x->m.count + cache->n_unstored + 1) * sizeof(*table.entries);
@@ -248,6 +248,12 @@ struct slice mirror_table(struct mirror *x) {
     cache->n_unstored = count;
     u64map_done(&keys);
     note_changes(x, &table);
+    return table;
+}
+
+struct slice mirror_table(struct mirror *x) {
+    const Chronos__Internal__V1__HostTable table = mirror_make_table(x);
+
     return pack(&table.base, &x->m.arena);
 }
 

@@ -4,13 +4,16 @@
 #include "base/array.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/secrets/masked.h"
+#include "platform/os/files.h"
 #include "worker/process/launch.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <syslog.h>
 #include <unistd.h>
@@ -121,6 +124,30 @@ static int add_unstored(struct worker_cron *c, struct runs *l, const struct ref 
     return add_run(l, arena_memdup(&l->arena, &run, sizeof(run)));
 }
 
+/* Adds the records in cron/missed. Reporting them again after a restart has no effect. */
+static int add_missed(struct worker_cron *c, struct runs *l) {
+    _cleanup_(files_close) int fd = openat(c->w->data_fd, "cron/missed", O_RDONLY | O_CLOEXEC);
+    const Chronos__V1__WorkerCronReport *missed;
+    struct stat st;
+    uint8_t *packed;
+    ssize_t len;
+    int r = 0;
+
+    if (fd < 0 || fstat(fd, &st) < 0)
+        return errno == ENOENT ? 0 : -errno;
+    packed = arena_alloc(&l->arena, (size_t) st.st_size + 1);
+    len = packed ? files_read_all(fd, packed, (size_t) st.st_size) : -ENOMEM;
+    if (len < 0)
+        return (int) len;
+    missed = chronos__v1__worker_cron_report__unpack(arena_pb(&l->arena), (size_t) len, packed);
+    if (!missed)
+        return ERR_CORRUPT;
+    c->owes_missed = true;
+    for (size_t i = 0; r == 0 && i < missed->n_runs; i++)
+        r = add_run(l, missed->runs[i]);
+    return r;
+}
+
 /* Lists the stored records, the adopted runs that a full disk has left without one, and the runs of
  * @reboot entries whose records a restore has removed. */
 static int list_runs(struct worker_cron *c, const struct host_claim *stored, struct runs *l) {
@@ -139,6 +166,8 @@ static int list_runs(struct worker_cron *c, const struct host_claim *stored, str
         if (stored->items[i].state == BOOT_STARTED && !worker_find(c->w, &ref))
             r = add_unstored(c, l, &ref, CHRONOS__V1__CRON_OUTCOME__CRON_OUTCOME_BOOTED);
     }
+    if (r == 0)
+        r = add_missed(c, l);
     if (l->count > 0)
         qsort(l->items, l->count, sizeof(*l->items), by_id);
     return r;

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define READY_MS 5000
@@ -98,7 +99,7 @@ static bool receive(struct cron_mirror *m) {
         hang_up(m);
         set_problem(
             m,
-            worker_dir_cron_mode(m->data_dir) == CRON_MODE_OFF
+            worker_dir_mirror_mode(m->data_dir) == CRON_MODE_OFF
                 ? ""
                 : "the schedules are out of date: the process that reads the crontabs has exited");
     } else if (packet[0] == CRON_MIRROR_TABLE || packet[0] == CRON_MIRROR_TABLE_END) {
@@ -169,6 +170,23 @@ static bool has_stopped_cron(const struct cron_mirror *m) {
            strcmp(dir, m->data_dir) == 0;
 }
 
+bool cron_mirror_note_stray(struct cron_mirror *m) {
+    const enum cron_mode mode = worker_dir_mirror_mode(m->data_dir);
+    char path[PATH_MAX];
+    int r;
+
+    if (mode == CRON_MODE_MIRROR || has_stopped_cron(m))
+        return false;
+    if (mode != CRON_MODE_OFF)
+        return true;
+    (void) mkdir(worker_dir_cron_path(m->data_dir, "", path), 0700); /* the next call fails too */
+    r = files_replace(worker_dir_cron_path(m->data_dir, "stray", path), "");
+    if (r < 0)
+        log_warn(m->log, "cannot write to the data directory", "file=cron/stray error=\"%s\"",
+                 err_name(r));
+    return r == 0;
+}
+
 /* The loop blocks, because an assignment cannot wait without using up an attempt. A response takes
  * a few calls of stat(), and a process that misses the limit is not awaited again before it
  * responds. */
@@ -190,7 +208,7 @@ void cron_mirror_await_look(struct cron_mirror *m) {
 }
 
 void cron_mirror_check(struct cron_mirror *m) {
-    const enum cron_mode mode = worker_dir_cron_mode(m->data_dir);
+    const enum cron_mode mode = worker_dir_mirror_mode(m->data_dir);
 
     /* After a freeze, the timer precedes the tables that have arrived in the meantime. */
     while (m->poll && receive(m))

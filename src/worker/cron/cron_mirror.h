@@ -1,7 +1,7 @@
 /* Supervises the process that mirrors the host's crontabs (crontab/mirror/mirror_loop.c).
  *
- * That process runs while `chronos cron` or `migrate-cron` has set a mode in the data directory. It
- * is separate because looking up users and reading files can block. Thread: the loop. */
+ * That process runs unless worker_dir_mirror_mode() is off. It is separate because looking up users
+ * and reading files can block. Thread: the loop. */
 #pragma once
 
 #include "base/log.h"
@@ -34,6 +34,10 @@ void cron_mirror_check(struct cron_mirror *m);
 /* Makes sure that the last table is current, unless the process does not respond within 2 seconds.
  * Call this before any start, because a freeze of both processes leaves no other trace. */
 void cron_mirror_await_look(struct cron_mirror *m);
+/* Notes that the cluster has assigned a mirrored entry that the host lacks. Returns true if the
+ * host has left its crontabs to cron. The process then raises the alarm while such schedules exist.
+ */
+bool cron_mirror_note_stray(struct cron_mirror *m);
 bool cron_mirror_is_running(const struct cron_mirror *m);
 /* Reports that the worker has connected, which is the first time in this boot if @booted.
  * @incarnation is 0 if it has lost the connection. */

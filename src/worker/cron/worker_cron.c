@@ -191,6 +191,9 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
 struct worker_cron *worker_cron_free(struct worker_cron *c) {
     if (!c)
         return NULL;
+    /* Directly after `cron enable`, no table has opened the claim yet. */
+    if (c->store.claim_fd < 0 && worker_dir_cron_mode(c->w->data_path) == CRON_MODE_MIRROR)
+        cron_store_open(&c->store);
     if (c->host)
         host_cron_save(c->host, /* sync= */ false);
     (void) host_cron_free(c->host);
@@ -274,18 +277,31 @@ void worker_cron_acknowledge(struct worker_cron *c, const Chronos__V1__NodeCronA
     }
 }
 
-void worker_cron_flush(struct worker_cron *c) {
+static void send_report(struct worker_cron *c) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES_MAX};
     Chronos__V1__WorkerCronReport report;
 
-    if (c)
-        arm(c);
-    if (!worker_cron_is_reporting(c) || session_state(c->w->session) != SESSION_ACTIVE)
-        return;
     if (host_cron_report(c->host, clock_mono(), &arena, &report))
         (void) session_send_pb(c->w->session, &WORKER_MESSAGE(CRON_REPORT, cron_report, &report));
     else
         worker_advance(c->w);
+}
+
+void worker_cron_flush(struct worker_cron *c) {
+    if (c)
+        arm(c);
+    if (!c || session_state(c->w->session) != SESSION_ACTIVE)
+        return;
+    if (worker_cron_is_reporting(c))
+        send_report(c);
+    if (c->owes_missed && !worker_cron_is_reporting(c)) {
+        c->owes_missed = false;
+        cron_mirror_connected(c->w->mirror, c->w->incarnation, /* booted= */ false);
+    }
+}
+
+bool worker_cron_owes_missed(const struct worker_cron *c) {
+    return c && c->owes_missed;
 }
 
 bool worker_cron_is_reporting(const struct worker_cron *c) {
@@ -301,6 +317,10 @@ bool worker_cron_has_entry(const struct worker_cron *c, const char *label) {
                 0)
             return true;
     return false;
+}
+
+bool worker_cron_note_stray(struct worker_cron *c) {
+    return c && cron_mirror_note_stray(c->w->mirror) && cron_has_run();
 }
 
 bool worker_cron_finish(struct worker_cron *c, const struct ref *ref,

@@ -22,6 +22,9 @@ void worker_cron_set_table(struct worker_cron *c, struct slice packed);
 void worker_cron_confirm(struct worker_cron *c);
 /* Returns true if an entry of the table has this value of the label crontab.entry. */
 bool worker_cron_has_entry(const struct worker_cron *c, const char *label);
+/* Notes the assignment of a mirrored entry that the host lacks. Returns true if the host does not
+ * mirror its crontabs, and a cron daemon may run them. */
+bool worker_cron_note_stray(struct worker_cron *c);
 /* Sets crontab_problem, which borrows from @c, and cron_held. */
 void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *io);
 
@@ -48,4 +51,7 @@ void worker_cron_changed(struct worker_cron *c);
 void worker_cron_acknowledge(struct worker_cron *c, const Chronos__V1__NodeCronAck *ack);
 /* Sends the next report, if one is due. */
 void worker_cron_flush(struct worker_cron *c);
+/* Returns true while the ticks in cron/missed are unreported. The mirror must not learn of the
+ * connection until then, because an ended schedule has no ticks left to record. */
+bool worker_cron_owes_missed(const struct worker_cron *c);
 bool worker_cron_is_reporting(const struct worker_cron *c);

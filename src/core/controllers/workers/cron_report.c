@@ -268,7 +268,8 @@ static bool is_tick(int64_t at_s) {
     return at_s > 0 && at_s <= TICK_S_MAX;
 }
 
-/* Returns false if the host must keep @run for now. */
+/* Returns false if the host must keep @run for now. A range without ticks only closes the gap
+ * before it, which is how a host reports the ticks that it missed before `cron disable`. */
 static bool take_run(struct conversion *c, const Chronos__V1__CronRun *run, uint32_t position) {
     const bool is_run = run->outcome == OUTCOME(STARTED) || run->outcome == OUTCOME(BOOTED);
     const struct fsm_job *j = is_run ? u64map_get(&c->open, (uint64_t) run->id) : NULL;

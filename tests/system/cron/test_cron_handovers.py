@@ -1,0 +1,170 @@
+#!/usr/bin/env tools/python
+"""No tick is lost, doubled or misreported while the crontabs of a host move between cron and Chronos.
+
+Method: the host of generated_world.py, in virtual time. Its entries `plain`, `fixed` and `slow` run every minute, and
+the ledger shows which scheduler has started each run.
+"""
+import json
+import re
+import shutil
+import signal
+import time
+
+from tests.system.cron import generated_world
+from tests.system.cron.generated_world import FIRST_LINES, WORKER_DIR, Machine, World
+from tests.system.lib import checks, processes
+from tests.system.lib.cron_host import write
+
+EVERY_MINUTE = "fixed", "plain", "slow"
+REMEDY = "chronos cron enable"
+
+
+def perform(w: World, sequence: str) -> None:
+    for text in sequence.split("; "):
+        w.perform(text)
+
+
+def mirrored_host(machine: Machine) -> World:
+    w = World(machine, 2)
+    w.set_up([])
+    perform(w, "until 10")
+    return w
+
+
+def minute(w: World) -> int:
+    return int(w.clock.wall // 60000 * 60)
+
+
+def outcomes(w: World, name: str, after: int) -> list[str]:
+    return [outcome for tick, outcome in sorted(w.history(name)) if tick > after]
+
+
+def starters(w: World, name: str, after: int) -> list[str]:
+    return ["chronos" if s.attempt else "cron" for s in w.record.starts if s.entry == name and s.tick > after]
+
+
+def alarms(w: World) -> str:
+    return "\n".join(json.loads(w.command("status -o json"))["alarms"])
+
+
+def listed(output: str) -> dict[str, str]:
+    """Returns the ticks of each entry in the warning of `cron disable`, without their dates."""
+    return {name: re.sub(r"\d+-\d+-\d+ |:00 UTC", "", ticks)
+            for name, ticks in re.findall(r"^  /etc/cron.d/\S+  (\S+)  (\d+ tick.*)", output, re.M)}
+
+
+def clock(seconds: int) -> str:
+    return time.strftime("%H:%M", time.gmtime(seconds))
+
+
+def replacement_host(machine: Machine) -> World:
+    w = mirrored_host(machine)
+    perform(w, "crash; wait 30")
+    w.command("worker declare-lost web1")
+    shutil.rmtree(WORKER_DIR)
+    w.facts.remove("enabled")
+    perform(w, "boot; wait 5")
+    return w
+
+
+def test_replacement(c: checks.Checks, machine: Machine) -> None:
+    w = replacement_host(machine)
+    joined = minute(w)
+    perform(w, "until 10; until 10")
+    c.equal("the ticks that cron runs are cancelled", outcomes(w, "plain", joined), ["CANCELLED"] * 2)
+    job = json.loads(w.ticks_page("plain"))["ticks"][0]["job_id"]
+    c.check("their jobs name the remedy", REMEDY in (text := w.command(f"job get {job} -o json")), text)
+    c.check("and so does check", (result := w.try_command("check"))[0] != 0 and REMEDY in result[1], result)
+    perform(w, "stop worker; start worker; wait 10")
+    c.check("the alarm outlasts a restart", "does not mirror its crontabs" in alarms(w), alarms(w))
+    job = json.loads(w.command("schedule trigger fixed -o json"))["outcome"]["job_id"]
+    perform(w, "wait 1")
+    c.check("a trigger, which cron does not run, fails", "JOB_STATE_FAILED" in w.command(f"job get {job} -o json"))
+    perform(w, "enable; wait 10")
+    c.equal("the remedy ends the alarm", alarms(w), "")
+    w.command("job retry --failed --schedule plain")
+    w.command("schedule backfill plain --only-missed --from 10m --until 1s")
+    perform(w, "until 10")
+    c.equal("each tick has run once", starters(w, "plain", joined), ["cron", "cron", "chronos"])
+    perform(w, "until 20")  # The crash has failed a run of `slow`, whose next one takes 70 seconds.
+    c.check("check is OK", (result := w.try_command("check"))[0] == 0, result)
+
+
+def test_replacement_keeps_cron(c: checks.Checks, machine: Machine) -> None:
+    w = replacement_host(machine)
+    perform(w, "until 10")
+    c.check("the alarm offers another remedy", "pause and delete" in alarms(w), alarms(w))
+    for name in FIRST_LINES:
+        w.command(f"schedule pause {name}")
+        w.command(f"schedule delete {name} --yes")
+    perform(w, "wait 130")
+    c.equal("which ends it too", (alarms(w), w.try_command("check")[0]), ("", 0))
+
+
+def test_disable_without_worker(c: checks.Checks, machine: Machine) -> None:
+    """With `until -2`, the worker still has its lease when the command runs."""
+    for stop, count in ("stop worker; until 10; until 10", 2), ("until -2; kill worker; until 6", 1):
+        w = mirrored_host(machine)
+        last = minute(w)
+        perform(w, f"{stop}; disable")
+        output = w.record.disables[-1][1]
+        ticks = f"2 ticks, from {clock(last + 60)} to {clock(last + 120)}" if count == 2 else \
+            f"1 tick, at {clock(last + 60)}"
+        c.equal("the warning has exactly the missed ticks", (listed(output), "cannot have run" in output),
+                (dict.fromkeys(EVERY_MINUTE, ticks), True))
+        perform(w, "until 10; partition; start worker; wait 10; stop worker; heal; until 10; start worker; wait 20")
+        for name in "plain", "fixed":
+            c.equal("so has the history", outcomes(w, name, last - 60), ["COMPLETED"] + ["MISSED"] * count)
+        c.check("the schedules then end", not w.has_schedule("plain") and w.try_command("check")[0] == 0)
+        c.equal("cron runs the later ticks", starters(w, "plain", last), ["cron"] * 2)
+
+
+def test_disable_after_idle_worker(c: checks.Checks, machine: Machine) -> None:
+    """A worker stores no minutes while no tick is near. The sequence starts at 12:00."""
+    w = mirrored_host(machine)
+    write("/etc/cron.d/rare", "# chronos: rare\n9 12 * * * root true\n# chronos: later\n30 12 * * * root false\n")
+    perform(w, "remove plain; remove fixed; remove slow; until 10; until 10; kill worker")
+    write("/etc/cron.d/other", "# chronos: never\n0 0 1 1 * root sync\n")
+    perform(w, "wait 420; disable")
+    c.equal("the warning names only the entry that was due", listed(w.record.disables[-1][1]),
+            {"rare": "1 tick, at 12:09"})
+    perform(w, "start worker; wait 20")
+    c.equal("and so does the history", (outcomes(w, "rare", 0), outcomes(w, "later", 0)), (["MISSED"], []))
+
+
+def test_disable_after_cron(c: checks.Checks, machine: Machine) -> None:
+    w = mirrored_host(machine)
+    last = minute(w)
+    perform(w, "stop worker; start cron; until 10; disable")
+    c.check("the warning does not deny a run of cron", "may not have run" in w.record.disables[-1][1],
+            w.record.disables[-1][1])
+    perform(w, "start worker; wait 20")
+    c.equal("nor does the history", (starters(w, "plain", last), outcomes(w, "plain", last)),
+            (["cron"], ["UNRECORDED"]))
+
+
+def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
+    """The worker is stopped before it has noticed the first handover, and directly after a later one."""
+    w = World(machine, 2)
+    w.write_crontab("plain", True)
+    perform(w, "start node; boot; wait 3; freeze worker")
+    w.take_over()
+    w.programs["worker"].terminate()
+    w.facts.discard("worker")
+    for pid in w.frozen.pop("worker"):
+        processes.signal_pid(pid, signal.SIGCONT)
+    for handover in "first", "second":
+        w.await_exit(w.programs["worker"], "the worker")
+        last = minute(w)
+        perform(w, "until 20; start worker; wait 10")
+        c.equal(f"the minute after the {handover} handover is caught up", starters(w, "plain", last), ["chronos"])
+        perform(w, "disable; wait 5; until 10")
+        w.take_over()
+        w.facts.discard("worker")
+        w.programs["worker"].terminate()
+
+
+if __name__ == "__main__":
+    generated_world.enter()
+    checks.run(*checks.bind(Machine(), test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
+                            test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable))
