@@ -3,5 +3,7 @@
 set -eu
 while read -r seed description; do
     [[ $seed == \#* || -z $seed ]] && continue
-    "$1" --seed "$seed" || { echo "FAILED seed $seed: $description"; exit 1; }
+    options=(--seed "${seed%:*}")
+    [[ $seed == *:* ]] && options+=(--scenario "${seed#*:}")
+    "$1" "${options[@]}" || { echo "FAILED seed $seed: $description"; exit 1; }
 done <"$(dirname "$0")/sim.txt"

@@ -14,8 +14,10 @@ bool jm_approval_is_open(const struct jm_job *j) {
 
 static void request_decision(struct job_model *m, const struct jm_job *j) {
     const struct model_schedule *s = schedule_model_find(m->schedules, j->schedule_seq);
+    /* If the workflow has left the step's queue, only the rule of that queue applies. */
+    const bool is_owner = s && model_uses_queue(s, j->queue_hash);
     struct jm_audience a = {
-        .rules = {jm_rule_for(m, s ? s->notify : j->schedule_rule, j->queue_hash),
+        .rules = {jm_rule_for(m, is_owner ? s->notify : j->schedule_rule, j->queue_hash),
                   jm_rule_for(m, (struct jm_rule){0}, j->queue_hash)}};
     const unsigned events[] = {JM_EVENT(APPROVAL), JM_EVENT(APPROVAL)};
 

@@ -358,15 +358,20 @@ void model_close_failure(struct schedule_model *m, const struct jm_job *job, boo
         report_closed(m, s);
 }
 
+bool model_uses_queue(const struct model_schedule *s, uint64_t queue_hash) {
+    bool has_queue = s->graph.count == 0 && s->queue_hash == queue_hash;
+
+    for (size_t i = 0; s->graph.count > 0 && i < s->step_queues_count; i++)
+        has_queue |= s->step_queues[i] == queue_hash;
+    return has_queue;
+}
+
 /* Returns the job @seq with the rule of the deleted @s, unless @s has left the job's queue. */
 static struct jm_job with_rule(struct schedule_model *m, const struct model_schedule *s,
                                uint64_t seq) {
     struct jm_job job = *job_model_find(m->job_model, seq);
-    bool has_queue = s->graph.count == 0 && s->queue_hash == job.queue_hash;
 
-    for (size_t i = 0; s->graph.count > 0 && i < s->step_queues_count; i++)
-        has_queue |= s->step_queues[i] == job.queue_hash;
-    if (has_queue && m->level >= FSM_VERDICT_LEVEL)
+    if (model_uses_queue(s, job.queue_hash) && m->level >= FSM_VERDICT_LEVEL)
         job.schedule_rule = s->notify;
     return job;
 }

@@ -488,6 +488,8 @@ void model_health_job(struct schedule_model *m, struct model_schedule *s, const 
 /* A retry has completed one job of the run that begins with @first. */
 void model_health_mended(struct schedule_model *m, struct model_schedule *s,
                          struct model_job *first);
+/* Returns true if the current definition of @s has a job in the queue with @queue_hash. */
+bool model_uses_queue(const struct model_schedule *s, uint64_t queue_hash);
 /* Returns true if the run that begins with the job @first is among the newest 20. */
 bool model_is_recent(const struct model_schedule *s, uint64_t first);
 void model_health_line(struct schedule_model *m, struct model_schedule *s,
