@@ -18,7 +18,6 @@
 #include "core/fsm/jobs/batch_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/store.h"
-#include "core/fsm/workflows/workflows_shared.h"
 #include "lib/job/job_id.h"
 #include "base/array.h"
 #include "base/heap.h"
@@ -310,8 +309,7 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
         return r;
     rec.after_met = true;
     after_unlink(f, j->seq);
-    r = jobs_release(f, a, j, &rec, e);
-    return r < 0 ? r : approvals_note_ready(f, a, j);
+    return jobs_release(f, a, j, &rec, e);
 }
 
 static int cancel(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t when,

@@ -320,7 +320,7 @@ static int happen(struct fsm *f, struct apply *a, struct fsm_job *j, const struc
         return r;
     if (rec.attempt_until_ms != 0 && rec.attempt_until_ms <= now_ms)
         return end_attempt(f, a, j, &rec, e, s->task_wait_ms);
-    if (rec.approval.len > 0)
+    if (j->holds == FSM_HOLD_APPROVAL) /* with another hold, the step has not opened yet */
         return approvals_expire(f, a, j, &rec, e);
     if (rec.end_by_ms > 0 && rec.end_by_ms <= now_ms)
         return end_all(f, a, j, &rec, e);

@@ -522,7 +522,9 @@ int jobs_release(struct fsm *f, struct apply *a, struct fsm_job *j, struct recor
     f->output.jobs_released = f->output.jobs_released || j->holds == 0;
     rec->updated_index = a->index;
     r = due_follow(f, j, rec);
-    return r < 0 ? r : jobs_put_unfinished(f, rec, e);
+    if (r == 0)
+        r = jobs_put_unfinished(f, rec, e);
+    return r < 0 ? r : approvals_note_ready(f, a, j);
 }
 
 int jobs_move(struct fsm *f, struct apply *a, struct fsm_job *j, struct fsm_worker *to) {

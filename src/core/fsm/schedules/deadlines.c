@@ -29,6 +29,7 @@
 /* The lower bound for a duration limit that is given as a multiple of the usual duration. Short
  * runs easily take several times their usual duration. */
 #define MULTIPLE_MS_MIN 10000
+#define LENGTH_MS_MAX (INT64_MAX / 4) /* adding the timeouts of approvals cannot overflow */
 #define TICKS_MAX (FSM_SCHEDULE_OPEN_MAX + FSM_SCHEDULE_BUFFERED_MAX)
 
 struct run_deadlines {
@@ -357,7 +358,8 @@ static int64_t long_of(const struct fsm *f, const struct record_schedule_spec *w
     int64_t usual_ms;
 
     if (w->longer_than_ms >= 0)
-        return w->longer_than_ms;
+        return MIN(w->longer_than_ms,
+                   f->feature_level >= FSM_APPROVAL_LEVEL ? LENGTH_MS_MAX : INT64_MAX);
     usual_ms = health_usual_ms(&f->work->rec);
     return usual_ms > 0 ? MAX(usual_ms * -w->longer_than_ms / 1000, floor_ms) : 0;
 }

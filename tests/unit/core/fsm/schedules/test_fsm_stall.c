@@ -904,6 +904,9 @@ static int with_approvals(void **state) {
     return 0;
 }
 
+#define APPROVAL_FOR_A_DAY "\xa2\x02\x05\x08\x80\xb8\x99\x29"
+#define DELAY_OF_A_MINUTE "\xc8\x01\xe0\xd4\x03"
+
 static void decide(uint64_t run, unsigned step, bool reject) {
     Chronos__Internal__V1__DecideApproval d = CHRONOS__INTERNAL__V1__DECIDE_APPROVAL__INIT;
 
@@ -918,9 +921,7 @@ static void decide(uint64_t run, unsigned step, bool reject) {
 /* Goal: an open approval does not delay the report of a failed step, which is sent once. */
 static void test_failure_during_an_approval(void **state) {
     const uint64_t s =
-        steps_put(&x, &(struct put_args){.name = "s",
-                                         .steps = "a b",
-                                         .job = "\xa2\x02\x05\x08\x80\xb8\x99\x29" /* a day */});
+        steps_put(&x, &(struct put_args){.name = "s", .steps = "a b", .job = APPROVAL_FOR_A_DAY});
     const uint64_t run = tick_in(s, DAY);
 
     (void) state;
@@ -932,6 +933,34 @@ static void test_failure_during_an_approval(void **state) {
     assert_string_equal(sent("s"), "F");
     decide(run, 1, /* reject= */ false);
     assert_string_equal(sent("s"), "F");
+}
+
+/* Goal: an approval with a delay, which only the API rejects, opens after the delay. Its timeout
+ * starts then. */
+static void test_approval_with_a_delay(_unused_ void **state) {
+    const uint64_t s = steps_put(
+        &x, &(struct put_args){
+                .name = "s", .steps = "a b", .job = DELAY_OF_A_MINUTE APPROVAL_FOR_A_DAY});
+    const uint64_t run = tick_in(s, DAY);
+
+    pass(DAY);
+    decide(run, 0, /* reject= */ false);
+    assert_null(fsm_job_find(x.f, run));
+    assert_non_null(fsm_job_find(x.f, run + 1));
+    pass(MINUTE);
+    assert_null(fsm_job_find(x.f, run + 1));
+}
+
+/* Goal: an approval cannot overflow a limit of the duration that only the API rejects. */
+static void test_approval_with_the_longest_limit(_unused_ void **state) {
+    const uint64_t s = steps_put(
+        &x, &(struct put_args){
+                .name = "s", .steps = "a", .job = APPROVAL_FOR_A_DAY, .longer_than_ms = INT64_MAX});
+    const uint64_t run = tick_in(s, DAY);
+
+    pass(HOUR);
+    decide(run, 0, /* reject= */ false);
+    assert_health(s, NONE);
 }
 
 int main(void) {
@@ -989,6 +1018,9 @@ int main(void) {
                                         tear_down),
         cmocka_unit_test_setup_teardown(test_usual_overlap_is_healthy, with_backstop, tear_down),
         cmocka_unit_test_setup_teardown(test_failure_during_an_approval, with_approvals, tear_down),
+        cmocka_unit_test_setup_teardown(test_approval_with_a_delay, with_approvals, tear_down),
+        cmocka_unit_test_setup_teardown(test_approval_with_the_longest_limit, with_approvals,
+                                        tear_down),
     };
 
     return cmocka_run_group_tests_name("fsm stall", tests, NULL, NULL);
