@@ -238,7 +238,8 @@ static void done(void *arg, const struct replica_proposed *res) {
     const struct mono now = replica_iteration_at(r);
     bool all = res->status == REPLICA_OK;
 
-    t->paid_at.ns = MAX(t->paid_at.ns, now.ns + mono_diff_ns(now, x->proposed_at) / 2);
+    if (replica_is_leader(r)) /* otherwise, the state has been reset */
+        t->paid_at.ns = MAX(t->paid_at.ns, now.ns + mono_diff_ns(now, x->proposed_at) / 2);
     for (size_t i = 0; all && i < res->output->results_count; i++)
         all = res->output->results[i].code == FSM_OK;
     if (!all && replica_is_leader(r) && res->status != REPLICA_STOPPING) {
