@@ -255,7 +255,8 @@ def test_dry_run(c, w):
     tab(APP, "KEY=right", "# chronos: planned", "0 3 31 1 * root /opt/planned")
     w.settle()
     for old, new, remedy in (("0 3 31 1 *", "0 4 31 1 *", "edit that file"), ("/opt/planned", "true", "edit that file"),
-                             ("right", "wrong", "edit that file"), ("name: planned", "name: copy", "remove that label")):
+                             ("right", "wrong", "edit that file"),
+                             ("name: planned", "name: copy", "remove that label")):
         for options in ["--dry-run"], []:
             code, err = apply(old, new, *options)
             c.check(f"{new} is rejected with {options}", code == 1 and remedy in err, (code, err))
