@@ -52,6 +52,7 @@ void replica_own_alarms(struct replica *r, const struct alarm_sink *out) {
 
     alarm_emit(&own, &r->divergence.alarm);
     alarm_emit(&own, &r->disk_space.alarm);
+    alarm_emit(&own, &r->disk_space.inodes_alarm);
     alarm_emit(&own, &r->scrub.alarm);
     alarm_emit(&own, &r->clock.alarm);
     controllers_alarms(r, &own);

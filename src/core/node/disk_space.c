@@ -93,9 +93,7 @@ static void judge(struct replica *r) {
     struct disk_space *d = &r->disk_space;
     uint64_t reserve = MAX(r->o.disk_reserve_bytes, d->total_bytes / RESERVE_PART);
     bool quota = r->snapshots.no_room == -EDQUOT; /* the file system's numbers do not show it */
-    const uint64_t inode_reserve = MIN(d->found.total_inodes / RESERVE_PART, RESERVE_INODES_MAX);
-    const bool lacks_bytes = is_below(d->free_bytes, reserve, d->low);
-    bool low = quota || lacks_bytes || is_below(d->found.free_inodes, inode_reserve, d->low);
+    bool low = quota || is_below(d->free_bytes, reserve, d->low);
 
     if (r->o.disk_reserve_bytes == 0)
         low = false; /* switched off */
@@ -103,9 +101,8 @@ static void judge(struct replica *r) {
         log_warn(r->env.log,
                  low ? "disk is nearly full; rejecting new jobs"
                      : "disk has enough free space again",
-                 "free_bytes=%llu reserve_bytes=%llu free_inodes=%llu reserve_inodes=%llu",
-                 (unsigned long long) d->free_bytes, (unsigned long long) reserve,
-                 (unsigned long long) d->found.free_inodes, (unsigned long long) inode_reserve);
+                 "free_bytes=%llu reserve_bytes=%llu", (unsigned long long) d->free_bytes,
+                 (unsigned long long) reserve);
     if (low != d->low)
         replica_snapshot_now(r); /* what the log can give back; what could not be made durable */
     d->low = low;
@@ -118,12 +115,6 @@ static void judge(struct replica *r) {
         alarm_set(&d->alarm, ALARM_DISK_FULL, "",
                   "the disk quota of the data directory is exhausted; new jobs are rejected if too "
                   "few nodes have free space");
-    else if (!lacks_bytes)
-        alarm_set(&d->alarm, ALARM_DISK_FULL, "",
-                  "%llu inodes free of %llu, of which %llu are reserved, so the file system must "
-                  "have fewer files; new jobs are rejected if too few nodes have free space",
-                  (unsigned long long) d->found.free_inodes,
-                  (unsigned long long) d->found.total_inodes, (unsigned long long) inode_reserve);
     else
         alarm_set(&d->alarm, ALARM_DISK_FULL, "",
                   "%llu MiB free of %llu MiB, of which %llu MiB are reserved; new jobs are "
@@ -132,6 +123,20 @@ static void judge(struct replica *r) {
                   (unsigned long long) (d->total_bytes / MIB),
                   (unsigned long long) (reserve / MIB));
     hand_over(r);
+}
+
+/* A shortage of inodes only raises an alarm, because rejecting jobs would save none. */
+static void judge_inodes(struct replica *r) {
+    struct disk_space *d = &r->disk_space;
+    const uint64_t reserve = MIN(d->found.total_inodes / RESERVE_PART, RESERVE_INODES_MAX);
+    const bool was_low = d->inodes_alarm.kind != ALARM_NONE;
+
+    alarm_clear(&d->inodes_alarm);
+    if (r->o.disk_reserve_bytes > 0 && is_below(d->found.free_inodes, reserve, was_low))
+        alarm_set(&d->inodes_alarm, ALARM_INODES, "",
+                  "%llu inodes free of %llu; the node stops if it cannot create a file",
+                  (unsigned long long) d->found.free_inodes,
+                  (unsigned long long) d->found.total_inodes);
 }
 
 /* Runs on the bulk thread, or on the loop while the node sleeps. */
@@ -157,8 +162,10 @@ static void look_done(struct disk_job *job) {
     d->known = true;
     d->free_bytes = d->found.free_bytes;
     d->total_bytes = d->found.total_bytes;
-    if (!r->failed)
-        judge(r);
+    if (r->failed)
+        return;
+    judge(r);
+    judge_inodes(r);
 }
 
 void disk_space_turn(struct replica *r) {

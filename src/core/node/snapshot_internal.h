@@ -216,7 +216,7 @@ struct disk_space {
     bool most_low;         /* of the voters */
     struct mono hand_over; /* when leadership may be offered again */
     struct mono at;        /* of the next look */
-    struct alarm alarm;
+    struct alarm alarm, inodes_alarm;
 };
 
 void disk_space_turn(struct replica *r);

@@ -42,6 +42,9 @@ static const struct alarm_type {
         {"disk_full", "node", .critical = true, .lasting = true,
          .advice = {MANUAL(
              "Free disk space on that host, but delete nothing in the data directory")}},
+    [ALARM_INODES] = {"inodes", "node", .lasting = true,
+                      .advice = {MANUAL(
+                          "Delete files on that file system, but none in the data directory")}},
     [ALARM_SCRUB] = {"scrub", "node", .lasting = true,
                      .advice = {MANUAL("Check the disk of that host")}},
     [ALARM_DIVERGED] = {"diverged", "node", .critical = true, .lasting = true,

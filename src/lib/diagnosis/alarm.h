@@ -53,6 +53,7 @@ enum alarm_kind {
     ALARM_RATE_KEYS_FULL,
     ALARM_QUEUE_FAILING,
     ALARM_QUEUE_NO_WORKER, /* the part of ALARM_NO_WORKER for one queue; see unmatched.h */
+    ALARM_INODES,
     ALARM_KINDS
 };
 

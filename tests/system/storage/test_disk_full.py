@@ -452,13 +452,12 @@ def test_inodes(c):
     for path in fillers:
         path.touch()
     c.check("an alarm precedes the use of the last inode", checks.poll_for(
-        lambda: any("disk_full" in a and "inodes free of 2000" in a and "fewer files" in a for a in alarms(cluster)),
+        lambda: any(a.startswith("node 1: inodes") and "inodes free of 2000" in a for a in alarms(cluster)),
         30, 0.2), alarms(cluster))
-    c.check("new jobs are rejected", not takes_jobs(node))
+    c.check("jobs are still accepted", takes_jobs(node))
     for path in fillers:
         path.unlink()
     c.check("deleting files ends the alarm", checks.poll_for(lambda: not alarms(cluster), 30, 0.2), alarms(cluster))
-    c.check("and jobs are accepted again", checks.poll_for(lambda: takes_jobs(node), HEALED_S))
     stop()
     start_with(0)
     c.equal("that file system has no inode count", os.statvfs(node.data_dir).f_files, 0)

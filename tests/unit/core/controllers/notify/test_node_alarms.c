@@ -258,7 +258,8 @@ static void test_report_of_a_dead_leader(void **state) {
     static const bool lasts[ALARM_KINDS] = {
         [ALARM_DISK_FULL] = true,     [ALARM_SCRUB] = true,       [ALARM_DIVERGED] = true,
         [ALARM_CLOCK_SUSPECT] = true, [ALARM_CERTIFICATE] = true, [ALARM_BACKUP_OVERDUE] = true,
-        [ALARM_SECRET_KEY] = true,    [ALARM_SETTINGS] = true,    [ALARM_SECRET_KEY_FIPS] = true};
+        [ALARM_SECRET_KEY] = true,    [ALARM_SETTINGS] = true,    [ALARM_SECRET_KEY_FIPS] = true,
+        [ALARM_INODES] = true};
     struct node_world w;
 
     (void) state;

@@ -66,6 +66,7 @@ static const struct alarm_case {
     [ALARM_RATE_KEYS_FULL] = {"rate_keys_full", .subject = ""},
     [ALARM_QUEUE_FAILING] = {"queue_failing", .subject = "queue x", .queue = "x"},
     [ALARM_QUEUE_NO_WORKER] = {"no_worker", .subject = "queue x", .queue = "x"},
+    [ALARM_INODES] = {"inodes", .subject = "node 1"},
 };
 
 static struct api_client *client;
