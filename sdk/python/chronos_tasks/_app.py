@@ -472,7 +472,8 @@ class App:
             with Client(self._address, token=token, tls=self._tls) as client:
                 names = client._run(client._calls.outdated_schedules(self._schedules))
             if names:
-                log.warning("declared schedules are missing from the cluster or have other times: %s; run %s",
+                log.warning("declared schedules are missing from the cluster or have other times: %s; run %s, unless "
+                            "their queues are outside this token's scope",
                             ", ".join(names), self._sync_command)
 
     def _require_name(self) -> None:

@@ -121,7 +121,7 @@ class AsyncProcess(HandlerProcess[C]):
             context._stop(reason)
             # A task that is cancelled before its first step would not report.
             self._loop.call_soon(self._cancel, number)
-        elif reason == "lost":  # The job cannot complete, and a kill would also end the other jobs of this process.
+        elif reason == "lost":  # The job cannot complete.
             stages.abandon_after_stop()
         else:
             stages.cancel_tasks(functools.partial(self._cancel_stage, context))
@@ -149,8 +149,6 @@ class AsyncProcess(HandlerProcess[C]):
     async def _end_abandoned(self, number: int, context: C, stages: Stages) -> None:
         """Ends the running stages, and then takes the same steps as after any other handler."""
         await asyncio.sleep(0)  # An eager task factory runs this before _detach_handler() has recorded the attempt.
-        if not (self._is_isolated or self._link.status[SHUTTING_DOWN]):
-            self.send(0, "retire", "has a suspended handler, which may hold locks")
         await stages.end_tasks(functools.partial(self._cancel_stage, context))
         try:
             thread = ThreadPoolExecutor(1)  # The default executor may have no free thread.

@@ -118,6 +118,9 @@ class HandlerProcess(Generic[C]):
         self._call_stop_hooks(context)
         self._flusher.flush()
 
+    def outlives_attempts(self) -> bool:
+        return not self._is_isolated
+
     def may_abandon(self) -> bool:
         return True
 

@@ -32,6 +32,9 @@ _enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", defaul
 class Process(Protocol):
     """The part of a handler process that abandons handlers. `context` is the handler's Context."""
 
+    def outlives_attempts(self) -> bool:
+        """Returns True if the other tasks and threads of an abandoned handler would continue."""
+
     def may_abandon(self) -> bool:
         """Returns False if other jobs could need the caller's thread, or the locks of its handler."""
 
@@ -214,6 +217,8 @@ class Stages:
 
     def _hides(self, reason: str | None) -> bool:
         """Returns True if a request to stop with this reason must not reach the code outside the stages."""
+        if reason == "lost" and self._process and self._process.outlives_attempts():
+            return False  # Only the handler can end its other work before the next attempt starts.
         return reason in ("shutdown", "lost") and self._has_stages and self._context._may_resume() and not (
             self._is_finishing or self._context.raise_on_return)
 

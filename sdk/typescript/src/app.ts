@@ -411,7 +411,7 @@ export class App {
     await worker.ready();
     const names = (await outdated(connection, this.#schedules)).join(', ');
     const problem = 'declared schedules are missing from the cluster or have other times';
-    if (names) worker.log(`${problem}: ${names}; call syncSchedules()`);
+    if (names) worker.log(`${problem}: ${names}; call syncSchedules(), unless their queues are outside this token's scope`);
   }
 
   #requireName(): void {

@@ -317,7 +317,8 @@ export class Attempt implements CheckpointOwner {
 
   /** Asks the handler to stop. */
   stop(cause: StopCause, hasExpired = isExpiry(cause, this.assignment)): void {
-    if (cause === 'shutdown' || cause === 'lost') this.hideStop(cause);
+    // In a shared process, only the handler can end its work outside the stages before the next attempt starts.
+    if (cause === 'shutdown' || (cause === 'lost' && this.link.isIsolated)) this.hideStop(cause);
     // Without a lease, a save would wait for longer than the handler may run.
     if (cause === 'lost') this.openedCheckpoint?.close(new Stopped(cause));
     if (this.isFailing) return;
@@ -440,10 +441,6 @@ export class Attempt implements CheckpointOwner {
     const stages = hasCheckpoint && this.mayReturn() ? this.checkpoint.hideStop() : undefined;
     if (!stages) return;
     const reason = (this.parkedBy = new Stopped(cause));
-    if (this.link.outlastsReturn?.()) {
-      const advice = 'acquire them inside a stage, or use throwOnReturn';
-      this.link.log(`abandoning the handler of job ${this.context.jobId}, because ${reason.message}; it keeps its locks and connections, so ${advice}`);
-    }
     this.abortStages(reason);
     void stages.then(() => {
       this.isRunning = false;

@@ -335,16 +335,21 @@ def test_lost_cleanup(c):
                    if each["attempt"]["job_id"] != neighbour.id]
         post(cluster.addresses, "ReportTasks", {"cursor": poll["cursor"], "reports": reports}, "")
         wait_for(lambda: all(map(w.written, jobs)), WAIT_S)
-        if w.name != "shared, edition 2":
+        is_shared = w.name.startswith("shared")
+        if not is_shared:
             program = pathlib.Path("/proc", (w.directory / "program").read_text(), "cmdline")
             c.check(f"{w.name}: the program of a lost attempt ends", poll_for(lambda: not is_alive(program), WAIT_S))
         w.touch("overdue")  # The abandoned handlers must not continue.
         c.equal(f"{w.name}: the worker takes further jobs", finished(w.submit("count", {"saves": 1})).result, 0)
         w.touch("neighbour")
         c.equal(f"{w.name}: the loss does not affect another job", finished(neighbour).state, "completed")
-        c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stages, and its process exits",
-                (poll_for(lambda: all(map(w.has_exited, jobs)), WAIT_S), [w.noted(job)[1:] for job in jobs]),
-                (True, [["overdue"], ["overdue", "left"], ["overdue"]]))
+        if is_shared:
+            c.equal(f"{w.name}: the whole handler of a lost attempt is cancelled", [w.noted(job)[1:] for job in jobs],
+                    [["overdue", "destroy"], ["overdue", "left", "destroy"], ["overdue", "left", "destroy"]])
+        else:
+            c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stages, and its process exits",
+                    (poll_for(lambda: all(map(w.has_exited, jobs)), WAIT_S), [w.noted(job)[1:] for job in jobs]),
+                    (True, [["overdue"], ["overdue", "left"], ["overdue"]]))
         w.drain()
 
 

@@ -152,19 +152,20 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
     });
 
     for (const cause of ['shutdown', 'lost']) {
-      withWorker(`a stop with the cause ${cause} reaches only the code inside the stages`, async ({ remote, launch }) => {
+      const reachesAll = cause === 'lost' && !isolate;
+      withWorker(`a stop with the cause ${cause} reaches ${reachesAll ? 'the whole handler' : 'only the code inside the stages'}`, async ({ remote, launch }) => {
         const ways = ['plain', 'resumed', 'concurrent', 'saving', 'throwing'];
         let cursor;
         const CHRONOS_ADDRESS = await proxy((body) => void (cursor = body.cursor));
         const worker = launch({ concurrency: ways.length, drainTimeoutMs: 100 }, { CHRONOS_ADDRESS });
         const jobs = await remote('outside').submitMany(ways);
         await until(() => eventsOf(worker).length === ways.length);
-        const expected = ['destroy throwing', ...Array(5).fill(`stopped ${cause}`)];
+        const destroyed = reachesAll ? [...ways].sort() : ['throwing'];
+        const expected = [...destroyed.map((way) => `destroy ${way}`), ...Array(5).fill(`stopped ${cause}`)];
         if (cause === 'lost') {
           const reports = eventsOf(worker).map((event) => ({ attempt: JSON.parse(event.replace('attempt ', '')), outcome: 'ATTEMPT_OUTCOME_FAILED' }));
           assert.ok((await post('/v1/workers/report', JSON.stringify({ cursor, reports }))).ok);
           await until(() => eventsOf(worker).length >= ways.length + expected.length);
-          if (!isolate) await until(() => worker.output.match(/abandoning the handler of job/g)?.length === ways.length - 1);
         }
         worker.child.kill('SIGTERM');
         assert.equal(await worker.exit, 0);
