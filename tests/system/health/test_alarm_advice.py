@@ -29,7 +29,7 @@ PARTS, FOLLOWED = [], set()
 # The kinds that no part raises: the file and the function of the test that does, and the reason.
 ELSEWHERE = {
     "SCRUB": ("tests/system/storage/test_scrub.py", "damage_log", "That test follows it until no alarm remains."),
-    "INODES": ("tests/system/storage/test_disk_full.py", "test_inodes", "That test deletes files until no alarm remains."),
+    "INODES": ("tests/system/storage/test_disk_full.py", "test_inodes", "That test follows it to its end."),
     "RETENTION_BEHIND": ("tests/unit/core/controllers/test_node_retention.c", "ALARM_RETENTION_BEHIND",
                          "Work takes no virtual time, so the removal cannot lag."),
     "RATE_KEYS_FULL": ("tests/unit/core/controllers/queues/test_node_queue_health.c", "test_rate_keys_full",

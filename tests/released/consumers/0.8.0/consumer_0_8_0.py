@@ -244,7 +244,8 @@ class UnitTests(unittest.TestCase):
 
     def test_saves(self) -> None:
         saves: list[Checkpoint] = []
-        self.assertEqual(asyncio.run(testing.run_async(app, count.request(3), checkpoint=Checkpoint(1), saves=saves)), 6)
+        resumed = testing.run_async(app, count.request(3), checkpoint=Checkpoint(1), saves=saves)
+        self.assertEqual(asyncio.run(resumed), 6)
         self.assertEqual([each.value for each in saves], [2, 3, 3, 3])
 
     def test_draining(self) -> None:
@@ -337,7 +338,8 @@ class ClusterTests(unittest.TestCase):
         assert waiting.opened_at and waiting.expires_at
         self.assertEqual(waiting.expires_at - waiting.opened_at, timedelta(hours=1))
         decided = client.run(run.id).approve("gate", value={"version": 2}, reason="tested")
-        self.assertEqual((decided.state, decided.value, decided.reason), ("approved", {"version": 2}, "audited: tested"))
+        self.assertEqual((decided.state, decided.value, decided.reason),
+                         ("approved", {"version": 2}, "audited: tested"))
         info = run.wait(WAIT)
         self.assertEqual((info.state, info.approvals["gate"].decided_at), ("completed", decided.decided_at))
         self.assertRaises(ApiError, client.run(run.id).reject)
