@@ -101,6 +101,19 @@ def test_replacement_keeps_cron(c: checks.Checks, machine: Machine) -> None:
     c.equal("which ends it too", (alarms(w), w.try_command("check")[0]), ("", 0))
 
 
+def test_lost_ticks_that_wait(c: checks.Checks, machine: Machine) -> None:
+    """The overlap policy makes all but the first lost tick wait. They are still manual runs for the host."""
+    w = mirrored_host(machine)
+    last = minute(w)
+    w.command("schedule update plain --overlap skip")
+    w.command("schedule pause plain")
+    perform(w, "until 10; until 10; until 10")
+    w.command("schedule resume plain")
+    w.command("schedule run-lost plain --from 10m")
+    perform(w, "wait 20")
+    c.equal("each lost tick runs", starters(w, "plain", last), ["chronos"] * 3)
+
+
 def test_disable_without_worker(c: checks.Checks, machine: Machine) -> None:
     """With `until -2`, the worker still has its lease when the command runs."""
     for stop, count in ("stop worker; until 10; until 10", 2), ("until -2; kill worker; until 6", 1):
@@ -167,4 +180,5 @@ def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
 if __name__ == "__main__":
     generated_world.enter()
     checks.run(*checks.bind(Machine(), test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
-                            test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable))
+                            test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
+                            test_lost_ticks_that_wait))

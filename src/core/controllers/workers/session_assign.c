@@ -167,7 +167,7 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     a->inputs_error = inputs.error;
     a->item = pack_binary(rec.item);
     a->position = rec.position;
-    session_cron_describe(s, &rec, a);
+    session_cron_describe(s, j->seq, &rec, a);
     if (rec.member_of > 0 && (a->member_of = arena_alloc(&s->arena, JOB_ID_BYTES_MAX)))
         job_id_format(rec.member_of, a->member_of);
     return a->schedule_id && a->member_of ? a : NULL;

@@ -126,19 +126,38 @@ void session_cron_flush(struct worker_session *s) {
 
 /* ---- attempts -------------------------------------------------------------------------------- */
 
-void session_cron_describe(struct worker_session *s, const struct record_job *rec,
+/* Returns the reason for which the run of @job was requested. If the run has waited for an earlier
+ * one, only the history of its @schedule has that reason. */
+static int32_t cause_of(struct fsm *f, const Chronos__Internal__V1__ScheduleRecord *schedule,
+                        uint64_t seq, const struct record_job *job, struct arena *arena) {
+    Chronos__Internal__V1__TickRecord *line;
+
+    if (!schedule || job->tick_reason != (int32_t) REASON(BUFFERED))
+        return job->tick_reason;
+    for (uint64_t at = schedule->next_ordinal; at > schedule->first_ordinal; at--)
+        if (fsm_read_tick(f, schedule->seq, at - 1, arena, &line) == 0 && line->fired &&
+            line->job_seq == seq)
+            return (int32_t) line->cause;
+    return job->tick_reason;
+}
+
+void session_cron_describe(struct worker_session *s, uint64_t seq, const struct record_job *rec,
                            Chronos__Internal__V1__AssignmentBytes *io) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SESSION_ARENA_BYTES_MAX};
+    struct fsm *f = replica_fsm(s->replica);
+    Chronos__Internal__V1__ScheduleRecord *schedule = NULL;
     const Chronos__V1__ScheduleSpec *spec;
+    int32_t cause;
 
     if (record_job_schedule(rec) == 0 ||
         !memmem(rec->spec.data, rec->spec.len, CRONTAB_ENTRY_LABEL, strlen(CRONTAB_ENTRY_LABEL)))
         return;
-    spec = cron_report_entry(replica_fsm(s->replica), record_job_schedule(rec), &arena, NULL);
+    spec = cron_report_entry(f, record_job_schedule(rec), &arena, &schedule);
+    cause = cause_of(f, schedule, seq, rec, &arena);
     io->is_entry = spec && cron_entry_is_of(spec, s->worker_id);
     /* An @reboot schedule has no ticks that a user could backfill. Its host has asked for this. */
-    io->is_manual = rec->retry_of > 0 || rec->tick_reason == (int32_t) REASON(TRIGGER) ||
-                    (rec->tick_reason == (int32_t) REASON(BACKFILL) &&
+    io->is_manual = rec->retry_of > 0 || cause == (int32_t) REASON(TRIGGER) ||
+                    (cause == (int32_t) REASON(BACKFILL) &&
                      !(spec && spec->n_cron > 0 && cron_is_reboot(spec->cron[0])));
     io->is_extra = io->is_manual || fsm_job_is_repeated(rec);
 }

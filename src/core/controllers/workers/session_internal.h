@@ -137,8 +137,8 @@ void session_cron_report(struct worker_session *s, const Chronos__V1__WorkerCron
 /* Notes the sessions whose crontab entries @out may affect. session_cron_flush() tells them. */
 void session_cron_applied(struct replica *r, const struct fsm_output *out);
 void session_cron_flush(struct worker_session *s);
-/* Sets is_entry, is_extra and is_manual in the assignment of @rec. */
-void session_cron_describe(struct worker_session *s, const struct record_job *rec,
+/* Sets is_entry, is_extra and is_manual in the assignment of the job @seq. */
+void session_cron_describe(struct worker_session *s, uint64_t seq, const struct record_job *rec,
                            Chronos__Internal__V1__AssignmentBytes *io);
 /* If the worker has started the attempt @io itself, replaces @io with the worker's own reference.
  * io->job_id must have SESSION_JOB_ID_BYTES. */
