@@ -384,7 +384,8 @@ static Chronos__V1__Alarm *message_of(const struct alarm *x, struct arena *a) {
             arena_strdup(a, labels_fill(own->advice[i].text, id, filled, sizeof(filled)));
 
         m->actions[i] = text ? diagnosis_action(a, own->advice[i].kind, text, id, 0) : NULL;
-        ok = m->actions[m->alarm.n_actions++];
+        m->alarm.n_actions++;
+        ok = m->actions[i];
         if (ok && is_of_task(x))
             m->actions[i]->target = m->alarm.subject;
     }
