@@ -3,6 +3,7 @@
 // A program whose parent has exited is no longer a descendant of the worker. A handler process therefore gets a tag in
 // its environment, which its programs inherit. A tag ends with a slash, and extends that of the process that assigns it.
 // Without /proc, the functions reach only the given processes and their process groups.
+import { spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { familyOf, orphansOf, TAG, taggedProcesses, tagOfProcess } from './proc';
 
@@ -28,9 +29,13 @@ export function kill(pid: number, signal: 'SIGKILL' | 'SIGSTOP' = 'SIGKILL'): vo
   }
 }
 
+function suspendAll(pids: readonly number[]): void {
+  for (const pid of pids) kill(pid, 'SIGSTOP');
+}
+
 /** Suspends all the processes first. Otherwise a shell could run its next command when its child is killed. */
 export function killAll(pids: readonly number[]): void {
-  for (const pid of pids) kill(pid, 'SIGSTOP');
+  suspendAll(pids);
   for (const pid of pids) kill(pid);
 }
 
@@ -54,23 +59,45 @@ function extendsAny(tag: string, tags: ReadonlySet<string>): boolean {
   return false;
 }
 
-/** Kills the processes that `find` returns, with their descendants. Returns true if there were any. */
-function killFound(find: () => number[]): boolean {
+/** Passes the processes that `find` returns, with their descendants, to `signal`. Returns all of them. */
+function signalFound(find: () => number[], signal = killAll): number[] {
   const killed = new Set<number>();
   for (let i = 0; i < SEARCHES_MAX; i++) {
     const pids = find().filter((pid) => !killed.has(pid));
     if (pids.length === 0) break;
     const family = [...familyOf(pids).keys()];
     for (const pid of family) killed.add(pid);
-    killAll(family);
+    signal(family);
   }
-  return killed.size > 0;
+  return [...killed];
+}
+
+/** Returns the other processes that have one of the tags or an extension of it. */
+function findTagged(tags: ReadonlySet<string>): number[] {
+  const matches = ([pid, tag]: [number, string]): boolean => pid !== process.pid && extendsAny(tag, tags);
+  return tags.size > 0 ? [...taggedProcesses()].filter(matches).map(([pid]) => pid) : [];
 }
 
 /** Kills the other processes that have one of the tags or an extension of it. Returns true if there were any. */
 export function killTagged(tags: ReadonlySet<string>): boolean {
-  const matches = ([pid, tag]: [number, string]): boolean => pid !== process.pid && extendsAny(tag, tags);
-  return tags.size > 0 && killFound(() => [...taggedProcesses()].filter(matches).map(([pid]) => pid));
+  return signalFound(() => findTagged(tags)).length > 0;
+}
+
+/**
+ * Kills this process, and then its descendants, its group and the processes with one of the tags. In the opposite order,
+ * a handler on another thread would see its program fail, and run its cleanup.
+ */
+export function killSelf(tags: ReadonlySet<string>): void {
+  const find = (): number[] => [...familyOf([process.pid]).keys(), ...findTagged(tags)].filter((pid) => pid !== process.pid);
+  const programs = signalFound(find, suspendAll);
+  try {
+    // Only another process can send signals after this one has been killed.
+    if (programs.length > 0) spawnSync('/bin/sh', ['-c', `kill -9 ${[process.pid, ...programs, -process.pid].join(' ')}`], { stdio: 'ignore' });
+  } finally {
+    // This is reached if there are no programs, or if the shell could not start.
+    killAll(programs);
+    killGroup(process.pid);
+  }
 }
 
 /**
@@ -79,5 +106,5 @@ export function killTagged(tags: ReadonlySet<string>): boolean {
  */
 export function killIsolated(leader: number, tag: string): void {
   killTagged(new Set([tag]));
-  killFound(() => orphansOf(leader).filter((pid) => tagOfProcess(pid) === undefined));
+  signalFound(() => orphansOf(leader).filter((pid) => tagOfProcess(pid) === undefined));
 }

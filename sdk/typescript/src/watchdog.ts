@@ -2,12 +2,11 @@
 // even if a handler blocks the main thread.
 import { Socket } from 'node:net';
 import { workerData } from 'node:worker_threads';
-import { killGroup, killTagged } from './kill';
+import { killSelf } from './kill';
 import { FROM_WORKER_FD, readLines, type WatchdogOptions } from './pipes';
 
 const { port, tags } = workerData as WatchdogOptions;
 
 readLines(new Socket({ fd: FROM_WORKER_FD, writable: false }), port.postMessage.bind(port), () => {
-  killTagged(new Set(tags));
-  killGroup(process.pid);
+  killSelf(new Set(tags));
 });
