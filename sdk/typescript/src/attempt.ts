@@ -180,7 +180,7 @@ export class Attempt implements CheckpointOwner {
   private stageController: AbortController | undefined;
   /** Ends the wait for the handler. It is set only during that wait. */
   private reject: ((error: unknown) => void) | undefined;
-  /** After an uncaught error, this timer ends the wait for the handler. */
+  /** After an uncaught error or the return of the job, this timer ends the wait for the handler. */
   private graceTimer: NodeJS.Timeout | undefined;
   /** It is set only if this object runs the handler. Others exist only for hooks, and lack the attempt's saves. */
   private codec: Codec | undefined;
@@ -393,8 +393,14 @@ export class Attempt implements CheckpointOwner {
   returnJob(aborts: boolean): void {
     this.link.post({ type: 'returning', serial: this.serial });
     this.isRunning = false;
-    if (!aborts) this.parkedBy = new Stopped('shutdown');
-    this.abandon('shutdown');
+    if (aborts) {
+      this.stop('shutdown');
+      // The next attempt may need a lock that the handler releases in its cleanup.
+      this.fail(this.stopReason);
+    } else {
+      this.parkedBy = new Stopped('shutdown');
+      this.abandon('shutdown');
+    }
   }
 
   mayBeLost(): boolean {

@@ -37,7 +37,7 @@ export interface CheckpointOwner {
   wantsReturn(throws: boolean): boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
-  /** Ends the attempt without waiting for its handler, so that the job runs again. Unless `aborts` is true, its signal stays intact. */
+  /** Ends the attempt so that the job runs again. If `aborts` is true, it aborts the signal and gives the handler its grace period. */
   returnJob(aborts: boolean): void;
   /** Returns true if the attempt may have been lost without notice, for example while its process was suspended. */
   mayBeLost(): boolean;

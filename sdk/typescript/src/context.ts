@@ -84,7 +84,8 @@ export interface StageOptions<Given, Result = Given> {
   /**
    * If true, the call aborts the signal and throws Stopped when it returns the job, instead of never settling. Set it if the
    * handler holds a lock, a connection or a slot of a limiter that other jobs need. A `catch` block must then undo nothing.
-   * Until the next call of a stage, every request to stop also reaches the handler.
+   * The job is returned when the handler has ended, or after `killGraceMs`. Until the next call of a stage, every request to stop also
+   * reaches the handler.
    */
   throwOnReturn?: boolean | undefined;
 }

@@ -14,7 +14,7 @@ import { runExitHooks } from './middleware';
 import { wireForm } from './options';
 import { encodeProgress } from './outcome';
 import { type JobRequest, replacedKey, retriesOf } from './request';
-import type { Checkpoint, Job as JobInfo, Member } from './schema';
+import { type Checkpoint, DEFAULTS, type Job as JobInfo, type Member } from './schema';
 import { checkOptions } from './settings';
 import { inputOf } from './snapshot';
 
@@ -101,6 +101,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   const batch = members && { [LOCAL_ID]: { batch: LOCAL_ID, ...countsOf(members) } };
   let stored = encode(checkpoint, 'the checkpoint');
   let interruption: Stopped | undefined;
+  let graceTimer: NodeJS.Timeout | undefined;
   let isDue = draining;
   let interrupt: (error: Stopped) => void;
   const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
@@ -118,8 +119,13 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       return wantsReturn();
     },
     returnJob(aborts) {
-      interrupt((interruption = new Stopped('shutdown')));
-      if (aborts) abort?.(interruption);
+      interruption = new Stopped('shutdown');
+      if (aborts) {
+        abort?.(interruption);
+        graceTimer = setTimeout(interrupt, job.killGraceMs || DEFAULTS.JobSpec.killGraceMs, interruption);
+      } else {
+        interrupt(interruption);
+      }
     },
     mayBeLost: () => false,
   });
@@ -167,7 +173,11 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   };
   addToJSON(context);
   if (members) localMembers.set(context, members);
-  const result = current.run({ context }, () => app.registry.execute(context, inputTasks, (handler) => Promise.race([interrupted, handler()])));
+  const invoke = (handler: () => unknown): Promise<unknown> => Promise.race([interrupted, handler()]).finally(() => {
+    clearTimeout(graceTimer);
+    if (interruption) throw interruption;
+  });
+  const result = current.run({ context }, () => app.registry.execute(context, inputTasks, invoke));
   const json = await result.catch((error: unknown) => {
     if (interruption) return '';
     if (abortOnFailure) abort?.(abortError(error));

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
@@ -17,6 +17,14 @@ const eventsOf = ({ output }) => [...output.matchAll(/^event (.*)\n/gm)].map(([,
 const namesOf = ({ stages }) => stages.map(({ name }) => name);
 /** Returns the number of a finished job's attempts, except those that a busy worker has released. */
 const startsOf = ({ earlierAttempts }) => 1 + earlierAttempts.filter(({ end }) => end !== 'ATTEMPT_END_RELEASED').length;
+/** Returns true if the process exists and is not a zombie. */
+function isAlive(pid) {
+  try {
+    return readFileSync(`/proc/${pid}/cmdline`).length > 0;
+  } catch {
+    return false;
+  }
+}
 const post = (path, body, address = ADDRESS) => fetch(`http://${address}${path}`, {
   method: 'POST', body, headers: { 'Content-Type': 'application/json', Prefer: 'return=minimal' } });
 
@@ -154,13 +162,13 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
     for (const cause of ['shutdown', 'lost']) {
       const reachesAll = cause === 'lost' && !isolate;
       withWorker(`a stop with the cause ${cause} reaches ${reachesAll ? 'the whole handler' : 'only the code inside the stages'}`, async ({ remote, launch }) => {
-        const ways = ['plain', 'resumed', 'concurrent', 'saving', 'throwing'];
+        const ways = ['plain', 'resumed', 'concurrent', 'saving', 'cursor', 'throwing'];
         let cursor;
         const CHRONOS_ADDRESS = await proxy((body) => void (cursor = body.cursor));
         const worker = launch({ concurrency: ways.length, drainTimeoutMs: 100 }, { CHRONOS_ADDRESS });
         const jobs = await remote('outside').submitMany(ways);
         await until(() => eventsOf(worker).length === ways.length);
-        const destroyed = reachesAll ? [...ways].sort() : ['throwing'];
+        const destroyed = reachesAll ? [...ways].sort() : ['cursor', 'throwing'];
         const expected = [...destroyed.map((way) => `destroy ${way}`), ...Array(5).fill(`stopped ${cause}`)];
         if (cause === 'lost') {
           const reports = eventsOf(worker).map((event) => ({ attempt: JSON.parse(event.replace('attempt ', '')), outcome: 'ATTEMPT_OUTCOME_FAILED' }));
@@ -200,6 +208,17 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal(await worker.exit, 0);
       await until(() => eventsOf(worker).length >= 4);
       assert.deepEqual(eventsOf(worker).slice(2), jobs.map(() => 'caught Stopped shutdown'));
+      for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
+    });
+
+    withWorker('with throwOnReturn, the worker waits for the cleanup, but only for killGraceMs', async ({ remote, launch }) => {
+      const worker = launch({ concurrency: 2, drainTimeoutMs: 600_000 });
+      const jobs = [await remote('releasing').submit(500, { killGraceMs: 600_000 }), await remote('releasing').submit(600_000, { killGraceMs: 100 })];
+      await until(() => eventsOf(worker).length === 2);
+      worker.child.kill('SIGTERM');
+      assert.equal(await worker.exit, 0);
+      await until(() => worker.child.stdout.closed);
+      assert.deepEqual(eventsOf(worker).slice(2), ['released 500']);
       for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
     });
 
@@ -291,6 +310,15 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
     });
 
     if (!isolate) return;
+    withWorker('if the worker is killed, a handler ends before its programs', async ({ queue, remote, launch }) => {
+      const worker = launch({ concurrency: 2 });
+      await remote('spawning').submitMany([false, true].map((detached) => ({ detached, file: queue })));
+      await until(() => eventsOf(worker).length === 2);
+      worker.child.kill('SIGKILL');
+      await until(() => !eventsOf(worker).flatMap((event) => event.split(' ')).some(isAlive));
+      assert.equal(existsSync(queue), false);
+    });
+
     withWorker('an isolated handler that blocks its event loop sees the drain', async ({ remote, launch }) => {
       const worker = launch();
       const job = await remote('blocking').submit();
@@ -431,11 +459,15 @@ describe('the test helpers', () => {
   test('with throwOnReturn, an interrupted handler runs its finally block, and its result is ignored', async () => {
     const [app, events] = [new App({ name: 'shop', edition: 2 }), []];
     const task = app.task('release', (_, { stage, attempt }) =>
-      stage('a', { throwOnReturn: true }, () => 'whole').catch(() => 'partial').finally(() => events.push(attempt)));
+      stage('a', { throwOnReturn: true }, () => 'whole').catch(() => 'partial').finally(() => sleep(20).then(() => events.push(attempt))));
     const [{ result }] = await eager(app, () => task.submit(), { interrupt: true });
     assert.deepEqual([result, events], ['whole', [1, 2]]);
     await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
     assert.equal(events.length, 3);
+    const stuck = app.task('stuck', { killGraceMs: 10 }, (_, { stage, attempt }) =>
+      stage('a', { throwOnReturn: true }, () => attempt).catch(() => new Promise(() => undefined)));
+    assert.equal(await eager(app, () => stuck.submit(), { interrupt: true }).then(([job]) => job.result), 1);
+    await assert.rejects(run(app, stuck.request(), { draining: true }), Interrupted);
   });
 
   test('run() passes a saved value in and out', async () => {

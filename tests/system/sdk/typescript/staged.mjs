@@ -1,7 +1,9 @@
 // A worker whose tasks save checkpoints, for checkpoints.mjs. WORKER has its options, and APP those of its app. It prints
 // events as lines that start with "event".
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, Final, Snooze } from 'chronos-tasks';
 
@@ -125,7 +127,8 @@ app.task('outside', async (way, context) => {
     method: () => poll(() => signal.throwIfAborted()),
     check: () => poll(context.throwIfStopped),
   };
-  if (way !== 'resumed' || !saved) await create();
+  if (way === 'cursor') await save(1);
+  else if (way !== 'resumed' || !saved) await create();
   if (way === 'resumed' && !saved) throw await save(true).then(() => new Snooze(0));
   try {
     const names = Object.keys(waits);
@@ -138,6 +141,30 @@ app.task('outside', async (way, context) => {
     await Promise.race(calls);
   } finally {
     say('destroy', way);
+  }
+});
+
+/** Its cleanup takes the given time. */
+app.task('releasing', async (cleanupMs, context) => {
+  try {
+    await context.stage('first', () => (say('first'), waitFor(() => context.draining)));
+    await context.stage('second', { throwOnReturn: true }, () => 1);
+  } finally {
+    await sleep(cleanupMs, 0, { ref: false });
+    say('released', cleanupMs);
+  }
+});
+
+/** Its stage waits for the first of several programs. Its cleanup creates a file. */
+app.task('spawning', async ({ detached, file }, { stage }) => {
+  try {
+    await stage('programs', () => {
+      const programs = Array.from({ length: 10 }, () => spawn('sleep', ['600'], { detached, stdio: 'ignore' }));
+      say(process.pid, ...programs.map(({ pid }) => pid));
+      return Promise.race(programs.map((program) => once(program, 'exit')));
+    });
+  } finally {
+    writeFileSync(file, '');
   }
 });
 
