@@ -340,7 +340,10 @@ static void print_earlier_output(const Chronos__V1__Job *j) {
                                              : j->output_tail;
 
         if (tail.len == 0 && x->output_bytes > 0)
-            printf("\nThe output of attempt %u is no longer kept.\n", x->attempt);
+            printf(
+                "\nThe output of attempt %u is no longer kept with the job. If the node still "
+                "has it in memory,\n\"chronos job logs %s --attempt %u\" prints it.\n",
+                x->attempt, j->id, x->attempt);
         if (tail.len == 0)
             continue;
         if (slice_equal(tail, slice_of(next.data, next.len))) {

@@ -216,7 +216,9 @@ def test_earlier_attempts(c: Checks, w: World) -> None:
     c.equal("an older attempt has its error", w.cli("job", "logs", job_id, "--attempt", "1"), "ValueError: 1\n")
     shown = w.cli("job", "get", job_id)
     c.check("job get shows errors and tracebacks", "ValueError: 1" in shown and "Traceback of attempt 5" in shown)
-    c.check("and notes the output that is gone", "output of attempt 1 is no longer kept" in shown, shown)
+    c.check("and refers to job logs for the output that the job lacks",
+            "output of attempt 1 is no longer kept with the job" in shown
+            and f"logs {job_id} --attempt 1" in shown, shown)
     for with_output in (False, True):
         [job] = w.post("ListJobs", {"task": "flaky", "with_output": with_output})[1]["jobs"]
         c.equal(f"a list with with_output={with_output}", bool(job["earlier_attempts"][5]["output_tail"]), with_output)
