@@ -115,13 +115,14 @@ async function lostTicksByCommand() {
 
   // If the records of a stop were removed, the report says so, and offers no run.
   const counts = { count: 0, unrecorded: 0, undecided: 0, first_tick_ms: 0, last_tick_ms: 0 };
-  const schedules = [{ name: 'sync-orders', host: '', obstacle: '', ...counts, unknown_until_ms: Date.parse('2026-07-01') }];
+  const unknown = { unknown_from_ms: Date.parse('2026-06-30'), unknown_until_ms: Date.parse('2026-07-01') };
+  const schedules = [{ name: 'sync-orders', host: '', obstacle: '', ...counts, ...unknown }];
   await page.route('**/v1/ListLostTicks', (route) => route.fulfill({ json: { schedules, next_page_token: '' } }));
   await api('PauseSchedule', { name: 'sync-orders' });
   await open('schedules');
   await button('Resume: sync-orders').click();
   await see(lost.getByText('1 schedule may have lost ticks'));
-  await see(lost.getByText('sync-orders: no records before 2026-07-01 05:30:00'));
+  await see(lost.getByText('sync-orders: no records from 2026-06-30 05:30:00'));
   assert.equal(await lost.getByRole('button', { name: /^Run/ }).count(), 0);
   await button('Leave them skipped').click();
   await page.unroute('**/v1/ListLostTicks');

@@ -264,7 +264,7 @@ void lost_report_print_unknown(const struct lost_report *r, FILE *out) {
                 out);
         if (count <= LOST_REPORT_SHOWN_MAX)
             fprintf(out, "  chronos schedule backfill %s --from %s --until %s --dry-run\n", name,
-                    schedule_print_instant(x->from_ms, from),
+                    schedule_print_instant(x->ticks.unknown_from_ms, from),
                     schedule_print_instant(x->ticks.unknown_until_ms, until));
     }
     if (count > LOST_REPORT_SHOWN_MAX)

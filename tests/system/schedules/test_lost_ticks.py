@@ -172,10 +172,26 @@ def test_removed_records(c: Checks, w: World) -> None:
     w.cli("queue", "pause", "default")
     w.cli("schedule", "backfill", "busy", "--from", "2020-01-01", "--until", "2020-01-06")
     c.check("a short history is not complete", not w.json("schedule", "lost", "busy")["lost_ticks"]["complete"])
+    created_ms = int(w.json("schedule", "get", "busy")["created_at_ms"])
+    start = command_in(w.shell("chronos schedule lost busy"), "backfill").split("--from ")[1].split()[0]
+    c.equal("the unknown range starts with the schedule",
+            round(datetime.datetime.fromisoformat(start).timestamp() * 1000), created_ms)
     advice = command_in(w.shell(command), "backfill")
     c.check("the command names the unknown range", f"{len(hours)} ticks would run" in w.shell(advice), advice)
     w.clear()
     w.cli("queue", "resume", "default")
+
+
+def test_removed_job(c: Checks, w: World) -> None:
+    w.cli("schedule", "create", "brief", "--every", "1s", "--remove-after", "1s", "--keep-runs", "1",
+          "--", "sleep", "1.5")
+    w.names.append("brief")
+    lost = checks.wait_for(lambda: [x for x in w.json("schedule", "lost", "brief")["lost_ticks"]["schedules"]
+                                    if x["unknown_until_ms"]], 60, 0.5)[0]
+    c.check("the unknown range starts after the first run",
+            w.json("schedule", "get", "brief")["created_at_ms"] < lost["unknown_from_ms"] < lost["unknown_until_ms"],
+            lost)
+    w.clear()
 
 
 def test_paused_tasks(c: Checks, w: World) -> None:
@@ -320,5 +336,5 @@ if __name__ == "__main__":
         world = World()
         checks.run(*checks.bind(world, test_usage, test_cluster_pause, test_schedule_pauses, test_timed_pause,
                                 test_apply, test_imported_entry, test_waiting_runs, test_obstacles, test_spread,
-                                test_different_ranges, test_removed_records, test_paused_tasks, test_unpinned,
-                                test_paused_restore), on_failure=world.cluster.print_logs)
+                                test_different_ranges, test_removed_records, test_removed_job, test_paused_tasks,
+                                test_unpinned, test_paused_restore), on_failure=world.cluster.print_logs)

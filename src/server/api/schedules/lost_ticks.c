@@ -32,11 +32,20 @@ static bool is_manual(const Chronos__Internal__V1__TickRecord *l) {
            l->cause == TICK_REASON(RERUN) || l->trigger != 0;
 }
 
+/* Extends the range whose records have been removed to include [@from_ms, @until_ms). */
+static void note_unknown(Chronos__V1__LostTicks *s, int64_t from_ms, int64_t until_ms) {
+    s->unknown_from_ms = s->unknown_until_ms != 0 ? MIN(s->unknown_from_ms, from_ms) : from_ms;
+    s->unknown_until_ms = MAX(s->unknown_until_ms, until_ms);
+}
+
 /* Returns 1 if a stop has prevented the ticks of the record @i, 0 if not, or a negative error. A
  * paused queue or a drain keeps a run from starting, and its overlap policy skips later ticks. */
 static int is_stopped(struct search *x, size_t i) {
     const Chronos__Internal__V1__TickRecord *l = x->history.lines[i];
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+    const int64_t delay_ms = x->walk.timetable ? timetable_delay_max_ms(x->walk.timetable) : 0;
+    const int64_t from_ms = MAX(l->tick_s * 1000, x->has_outage ? 0 : x->from_ms - delay_ms);
+    const int64_t until_ms = MIN((l->last_tick_s + 1) * 1000, x->until_ms);
     Chronos__Internal__V1__JobRecord *job;
     int r;
 
@@ -49,8 +58,8 @@ static int is_stopped(struct search *x, size_t i) {
     r = fsm_read_job(replica_fsm(x->api->replica), l->job_seq, &arena, &job);
     if (r == 0 && job->attempt > 0)
         x->started_ms = schedule_rpc_first_start_ms(job);
-    if (r > 0 && l->tick_s * 1000 < x->until_ms && !tick_history_has_run(&x->history, l->tick_s))
-        x->out->summary.unknown_until_ms = MIN((l->last_tick_s + 1) * 1000, x->until_ms);
+    if (r > 0 && from_ms < until_ms && !tick_history_has_run(&x->history, l->tick_s))
+        note_unknown(&x->out->summary, from_ms, until_ms);
     return r != 0 ? MIN(r, 0) : x->started_ms > l->tick_s * 1000;
 }
 
@@ -137,14 +146,13 @@ static void check_reach(struct search *x, const Chronos__Internal__V1__ScheduleR
     const int64_t from_ms = MAX(x->from_ms, rec->created_at_ms);
     const int64_t end_ms =
         x->history.begin_s > x->until_ms / 1000 ? x->until_ms : x->history.begin_s * 1000;
-    Chronos__V1__LostTicks *sum = &x->out->summary;
 
     if (x->history.count < rec->next_ordinal - rec->first_ordinal || from_ms >= end_ms ||
         (x->walk.timetable &&
          timetable_next(x->walk.timetable, (from_ms - 1) / 1000, &x->steps).at_s >
              (end_ms - 1) / 1000))
         return;
-    sum->unknown_until_ms = MAX(sum->unknown_until_ms, end_ms);
+    note_unknown(&x->out->summary, from_ms, end_ms);
 }
 
 static int by_time(const void *a, const void *b) {
