@@ -32,6 +32,10 @@ int pause_options_require(struct client *c, const char *what, const struct pause
                : 0;
 }
 
+int64_t pause_options_end_ms(int64_t until_ms, const Chronos__V1__LongerPause *longer) {
+    return longer && longer->kept ? longer->until_ms : until_ms;
+}
+
 void pause_options_advise(const Chronos__V1__LongerPause *longer) {
     if (longer && longer->kept)
         fprintf(stderr, "To end that pause earlier, repeat the command with --shorten.\n");

@@ -139,8 +139,30 @@ static void print_queue(struct client *c, const Chronos__V1__Queue *q) {
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
+static bool uses_queue(const Chronos__V1__ScheduleSpec *spec, const char *queue) {
+    for (size_t i = 0; i < spec->n_steps; i++)
+        if (spec->steps[i]->job && strcmp(spec->steps[i]->job->queue, queue) == 0)
+            return true;
+    return spec->n_steps == 0 && spec->job && strcmp(spec->job->queue, queue) == 0;
+}
+
+/* Returns true if a schedule uses @queue, or if there are too many schedules to check them all. */
+static bool may_have_schedule(struct client *c, const char *queue) {
+    Chronos__V1__ListSchedulesRequest req = CHRONOS__V1__LIST_SCHEDULES_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
+    struct client_error ignored;
+
+    req.page_size = PAGE_SIZE;
+    if (cli_try(c, &req.base, &res, &ignored) != 0)
+        return false;
+    for (size_t i = 0; i < res->n_schedules; i++)
+        if (res->schedules[i]->spec && uses_queue(res->schedules[i]->spec, queue))
+            return true;
+    return res->next_page_token[0] != '\0';
+}
+
 /* Every name denotes a queue, so a misspelled name is not an error. Prints a note if @q is unused,
- * and suggests a similar name from the first page of the list. */
+ * and suggests a similar name from the first page of the list, unless a schedule uses @q. */
 static void note_if_unused(struct client *c, const Chronos__V1__Queue *q) {
     Chronos__V1__ListQueuesRequest req = CHRONOS__V1__LIST_QUEUES_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__ListQueuesResponse *res = NULL;
@@ -155,7 +177,7 @@ static void note_if_unused(struct client *c, const Chronos__V1__Queue *q) {
     (void) fflush(stdout);
     fprintf(stderr, "Note: queue %s has no unfinished jobs and no settings.\n", q->name);
     req.page_size = PAGE_SIZE;
-    if (cli_try(c, &req.base, &res, &ignored) != 0)
+    if (may_have_schedule(c, q->name) || cli_try(c, &req.base, &res, &ignored) != 0)
         return;
     for (size_t i = 0; i < MIN(res->n_queues, ARRAY_LEN(names)); i++)
         if (strcmp(res->queues[i]->name, q->name) != 0)
@@ -179,9 +201,16 @@ static int show(struct client *c, const ProtobufCMessage *response, const Chrono
     return EXIT_CODE_OK;
 }
 
-/* Sends a request that changes one queue, and prints the new state. Returns the exit code. */
+/* The ends of the timed pauses of one command. */
+struct pause_ends {
+    int64_t requested_ms;
+    int64_t latest_ms; /* of those that are in force afterwards, or 0 */
+};
+
+/* Sends a request that changes one queue, and prints the new state. Updates @ends, unless it is
+ * NULL. Returns the exit code. */
 static int change(struct client *c, const char *name, const ProtobufCMessage *req,
-                  const struct cli_common *common) {
+                  const struct cli_common *common, struct pause_ends *ends) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetQueueResponse *res = NULL;
     int r = cli_call(c, name, req, &res);
 
@@ -190,6 +219,9 @@ static int change(struct client *c, const char *name, const ProtobufCMessage *re
     if (r != EXIT_CODE_OK)
         return r;
     pause_options_advise(res->longer_pause);
+    if (ends)
+        ends->latest_ms =
+            MAX(ends->latest_ms, pause_options_end_ms(ends->requested_ms, res->longer_pause));
     if (common->output == CLI_TABLE)
         r = show(c, &res->base, res->queue, NULL, common->output);
     lost_report_stop(c, common, (struct lost_selector){.queue = name}, res->stop, &res->base);
@@ -216,7 +248,7 @@ static int change_with_rule(struct client *c, const struct table_options *o,
     req->settings->notify = &rule;
     r = field_options_set(&queue_table, o, &req->settings->base, arena);
     if (r == 0)
-        r = change(c, req->name, &req->base, &o->common);
+        r = change(c, req->name, &req->base, &o->common, NULL);
     req->settings->notify = NULL;
     return r;
 }
@@ -260,7 +292,7 @@ static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     return has_rule ? change_with_rule(c, o, &req, &arena)
-                    : change(c, rest[0], &req.base, &o->common);
+                    : change(c, rest[0], &req.base, &o->common, NULL);
 }
 
 static const struct arg_command cmd_queue_set = {
@@ -294,7 +326,7 @@ struct pause_values {
 /* Sends @req for each of @names, which it stores in the request's field *name. Returns the exit
  * code of the first failure, or 0. */
 static int change_each(const struct pause_values *v, const ProtobufCMessage *req, char **name,
-                       char **names, size_t count) {
+                       char **names, size_t count, struct pause_ends *ends) {
     _cleanup_(client_freep) struct client *c = NULL;
     int worst = cli_connect(&v->common, &c);
     bool has_changed = false;
@@ -307,7 +339,7 @@ static int change_each(const struct pause_values *v, const ProtobufCMessage *req
         int r;
 
         *name = names[i];
-        r = change(c, names[i], req, &v->common);
+        r = change(c, names[i], req, &v->common, ends);
         worst = worst == EXIT_CODE_OK ? r : worst;
         has_changed = has_changed || r == 0;
     }
@@ -334,6 +366,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     Chronos__V1__PauseTaskRequest task = CHRONOS__V1__PAUSE_TASK_REQUEST__INIT;
     const int64_t start_ms = cli_now_ms();
     int r = pause_options_read(&v->end, &req.until_ms, &req.if_longer);
+    struct pause_ends ends = {.requested_ms = req.until_ms};
 
     /* The casts are safe because serializing the request does not modify the strings. */
     task.reason = req.reason = (char *) (uintptr_t) v->reason;
@@ -341,14 +374,14 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     task.until_ms = req.until_ms;
     task.if_longer = req.if_longer;
     if (r == 0)
-        r = v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
-                    : change_each(v, &req.base, &req.name, rest, rest_count);
-    if (r != 0 || req.until_ms == 0 || v->common.output != CLI_TABLE ||
+        r = v->task ? change_each(v, &task.base, &task.name, rest, rest_count, &ends)
+                    : change_each(v, &req.base, &req.name, rest, rest_count, &ends);
+    if (r != 0 || ends.latest_ms == 0 || v->common.output != CLI_TABLE ||
         !may_have_schedules(&v->common))
         return r;
     for (size_t i = 0; i < rest_count; i++)
         lost_report_advise(&v->common, (struct lost_selector){.queue = rest[i]}, start_ms,
-                           req.until_ms);
+                           ends.latest_ms);
     return r;
 }
 
@@ -358,8 +391,8 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
     Chronos__V1__ResumeTaskRequest task = CHRONOS__V1__RESUME_TASK_REQUEST__INIT;
 
     task.task = (char *) (uintptr_t) v->task;
-    return v->task ? change_each(v, &task.base, &task.name, rest, rest_count)
-                   : change_each(v, &req.base, &req.name, rest, rest_count);
+    return v->task ? change_each(v, &task.base, &task.name, rest, rest_count, NULL)
+                   : change_each(v, &req.base, &req.name, rest, rest_count, NULL);
 }
 
 static const char *const selectors[] = {"task", NULL};

@@ -78,6 +78,8 @@ struct pausing {
     size_t count;
     int worst;
     int64_t confirm_end_ms;
+    int64_t until_ms;        /* the requested end of a pause, or 0 */
+    int64_t end_ms;          /* the latest end of the timed pauses that are now in force, or 0 */
     struct lost_report lost; /* of all schedules together, unless the output is JSON */
 };
 
@@ -94,6 +96,7 @@ static int send_pause(struct pausing *p, const char *name) {
     for (size_t i = 0; i < res->n_warnings; i++)
         text_warn("%s", res->warnings[i]);
     pause_options_advise(res->longer_pause);
+    p->end_ms = MAX(p->end_ms, pause_options_end_ms(p->until_ms, res->longer_pause));
     if (p->v->common.output == CLI_JSON) {
         lost_report_stop(c, &p->v->common, (struct lost_selector){.names = &names}, res->stop,
                          &res->base);
@@ -207,6 +210,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
 
     if (v->all && v->drop_buffered)
         return cli_usage("--drop-buffered cannot be combined with --all");
+    p.until_ms = req.until_ms;
     req.drop_buffered = v->drop_buffered;
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : "");
     if (r == 0)
@@ -214,7 +218,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     if (r == 0)
         lost_report_advise(&v->common,
                            (struct lost_selector){.names = &names, .labels = &v->labels}, start_ms,
-                           req.until_ms);
+                           p.end_ms);
     return r;
 }
 

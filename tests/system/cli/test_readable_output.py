@@ -140,6 +140,11 @@ def test_waiting(c, w):
 
 def test_notes(c, w):
     w.must("schedule", "create", "hourly", "--cron", "@hourly", "--", "true")
+    w.must("schedule", "create", "mailing", "--cron", "@yearly", "--queue", "mails", "--", "true")
+    err = w.cli("queue", "pause", "mails")[2]
+    c.check("the queue of a schedule is not a misspelling", "Did you mean" not in err, err)
+    w.must("queue", "resume", "mails")
+    w.must("schedule", "delete", "mailing")
     backfill = "schedule backfill hourly --from 2020-01-01 --until 2020-01-01T05:00:00Z --dry-run"
     for command, text in (
             *((f"queue {verb} mial", "mial has no unfinished jobs and no settings.\nDid you mean mail?")

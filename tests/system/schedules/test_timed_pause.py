@@ -6,7 +6,9 @@ edition 1. The cluster is first held at the previous feature level, and then fin
 one that was frozen during the first pause, and finds the second request waiting at its port.
 """
 import dataclasses
+import datetime
 import json
+import re
 import signal
 import time
 from typing import Any
@@ -91,6 +93,9 @@ def test_longer_pause_stays(c: checks.Checks, w: World) -> None:
         c.check("--shorten replaces it, with a warning", w.stored(t) == (False, "repaired") and "now ends" in err, err)
         w.run(*t.args(), "--until", "1h", "--reason", "routine")
         c.equal("a timed pause stays too", w.stored(t), (False, "repaired"))
+        _, err = w.run(*t.args(), "--until", "1h")
+        end = datetime.datetime.fromisoformat(re.findall(r"schedule lost .*--until (\S+)", err)[0])
+        c.check("the command for lost ticks covers that pause", end.timestamp() > time.time() + 5400, err)
         _, err = w.run(*t.args(), "--until", "3h", "--reason", "extended")
         c.check("a later end applies", w.stored(t) == (False, "extended") and "already" not in err, err)
         _, err = w.run(*t.args(), "--until", "1h", "--reason", "old", node=w.old)

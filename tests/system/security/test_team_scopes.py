@@ -314,10 +314,19 @@ def test_foreign_alarms(c: checks.Checks, w: Billing) -> None:
                 ["notify" in alarms(token) for token in (w.shop, w.operator, named[0])], expected)
 
 
+def test_drained_worker(c: checks.Checks, w: Billing) -> None:
+    for name in "first", "second":
+        w.cluster.start_worker(name, "--token-file", str(w.dir / "token"), "--queues", "billing.hosts")
+    checks.wait_for(lambda: all(name in w.must("worker", "list") for name in ("first", "second")), 20)
+    w.must("worker", "drain", "second")
+    err = w.attempt("job", "submit", "-q", "billing.hosts", "--on", "each", "--", "true", token=w.operator)[2]
+    c.check("a scoped token gets the name of a drained worker", "drained worker gets no job: second" in err, err)
+
+
 if __name__ == "__main__":
     world = Billing()
     checks.run(*checks.bind(world, test_jobs, test_nothing_wider, test_schedules, test_apply, test_calendars,
                             test_calendar_alarms, test_every_error,
                             test_notify_warning, test_notifications, test_moved_schedule, test_prepared_runs,
-                            test_foreign_alarms, test_lost_ticks),
+                            test_foreign_alarms, test_lost_ticks, test_drained_worker),
                on_failure=world.cluster.print_logs)

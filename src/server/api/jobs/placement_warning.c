@@ -178,8 +178,7 @@ static char *omitted_text(struct api_call *call, struct each_workers *list, cons
         return NULL;
     list->ids[strlen(list->ids) - 1] = '\0'; /* the final space */
     return arena_printf(&call->api->scratch, "%u %s worker%s no job: %s%s", list->count, state,
-                        list->count == 1 ? " gets" : "s get",
-                        access_is_scoped(access_token(call)) ? "(hidden)" : list->ids,
+                        list->count == 1 ? " gets" : "s get", list->ids,
                         list->count > EACH_SKIPPED_IDS_MAX ? " ..." : "");
 }
 
