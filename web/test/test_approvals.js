@@ -90,6 +90,13 @@ async function find() {
   await see(text('waiting for the approval of sign-off'));
   await see(row('sign-off').getByText('Awaiting approval for'));
   await inspect('approval-open');
+
+  const { run_id } = (await api('TriggerSchedule', { name: 'report', env: { AMOUNT: '99999' } })).outcome;
+  await open('approvals');
+  await see(card(run_id).getByText('AMOUNT=••••••'));
+  await card(run_id).getByRole('button', { name: 'Reveal values' }).click();
+  await see(card(run_id).getByText('AMOUNT=99999'));
+  await api('CancelRun', { id: run_id });
   return runs;
 }
 

@@ -1041,6 +1041,10 @@ export interface ApprovalStatus {
   startedBy?: string;
   /** These are the values of the parameters that the workflow declared. */
   params?: Record<string, string>;
+  /** The run was triggered with these variables, which the workflow did not declare. Every step receives them. Each value is `(hidden)` unless the caller may see environment variables. */
+  env?: Record<string, string>;
+  /** This is Run.rerunOf. */
+  rerunOf?: string;
 }
 
 /** RunStep is the state of one step in a run of a workflow. */

@@ -276,6 +276,23 @@ int plan_add_definition(struct plan *p, size_t i) {
     return r;
 }
 
+/* Warns if a run of @stored is waiting for approval, because a deletion does not cancel it. */
+static void warn_of_approval(struct plan *p, const Chronos__V1__Schedule *stored) {
+    Chronos__V1__ListApprovalsRequest req = CHRONOS__V1__LIST_APPROVALS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__ListApprovalsResponse *res = NULL;
+    struct client_error ignored;
+
+    req.schedule = stored->spec->name;
+    if (stored->n_open_job_ids == 0 || cli_try(p->client, &req.base, &res, &ignored) != 0)
+        return;
+    for (size_t i = 0; i < res->n_approvals; i++)
+        text_warn(
+            "%s: step %s of run %s can still be approved after the deletion; to prevent "
+            "that, use \"chronos workflow cancel %s\"",
+            req.schedule, res->approvals[i]->step, res->approvals[i]->run_id,
+            res->approvals[i]->run_id);
+}
+
 static int add_deletion(void *arg, const Chronos__V1__Schedule *stored) {
     struct plan *p = arg;
     struct step *s;
@@ -290,6 +307,8 @@ static int add_deletion(void *arg, const Chronos__V1__Schedule *stored) {
             "an admin to "
             "change the dependent schedule",
             stored->spec->name);
+    if (p->o->dry_run) /* otherwise, the deletion itself returns a warning */
+        warn_of_approval(p, stored);
     if (p->o->guard)
         prune_guard_note_deleted(p->o->guard, stored);
     schedule_list_add(&p->pruned, schedule_spec_copy(stored->spec, p->arena), "",

@@ -44,27 +44,33 @@ int job_level_require_patterns(const struct cli_common *common, const char *what
     return 0;
 }
 
-static bool find_newer_in_steps(const Chronos__V1__ScheduleSpec *s, uint32_t level,
-                                struct errtext *ret_path) {
+/* Returns the first step of @s that needs a feature level above @level, or NULL. */
+static const Chronos__V1__Step *find_newer_step(const Chronos__V1__ScheduleSpec *s, uint32_t level,
+                                                struct errtext *ret_path) {
     for (size_t i = 0; i < s->n_steps; i++)
         if (field_rules_find_newer(&rules_step, &s->steps[i]->base, level, ret_path) ||
             (s->steps[i]->job && field_rules_find_newer_in_job(s->steps[i]->job, level, ret_path)))
-            return true;
-    return false;
+            return s->steps[i];
+    return NULL;
 }
 
 /* Returns true, with *reterr filled, if @schedule or @job uses a field that needs a feature level
  * above @level. Either may be NULL. */
 static bool find_newer(const Chronos__V1__ScheduleSpec *schedule, const Chronos__V1__JobSpec *job,
                        uint32_t level, struct client_error *reterr) {
+    const Chronos__V1__Step *step;
     const char *owner = "";
     struct errtext path;
 
     /* The generated rules omit the steps, which are validated separately. */
     if (schedule && schedule->n_steps > 0 && level < SCHEMA_SCHEDULE_SPEC_STEPS_LEVEL) {
         errtext_set(&path, "steps");
-    } else if (schedule && find_newer_in_steps(schedule, level, &path)) {
-        owner = "steps[0].";
+    } else if (schedule && (step = find_newer_step(schedule, level, &path))) {
+        *reterr = (struct client_error){.code = RPC_FAILED_PRECONDITION};
+        (void) snprintf(reterr->message, sizeof(reterr->message),
+                        "step %.64s: some nodes are too old to support \"%.40s\"" REMEDY,
+                        step->name, path.s);
+        return true;
     } else if (!schedule ||
                !field_rules_find_newer(&rules_schedule_spec, &schedule->base, level, &path)) {
         if (!job || !field_rules_find_newer_in_job(job, level, &path))

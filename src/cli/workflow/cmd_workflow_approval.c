@@ -71,12 +71,15 @@ static void print_approval(const Chronos__V1__ApprovalResponse *res) {
     char when[32];
 
     text_fieldf("Run", "%s of %s, for %s", x->run_id, x->schedule, text_time(x->tick_ms, when));
+    text_field("Rerun of", x->rerun_of);
     text_field("Step", x->step);
     text_field("State", approval_state_label(x->state));
     text_field("Prompt", x->prompt);
     text_field("Started by", x->started_by);
     for (size_t i = 0; i < x->n_params; i++)
         text_fieldf(i == 0 ? "Parameters" : "", "%s=%s", x->params[i]->key, x->params[i]->value);
+    for (size_t i = 0; i < x->n_env; i++)
+        text_fieldf(i == 0 ? "Variables" : "", "%s=%s", x->env[i]->key, x->env[i]->value);
     text_field("Expires", x->expires_at_ms > 0 ? text_time(x->expires_at_ms, when) : "");
     text_field("Decided by", x->decided_by);
     text_field("Reason", x->reason);

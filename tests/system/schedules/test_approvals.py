@@ -295,6 +295,7 @@ def test_notification(c: Checks, w: World) -> None:
     wait_for(lambda: len(told()) > 1, 10)
     c.equal("a rejection is reported as a failure", [x["type"] for x in told()],
             ["schedule.approval", "schedule.broken"])
+    c.equal("which names the approver", told()[1]["data"]["why"], "step gate: rejected by alice")
     w.must("queue", "set", "finance", "--notify-to", "chat")
     quiet = w.ask("quiet", gate("", prompt="Two\nlines\n"), notify_to="none")
     c.check("the queue's recipients get the request despite the workflow's rule",
@@ -307,6 +308,46 @@ def test_notification(c: Checks, w: World) -> None:
     c.equal("the right to decide follows the name",
             [w.post(f"runs/{quiet}/approve", token)[0] for token in (old, new)], [404, 200])
     w.must("notify", "delete", "ops")
+
+
+def test_variables(c: Checks, w: World) -> None:
+    receiver = Receiver()
+    w.must("notify", "create", "hook", "--webhook", receiver.url + "/hook", "--only-named")
+    w.must("notify", "create", "room", "--slack", receiver.url + "/room", "--only-named")
+    w.define("own", BUILD, gate(notify_to=["hook", "room"]), PUBLISH)
+    run = w.opened(w.must("schedule", "trigger", "own", "--env", "AMOUNT=secret99").split()[0])
+    trusted = w.token("trusted", "viewer", "--allow", "approve,env", "--queue", "finance")
+    for token, value in (w.alice, "(hidden)"), (trusted, "secret99"):
+        shown = w.must("workflow", "review", run, token=token)
+        c.check(f"the review shows {value}", f"AMOUNT={value}" in shown, shown)
+        c.equal("so does the list", w.read("workflow", "approvals", "own", token=token)["approvals"][0]["env"],
+                {"AMOUNT": value})
+    hook, room = (wait_for(lambda path=path: receiver.of(path), 10)[0].body for path in ("/hook", "/room"))
+    c.equal("the webhook has the name", json.loads(hook)["data"]["params"], {"AMOUNT": "(hidden)"})
+    c.check("so has the chat message", b"AMOUNT=(hidden)" in room and b"secret99" not in hook + room, room)
+    c.equal("a decision returns no value", w.post(f"runs/{run}/reject", w.alice)[1]["approval"]["env"],
+            {"AMOUNT": "(hidden)"})
+    w.outcome(run)
+    again = w.opened(w.must("workflow", "rerun", run, "--from", "build"))
+    seen = w.read("workflow", "review", again, token=w.alice)["approval"]
+    c.equal("a rerun shows its origin and its variables", (seen["rerun_of"], seen["env"]),
+            (run, {"AMOUNT": "(hidden)"}))
+    many = w.must("schedule", "trigger", "own", "--ignore-overlap", *(f"--env=V{i}=x" for i in range(12))).split()[0]
+    body = wait_for(lambda: [r.body for r in receiver.of("/hook") if many.encode() in r.body], 30)[0]
+    c.check("a notification marks the names that it omits", b'"...": "(hidden)"' in body, body)
+    w.must("schedule", "delete", "own", "--cancel-open-runs")
+
+
+def test_deletion(c: Checks, w: World) -> None:
+    source = {"edition": 2, "source": "pruned"}
+    prune = "schedule", "apply", "-", "--prune", "--prune-whole-source"
+    for args, warns in ((prune + ("--dry-run",), True), (prune, True), (("schedule", "delete", "gone"), True),
+                        (("schedule", "delete", "gone", "--cancel-open-runs"), False)):
+        w.must("schedule", "apply", "-", stdin=json.dumps(json.loads(file_of("gone", gate(""), PUBLISH)) | source))
+        run = w.opened(w.trigger("gone"))
+        err = w.attempt(*args, stdin=json.dumps(source | {"schedules": []}))[2]
+        c.check(f"{args}: the warning", (f"workflow cancel {run}" in err) == warns, err)
+        w.attempt("workflow", "cancel", run)
 
 
 def test_failover(c: Checks, w: World) -> None:
@@ -418,6 +459,8 @@ def test_held_level(c: Checks) -> None:
         code, out, err = w.cli(*args, stdin=definition)
         c.check(f"a held cluster rejects {' '.join(args[:2])}", code != 0 and "cluster finalize" in out + err,
                 out + err)
+    err = w.cli("schedule", "apply", "-", stdin=file_of("held", BUILD, gate()).encode())[2]
+    c.check("the error names the step and the key", "step gate: " in err and '"approval"' in err, err)
     spec = {"name": "held", "cron": ["@manual"], "steps": [{"name": "gate", "job": {"approval": {}}}]}
     for method, body in (("CreateSchedule", {"spec": spec}),
                          ("CreateToken", {"name": "a", "role": "ROLE_VIEWER", "rights": ["EXTRA_RIGHT_APPROVE"]})):
@@ -433,7 +476,7 @@ def main() -> None:
     w = World()
     checks.run(*checks.bind(w, test_definitions, test_decision, test_races, test_rights, test_reruns, test_added_later,
                             test_large_results, test_cancellation, test_timeout, test_queue,
-                            test_notification, test_usual_duration, test_failover),
+                            test_notification, test_variables, test_deletion, test_usual_duration, test_failover),
                test_no_false_alarm, test_retention_and_restore, test_held_level)
 
 

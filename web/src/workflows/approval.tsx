@@ -8,7 +8,7 @@ import { base, type Field } from '../forms/fields';
 import { MessageDialog } from '../forms/form';
 import { stepLink } from '../ui/route';
 import { Description, Facts, Shown, State, tell, Time } from '../ui/ui';
-import { paramValues } from '../ui/variables';
+import { paramValues, Variables } from '../ui/variables';
 import { approvalState, elapsedText, plain, timeText } from '../ui/words';
 
 const isOpen = (a: ApprovalStatus): boolean => a.state === 'APPROVAL_STATE_OPEN';
@@ -173,9 +173,11 @@ function Card({ approval: a, withRun, decide }: { approval: ApprovalStatus; with
               ),
             ],
             ['Run', withRun && a.run_id],
+            ['Rerun of', withRun && a.rerun_of],
             ['Tick', withRun && <Time ms={a.tick_ms} exact />],
             ['Started by', withRun && a.started_by],
             ['Parameters', withRun && paramValues(a.params)],
+            ['Variables', Object.keys(a.env).length > 0 && <Variables of={a.env} label={`Variables of run ${a.run_id}`} />],
           ]}
         />
       </div>

@@ -88,7 +88,9 @@ static char *why_of(const notice *x, struct arena *a) {
         return arena_printf(
             a, "%" PRIu64 " %s %s", x->count, x->count == 1 ? "tick was" : "ticks were",
             is_unrecorded(x) ? "due before the restore, with an unknown outcome" : "not run");
-    if (reason == FAILURE(UNSPECIFIED) || reason == FAILURE(ERROR))
+    /* The message of a rejection starts with "rejected by". */
+    if (reason == FAILURE(UNSPECIFIED) || reason == FAILURE(ERROR) ||
+        (reason == FAILURE(REJECTED) && message[0]))
         return arena_strdup(a, message);
     return arena_printf(a, "%s%s%s",
                         failure_label(reason, x->exit_code, x->term_signal, label, sizeof(label)),

@@ -2,6 +2,7 @@
  * Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "core/fsm/workflows/approval.h"
 #include "lib/codec/wire.h"
 #include "server/api/access/access.h"
 #include "server/api/schedules/change_warnings.h"
@@ -17,16 +18,54 @@
 
 /* ---- delete ---------------------------------------------------------------------------------- */
 
+/* Returns a warning if runs of the deleted schedule @schedule_seq have undecided approval steps,
+ * and otherwise NULL. */
+static char *approvals_warning(struct api_call *call, uint64_t schedule_seq) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct arena *arena = &call->api->scratch;
+    const struct u64map_slot *slot;
+    uint64_t run = UINT64_MAX;
+    size_t count = 0;
+    const char *id;
+
+    for (size_t pos = 0; (slot = u64map_next(fsm_approvals(f), &pos));) {
+        struct record_job job;
+
+        arena_clear(&own);
+        if (fsm_read_job_flat(f, slot->key, &own, &job) != 0 || job.schedule_seq != schedule_seq ||
+            !access_sees_job(access_token(call), &job))
+            continue;
+        run = MIN(run, job.run_first);
+        count++;
+    }
+    id = count > 0 ? schedule_rpc_job_id(run, arena) : NULL;
+    if (!id)
+        return NULL;
+    if (count == 1)
+        return arena_printf(arena,
+                            "run %s can still be approved, and its later steps then run; to "
+                            "prevent that, use \"chronos workflow cancel %s\"",
+                            id, id);
+    return arena_printf(arena,
+                        "%zu steps can still be approved, starting with run %s, and their later "
+                        "steps then run; to prevent that, use \"chronos workflow cancel\" for each "
+                        "run",
+                        count, id);
+}
+
 static void on_deleted(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__DeleteScheduleResponse resp = CHRONOS__V1__DELETE_SCHEDULE_RESPONSE__INIT;
     const struct fsm_result *result = schedule_rpc_result(call, res, "name");
-    char *warning;
+    char *warnings[2];
 
     if (!result)
         return;
-    warning = change_warnings_dropped(call->api, res, result->schedule_seq);
-    resp.warnings = &warning;
-    resp.n_warnings = warning != NULL;
+    warnings[0] = change_warnings_dropped(call->api, res, result->schedule_seq);
+    resp.n_warnings = warnings[0] != NULL;
+    warnings[resp.n_warnings] = approvals_warning(call, result->schedule_seq);
+    resp.n_warnings += warnings[resp.n_warnings] != NULL;
+    resp.warnings = warnings;
     resp.index = res->index;
     api_answer(call, &resp.base);
 }

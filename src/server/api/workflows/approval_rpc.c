@@ -7,6 +7,7 @@
 #include "base/patterns.h"
 #include "core/controllers/workers/inputs.h"
 #include "core/fsm/workflows/approval.h"
+#include "lib/secrets/masked.h"
 #include "server/api/access/access.h"
 #include "server/api/message_check.h"
 #include "server/api/page_token.h"
@@ -57,6 +58,35 @@ static Chronos__V1__ApprovalState state_of(const struct record_job *job) {
     return job->began_ms != 0 ? APPROVAL(OPEN) : APPROVAL(NOT_OPEN);
 }
 
+/* Sets the parameters of @out, or its variables if the workflow declared no parameters. */
+static void set_values(const struct fsm_token *t, const Chronos__Internal__V1__RunParams *p,
+                       Chronos__V1__ApprovalStatus *out) {
+    /* protobuf-c gives the entries of all string maps the same layout. */
+    if (p->declared) {
+        out->params = (Chronos__V1__ApprovalStatus__ParamsEntry **) (void *) p->params;
+        out->n_params = p->n_params;
+        return;
+    }
+    for (size_t i = 0; !access_sees_values(t) && i < p->n_params; i++)
+        p->params[i]->value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
+    out->env = (Chronos__V1__ApprovalStatus__EnvEntry **) (void *) p->params;
+    out->n_env = p->n_params;
+}
+
+/* Returns the id of the run that the run of @job repeats, "" if there is none, or NULL if it cannot
+ * be read. Only the first job of a run records it. */
+static char *rerun_of(struct api_call *call, uint64_t seq, const struct record_job *job) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
+    struct record_job first = *job;
+
+    if (seq != job->run_first &&
+        job->tick_reason == (int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_RERUN &&
+        fsm_read_job_flat(replica_fsm(call->api->replica), job->run_first, &own, &first) < 0)
+        return NULL;
+    return first.rerun_of > 0 ? schedule_rpc_job_id(first.rerun_of, &call->api->scratch)
+                              : arena_strdup(&call->api->scratch, "");
+}
+
 Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t seq,
                                                const struct record_job *job) {
     const struct record_approval x = fsm_approval_of(job);
@@ -87,11 +117,10 @@ Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t s
     out->value = message_text(x.value, arena);
     out->can_decide = can_decide(access_token(call), job);
     out->started_by = message_text(job->submitted_by, arena);
-    /* protobuf-c gives the entries of all string maps the same layout. */
-    out->params = (Chronos__V1__ApprovalStatus__ParamsEntry **) (void *) p->params;
-    out->n_params = p->declared ? p->n_params : 0;
+    out->rerun_of = rerun_of(call, seq, job);
+    set_values(access_token(call), p, out);
     return out->run_id && out->step && out->job_id && out->schedule && out->queue && out->prompt &&
-                   out->decided_by && out->reason && out->value && out->started_by
+                   out->decided_by && out->reason && out->value && out->started_by && out->rerun_of
                ? out
                : NULL;
 }
