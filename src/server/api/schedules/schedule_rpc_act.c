@@ -47,11 +47,11 @@ static char *approvals_warning(struct api_call *call, uint64_t schedule_seq) {
                             "run %s can still be approved, and its later steps then run; to "
                             "prevent that, use \"chronos workflow cancel %s\"",
                             id, id);
-    return arena_printf(arena,
-                        "%zu steps can still be approved, starting with run %s, and their later "
-                        "steps then run; to prevent that, use \"chronos workflow cancel\" for each "
-                        "run",
-                        count, id);
+    return arena_printf(
+        arena,
+        "%zu steps can still be approved, starting with run %s, and their later steps then run; to "
+        "prevent that, use \"chronos workflow cancel RUN\" for each run",
+        count, id);
 }
 
 static void on_deleted(struct api_call *call, const struct replica_proposed *res) {
