@@ -101,11 +101,21 @@ patient = app.task(name="patient", bind=True)(retry_once)
 late_patient = app.task(name="late_patient", bind=True, acks_late=True)(retry_once)
 
 
-@signals.task_postrun.connect
-def note_return(args, **_):
-    """With APP_NOTE_RETURNS, notes that a task has ended, including its attempts to send the next one."""
-    if os.environ.get("APP_NOTE_RETURNS"):
-        note("returned", args[0])
+@app.task(name="parent")
+def parent(key):
+    hold(key)
+    add.apply_async((1, 1), queue="unserved")
+
+
+@signals.task_prerun.connect
+def hold_by_header(task, **_):
+    if key := task.request.get("hold"):
+        hold(key)
+
+
+@app.task(name="errback")
+def errback(request, *_):
+    note("errback", request.args[0])
 
 
 @app.task(name="soft", soft_time_limit=1)

@@ -272,30 +272,89 @@ def test_outage(c):
 
 
 def test_sends_of_tasks(c):
-    """No process of the pool has sent a task before the outage."""
+    """No process of the pool has sent a task before the outage, which outlasts Kombu's retries and the time limits."""
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
-    node, keys = w.cluster.nodes[0], ("retry", "chain", "early")
-    workers = [w.start("long", "-P", "solo", "-Q", "long", APP_BROKER=w.url().replace(PATIENT, "timeout=10")),
-               w.start("short", "-c", "3", APP_BROKER=w.url().replace(PATIENT, "timeout=1"), APP_NOTE_RETURNS="1")]
-    retried, early = w.tasks.late_patient.delay("retry"), w.tasks.patient.delay("early")
-    chained = (w.tasks.late.s("chain") | w.tasks.size.s()).delay()
-    brief = w.tasks.patient.apply_async(("brief",), queue="long")
-    for key in *keys, "brief":
-        w.await_start(key)
-    node.kill()
+    t, node, url = w.tasks, w.cluster.nodes[0], w.url().replace(PATIENT, "timeout=1")
+    pools = "prefork", "threads", "gevent", "solo"
+    workers = [w.start(pool, "-P", pool, "-c", "2", "-Q", pool, APP_BROKER=url) for pool in pools]
+    staying = [w.start("main", "-c", "6", APP_BROKER=url),
+               w.start("first", "-P", "solo", "-Q", "first", APP_BROKER=url.replace("edition=2", "edition=1"))]
+    for name in *pools, "main", "first":
+        checks.wait_for(lambda name=name: w.app.control.ping([f"{name}@test"], SECONDS), SECONDS, 0.2)
+    limit = 8 * checks.patience()
+
+    def chain(key, **options):
+        return (t.late.s(key).set(**options) | t.size.s()).on_error(t.errback.s()).delay()
+
+    chains = {pool: chain(pool, queue=pool) for pool in pools} | {"limited": chain("limited", soft_time_limit=limit)}
+    retried, old = [t.late_patient.delay("late"), t.patient.delay("early")], chain("old", queue="first")
+    limited = [t.parent.apply_async(("soft",), soft_time_limit=limit),
+               t.parent.apply_async(("hard",), time_limit=limit),
+               t.parent.apply_async(("green",), time_limit=limit, queue="gevent")]
+    member = t.add.delay(1, 2)
+    value(member)
+    body = t.total.s()
+    summed = body.freeze()
+    keys = *chains, "late", "early", "old", "soft", "hard", "green"
     for key in keys:
+        w.await_start(key)
+    # This task sends the body of a chord if the backend has no counters.
+    w.app.tasks["celery.chord_unlock"].apply_async(("group", body), {"result": [member.as_tuple()]},
+                                                   soft_time_limit=limit, headers={"hold": "chord"})
+    w.await_start("chord")
+    node.kill()
+    for key in *keys, "chord":
         w.open(key)
-    checks.wait_for(lambda: all(w.ledger("returned", key) for key in keys), SECONDS, 0.1)
-    w.open("brief")
-    time.sleep(12)  # The outage must outlast the first try of that task's send.
-    node.start()
-    c.equal("tasks with acks_late whose sends have failed run again, and continue",
-            (w.job(retried, "completed").state, value(retried), w.job(chained, "completed").state, value(chained)),
-            ("completed", "retry", "completed", 5))
-    c.equal("a task without acks_late fails", (w.job(early).state, len(w.ledger("start", "early"))), ("failed", 1))
-    c.equal("the first send of a process is retried", w.job(brief, "completed", "failed").state, "completed")
+    checks.wait_for(lambda: all("waiting for the cluster" in w.log(pool) for pool in pools), SECONDS, 0.1)
     for worker in workers:
+        worker.terminate()
+    c.equal("in edition 1, the send of a task fails", type(value(old.parent)), OperationalError)
+    c.equal("time limits end a task that waits in its own code", [type(value(r)).__name__ for r in limited[:2]],
+            ["SoftTimeLimitExceeded", "TimeLimitExceeded"])
+    checks.wait_for(lambda: w.log("main").count("Soft time limit") == 3 and "Hard time limit" in w.log("gevent"),
+                    SECONDS, 0.1)
+    c.equal("a warm shutdown waits for the send", [worker.poll() for worker in workers], [None] * 4)
+    node.start()
+    c.equal("and ends after the outage", [worker.wait(SECONDS) for worker in workers], [0] * 4)
+    c.equal("chains continue in each pool, and after a soft time limit", {key: value(r) for key, r in chains.items()},
+            {key: len(key) for key in chains})
+    c.equal("without an errback or a second run",
+            {(len(w.ledger("errback", key)), len(w.ledger("start", key))) for key in chains}, {(0, 1)})
+    c.equal("the body of a chord runs", value(summed), 3)
+    c.equal("retry() works with and without acks_late", list(map(value, retried)), ["late", "early"])
+    c.equal("the jobs of the failed tasks have failed", {w.job(r).state for r in (*limited, old.parent)}, {"failed"})
+    for worker in staying:
         stop(worker)
+
+
+def test_stamps(c, w):
+    """Celery 5.2 has no API for stamps, so this test builds the messages of later versions."""
+    other = app_with(w, PATIENT, task_default_queue="foreign", control_exchange="foreign")
+
+    def send(app, queue, **stamps):
+        return app.send_task("add", (1, 1), queue=queue, countdown=86400,
+                             headers={"stamped_headers": list(stamps), "stamps": stamps})
+
+    def revoke(headers, **options):
+        control = app_with(w, PATIENT).control  # This application knows the queue `stamps` only from the worker.
+        control.broadcast("revoke_by_stamped_headers", {"headers": headers}, **options)
+
+    worker = w.start("stamps", "-P", "solo", "-Q", "stamps")
+    value(w.tasks.add.apply_async((1, 1), queue="stamps"))
+    revoked = [send(w.app, "stamps", tenant="x"), send(w.app, "stamps", tenant=["w", "y"]),
+               send(w.app, "celery", batch="7")]
+    spared = [send(w.app, "stamps", tenant="xy"), send(w.app, "stamps", owner="x"), send(w.app, "stamps"),
+              send(other, "foreign", tenant="x")]
+    revoke({"owner": "x"}, destination=["absent@test"])
+    revoke({"tenant": ["x", "y"]})
+    stop(worker)
+    revoke(["batch=7"])
+    c.equal("revoking by stamps cancels only the application's matching jobs",
+            [w.jobs(result)[0].state for result in revoked + spared], ["cancelled"] * 3 + ["pending"] * 4)
+    worker = w.start("later", "-P", "solo", "-Q", "stamps,celery")
+    c.equal("and a worker that starts later records the revocation",
+            [(w.job(result).state, result.state) for result in revoked], [("cancelled", "REVOKED")] * 3)
+    stop(worker)
 
 
 def test_failed_host(c):
@@ -368,5 +427,5 @@ if __name__ == "__main__":
     checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics,
                             test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
-                            test_lowered_level),
+                            test_lowered_level, test_stamps),
                test_outage, test_sends_of_tasks, test_failed_host, test_use_ssl, on_failure=world.print_logs)

@@ -23,7 +23,7 @@ from kombu.transport import virtual
 
 from .._calls import _new_key
 from .._errors import ChronosError
-from . import _backlog, _control, _deferred, _events, _options, _routing, _worker
+from . import _backlog, _control, _deferred, _events, _options, _outage, _routing, _worker
 from ._broker import TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, task_spec
 from ._session import Inbox
 
@@ -90,6 +90,13 @@ class Channel(virtual.Channel):
         is_task = bool(message["headers"].get("task"))
         if not is_task and self.connection.carries_events(exchange):
             return _events.send(self.connection.broker, exchange, routing_key, message)
+        publish = functools.partial(self._publish, message, exchange, routing_key, is_task)
+        if (is_task and self.connection.broker.waits_in_task and get_current_worker_task()
+                and _worker.sending_app() in self.connection.apps()):
+            return _outage.outlast(publish, message["headers"]["task"])
+        return publish()
+
+    def _publish(self, message: Message, exchange: str, routing_key: str, is_task: bool) -> None:
         self.connection.check()
         keys, deferred = message["properties"].setdefault(KEYS, ({}, set()))
         body = message["body"]
@@ -108,7 +115,7 @@ class Channel(virtual.Channel):
             for queue in self._queues_for(exchange, routing_key):
                 submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
         elif not message["headers"].get("ticket"):  # Only a reply has this header.
-            _control.broadcast(broker, exchange, message, body)
+            _control.broadcast(broker, exchange, message, body, self.connection.apps())
         elif _worker.current:
             if isinstance(body, str):  # The reply becomes a job's result, and Celery masks only some of its settings.
                 message["body"] = ANY_TOKEN.sub("**", body)

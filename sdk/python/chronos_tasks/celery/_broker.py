@@ -9,7 +9,7 @@ import time
 import zlib
 from typing import Any, cast
 
-from celery.exceptions import ImproperlyConfigured, Reject
+from celery.exceptions import ImproperlyConfigured
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.exceptions import OperationalError
 from kombu.utils import json
@@ -26,6 +26,7 @@ Message = dict[str, Any]
 LEVEL = 7
 KEEP_LEVEL = 8  # JobSpec.keep_ms needs this feature level.
 ID_LABEL = "celery.id"
+CONTROL_LABEL = "celery.control"  # A worker's registration for tasks names its control queue in this label.
 QUEUE_LABEL = "celery.queue"  # A purge selects jobs by this label.
 REVOKED_HEADER = "chronos_revoked"  # The worker that receives a message with this header discards it as revoked.
 COMPRESS_BYTES = 8 << 10
@@ -39,8 +40,6 @@ URL = re.compile(r"(https?)://([^@/?]+)(/[^?]*)?(?:\?(.*))?")
 # fit into that time, and so do not multiply the timeout.
 PROBING_SECONDS = 3.0
 PROBE_TIMEOUT = 0.25
-# Kombu replaces Disconnected with its own error, and a pool process passes on no cause, so only the text identifies it.
-OUTAGE = "the Chronos broker is unavailable"
 
 
 class Disconnected(ConnectionError):
@@ -66,7 +65,7 @@ class Broker:
         self._keep_ms = 1000 * _options.seconds(options["keep"])
         self.kills_worker = options["kill_worker"] == "true"
         self.confirms_receipt = options["confirm_receipt"] == "true"
-        self.requeues_on_outage = options["requeue_on_outage"] == "true"
+        self.waits_in_task = options["wait_in_task"] == "true"
         self.has_amqp_topics = options["topics"] == "amqp"
         self.priority_sign = -1 if options["first_priority"] == "lowest" else 1
         addresses = [f"{scheme}://{host}{path or ''}" for host in hosts.split(",")]
@@ -124,7 +123,7 @@ class Broker:
         try:
             return self._client._run(calls._send("POST", path, to_json(request), wait_ms / 1000))
         except Unavailable as error:
-            raise Disconnected(f"{OUTAGE}: {error.message}") from None
+            raise Disconnected(error.message) from None
         except ApiError as error:
             raise Rejected(error.code, error.message, error.reason) from None
 
@@ -140,11 +139,6 @@ class Broker:
             items += page[field]
             if not (token := page["next_page_token"]):
                 return items
-
-
-def is_outage(error: BaseException) -> bool:
-    """Returns True if a task has raised an error because it could not reach the cluster. retry() raises Reject."""
-    return isinstance(error, (OperationalError, Disconnected, Reject)) and OUTAGE in str(error)
 
 
 broker_of = functools.cache(Broker)  # Kombu creates many short-lived connections, which share one client.

@@ -18,9 +18,9 @@ from kombu.utils.functional import maybe_list
 
 from .._calls import log
 from .._errors import ApiError
-from . import _deferred
-from ._broker import (ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Disconnected, Message, pack, safe_name, task_spec,
-                      unpack)
+from . import _deferred, _stamps
+from ._broker import (CONTROL_LABEL, ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Disconnected, Message, pack,
+                      safe_name, task_spec, unpack)
 from ._session import Session
 
 TASK = "chronos:celery-control"
@@ -56,14 +56,18 @@ def _tolerate_in_hello(replies: Replies, source: str) -> Iterator[None]:
         log.warning("cannot copy the revoked ids from %s, so revoked tasks may run: %s", source, error)
 
 
-def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes) -> None:
-    """Submits one job for each live worker that the command addresses. `body` is the message's serialized body."""
+def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes, apps: list[Any]) -> None:
+    """Submits one job for each live worker that the command addresses.
+
+    `body` is the message's serialized body, and `apps` are the applications of this process that use the broker.
+    """
     command = serialization.loads(body, message["content-type"], message["content-encoding"], force=True)
     nodes = {safe_name(node) for node in command.get("destination") or ()}
+    is_for_all = not (nodes or command.get("pattern"))
     waiting: list[dict[str, Any]] = []
     # A repeated CancelJobs omits the jobs that its first call has cancelled, so they are listed beforehand. That also
     # precedes the commands: Celery revokes the body of a failed chord, and must store the failure before a worker acts.
-    if command["method"] == "revoke" and not (nodes or command.get("pattern")):
+    if command["method"] == "revoke" and is_for_all:
         for task_id in dict.fromkeys(maybe_list(command["arguments"]["task_id"]) or ()):
             waiting += broker.pending("ListJobs", "jobs", labels={ID_LABEL: safe_name(str(task_id))})
     replies, workers = Replies(command["method"] == "hello"), []
@@ -87,6 +91,14 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
         replies.outage = error
     if reply_to := command.get("reply_to"):
         awaited["{routing_key}.{exchange}".format(**reply_to)] = replies
+    if command["method"] == "revoke_by_stamped_headers" and is_for_all:
+        # Unlike ids, stamps are not unique, so the queues of other applications must not be searched.
+        queues = {safe_name(name) for app in apps if app.control.mailbox.exchange.name == exchange
+                  for name in app.amqp.queues}
+        queues.update(queue for worker in workers if worker["labels"].get(CONTROL_LABEL) == safe_name(exchange)
+                      for queue in worker["queues"])
+        # A deferred task moves from the control queue to its own queue, so the former comes first.
+        waiting = _stamps.waiting(broker, [safe_name(exchange), *sorted(queues)], command["arguments"].get("headers"))
     for job in waiting:
         _revoke_waiting(broker, safe_name(exchange), job)
 
@@ -94,6 +106,7 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
 def _revoke_waiting(broker: Broker, control_queue: str, job: dict[str, Any]) -> None:
     """Replaces a waiting job with one that makes any worker record its task as revoked."""
     broker.pending("CancelJobs", "pending_job_ids", labels={ID_LABEL: job["spec"]["labels"][ID_LABEL]},
+                   queue=job["spec"]["queue"], created_after_ms=job["created_at_ms"],
                    created_before_ms=job["created_at_ms"] + 1)
     job = broker.call("GetJob", job_id=job["id"])["job"]
     if job["state"] == "JOB_STATE_CANCELLED" and job["cancel_requested"]:  # Otherwise a worker has received it.

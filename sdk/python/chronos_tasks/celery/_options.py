@@ -16,13 +16,13 @@ from .._credentials import tls_files
 
 FORMS = {"edition": "1|2", "timeout": "SECONDS", "send_timeout": "SECONDS|none", "lost_after": "SECONDS|cluster",
          "keep": "SECONDS|cluster", "kill_worker": "true|false", "topics": "kombu|amqp",
-         "confirm_receipt": "true|false", "requeue_on_outage": "true|false", "first_priority": "highest|lowest"}
+         "confirm_receipt": "true|false", "wait_in_task": "true|false", "first_priority": "highest|lowest"}
 DEFAULTS = {"timeout": "10", "first_priority": "highest"}
 EDITIONS = {
     "1": {"lost_after": "cluster", "kill_worker": "true", "send_timeout": "none", "topics": "kombu", "keep": "cluster",
-          "confirm_receipt": "false", "requeue_on_outage": "false"},
+          "confirm_receipt": "false", "wait_in_task": "false"},
     "2": {"lost_after": "3600", "kill_worker": "false", "send_timeout": "4", "topics": "amqp", "keep": "86400",
-          "confirm_receipt": "true", "requeue_on_outage": "true"},
+          "confirm_receipt": "true", "wait_in_task": "true"},
 }
 TLS_FILES = "ca_certs", "certfile", "keyfile"  # These are keys of broker_use_ssl. For Redis, they start with "ssl_".
 warn_once = WarnOnce()

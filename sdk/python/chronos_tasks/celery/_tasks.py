@@ -28,7 +28,7 @@ from .._handler import OUTPUT_BYTES
 from .._programs import kill_descendants
 from .._system import lease_time
 from .._worker import SLOTS_MAX
-from ._broker import (ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, is_outage, safe_name, safe_text, task_name,
+from ._broker import (CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name, safe_text, task_name,
                       unpack)
 from ._session import Attempt, Session
 
@@ -81,7 +81,8 @@ class Tasks:
     """The task attempts of one worker. `consumer` is Celery's Consumer."""
 
     def __init__(self, broker: Broker, consumer: Any) -> None:
-        self.session: Session = Session(broker, safe_name(consumer.hostname.replace("@", "."), 48), {},
+        labels = {CONTROL_LABEL: safe_name(consumer.app.control.mailbox.exchange.name)}
+        self.session: Session = Session(broker, safe_name(consumer.hostname.replace("@", "."), 48), labels,
                                         receive=lambda attempt: self.session.inbox.post(self._receive, attempt),
                                         cancel=self._cancel, kill=self._kill, upkeep=self._find_unknown,
                                         upkeep_interval=5.0)
@@ -90,7 +91,7 @@ class Tasks:
         self.session.can_stop_tasks = self.can_kill or broker.kills_worker
         self.session.confirms_receipt = broker.confirms_receipt
         self.session.on_imbalance = self._release_surplus
-        self._consumer, self._requeues_on_outage = consumer, broker.requeues_on_outage
+        self._consumer = consumer
         self._waiting: collections.deque[Attempt] = collections.deque()
         self._admitted: set[Attempt] = set()  # Each of these has a place in the pool.
         self._delivering: Attempt | None = None
@@ -382,9 +383,6 @@ class Tasks:
             self.session.end(attempt, "COMPLETED", result="ignored or replaced")
         elif attempt.request._already_cancelled and attempt.request.task.acks_late:  # The worker is shutting down.
             self.session.end(attempt, "RELEASED")
-        elif self._requeues_on_outage and attempt.request.task.acks_late and is_outage(error):
-            # Other brokers would miss the acknowledgement too, and deliver the message again.
-            self.session.end(attempt, "SNOOZED", retry_after_ms=REQUEUE_DELAY_MS, message=safe_text(error, 200))
         else:
             self._fail(attempt, error, info.traceback or "")
 
