@@ -81,7 +81,8 @@ after_install() {
 }
 
 return_crontabs() {
-    "$PREFIX/bin/chronos" cron disable --if-enabled || warn 'nothing runs the crontabs now; install and start cron'
+    "$PREFIX/bin/chronos" cron disable --if-enabled ||
+        warn 'the return of the crontabs to cron is incomplete. Unless cron is running, install and start it.'
 }
 
 migrated_crontabs() { grep -rls '^#chronos# ' /etc/crontab /etc/cron.d /var/spool/cron | tr '\n' ' '; }

@@ -531,14 +531,18 @@ int cron_disable(struct mirror *x, const struct cron_values *v) {
         describe_boots(x, &stops);
     if (is_mirrored && (gap.was_away || gap.is_stopped))
         cron_gap_find(&gap, x, v->data_dir, minute_ms);
-    if (is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &gap, &why)
-                    : host_rules_start_daemon(v->data_dir, &why))
+    r = is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &gap, &why)
+                    : host_rules_start_daemon(v->data_dir, &why);
+    if (r != 0 && cron_daemon_pid() == 0)
         return cli_error("cron disable: %s%s", why.s,
-                         is_mirrored && cron_daemon_pid() == 0
-                             ? "; Chronos still runs the entries until its worker stops"
-                             : "");
+                         is_mirrored ? "; Chronos still runs the entries until its worker stops"
+                                     : "");
+    /* Cron runs the entries even if a later step has failed, so the reports are still needed. */
     cron_gap_warn(&gap);
-    r = is_mirrored ? restore_lines() : 0;
+    if (r != 0)
+        r = cli_error("cron disable: %s; correct that, and repeat the command", why.s);
+    else if (is_mirrored)
+        r = restore_lines();
     fprintf(cli_prose(v->output),
             "Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
             text_time_zoned(minute_ms + MINUTE_MS, when), (int) stops.len,
