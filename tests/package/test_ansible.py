@@ -340,6 +340,8 @@ def test_patch_night(c, w):
     c.require("the patch night succeeds", play.finish().succeeded, play)
     c.equal("one host at a time", lines("events"),
             [f"server{host} {event}" for host in FLEET for event in ("patched", "booted")])
+    reports = re.findall(r"List the ticks that the drain has prevented\](.*?)^TASK ", play.output, re.M | re.S)
+    c.check("the playbook reports the lost ticks", "chronos schedule run-lost" in "".join(reports), reports)
     c.equal("the job has completed", ask(f"job get {job}")["state"], "JOB_STATE_COMPLETED")
     c.equal("nothing is drained", drained(), [])
     is_healthy(c, "after the patch night")

@@ -49,7 +49,8 @@
     chronos_obstacles:
       unmanaged: >-
         This role did not write /etc/chronos/chronos.yaml. Copy its settings to chronos_settings and chronos_users,
-        and delete the file. The host then gets edition 2.
+        and add this line to the file: "{{ chronos_header }}" (without the quotes).
+        The next run then replaces the file, and the host gets edition 2.
       node: This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
       package: Chronos is not installed. Set chronos_package to the path of the Debian package.
 

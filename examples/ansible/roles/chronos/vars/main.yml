@@ -12,8 +12,8 @@ chronos_derived: "{{ lookup('ansible.builtin.file', role_path ~ '/vars/main.yml'
 chronos_results: [chronos_created, chronos_drained, chronos_first, chronos_found, chronos_handover, chronos_host,
                   chronos_is_new, chronos_local, chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers,
                   chronos_node_token, chronos_previous, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes,
-                  chronos_stale_workers, chronos_status, chronos_survey, chronos_worker_status, chronos_worker_token,
-                  chronos_written]
+                  chronos_stale_workers, chronos_status, chronos_survey, chronos_undrained, chronos_worker_status,
+                  chronos_worker_token, chronos_written]
 # hostvars lacks the variables of roles, so a derived name that appears there comes from the user.
 chronos_unknown: >-
   {{ (query('ansible.builtin.varnames', '^chronos_') | difference(chronos_options + chronos_derived + chronos_results)
