@@ -60,7 +60,11 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     if (code == 0 && v->common.output == CLI_JSON)
         lost_report_print_json(&r, /* response= */ NULL);
     else if (code == 0 && r.count == 0)
-        puts("No ticks were lost in this range.");
+        puts(
+            "No ticks were lost to a pause, a drain or a hold in this range.\n"
+            "An outage or a reboot can also prevent ticks. To list and run those:\n"
+            "  chronos schedule missed NAME\n"
+            "  chronos schedule backfill NAME --only-missed --from 24h --until 1s");
     else if (code == 0)
         lost_report_print(&r, SIZE_MAX, stdout);
     return code;

@@ -142,7 +142,8 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
     x->is_disconnected = !x->worker.nodes[0];
     if (x->is_disconnected)
         return errtext_fail(reterr, 1,
-                            "the node of this host has not run; see \"systemctl status chronos\"");
+                            "the worker of this host has not connected to its node yet; if that "
+                            "lasts, see \"systemctl status chronos chronos-worker\"");
     worker_dir_use_credentials(&x->worker);
     if (!x->client &&
         client_new(x->worker.nodes, x->timeout_ms > 0 ? x->timeout_ms : MIRROR_TIMEOUT_MS,

@@ -250,7 +250,8 @@ char *cron_rpc_warning(const Chronos__V1__Schedule *s, struct arena *arena) {
                         "because of %s%s",
                         s->cron_start->needs_cluster,
                         s->spec->missed == CHRONOS__V1__MISSED_POLICY__MISSED_POLICY_SKIP
-                            ? "; with --missed once, it also starts after an outage"
+                            ? "; with --missed once, it also starts after an outage that is "
+                              "shorter than its --queue-timeout"
                             : "");
 }
 
