@@ -237,9 +237,11 @@ enum host_cron_verdict host_cron_arbitrate(struct host_cron *h, const Chronos__V
     if (!is_tick)
         return HOST_CRON_WAIT;
     /* This record makes the tick count as missed. If the host has the entry, its clock adds it. */
-    if ((*ret_why == HOST_HELD || *ret_why == HOST_DRAINED) && e && e->line->start &&
+    if (*ret_why != HOST_PAUSED && *ret_why != HOST_CRON_RAN && e && e->line->start &&
         !host_entry_starts_here(e) && e->assigned_s != tick_s) {
-        run = take_tick(h, e, tick_s, OUTCOME(HELD), now);
+        const bool is_held = *ret_why == HOST_HELD || *ret_why == HOST_DRAINED;
+
+        run = take_tick(h, e, tick_s, is_held ? OUTCOME(HELD) : OUTCOME(MISSED), now);
         run.drained = *ret_why == HOST_DRAINED;
         run.resent = true; /* the cluster has a line for each tick, so this must not be a range */
         host_backlog_add(h, e, &run);

@@ -14,8 +14,8 @@ static void check_line(const struct fsm *f, struct slice key, struct slice value
     ASSERT(u64map_get(&f->schedules, get_be64(key.data + 1)));
     ASSERT(rec.count > 0);
     ASSERT(rec.last_tick_s >= rec.tick_s);
-    /* A host can hold a tick whether or not the cluster has created its job. */
-    ASSERT(rec.reason == (int32_t) REASON(HELD) ||
+    /* A host can hold or miss a tick whether or not the cluster has created its job. */
+    ASSERT(rec.reason == (int32_t) REASON(HELD) || rec.reason == (int32_t) REASON(MISSED) ||
            rec.fired == (rec.reason < (int32_t) REASON_NOT_RUN_FIRST));
     ASSERT(!rec.fired || rec.count == 1);
     ASSERT(!rec.fired || rec.job_seq > 0);

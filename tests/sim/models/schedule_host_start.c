@@ -173,9 +173,11 @@ static void record_range(struct schedule_model *m, struct model_schedule *s, con
                          const struct jm_worker *w) {
     const uint64_t ordinal = find_line(s, x);
     struct model_line *old = ordinal != 0 ? model_line_at(s, ordinal) : NULL, l = line_of(x);
+    const bool is_withdrawn = l.reason == TICK_REASON(HELD) ||
+                              (l.reason == TICK_REASON(MISSED) && x->resent && m->level >= 8);
 
-    if (old && l.count == 1 && l.reason == TICK_REASON(HELD) && old->fired && !old->waiting &&
-        old->host_run == 0 && old->reason != l.reason &&
+    if (old && l.count == 1 && is_withdrawn && old->fired && !old->waiting && old->host_run == 0 &&
+        old->reason != TICK_REASON(HELD) && old->reason != TICK_REASON(MISSED) &&
         has_not_run(job_model_find(m->job_model, old->job_seq), w)) {
         old->reason = l.reason;
         old->drained = l.drained;

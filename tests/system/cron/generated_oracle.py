@@ -525,6 +525,10 @@ class Oracle(Timeline):
             codes = [s.exit_code for s in starts if s.tick == tick]
             if (outcome in EXITED and not codes) or (outcome == "COMPLETED" and 0 not in codes):
                 yield "the history has a run that did not happen", f"{entry} for {clock(tick)} is {outcome}"
+        # If the host cancels the job of a tick, "the tick then counts as missed".
+        for tick in {tick for tick, outcome in runs if outcome == "CANCELLED"} - {s.tick for s in starts}:
+            if (tick, "WITHDRAWN") not in history and self.must_report(entry, tick, forgotten, until):
+                yield "a cancelled tick does not count as missed", f"{entry} for {clock(tick)}"
         # "The history shows the ticks since the backup as no record".
         if not self.happened("rolled back", 0, until) and not self.happened("replaced", 0, until):
             for s in (s for s in starts if s.moment <= forgotten):
@@ -536,6 +540,16 @@ class Oracle(Timeline):
                 yield "the history lacks a run", f"{self.describe(s)}, and has {outcomes}"
             elif s.exit_code == 0 and not {"COMPLETED", "RUNNING"} & set(outcomes) and self.was_collected(s):
                 yield "the history denies a success", f"{self.describe(s)}, and has {outcomes}"
+
+    def must_report(self, entry: str, tick: int, forgotten: int, until: int) -> bool:
+        """Returns true if no stop, edit, cron daemon or step of the clock explains why this tick has not run."""
+        due = self.due.get(tick, [until])[0]
+        last = self.at(due, 60 + CONNECT_S)
+        awake = next((i for i in range(due, 0, -1) if self.connected[i]), 0)
+        return (last is not None and forgotten < awake and last <= until and not any(i <= last for i in self.steps) and
+                self.is_unhindered(entry, self.at(awake, -CONNECT_S), last) and
+                self.version(entry, awake) <= self.always(awake, last) and
+                not any(t.entry == entry for t in self.record.triggers))
 
     def was_collected(self, s):
         """A result counts if the worker "returns with the attempt or its result". A reboot prevents that."""

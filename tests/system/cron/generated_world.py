@@ -762,6 +762,8 @@ class World:
             outcome = re.sub("^(JOB_STATE|TICK_REASON)_", "", run["state"] if run else t["reason"])
             outcome = "LOST" if outcome == "FAILED" and run["exit_code"] <= 0 else outcome
             ticks += [(tick, outcome) for tick in range(first, last + 1, 60)]
+            if outcome == "CANCELLED" and t["reason"] in ("TICK_REASON_MISSED", "TICK_REASON_HELD"):
+                ticks.append((first, "WITHDRAWN"))  # The tick counts as missed.
         self.note(f"    history of {name}: " + ", ".join(
             f"{datetime.datetime.utcfromtimestamp(tick):%M:%S} {outcome}" for tick, outcome in reversed(ticks)))
         return ticks

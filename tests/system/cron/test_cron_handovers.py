@@ -8,6 +8,7 @@ import json
 import re
 import shutil
 import signal
+import subprocess
 import time
 
 from tests.system.cron import generated_world
@@ -114,6 +115,49 @@ def test_lost_ticks_that_wait(c: checks.Checks, machine: Machine) -> None:
     c.equal("each lost tick runs", starters(w, "plain", last), ["chronos"] * 3)
 
 
+def test_reboot_across_tick(c: checks.Checks, machine: Machine) -> None:
+    """The cluster starts `plain`, and the host starts `fixed`."""
+    w = mirrored_host(machine)
+    w.command("schedule update plain --overlap skip")
+    perform(w, "until 10")
+    last = minute(w)
+    perform(w, "until -4; shutdown; until 10; boot; wait 20")
+    code, problems = w.try_command("check")
+    for name in "plain", "fixed":
+        c.equal(f"{name} has not run", starters(w, name, last), [])
+        c.check("check reports it", code != 0 and name in problems, problems)
+        c.check("the tick is missed", clock(last + 60) in (text := w.command(f"schedule missed {name}")), text)
+    c.check("lost refers to missed ticks", "schedule missed" in (text := w.command("schedule lost fixed")), text)
+    for name in "plain", "fixed", "plain":
+        w.command(f"schedule backfill {name} --only-missed --from 50s --until 1s")
+        perform(w, "wait 2")
+        c.equal(f"a backfill runs {name} once", starters(w, name, last), ["chronos"])
+    perform(w, "until 20")
+    c.check("a success ends the report", "plain" not in (text := w.try_command("check")[1]), text)
+
+
+def test_drain_of_node_and_worker(c: checks.Checks, machine: Machine) -> None:
+    """The Ansible role ends the two drains of a host in reverse order."""
+    w = mirrored_host(machine)
+    for command in "cluster drain 1", "worker drain web1":
+        w.command(command)
+        perform(w, "until 10")
+    w.command("worker undrain web1")
+    c.check("the last report has both ticks",
+            "plain on web1: 2 ticks" in (text := w.command("cluster undrain 1")), text)
+
+
+def test_disable_without_writes(c: checks.Checks, machine: Machine) -> None:
+    w = mirrored_host(machine)
+    w.command("schedule pause plain")
+    subprocess.run(["mount", "--bind", "-o", "ro", WORKER_DIR, WORKER_DIR], check=True)
+    code, output = w.try_command(f"cron disable --data-dir {WORKER_DIR}")
+    subprocess.run(["umount", "--lazy", WORKER_DIR], check=True)
+    c.check("the command fails", code == 1 and "repeat the command" in output, output)
+    c.check("but lists the paused entry that cron runs", re.search("paused entries.*\n.* plain", output), output)
+    c.check("a repetition succeeds", "Cron runs the entries" in (output := w.cron("disable")), output)
+
+
 def test_disable_without_worker(c: checks.Checks, machine: Machine) -> None:
     """With `until -2`, the worker still has its lease when the command runs."""
     for stop, count in ("stop worker; until 10; until 10", 2), ("until -2; kill worker; until 6", 1):
@@ -181,4 +225,5 @@ if __name__ == "__main__":
     generated_world.enter()
     checks.run(*checks.bind(Machine(), test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
                             test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
-                            test_lost_ticks_that_wait))
+                            test_lost_ticks_that_wait, test_reboot_across_tick, test_disable_without_writes,
+                            test_drain_of_node_and_worker))

@@ -112,6 +112,11 @@ def test_answers(c):
         c.equal(name, judge("plain", changes, [(60, 60)], answers), [f"Honest: {wanted}"] if wanted else [])
     c.equal("check hides a deferred entry", judge("app", REBOOT | {12: "+queue_pause"}, [], {"check": (0, "OK")}),
             ["Honest: check is OK although an @reboot entry has not run"])
+    for outcomes, wanted in ((["CANCELLED"], ["Honest: a cancelled tick does not count as missed"]),
+                             (["CANCELLED", "WITHDRAWN"], [])):
+        answers = {"history": {"plain": [(60, outcome) for outcome in outcomes]}}
+        c.equal(f"a tick in a reboot is {outcomes}",
+                judge("plain", {55: "-up -worker", 70: "+up", 71: "+worker"}, [], answers), wanted)
     c.equal("a retry is dropped", judge("plain", RETRY, [FAILS], {"is_final": True}),
             ["Complete: a retry never started"])
     c.equal("cron disable names a hold", judge("plain", {150: "+hold"}, [(60, 60)], disable="The hold ends."), [])

@@ -256,9 +256,10 @@ static void add_ticks(struct conversion *c, struct target *t, const Chronos__V1_
                                    t->rec->next_ordinal > t->rec->first_ordinal;
 
     add_range(c, t, is_partly_decided ? undecided : all,
-              run->outcome == OUTCOME(PAUSED) ? REASON(PAUSED)
-              : run->outcome == OUTCOME(HELD) ? REASON(HELD)
-                                              : REASON(UNRECORDED),
+              run->outcome == OUTCOME(PAUSED)   ? REASON(PAUSED)
+              : run->outcome == OUTCOME(HELD)   ? REASON(HELD)
+              : run->outcome == OUTCOME(MISSED) ? REASON(MISSED)
+                                                : REASON(UNRECORDED),
               run);
 }
 

@@ -21,6 +21,7 @@
 #define FAILURE(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 #define TIME_S_MAX 253402300799LL /* the end of the year 9999 */
 #define FRESH_MS 60000
+#define MISSED_JOB_LEVEL 8 /* a host can report the tick of a job as missed */
 
 static bool is_time(int64_t at_s) {
     return at_s >= 0 && at_s <= TIME_S_MAX;
@@ -166,7 +167,7 @@ static int record_held_job(struct fsm *f, struct apply *a, const struct outcome 
                            const struct fsm_worker *w) {
     int r;
 
-    if (!line->fired || line->waiting || line->host_run != 0 || line->reason == o->reason)
+    if (!line->fired || line->waiting || line->host_run != 0 || health_is_missed(line->reason))
         return 0;
     r = has_not_run(f, a, line->job_seq, w);
     if (r <= 0)
@@ -177,13 +178,17 @@ static int record_held_job(struct fsm *f, struct apply *a, const struct outcome 
 
 static int record_range(struct fsm *f, struct apply *a, const struct item_record_host_ticks *s,
                         const struct fsm_worker *w) {
+    /* A gap in the host's reports is also missed, but it is never `resent`. */
+    const bool is_withdrawn =
+        s->reason == (int32_t) REASON(HELD) || (s->reason == (int32_t) REASON(MISSED) &&
+                                                s->resent && f->feature_level >= MISSED_JOB_LEVEL);
     struct outcome o = outcome_of(f, s);
     struct record_tick line = {0};
     uint64_t ordinal;
     int r = find_line(f, a, s, &line, &ordinal);
 
     ASSERT(s->run <= 0 && s->count > 0 && !o.fired);
-    if (r == 0 && ordinal != 0 && o.count == 1 && o.reason == (int32_t) REASON(HELD))
+    if (r == 0 && ordinal != 0 && o.count == 1 && is_withdrawn)
         return record_held_job(f, a, &o, &line, ordinal, w);
     if (r == 0 && ordinal == 0)
         r = is_forgotten(f, s);

@@ -41,7 +41,8 @@ static int read_expired(struct fsm *f, const Chronos__Internal__V1__TickRecord *
             continue;
         *ret = job.attempt == 0 &&
                job.failure_reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT;
-        if (l->reason == TICK_REASON(HELD) && job.host_attempt == 0) /* its host has withdrawn it */
+        if ((l->reason == TICK_REASON(HELD) || l->reason == TICK_REASON(MISSED)) &&
+            job.host_attempt == 0) /* its host has withdrawn it */
             *ret = *ret || job.state == CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED;
         *ret = *ret && job.retried_as == 0 && job.rerun_as == 0;
         if (!*ret)
