@@ -18,7 +18,7 @@ FIXED = [
     # A drain ends, and the worker starts, while a tick is still on time.
     "kill worker; begin node drain; until 1; end node drain",
     # The cluster creates the job of a tick while the host reboots.
-    "begin overlap plain; wait 30; until -4; shutdown; until 10; boot",
+    "begin overlap plain; remove slow; until 20; until 20; until -4; shutdown; until 10; boot",
     # A rollback or a crash takes runs from the worker.
     "begin overlap slow; add daemon; snapshot; shutdown; boot; until 5; rollback; wait 15; inspect; shutdown; boot; "
     "wait 15; snapshot; rollback",

@@ -119,9 +119,10 @@ def test_reboot_across_tick(c: checks.Checks, machine: Machine) -> None:
     """The cluster starts `plain`, and the host starts `fixed`."""
     w = mirrored_host(machine)
     w.command("schedule update plain --overlap skip")
-    perform(w, "until 10")
+    perform(w, "remove slow; until 20; until 20")  # A run of `slow` would delay the shutdown.
     last = minute(w)
     perform(w, "until -4; shutdown; until 10; boot; wait 20")
+    c.equal("the host cancels the job", outcomes(w, "plain", last)[:1], ["CANCELLED"])
     code, problems = w.try_command("check")
     for name in "plain", "fixed":
         c.equal(f"{name} has not run", starters(w, name, last), [])
