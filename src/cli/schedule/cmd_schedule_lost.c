@@ -77,7 +77,7 @@ static int run_one(struct lost_values *v, struct client *c, const struct lost_re
     Chronos__V1__BackfillScheduleRequest req = CHRONOS__V1__BACKFILL_SCHEDULE_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__BackfillScheduleResponse *res = NULL;
     const char *omitted = x->still_stopped ? "a pause or a drain still applies to it" : x->obstacle;
-    uint64_t started = 0, waiting = 0, rejected = 0;
+    uint64_t queued = 0, waiting = 0, rejected = 0;
     char key[CLI_KEY_BYTES];
     int code = 0;
 
@@ -96,7 +96,7 @@ static int run_one(struct lost_values *v, struct client *c, const struct lost_re
     else
         code = cli_call(c, x->name, &req.base, &res);
     for (size_t i = 0; res && i < res->n_outcomes; i++)
-        ++*(res->outcomes[i]->waiting ? &waiting : res->outcomes[i]->fired ? &started : &rejected);
+        ++*(res->outcomes[i]->waiting ? &waiting : res->outcomes[i]->fired ? &queued : &rejected);
     v->has_waiting = v->has_waiting || waiting > 0;
     if (res && x->undecided > 0)
         text_warn("%s: some ticks have no outcome yet; repeat this command later", x->name);
@@ -106,12 +106,12 @@ static int run_one(struct lost_values *v, struct client *c, const struct lost_re
         code = cli_error("%s: %" PRIu64 " of its ticks exceed the limit on runs; try again later",
                          x->name, rejected);
     if (v->common.output == CLI_JSON)
-        cli_json_add(json, AS_STRING("name", x->name), AS_NUMBER("started", started),
+        cli_json_add(json, AS_STRING("name", x->name), AS_NUMBER("queued", queued),
                      AS_NUMBER("waiting", waiting), AS_STRING("omitted", omitted),
                      AS_BOOL("failed", code != 0));
     else if (res)
-        printf("%s: %" PRIu64 " started, %" PRIu64 " waiting for an earlier run\n", x->name,
-               started, waiting);
+        printf("%s: %" PRIu64 " queued, %" PRIu64 " waiting for an earlier run\n", x->name, queued,
+               waiting);
     return code;
 }
 
@@ -146,8 +146,9 @@ static int run_ticks(void *values, char **rest, size_t rest_count) {
     lost_report_print_unknown(&r, stderr);
     if (v->has_waiting)
         text_warn(
-            "while ticks wait, the overlap policy can skip new ticks of their schedule and of its "
-            "dependents, and cancel_other or terminate_other lets a new tick drop them; check "
+            "while ticks wait, the overlap policy applies to new ticks of their schedule and of "
+            "its dependents: skip omits a new tick, allow runs it concurrently with a lost tick, "
+            "and cancel_other or terminate_other lets it drop the waiting ticks; check "
             "\"chronos schedule missed NAME\" afterwards");
     return worst;
 }
@@ -196,9 +197,9 @@ const struct arg_command cmd_schedule_run_lost = {
     .positional = "[NAME...]",
     .details =
         "Runs the ticks that \"chronos schedule lost\" lists, oldest first. Each runs once, so\n"
-        "the command is safe to repeat. The runs of a schedule wait for each other, unless its\n"
-        "overlap policy is allow. A schedule that is still stopped is omitted with a warning.\n"
-        "The exit code is 1 if the ticks of another schedule cannot be run.",
+        "the command is safe to repeat. The ticks of a schedule run one at a time, under every\n"
+        "overlap policy. The command does not wait for them. A schedule that is still stopped is\n"
+        "omitted with a warning. The exit code is 1 if the ticks of another schedule cannot run.",
     .examples =
         "  chronos schedule run-lost --all --from 6h\n"
         "  chronos schedule run-lost --host web1 --from 6h --until 1h\n"

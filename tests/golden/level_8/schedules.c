@@ -29,10 +29,10 @@ static void write_lost_ticks(struct writer *w) {
     Chronos__Internal__V1__PutSchedule m = CHRONOS__INTERNAL__V1__PUT_SCHEDULE__INIT;
     Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
     int64_t ticks_s[2];
-    uint64_t seq;
+    uint64_t seq, first, regular;
 
     spec.name = pause.name = run.name = pb_text("interrupted");
-    m.overlap = P_(SKIP);
+    m.overlap = P_(ALLOW);
     seq = put_definition(w, m, spec, shell_spec());
     put_ok(w, "pause", cmd_pause_schedule(spec.name, true, 0, "", w->now_ms));
     pause.on = pause.keep_longer = true;
@@ -51,6 +51,14 @@ static void write_lost_ticks(struct writer *w) {
     put_ok(w, "run_lost", COMMAND(RUN_SCHEDULE, run, w->now_ms));
     assert_int_equal(schedule(w, seq)->n_buffered, 1);
     put_expecting(w, "run_lost_again", FSM_VERSION_MISMATCH, COMMAND(RUN_SCHEDULE, run, w->now_ms));
+
+    /* The second tick also waits for a regular run that starts during the first. */
+    first = schedule(w, seq)->open_runs[0];
+    assert_true(job(w, first)->lost_tick);
+    regular = write_tick(w, seq);
+    write_attempt(w, first, "");
+    assert_int_equal(schedule(w, seq)->buffered[0]->lost_after_job, regular);
+    assert_true(schedule(w, seq)->buffered[0]->extended);
 }
 
 /* Runs the job @seq, whose report arrives DELAY_MS late. @result is that of write_end(). */

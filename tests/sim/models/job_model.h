@@ -298,6 +298,7 @@ struct jm_job {
     bool open_run;         /* it counts as an open run of that schedule */
     bool awaits_overlap;   /* it waits for the other open runs */
     bool per_host;         /* in a template: the overlap policy applies to each worker */
+    bool lost_tick;        /* it runs a lost tick, and has no queue timeout */
     bool skip_dependents;
     struct jm_batch *batch;       /* NULL unless it is a batch or a step with for_each */
     const struct jm_job *item_of; /* the step of which it is an item, or NULL */

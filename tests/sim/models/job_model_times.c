@@ -31,7 +31,8 @@ static void may_start(const struct job_model *m, struct jm_job *j) {
 
     if (m->level < 2)
         return;
-    if (j->spec.times.queue_ms > 0 && !(is_retry_of_entry && m->level >= JM_STOPS_LEVEL))
+    if (j->spec.times.queue_ms > 0 && !j->lost_tick &&
+        !(is_retry_of_entry && m->level >= JM_STOPS_LEVEL))
         j->queue_ends_ms = m->now_ms + j->spec.times.queue_ms;
     if (j->spec.times.total_ms > 0 && j->ends_ms == 0)
         j->ends_ms = m->now_ms + j->spec.times.total_ms;

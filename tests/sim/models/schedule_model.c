@@ -613,8 +613,8 @@ static int run(struct schedule_model *m, const Chronos__Internal__V1__RunSchedul
     m->own_job = r->job.len > 0 ? &r->job : NULL;
     m->params_hash = jm_params_hash(r->params);
     for (size_t i = 0; i < r->n_tick_s; i++)
-        if (lost && !r->ignore_overlap)
-            model_decide_lost(m, s, r->tick_s[i]);
+        if (lost)
+            model_decide_lost(m, s, r->tick_s[i], r->ignore_overlap);
         else
             model_decide(m, s, r->tick_s[i], trigger, (int) r->reason, r->ignore_overlap);
     if (r->n_tick_s == 0)

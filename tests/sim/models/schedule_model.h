@@ -117,6 +117,9 @@ struct model_wait {
     bool delayed;
     bool keyed;         /* retention keeps its run for a day */
     bool may_be_waived; /* as in its line */
+
+    uint64_t lost_after; /* a lost tick waits for the open jobs up to this one; otherwise 0 */
+    bool extended;       /* lost_after includes the runs that started during the wait */
 };
 
 struct model_pause {
@@ -349,6 +352,7 @@ struct schedule_model {
     uint64_t trigger;        /* of the tick that is being decided */
     bool host_waits;         /* a pause does not skip the boot that is being decided */
     bool revising;           /* while a skipped tick is decided again */
+    bool lost;               /* the tick that is being started is a lost tick */
     struct model_news *news; /* owned */
     size_t news_count, news_cap;
     uint64_t streaks;             /* the newest model_stall.streak */
@@ -374,8 +378,9 @@ bool model_finished(const struct model_schedule *s);
 /* schedule_run.c: what becomes of a tick, and of the runs. */
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
                   uint64_t trigger, int cause, bool ignore_overlap);
-/* Decides a lost tick. Unless overlaps are allowed, it waits for the open runs. */
-void model_decide_lost(struct schedule_model *m, struct model_schedule *s, int64_t tick_s);
+/* Decides a lost tick. Unless @ignore_overlap is true, it waits for the open runs. */
+void model_decide_lost(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                       bool ignore_overlap);
 bool model_has_pending_job(const struct schedule_model *m, const struct model_schedule *s);
 void model_skip_range(struct schedule_model *m, struct model_schedule *s, int64_t first_s,
                       int64_t last_s, uint64_t count, int reason);

@@ -396,6 +396,7 @@ static uint64_t create_run(struct schedule_model *m, struct model_schedule *s, s
                                     .keyed_ms = keyed_ms(m, l),
                                     .own_values = has_own_values(m, s, l, params_hash),
                                     .tick_reason = l->reason,
+                                    .lost_tick = m->lost,
                                     .per_host = per_host};
     struct jm_result r;
 
@@ -473,6 +474,7 @@ static void hold(struct schedule_model *m, struct model_schedule *s, int64_t tic
         (struct model_wait){.tick_s = tick_s,
                             .trigger = l.trigger,
                             .cause = cause,
+                            .lost_after = m->lost ? s->open[s->open_count - 1] : 0,
                             .keyed = m->job_model->level >= JM_KEYS_LEVEL && is_keyed(m, cause),
                             .ordinal = model_add_line(m, s, l),
                             .start_by_ms = l.start_by_ms,
@@ -523,7 +525,11 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
         return;
     }
     l.keyed = x.keyed;
+    m->lost = x.lost_after != 0;
     l.job_seq = create_run(m, s, &l, model_is_per_host(m, s));
+    m->lost = false;
+    if (s->waits_count > 0 && s->waits[0].lost_after != 0 && s->open_count > 0)
+        s->waits[0].lost_after = s->open[s->open_count - 1];
     s->fired++;
     s->deferred_boot_s = 0;
     s->runs_counted += !model_is_manual(x.cause);
@@ -536,8 +542,22 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     complete_line(m, s, x.ordinal, l);
 }
 
+/* A lost tick waits for the previous run, and once more for the runs that are open after that. */
+static bool lost_tick_waits(struct model_schedule *s) {
+    struct model_wait *x = &s->waits[0];
+
+    for (size_t i = 0; i < s->open_count; i++)
+        if (s->open[i] <= x->lost_after)
+            return true;
+    if (x->lost_after == 0 || x->extended || s->open_count == 0)
+        return false;
+    x->lost_after = s->open[s->open_count - 1];
+    x->extended = true;
+    return true;
+}
+
 static void start_waits(struct schedule_model *m, struct model_schedule *s) {
-    while (!m->world->failed && !m->world->no_memory && s->waits_count > 0 &&
+    while (!m->world->failed && !m->world->no_memory && s->waits_count > 0 && !lost_tick_waits(s) &&
            (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW) || model_is_per_host(m, s)))
         start_wait(m, s);
 }
@@ -676,14 +696,19 @@ static void wait_for_open_runs(struct schedule_model *m, struct model_schedule *
     model_settle(m, s);
 }
 
-void model_decide_lost(struct schedule_model *m, struct model_schedule *s, int64_t tick_s) {
-    if (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW)) {
-        model_decide(m, s, tick_s, /* trigger= */ 0, TICK_REASON(BACKFILL), false);
-        return;
-    }
-    sim_count(m->world, SIM_STAT_LOST_TICKS_BEHIND_RUNS);
+void model_decide_lost(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,
+                       bool ignore_overlap) {
     m->trigger = 0;
-    wait_for_open_runs(m, s, tick_s, TICK_REASON(BACKFILL));
+    m->lost = true;
+    if (s->open_count == 0 || ignore_overlap) {
+        start(m, s, tick_s, TICK_REASON(BACKFILL), ignore_overlap, false);
+    } else if (s->waits_count < FSM_SCHEDULE_BUFFERED_MAX) {
+        sim_count(m->world, SIM_STAT_LOST_TICKS_BEHIND_RUNS);
+        hold(m, s, tick_s, TICK_REASON(BACKFILL));
+    } else {
+        skip(m, s, tick_s, TICK_REASON(BACKFILL), TICK_REASON(CAP));
+    }
+    m->lost = false;
 }
 
 void model_decide(struct schedule_model *m, struct model_schedule *s, int64_t tick_s,

@@ -598,7 +598,8 @@ void sim_run_lost_ticks(struct sim_node *n) {
     Chronos__Internal__V1__LogCommand command = CHRONOS__INTERNAL__V1__LOG_COMMAND__INIT;
     Chronos__Internal__V1__RunSchedule run = CHRONOS__INTERNAL__V1__RUN_SCHEDULE__INIT;
     const struct model_schedule *s = w->checker.schedules->first;
-    int64_t tick_s = sim_now_ms(w) / 1000 - (int64_t) rng_range(&w->rng, 1, 100);
+    const int64_t last_s = sim_now_ms(w) / 1000 - (int64_t) rng_range(&w->rng, 1, 100);
+    int64_t ticks_s[] = {last_s - 1, last_s};
 
     while (s && (s->open_count == 0 || s->open_count > 16 || s->waits_count > 2))
         s = s->next;
@@ -606,8 +607,8 @@ void sim_run_lost_ticks(struct sim_node *n) {
         return;
     run.name = sim_format(w, "%s", s->name);
     run.reason = TICK_REASON(BACKFILL);
-    run.tick_s = &tick_s;
-    run.n_tick_s = 1;
+    run.tick_s = ticks_s;
+    run.n_tick_s = ARRAY_LEN(ticks_s);
     run.version = s->version;
     run.lost_at_ordinal = s->next_ordinal - rng_chance(&w->rng, 200);
     command.body_case = SIM_BODY(RUN_SCHEDULE);

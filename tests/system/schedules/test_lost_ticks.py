@@ -97,7 +97,7 @@ def counts(report):
 
 
 def test_cluster_pause(c: Checks, w: World) -> None:
-    w.create("plain")
+    w.create("plain", "--overlap", "allow")
     w.create("off", "--paused")
     steps = [{"name": "a", "job": {"noop": True}}, {"name": "b", "after": ["a"], "job": {"shell": w.job("flow")}}]
     w.cli("schedule", "apply", "-f", "-",
@@ -296,7 +296,7 @@ def test_spread(c: Checks, w: World) -> None:
     c.check("a tick without an outcome is named", "1 not recorded yet" in out, out)
     c.check("the command says so", "repeat this command later" in w.shell(command_in(out)))
     w.advance(1, recorded=[])
-    checks.wait_for(lambda: "1 started" in w.shell(command_in(out)), 20, 0.2)
+    checks.wait_for(lambda: "1 queued" in w.shell(command_in(out)), 20, 0.2)
     c.equal("and runs it later", w.ran(name), hours)
     w.clear()
 

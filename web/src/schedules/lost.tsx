@@ -74,7 +74,7 @@ function Report() {
     await mapLimited(all, (r) => load(r.range));
   };
   const run = async (): Promise<void> => {
-    const text = 'Each tick runs once. The runs of one schedule wait for each other, unless it allows overlaps.';
+    const text = 'Each tick runs once. The ticks of one schedule run one at a time, oldest first.';
     if (!(await ask({ title: `${label}?`, text, label }))) return;
     let started = 0;
     const warnings: string[] = [];

@@ -183,7 +183,7 @@ void due_enter(const struct fsm *f, const struct apply *a, struct record_job *re
         rec->queue_until_ms = rec->end_by_ms = 0;
     if (jobs_holds(rec) != 0)
         return;
-    if (t.queue_timeout_ms > 0 && (from != S_NONE || rec->queue_until_ms == 0) &&
+    if (t.queue_timeout_ms > 0 && (from != S_NONE || rec->queue_until_ms == 0) && !rec->lost_tick &&
         !is_retry_of_entry(f, rec))
         rec->queue_until_ms = due_in(f, a, t.queue_timeout_ms);
     if (t.total_timeout_ms > 0 && rec->end_by_ms == 0)

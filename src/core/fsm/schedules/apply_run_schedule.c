@@ -98,8 +98,8 @@ static int decide(struct fsm *f, struct apply *a, const struct item_run_schedule
     const bool own =
         s->reason == (int32_t) REASON(TRIGGER) && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
 
-    if (runs_lost_ticks(f, s) && !s->ignore_overlap)
-        return schedule_decide_lost(f, a, tick_s);
+    if (runs_lost_ticks(f, s))
+        return schedule_decide_lost(f, a, tick_s, s->ignore_overlap);
     return schedule_decide(f, a, tick_s, own ? a->index : 0, s->reason, s->ignore_overlap);
 }
 

@@ -26,8 +26,9 @@ struct schedule_wait {
     int64_t tick_s;
     uint64_t trigger; /* as in TickRecord */
     uint64_t ordinal;
-    int32_t cause; /* Chronos__V1__TickReason, as it was proposed */
-    bool keyed;    /* BufferedTick.keyed */
+    uint64_t lost_after_job; /* as in BufferedTick */
+    int32_t cause;           /* Chronos__V1__TickReason, as it was proposed */
+    bool keyed, extended;    /* as in BufferedTick */
 };
 
 /* A range of consecutive ticks that have all created a job, or will create one. */
@@ -50,6 +51,7 @@ struct schedule_work {
     struct record_schedule rec; /* slices into the entry, the command or the arena */
     uint64_t trigger;           /* TickRecord.trigger of the tick that is being decided */
     bool rerun;                 /* the tick that is being decided is a rerun (schedule_rerun.c) */
+    bool lost;                  /* the tick that is being decided or started is a lost tick */
     bool replacing;             /* the overlap policy is cancelling the open runs */
     struct slice once;          /* overrides rec.job for the run being started, unless empty */
     struct slice params;        /* overrides rec.params for that run, unless empty */
@@ -469,9 +471,10 @@ int completed_ticks_add(struct fsm *f, const struct record_job *rec) _must_check
 /* Decides whether a tick that is eligible to run is started, buffered or skipped. */
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,
                     bool ignore_overlap) _must_check_;
-/* Like schedule_decide() for the backfill of a lost tick, which waits for the open runs like a
- * rerun. */
-int schedule_decide_lost(struct fsm *f, struct apply *a, int64_t tick_s) _must_check_;
+/* Like schedule_decide() for the backfill of a lost tick, which waits for the open runs under every
+ * overlap policy unless @ignore_overlap is true. */
+int schedule_decide_lost(struct fsm *f, struct apply *a, int64_t tick_s,
+                         bool ignore_overlap) _must_check_;
 /* Returns true if a job of the loaded schedule is pending. */
 bool schedule_has_pending_job(const struct fsm *f);
 /* Creates the job of the tick @o, which its host has started. Sets o->job_seq, unless the schedule

@@ -119,6 +119,7 @@ static int create_run(struct fsm *f, struct apply *a, struct outcome *o, bool be
                                   .tick_s = o->tick_s,
                                   .trigger = o->trigger,
                                   .tick_reason = reason,
+                                  .lost_tick = w->lost && !w->rec.workflow,
                                   .beside = beside},
                           .on_each = w->rec.on_each,
                           .overlap = plan ? &plan->overlap : NULL,
@@ -192,6 +193,11 @@ int schedule_record_start(struct fsm *f, struct apply *a, struct outcome *o) {
     return r < 0 ? r : deadlines_open(f, a, o, ordinal, /* waited_in= */ 0);
 }
 
+static uint64_t newest_open(const struct schedule_work *w) {
+    ASSERT(w->open_count > 0);
+    return w->open[w->open_count - 1];
+}
+
 static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     struct outcome o = outcome_of(tick_s, f->work->trigger, cause, REASON(BUFFERED));
     struct schedule_wait wait = {.tick_s = tick_s,
@@ -202,6 +208,7 @@ static int hold(struct fsm *f, struct apply *a, int64_t tick_s, int32_t cause) {
     int r;
 
     ASSERT(f->work->open_count > 0);
+    wait.lost_after_job = f->work->lost ? newest_open(f->work) : 0;
     o.waiting = true;
     o.job_seq = f->work->open[0];
     note_ran(f, tick_s, cause);
@@ -263,9 +270,11 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
             return drop_wait(f, a, &wait, REASON(PAUSED));
     }
     r = f->feature_level >= FSM_RUNS_LEVEL ? history_caller(f, a, wait.ordinal, &a->maker) : 0;
+    f->work->lost = wait.lost_after_job != 0;
     if (r == 0)
         r = create_run(f, a, &o, may_beside && f->work->open_count > 0,
                        wait.keyed || f->feature_level < FSM_KEYS_LEVEL, plan);
+    f->work->lost = false;
     a->maker = maker;
     if (r < 0)
         return r;
@@ -278,13 +287,29 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
     return r < 0 ? r : deadlines_open(f, a, &o, ordinal, wait.ordinal);
 }
 
+/* Returns true if the first buffered tick is a lost tick that must continue to wait.
+ *
+ * It waits for the previous run, and then for the runs that have started in the meantime. The wait
+ * is extended only once, because a schedule whose own runs overlap may never be idle. */
+static bool lost_tick_waits(struct schedule_work *w) {
+    struct schedule_wait *first = &w->waits[0];
+
+    if (first->lost_after_job == 0 || w->open_count == 0)
+        return false;
+    if (w->open[0] > first->lost_after_job && !first->extended) {
+        first->lost_after_job = newest_open(w);
+        first->extended = true;
+    }
+    return w->open[0] <= first->lost_after_job;
+}
+
 static int start_waits(struct fsm *f, struct apply *a) {
     struct schedule_work *w = f->work;
     bool allow = w->rec.overlap == (int32_t) OVERLAP(ALLOW);
     int r = 0;
 
     ASSERT(w->view);
-    while (r == 0 && w->waits_count > 0) {
+    while (r == 0 && w->waits_count > 0 && !lost_tick_waits(w)) {
         struct host_plan plan;
 
         r = hosts_plan(f, /* was_buffered= */ true, &plan);
@@ -294,6 +319,8 @@ static int start_waits(struct fsm *f, struct apply *a) {
             r = start_wait(f, a, allow, NULL);
         else
             break;
+        if (w->waits_count > 0 && w->waits[0].lost_after_job != 0 && w->open_count > 0)
+            w->waits[0].lost_after_job = newest_open(w);
     }
     return r;
 }
@@ -429,13 +456,18 @@ bool schedule_has_pending_job(const struct fsm *f) {
     return false;
 }
 
-int schedule_decide_lost(struct fsm *f, struct apply *a, int64_t tick_s) {
+int schedule_decide_lost(struct fsm *f, struct apply *a, int64_t tick_s, bool ignore_overlap) {
     struct schedule_work *w = f->work;
+    int r;
 
-    if (w->open_count == 0 || w->rec.overlap == (int32_t) OVERLAP(ALLOW))
-        return schedule_decide(f, a, tick_s, /* trigger= */ 0, REASON(BACKFILL), false);
     w->trigger = 0;
-    return hold_rerun(f, a, tick_s, REASON(BACKFILL));
+    w->lost = true;
+    if (w->open_count == 0 || ignore_overlap)
+        r = start(f, a, tick_s, REASON(BACKFILL), ignore_overlap, NULL);
+    else
+        r = hold_up_to(f, a, tick_s, REASON(BACKFILL), FSM_SCHEDULE_BUFFERED_MAX, REASON(CAP));
+    w->lost = false;
+    return r;
 }
 
 int schedule_decide(struct fsm *f, struct apply *a, int64_t tick_s, uint64_t trigger, int32_t cause,

@@ -9,7 +9,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#define BUFFERED_BYTES_MAX 64 /* four numbers and a flag with their tags */
+#define BUFFERED_BYTES_MAX 64 /* five numbers and two flags with their tags */
 #define VARINT_BYTES_MAX 10
 
 void schedule_work_done(struct schedule_work *w) {
@@ -68,6 +68,8 @@ bool schedule_read_lists(struct schedule_work *w, struct slice open_runs, struct
                                                              .trigger = b.trigger,
                                                              .ordinal = b.ordinal,
                                                              .cause = b.reason,
+                                                             .lost_after_job = b.lost_after_job,
+                                                             .extended = b.extended,
                                                              .keyed = b.keyed});
     }
     return r >= 0;
@@ -182,6 +184,8 @@ static int put_waits(struct fsm *f, const struct schedule_work *w) {
                                     .trigger = w->waits[i].trigger,
                                     .ordinal = w->waits[i].ordinal,
                                     .reason = w->waits[i].cause,
+                                    .lost_after_job = w->waits[i].lost_after_job,
+                                    .extended = w->waits[i].extended,
                                     .keyed = w->waits[i].keyed};
         uint8_t one[BUFFERED_BYTES_MAX];
         uint8_t *end = wire_encode(record_shape_buffered.table, record_shape_buffered.len, &b, one);
