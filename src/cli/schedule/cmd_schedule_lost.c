@@ -62,9 +62,10 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     else if (code == 0 && r.count == 0)
         puts(
             "No ticks were lost to a pause, a drain or a hold in this range.\n"
-            "An outage or a reboot can also prevent ticks. To list and run those:\n"
+            "An outage or a reboot can also prevent ticks. To list those, and to start one run "
+            "now:\n"
             "  chronos schedule missed NAME\n"
-            "  chronos schedule backfill NAME --only-missed --from 24h --until 1s");
+            "  chronos schedule trigger NAME");
     else if (code == 0)
         lost_report_print(&r, SIZE_MAX, stdout);
     return code;

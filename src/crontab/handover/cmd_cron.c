@@ -517,7 +517,10 @@ int cron_disable(struct mirror *x, const struct cron_values *v) {
     if (!is_mirrored &&
         ((v->if_enabled && access(CRON_STOPPED_FILE, F_OK) < 0) || cron_daemon_pid() != 0)) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
-        return 0;
+        if (mode != CRON_MODE_RETIRE)
+            return 0;
+        (void) unlink(CRON_HELD_FILE); /* an earlier call may have failed before these steps */
+        return restore_lines();
     }
     if (is_mirrored) {
         describe_stops(x, v->data_dir, &stops);

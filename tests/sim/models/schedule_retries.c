@@ -60,7 +60,8 @@ void model_retries_release(struct schedule_model *m, struct model_schedule *s) {
 
         if (j->awaits_overlap && !is_blocked(m, s, j, i)) {
             if (j->schedule_seq != 0 && j->tick_reason != TICK_REASON(TRIGGER) &&
-                j->tick_reason != TICK_REASON(BACKFILL) && model_paused(m, s, m->now_ms)) {
+                j->tick_reason != TICK_REASON(BACKFILL) && !j->lost_tick &&
+                model_paused(m, s, m->now_ms)) {
                 jm_cancel_run(m->job_model, j->seq, false); /* the next job moves up to @i */
                 continue;
             }

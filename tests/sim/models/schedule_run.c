@@ -512,7 +512,7 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     struct model_wait x = take_wait(s);
     struct model_line l = line_of(x.tick_s, x.trigger, x.cause, TICK_REASON(BUFFERED));
 
-    if (s->params_required) {
+    if (s->params_required || (x.lost_after != 0 && s->retired)) {
         drop_wait(m, s, &x, TICK_REASON(DELETED));
         return;
     }

@@ -132,11 +132,13 @@ static int32_t cause_of(struct fsm *f, const Chronos__Internal__V1__ScheduleReco
                         uint64_t seq, const struct record_job *job, struct arena *arena) {
     Chronos__Internal__V1__TickRecord *line;
 
+    if (job->lost_tick)
+        return (int32_t) REASON(BACKFILL);
     if (!schedule || job->tick_reason != (int32_t) REASON(BUFFERED))
         return job->tick_reason;
     for (uint64_t at = schedule->next_ordinal; at > schedule->first_ordinal; at--)
         if (fsm_read_tick(f, schedule->seq, at - 1, arena, &line) == 0 && line->fired &&
-            line->job_seq == seq)
+            !line->waiting && line->job_seq == seq)
             return (int32_t) line->cause;
     return job->tick_reason;
 }

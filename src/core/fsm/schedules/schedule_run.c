@@ -261,6 +261,8 @@ static int start_wait(struct fsm *f, struct apply *a, bool may_beside,
 
     if (f->work->rec.params_required) /* an update has added a parameter that this run lacks */
         return drop_wait(f, a, &wait, REASON(DELETED));
+    if (wait.lost_after_job != 0 && f->work->rec.retired)
+        return drop_wait(f, a, &wait, REASON(DELETED));
     if (!schedules_by_hand(wait.cause)) {
         const struct record_schedule *rec = &f->work->rec;
 

@@ -121,11 +121,28 @@ static void test_regular_ticks(_unused_ void **state) {
     fixture_end(&x);
 }
 
+static void test_removed_entry(_unused_ void **state) {
+    Chronos__Internal__V1__PutSchedule put = CHRONOS__INTERNAL__V1__PUT_SCHEDULE__INIT;
+    uint64_t lost;
+
+    begin(P_(ALLOW), /* on_each= */ false);
+    lost = run_lost(/* ignore_overlap= */ false);
+    put.name = pb_text("dump");
+    put.queue = pb_text("default");
+    put.overlap = P_(ALLOW);
+    put.max_attempts = 1;
+    put.retired = true;
+    fixture_ok(&x, COMMAND(PUT_SCHEDULE, put, x.now_ms));
+    assert_int_equal(end_run(lost, 0), lost);
+    fixture_end(&x);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_one_at_a_time),
         cmocka_unit_test(test_concurrent_backfills),
         cmocka_unit_test(test_regular_ticks),
+        cmocka_unit_test(test_removed_entry),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
