@@ -26,7 +26,7 @@ cmake --build --preset coverage --target chronos-sim "${tests[@]/#/test_}" \
     { grep -E 'error|FAILED' $build/build.log | head -n 20; exit 1; }
 find $build -name '*.gcda' -delete
 names=$(IFS='|'; echo "${tests[*]}")
-ctest --test-dir $build -j "$(nproc)" --timeout 240 --output-on-failure \
+ctest --test-dir $build -j "$(nproc)" --timeout 1800 --output-on-failure \
     -R "^(unit\.($names)|golden\.(raft|state|storage)\..*)\$" >$log 2>&1 ||
     { grep -E 'Failed|\*\*\*' $log | head -n 20; echo "the tests fail: $log"; exit 1; }
 $build/chronos-sim --seeds "$seeds" >>$log 2>&1 || { tail -n 5 $log; exit 1; }

@@ -5,6 +5,8 @@
 
 #include "core/fsm/command.h"
 
+#include <string.h>
+
 #define SLACK_NS (2 * NS_PER_S) /* allows for clock differences and message delays */
 
 /* Returns an upper bound on any job's time limit, including its kill grace and the margin. */
@@ -37,6 +39,15 @@ static bool is_known(const struct world *w, uint64_t seq, uint64_t token) {
 
     return j && j->token == token && j->borne_ms > 0 && j->host_attempt != j->attempt &&
            !j->spec.wants.task[0] && !w->old_workers && w->journals_lost == 0;
+}
+
+/* The last attempt on an ephemeral worker fails like any other, because that worker is not expected
+ * to return. */
+static bool is_ephemeral(const struct world *w, const char *id) {
+    for (unsigned i = 0; i < w->workers_count; i++)
+        if (strcmp(w->workers[i].id, id) == 0)
+            return w->workers[i].ephemeral;
+    return false;
 }
 
 void checker_note_declaration(struct world *w, uint64_t key, struct slice command) {
@@ -77,7 +88,8 @@ void checker_given_up(struct world *w, const struct job_ghost *g, const struct r
         a->outcome != CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED)
         sim_fail(w, "job %llu may not run again and is given up, although worker %s still has it",
                  (unsigned long long) seq, wk->id);
-    if (!a && is_known(w, seq, token) && !u64map_get(&w->checker.started, seq << 36 ^ token))
+    if (!a && is_known(w, seq, token) && !is_ephemeral(w, e->worker_id) &&
+        !u64map_get(&w->checker.started, seq << 36 ^ token))
         sim_fail(w, "job %llu may not run again and is given up, although it never ran",
                  (unsigned long long) seq);
 }
