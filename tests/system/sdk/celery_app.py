@@ -21,6 +21,8 @@ if INSPECT_TIMEOUT := os.environ.get("APP_INSPECT_TIMEOUT"):  # A starting worke
     app.control.inspect = lambda **options: inspect(**{**options, "timeout": int(INSPECT_TIMEOUT)})
 if os.environ.get("APP_DISABLE_PREFETCH"):
     app.conf.worker_disable_prefetch = True
+if CONTROL_EXCHANGE := os.environ.get("APP_CONTROL_EXCHANGE"):
+    app.conf.control_exchange = CONTROL_EXCHANGE
 if os.environ.get("APP_SUBSCRIBES"):
     app.conf.task_queues = [Queue("plain"), Queue("own", Exchange("own"), "own"),
                             Queue("audit", Exchange("orders", "topic"), "order.#")]

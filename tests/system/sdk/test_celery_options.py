@@ -336,23 +336,27 @@ def test_stamps(c, w):
                              headers={"stamped_headers": list(stamps), "stamps": stamps})
 
     def revoke(headers, **options):
-        control = app_with(w, PATIENT).control  # This application knows the queue `stamps` only from the worker.
-        control.broadcast("revoke_by_stamped_headers", {"headers": headers}, **options)
+        app = app_with(w, PATIENT, task_queues=[kombu.Queue("foreign")])  # Only the worker names the queue `stamps`.
+        app.control.broadcast("revoke_by_stamped_headers", {"headers": headers}, **options)
 
-    worker = w.start("stamps", "-P", "solo", "-Q", "stamps")
+    worker = w.start("stamps", "-P", "solo", "-Q", "stamps,shared")
+    neighbor = w.start("neighbor", "-P", "solo", "-Q", "shared", APP_CONTROL_EXCHANGE="foreign")
     value(w.tasks.add.apply_async((1, 1), queue="stamps"))
+    checks.wait_for(lambda: sum("shared" in entry["queues"] for entry in w.call("GetClusterStatus")["workers"]) == 2,
+                    SECONDS, 0.1)
     revoked = [send(w.app, "stamps", tenant="x"), send(w.app, "stamps", tenant=["w", "y"]),
-               send(w.app, "celery", batch="7")]
+               send(w.app, "stamps", batch="7")]
     spared = [send(w.app, "stamps", tenant="xy"), send(w.app, "stamps", owner="x"), send(w.app, "stamps"),
-              send(other, "foreign", tenant="x")]
+              send(other, "foreign", tenant="x"), send(other, "shared", tenant="x")]
     revoke({"owner": "x"}, destination=["absent@test"])
     revoke({"tenant": ["x", "y"]})
-    stop(worker)
     revoke(["batch=7"])
+    stop(worker)
+    stop(neighbor)
     c.equal("revoking by stamps cancels only the application's matching jobs",
-            [w.jobs(result)[0].state for result in revoked + spared], ["cancelled"] * 3 + ["pending"] * 4)
-    worker = w.start("later", "-P", "solo", "-Q", "stamps,celery")
-    c.equal("and a worker that starts later records the revocation",
+            [w.jobs(result)[0].state for result in revoked + spared], ["cancelled"] * 3 + ["pending"] * 5)
+    worker = w.start("later", "-P", "solo", "-Q", "stamps")
+    c.equal("and a worker records the revocation",
             [(w.job(result).state, result.state) for result in revoked], [("cancelled", "REVOKED")] * 3)
     stop(worker)
 

@@ -115,7 +115,7 @@ class Channel(virtual.Channel):
             for queue in self._queues_for(exchange, routing_key):
                 submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
         elif not message["headers"].get("ticket"):  # Only a reply has this header.
-            _control.broadcast(broker, exchange, message, body, self.connection.apps())
+            _control.broadcast(broker, exchange, message, body)
         elif _worker.current:
             if isinstance(body, str):  # The reply becomes a job's result, and Celery masks only some of its settings.
                 message["body"] = ANY_TOKEN.sub("**", body)

@@ -19,8 +19,8 @@ from kombu.utils.functional import maybe_list
 from .._calls import log
 from .._errors import ApiError
 from . import _deferred, _stamps
-from ._broker import (CONTROL_LABEL, ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Disconnected, Message, pack,
-                      safe_name, task_spec, unpack)
+from ._broker import (ID_LABEL, MAX_ATTEMPTS, REVOKED_HEADER, Broker, Disconnected, Message, pack, safe_name, task_spec,
+                      unpack)
 from ._session import Session
 
 TASK = "chronos:celery-control"
@@ -56,10 +56,10 @@ def _tolerate_in_hello(replies: Replies, source: str) -> Iterator[None]:
         log.warning("cannot copy the revoked ids from %s, so revoked tasks may run: %s", source, error)
 
 
-def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes, apps: list[Any]) -> None:
+def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes) -> None:
     """Submits one job for each live worker that the command addresses.
 
-    `body` is the message's serialized body, and `apps` are the applications of this process that use the broker.
+    `body` is the message's serialized body.
     """
     command = serialization.loads(body, message["content-type"], message["content-encoding"], force=True)
     nodes = {safe_name(node) for node in command.get("destination") or ()}
@@ -92,13 +92,7 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
     if reply_to := command.get("reply_to"):
         awaited["{routing_key}.{exchange}".format(**reply_to)] = replies
     if command["method"] == "revoke_by_stamped_headers" and is_for_all:
-        # Unlike ids, stamps are not unique, so the queues of other applications must not be searched.
-        queues = {safe_name(name) for app in apps if app.control.mailbox.exchange.name == exchange
-                  for name in app.amqp.queues}
-        queues.update(queue for worker in workers if worker["labels"].get(CONTROL_LABEL) == safe_name(exchange)
-                      for queue in worker["queues"])
-        # A deferred task moves from the control queue to its own queue, so the former comes first.
-        waiting = _stamps.waiting(broker, [safe_name(exchange), *sorted(queues)], command["arguments"].get("headers"))
+        waiting = _stamps.waiting(broker, safe_name(exchange), workers, command["arguments"].get("headers"))
     for job in waiting:
         _revoke_waiting(broker, safe_name(exchange), job)
 

@@ -8,12 +8,14 @@ from kombu.utils.functional import maybe_list
 
 from .._calls import log
 from .._errors import ApiError
-from ._broker import ID_LABEL, REVOKED_HEADER, Broker, unpack
+from ._broker import CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, safe_name, unpack
 
 
-def _matches(job: dict[str, Any], revoked: dict[str, Any]) -> bool:
+def _matches(job: dict[str, Any], queues: set[str], revoked: dict[str, Any]) -> bool:
     """Returns True if a job's task is revoked. As in Celery's Request.revoked(), the first common header decides."""
     try:
+        if safe_name(job["spec"]["task"]["input"]["queue"]) not in queues:  # A deferred task can be for any queue.
+            return False
         headers = unpack(job["spec"]["task"]["input"])["headers"]
         for name in headers.get("stamped_headers") or ():
             if name in revoked and not headers.get(REVOKED_HEADER):
@@ -34,14 +36,31 @@ def _pending(broker: Broker, queue: str) -> Iterator[dict[str, Any]]:
             return
 
 
-def waiting(broker: Broker, queues: list[str], headers: Any) -> list[dict[str, Any]]:
+def _own_queues(control_queue: str, workers: list[dict[str, Any]]) -> set[str]:
+    """Returns the queues that have a live worker with this control queue, and no worker without it.
+
+    Unlike ids, stamps are not unique. The caller's configuration cannot decide, because it also names the queues of
+    other applications to which the caller sends tasks.
+    """
+    own, foreign = set(), set()
+    for worker in workers:
+        if worker["labels"].get(CONTROL_LABEL) != control_queue:
+            foreign.update(worker["queues"])
+        elif worker["is_alive"]:
+            own.update(worker["queues"])
+    return own - foreign
+
+
+def waiting(broker: Broker, control_queue: str, workers: list[dict[str, Any]], headers: Any) -> list[dict[str, Any]]:
     """Returns the matching jobs that no worker has. `headers` is a dictionary, or a list of strings NAME=STAMP."""
     if isinstance(headers, list) and all("=" in str(entry) for entry in headers):
         headers = dict(str(entry).split("=")[:2] for entry in headers)
     jobs: list[dict[str, Any]] = []
-    for queue in queues if isinstance(headers, dict) else ():
+    queues = _own_queues(control_queue, workers)
+    # A deferred task moves from the control queue to its own queue, so the former comes first.
+    for queue in [control_queue, *sorted(queues)] if isinstance(headers, dict) else ():
         try:
-            jobs += (job for job in _pending(broker, queue) if _matches(job, headers))
+            jobs += (job for job in _pending(broker, queue) if _matches(job, queues, headers))
         except ApiError as error:
             if error.code != "PERMISSION_DENIED":
                 raise
