@@ -26,6 +26,10 @@ if CONTROL_EXCHANGE := os.environ.get("APP_CONTROL_EXCHANGE"):
 if os.environ.get("APP_SUBSCRIBES"):
     app.conf.task_queues = [Queue("plain"), Queue("own", Exchange("own"), "own"),
                             Queue("audit", Exchange("orders", "topic"), "order.#")]
+if os.environ.get("APP_COUNTS_CHORDS"):  # As with Redis, the member sends the body. A chord can have only one member.
+    backend = type(app.backend)
+    backend.implements_incr, backend.client = True, property(lambda self: self)
+    backend.incr = lambda self, key: self.set(key, "1") or 1
 
 
 def note(word, key):
@@ -113,6 +117,11 @@ def parent(key):
 def hold_by_header(task, **_):
     if key := task.request.get("hold"):
         hold(key)
+
+
+@app.task(name="chord_errback")
+def chord_errback(_request, error, _traceback):
+    note("errback", type(error).__name__)
 
 
 @app.task(name="errback")

@@ -327,6 +327,27 @@ def test_sends_of_tasks(c):
         stop(worker)
 
 
+def test_interrupted_chord(c):
+    """The member of each chord waits to send the body. The errback `size` has one parameter, so Celery sends it."""
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
+    worker = w.start("cold", "-c", "2", APP_BROKER=w.url().replace(PATIENT, "timeout=1"), APP_COUNTS_CHORDS="1")
+    results = []
+    for key, errback in ("called", w.tasks.chord_errback), ("sent", w.tasks.size):
+        body = w.tasks.size.s().on_error(errback.s())
+        results.append(body.freeze())
+        w.app.GroupResult(key, [w.tasks.late.apply_async((key,), group_id=key, chord=body)]).save()
+        w.await_start(key)
+    w.cluster.nodes[0].kill()
+    w.open("called")
+    w.open("sent")
+    checks.wait_for(lambda: len(set(re.findall(r"(Worker-\d+)\] waiting for the cluster", w.log("cold")))) == 2,
+                    SECONDS, 0.1)
+    worker.send_signal(signal.SIGQUIT)
+    worker.wait(SECONDS)
+    c.equal("a cold shutdown fails the chords", [result.state for result in results], ["FAILURE"] * 2)
+    c.equal("and calls the errback", len(w.ledger("errback", "ChordError")), 1)
+
+
 def test_stamps(c, w):
     """Celery 5.2 has no API for stamps, so this test builds the messages of later versions."""
     other = app_with(w, PATIENT, task_default_queue="foreign", control_exchange="foreign")
@@ -432,4 +453,5 @@ if __name__ == "__main__":
                             test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
                             test_lowered_level, test_stamps),
-               test_outage, test_sends_of_tasks, test_failed_host, test_use_ssl, on_failure=world.print_logs)
+               test_outage, test_sends_of_tasks, test_interrupted_chord, test_failed_host, test_use_ssl,
+               on_failure=world.print_logs)

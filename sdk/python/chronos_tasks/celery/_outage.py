@@ -9,8 +9,10 @@ import time
 import traceback
 from collections.abc import Callable
 
-from celery._state import _task_stack
-from celery.exceptions import SoftTimeLimitExceeded
+from celery._state import _task_stack, get_current_worker_task
+from celery.canvas import maybe_signature
+from celery.exceptions import ChordError, SoftTimeLimitExceeded
+from kombu.exceptions import OperationalError
 
 from .._calls import log
 from ._broker import Disconnected
@@ -25,14 +27,42 @@ def _is_in_task_function() -> bool:
     return any(code is None or code in callers for code in codes)
 
 
+def _is_called_by(function: str) -> bool:
+    return any(frame.f_code.co_name == function for frame, _ in traceback.walk_stack(None))
+
+
+def _fail_interrupted_chord(cause: BaseException) -> None:
+    """Stores the failure of the current task's chord, and calls its errbacks."""
+    task = get_current_worker_task()
+    try:
+        raise ChordError(f"the last member was stopped while it was sending the body: {cause!r}")
+    except ChordError as error:  # The backend stores the traceback of the current exception.
+        try:
+            task.backend.chord_error_from_stack(maybe_signature(task.request.chord, app=task.app), error)
+        except Exception:
+            log.exception("cannot record the failure of the chord of task %s", task.request.id)
+
+
 def outlast(send: Callable[[], None], name: str) -> None:
     """Repeats an idempotent send of the task `name` until the cluster accepts or rejects it."""
+    try:
+        _repeat(send, name)
+    except BaseException as error:
+        # After SystemExit or gevent's Timeout, the backend deletes a chord's counters without recording a failure.
+        if not isinstance(error, Exception) and _is_called_by("on_chord_part_return"):
+            _fail_interrupted_chord(error)
+        raise
+
+
+def _repeat(send: Callable[[], None], name: str) -> None:
     failures = 0
     while True:
         try:
             try:
                 return send()
             except Disconnected as error:
+                if _is_called_by(_fail_interrupted_chord.__name__):  # A stopping task must not wait for an errback.
+                    raise OperationalError(str(error)) from None
                 failures += 1
                 if failures & (failures - 1) == 0:
                     log.warning("waiting for the cluster to send task %s: %s", name, error)
