@@ -14,6 +14,7 @@ import unittest.mock
 
 import celery
 import kombu
+from celery.concurrency import prefork
 from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import OperationalError
 
@@ -348,6 +349,24 @@ def test_interrupted_chord(c):
     c.equal("and calls the errback", len(w.ledger("errback", "ChordError")), 1)
 
 
+def test_stopped_pool(c):
+    """A cold shutdown stops the pool in a signal handler, so Celery's loop can run the transport's callbacks later."""
+    consumer = unittest.mock.MagicMock(hostname="stopped", pool=prefork.TaskPool(1), strategies={},
+                                       prefetch_multiplier=1)
+    consumer.app.control.mailbox.exchange.name, consumer.controller.autoscaler = "celery.pidbox", None
+    consumer.controller.concurrency = 1
+    with unittest.mock.patch.object(transport._tasks, "Session"):
+        tasks = transport._tasks.Tasks(unittest.mock.Mock(), consumer)
+    attempt = unittest.mock.Mock()
+    tasks.session.held = {attempt.tag: attempt}
+    tasks._waiting.append(attempt)
+    c.equal("the callbacks work without a pool", [raised(tasks._admit), raised(tasks.offer)], [None] * 2)
+    c.equal("and admit no task", list(tasks._waiting), [attempt])
+    tasks._start(attempt, True)
+    c.equal("an admitted task returns to the cluster", tasks.session.end.call_args_list,
+            [unittest.mock.call(attempt, "RELEASED", started=False)])
+
+
 def test_stamps(c, w):
     """Celery 5.2 has no API for stamps, so this test builds the messages of later versions."""
     other = app_with(w, PATIENT, task_default_queue="foreign", control_exchange="foreign")
@@ -454,4 +473,4 @@ if __name__ == "__main__":
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
                             test_lowered_level, test_stamps),
                test_outage, test_sends_of_tasks, test_interrupted_chord, test_failed_host, test_use_ssl,
-               on_failure=world.print_logs)
+               test_stopped_pool, on_failure=world.print_logs)

@@ -109,11 +109,15 @@ class Tasks:
         original(*args, **kwargs)
         self.session.inbox.post(self._admit)  # The autoscaler may have its own thread.
 
+    def _has_pool_stopped(self) -> bool:
+        """Returns True if a cold shutdown has stopped the prefork pool. Celery's loop can still run callbacks then."""
+        return self.can_kill and self._consumer.pool._pool is None
+
     def _capacity(self) -> int:
         """Returns the number of tasks that the pool can run at a time."""
         pool = self._consumer.pool
         if self.can_kill:
-            return max(int(pool.num_processes), 1)
+            return 1 if self._has_pool_stopped() else max(int(pool.num_processes), 1)
         return max(int(pool._pool.size if hasattr(pool, "grow") else pool.limit), 1)  # gevent leaves `limit` unchanged.
 
     def offer(self) -> None:
@@ -278,6 +282,8 @@ class Tasks:
             _forget(request)
 
     def _admit(self) -> None:
+        if self._has_pool_stopped():
+            return
         capacity = self._capacity()
         self.session.reserve = 2 * capacity  # Each place in the pool needs a task and its successor.
         for _ in range(min(capacity - len(self._admitted), len(self._waiting))):
@@ -294,6 +300,7 @@ class Tasks:
             self.session.send_reports()
 
     def _start(self, attempt: Attempt, permitted: bool) -> None:
+        permitted = permitted and not self._has_pool_stopped()
         # The session's thread ends an attempt before it reads this flag, so one of the two threads sees the other.
         attempt.started = permitted
         if not permitted or attempt.tag not in self.session.held:
