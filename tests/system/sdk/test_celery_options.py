@@ -331,7 +331,10 @@ def test_sends_of_tasks(c):
 def test_interrupted_chord(c):
     """The member of each chord waits to send the body. The errback `size` has one parameter, so Celery sends it."""
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
-    worker = w.start("cold", "-c", "2", APP_BROKER=w.url().replace(PATIENT, "timeout=1"), APP_COUNTS_CHORDS="1")
+    worker = w.start("cold", "-c", "3", APP_BROKER=w.url().replace(PATIENT, "timeout=1"), APP_COUNTS_CHORDS="1")
+    limited = w.tasks.late.apply_async(("limited",), time_limit=1, chord=w.tasks.size.s())
+    c.check("after a hard time limit, the job's error allows for a pending chord",
+            "may stay pending" in w.call("GetJob", job_id=w.job(limited).id)["job"]["failure_message"])
     results = []
     for key, errback in ("called", w.tasks.chord_errback), ("sent", w.tasks.size):
         body = w.tasks.size.s().on_error(errback.s())

@@ -20,7 +20,7 @@ from typing import Any
 from celery import Task
 from celery.concurrency import prefork
 from celery.concurrency.asynpool import AsynPool, _get_job_writer
-from celery.exceptions import Ignore, Retry, TimeLimitExceeded
+from celery.exceptions import Ignore, Retry, TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 
 from .._calls import log
@@ -425,6 +425,9 @@ class Tasks:
         in_chord = any(options.get("chord") for options in
                        [embedded, *(link.get("options", {}) for link in embedded.get("chain") or ())])
         advice = " (its chord has failed; to repeat the task, send the chord again)" if in_chord else ""
+        if in_chord and isinstance(error, (TimeLimitExceeded, WorkerLostError)):
+            # If the task was sending the body, the backend has already counted it, and may not record a failure.
+            advice = " (its chord has failed or may stay pending; unless the body has run, send the chord again)"
         self.session.end(attempt, "FAILED", message=safe_text(f"{type(error).__name__}: {error}", 200) + advice,
                          reason=f"FAILURE_REASON_{'TIMEOUT' if isinstance(error, TimeLimitExceeded) else 'ERROR'}",
                          unrepeatable=in_chord, **_output(output))
