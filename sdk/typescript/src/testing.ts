@@ -122,7 +122,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       interruption = new Stopped('shutdown');
       if (aborts) {
         abort?.(interruption);
-        graceTimer = setTimeout(interrupt, job.killGraceMs || DEFAULTS.JobSpec.killGraceMs, interruption);
+        graceTimer = setTimeout(interrupt, (job.killGraceMs ?? 0) > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs, interruption);
       } else {
         interrupt(interruption);
       }

@@ -294,10 +294,11 @@ static void watch(struct loop *l, struct mirror *x) {
     struct errtext why;
 
     l->read_ms = steady_ms() + WATCH_MS;
+    /* An unreachable cluster has other alarms. */
     if (mirror_read(x, &why) != 0) {
         if (access(worker_dir_cron_path(l->dir, "stray", path), F_OK) == 0)
             (void) snprintf(l->rejected, sizeof(l->rejected), "%.300s", why.s);
-    } else if (mirror_fetch(x, &why) == 0) { /* an unreachable cluster has other alarms */
+    } else if (mirror_fetch(x, &why) == 0) {
         x->problems.len = 0; /* invalid lines concern only cron */
         if (!mirror_find_stray(x))
             (void) unlink(worker_dir_cron_path(l->dir, "stray", path));

@@ -53,7 +53,8 @@ const costText = (x: LostTicks): string =>
       (x.last_tick_ms > x.first_tick_ms
         ? `from ${timeText(x.first_tick_ms)} to ${timeText(x.last_tick_ms)}`
         : `at ${timeText(x.first_tick_ms)}`),
-    x.unknown_until_ms > 0 && `no records from ${timeText(x.unknown_from_ms)} to ${timeText(x.unknown_until_ms)}, so more ticks may be lost`,
+    x.unknown_until_ms > 0 &&
+      `no records from ${timeText(x.unknown_from_ms)} to ${timeText(x.unknown_until_ms)}, so more ticks may be lost`,
     x.still_stopped && 'still paused or drained',
     x.obstacle,
   ]

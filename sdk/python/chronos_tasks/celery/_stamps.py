@@ -53,8 +53,9 @@ def _own_queues(control_queue: str, workers: list[dict[str, Any]]) -> set[str]:
 
 def waiting(broker: Broker, control_queue: str, workers: list[dict[str, Any]], headers: Any) -> list[dict[str, Any]]:
     """Returns the matching jobs that no worker has. `headers` is a dictionary, or a list of strings NAME=STAMP."""
-    if isinstance(headers, list) and all("=" in str(entry) for entry in headers):
-        headers = dict(str(entry).split("=")[:2] for entry in headers)
+    if isinstance(headers, list):
+        pairs = [str(entry).split("=")[:2] for entry in headers]
+        headers = dict(pairs) if all(len(pair) == 2 for pair in pairs) else None
     jobs: list[dict[str, Any]] = []
     queues = _own_queues(control_queue, workers)
     # A deferred task moves from the control queue to its own queue, so the former comes first.
