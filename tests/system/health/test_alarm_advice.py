@@ -338,10 +338,12 @@ def test_forward_output(w):
     w.single(worker_flags=f"--forward-output {disk}/output")
     filler = fill(disk)
     w.command("job submit --wait -- echo forwarded")
+    # The forwarding thread waits in real time.
+    checks.wait_for(lambda: w.within(5, lambda: w.status()["active_alarms"]), 30, 0.1)
     w.alarm("forward_output", "free disk space")
     filler.unlink()
+    w.c.check("the output arrives", checks.poll_for(lambda: "forwarded" in (disk / "output").read_text(), 30))
     w.expect_health("forward_output")
-    w.c.check("the output has arrived", "forwarded" in (disk / "output").read_text())
 
 
 @follows("CRONTAB", "SENDMAIL")
