@@ -528,8 +528,6 @@ static void start_wait(struct schedule_model *m, struct model_schedule *s) {
     m->lost = x.lost_after != 0;
     l.job_seq = create_run(m, s, &l, model_is_per_host(m, s));
     m->lost = false;
-    if (s->waits_count > 0 && s->waits[0].lost_after != 0 && s->open_count > 0)
-        s->waits[0].lost_after = s->open[s->open_count - 1];
     s->fired++;
     s->deferred_boot_s = 0;
     s->runs_counted += !model_is_manual(x.cause);
@@ -558,8 +556,11 @@ static bool lost_tick_waits(struct model_schedule *s) {
 
 static void start_waits(struct schedule_model *m, struct model_schedule *s) {
     while (!m->world->failed && !m->world->no_memory && s->waits_count > 0 && !lost_tick_waits(s) &&
-           (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW) || model_is_per_host(m, s)))
+           (s->open_count == 0 || s->overlap == OVERLAP_IS(ALLOW) || model_is_per_host(m, s))) {
         start_wait(m, s);
+        if (s->waits_count > 0 && s->waits[0].lost_after != 0 && s->open_count > 0)
+            s->waits[0].lost_after = s->open[s->open_count - 1];
+    }
 }
 
 void model_settle(struct schedule_model *m, struct model_schedule *s) {
