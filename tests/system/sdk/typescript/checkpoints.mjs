@@ -257,8 +257,11 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
 
     if (edition === 2) withWorker('a worker that was suspended beyond its lease starts no further stage', async ({ remote, launch }) => {
       let worker;
-      // The acknowledgement of the first stage waits in the socket of the suspended worker.
-      const CHRONOS_ADDRESS = await proxy((_, saves) => void (saves[0]?.checkpoint.stages.length === 1 && worker.child.kill('SIGSTOP')));
+      let wasSuspended = false;
+      // The acknowledgement of the first stage waits in the socket of the suspended worker, which may repeat that save when it continues.
+      const CHRONOS_ADDRESS = await proxy((_, saves) => {
+        if (saves[0]?.checkpoint.stages.length === 1) wasSuspended ||= worker.child.kill('SIGSTOP');
+      });
       worker = launch({}, { CHRONOS_ADDRESS });
       const job = await remote('resume').submit(null, { lostAfterMs: 15_000 });
       await until(async () => (await job.info()).checkpoint);
