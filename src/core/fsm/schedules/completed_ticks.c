@@ -134,12 +134,6 @@ static int read_ticks(const struct fsm *f, const struct record_schedule *rec, st
     return decode(f, rec->completed_ticks, rec->completed_steps_ms, ret);
 }
 
-/* Returns the tick up to which no run of @rec counts. After the clock was set back, it may lie in
- * the future, and is no longer needed, because no older run counts. */
-static int64_t incomplete_s(const struct fsm *f, const struct record_schedule *rec) {
-    return f->clock_steps_ms < rec->completed_steps_ms ? 0 : rec->incomplete_s;
-}
-
 /* Stores @t in f->work. Returns 0 or -ENOMEM. */
 static int write_ticks(struct fsm *f, const struct ticks *t) {
     struct record_schedule *rec = &f->work->rec;
@@ -154,7 +148,6 @@ static int write_ticks(struct fsm *f, const struct ticks *t) {
         p = wire_put_varint(p, (uint64_t) x->count);
     }
     rec->completed_ticks = slice_of(packed, (size_t) (p - packed));
-    rec->incomplete_s = incomplete_s(f, rec);
     rec->completed_steps_ms = f->clock_steps_ms;
     return 0;
 }
@@ -225,6 +218,10 @@ int completed_ticks_begin(struct fsm *f, const struct apply *a, const struct out
     /* A host starts its crontab entries without the cluster, and so without the value. */
     if (f->feature_level < FSM_LAST_TICK_LEVEL || o->by_host || jobs_is_entry(w->rec.job))
         return 0;
+    /* If the clock has been set back, the limit must not exclude the coming ticks. It cannot be
+     * dropped, because a run from before the clock went forward still counts. */
+    if (w->rec.incomplete_s > a->now_ms / 1000)
+        f->work->rec.incomplete_s = a->now_ms / 1000 - 1;
     r = read_ticks(f, &w->rec, &t);
     if (r == 0)
         r = coverage_of(f, a, o, plan);
@@ -273,7 +270,7 @@ int completed_ticks_add(struct fsm *f, const struct record_job *rec) {
     size_t at;
     int r;
 
-    if (covers == COVERS_NOTHING || rec->tick_s <= incomplete_s(f, s))
+    if (covers == COVERS_NOTHING || rec->tick_s <= s->incomplete_s)
         return 0;
     /* If the run of a retry is no longer stored, the outcomes on the other workers are unknown. */
     if (covers == COVERS_ONE_WORKER && rec->again_job > 0 &&
