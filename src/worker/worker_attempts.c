@@ -285,7 +285,8 @@ static bool is_stale_entry(const struct worker *w, const Chronos__V1__Assignment
  */
 static void report_stale_entry(struct worker *w, const struct ref *ref,
                                const Chronos__V1__Assignment *a) {
-    const bool is_crons = worker_cron_note_stray(w->cron) && a->is_entry && !a->is_extra;
+    const bool is_crons =
+        worker_cron_note_stray(w->cron, a->tick_ms) && a->is_entry && !a->is_extra;
 
     report_simple(
         w, ref,

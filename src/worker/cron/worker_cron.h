@@ -23,8 +23,8 @@ void worker_cron_confirm(struct worker_cron *c);
 /* Returns true if an entry of the table has this value of the label crontab.entry. */
 bool worker_cron_has_entry(const struct worker_cron *c, const char *label);
 /* Notes the assignment of a mirrored entry that the host lacks. Returns true if the host does not
- * mirror its crontabs, and a cron daemon may run them. */
-bool worker_cron_note_stray(struct worker_cron *c);
+ * mirror its crontabs, and a cron daemon may have run the tick at @tick_ms. */
+bool worker_cron_note_stray(struct worker_cron *c, int64_t tick_ms);
 /* Sets crontab_problem, which borrows from @c, and cron_held. */
 void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *io);
 

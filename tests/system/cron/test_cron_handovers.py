@@ -91,6 +91,17 @@ def test_replacement(c: checks.Checks, machine: Machine) -> None:
     c.check("check is OK", (result := w.try_command("check"))[0] == 0, result)
 
 
+def test_replacement_after_a_tick(c: checks.Checks, machine: Machine) -> None:
+    w = mirrored_host(machine)
+    last = minute(w)
+    perform(w, "crash; wait 30")
+    w.command("worker declare-lost web1")
+    shutil.rmtree(WORKER_DIR)
+    w.facts.remove("enabled")
+    perform(w, "until 5; boot; wait 15")
+    c.equal("a tick from before the boot fails, because cron has not run it", outcomes(w, "plain", last), ["LOST"])
+
+
 def test_replacement_keeps_cron(c: checks.Checks, machine: Machine) -> None:
     w = replacement_host(machine)
     perform(w, "until 10")
@@ -224,7 +235,8 @@ def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
 
 if __name__ == "__main__":
     generated_world.enter()
-    checks.run(*checks.bind(Machine(), test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
+    checks.run(*checks.bind(Machine(), test_replacement_after_a_tick,
+                            test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
                             test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
                             test_lost_ticks_that_wait, test_reboot_across_tick, test_disable_without_writes,
                             test_drain_of_node_and_worker))
