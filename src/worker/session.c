@@ -339,6 +339,10 @@ static void take_welcome(struct session *s, const Chronos__V1__NodeWelcome *w) {
     s->drain_known = false;
     lease_welcome(&s->lease, s->hello_sent, w->lease_ms);
     set_state(s, SESSION_ACTIVE);
+    /* This is usual at boot. A failure that was too early for a warning is not repeated. */
+    if (s->node_dir && !s->has_joined_local && !(s->warned & 1))
+        log_info(s->log, "cannot connect to the node of this host; using another one", "node=%s",
+                 s->addresses[0]);
     log_info(s->log, "joined a node", "node=%s node_id=%" PRIu64, s->addresses[s->address_index],
              w->node_id);
     if (w->remaining_queues[0] != '\0')

@@ -116,11 +116,18 @@ def test_worker_settings(c, w):
 
 def test_new_address(c, w):
     """A worker that started before its node logs the failed connections, and follows the node's new address."""
+    def start_worker(what):
+        start = len(w.log(3))
+        w.start(3, "chronos-worker")
+        c.check(f"it logs {what}", checks.poll_for(
+            lambda: re.search(r"cannot connect to the node.*10\.0\.0\.3:7400", w.log(3)[start:]), 10),
+            w.log(3)[start:])
+
     w.type(3, "systemctl stop chronos-worker chronos")
+    start_worker("a refused connection")
+    w.type(3, "systemctl stop chronos-worker")
     w.move(3, 13)
-    w.start(3, "chronos-worker")
-    c.check("it logs the failure", checks.poll_for(
-        lambda: re.search(r"cannot connect to the node.*10\.0\.0\.3:7400", w.log(3)), 10), w.log(3)[-800:])
+    start_worker("an unreachable address")
     w.run(3, r"sed -i 's/^node:$/&\n  listen: 10.0.0.13:7400/' /etc/chronos/chronos.yaml")
     w.start(3, "chronos")
     c.check("it connects", checks.poll_for(
