@@ -1,5 +1,6 @@
 /* Generates the steps of workflows, and an actor that reruns and cancels their runs. */
 #include "sim/checkers/checker_model.h"
+#include "sim/models/job_model_batches.h"
 #include "sim/models/schedule_model.h"
 
 #include "lib/job/job_payload.h"
@@ -225,12 +226,37 @@ static const struct jm_run *choose_outdated(struct world *w) {
     return NULL;
 }
 
+/* Returns true if a step with for_each has completed some of its items, but not all. */
+static bool has_reusable_items(const struct job_model *m, const struct jm_run *run) {
+    for (uint64_t seq = run->first; seq < run->first + run->jobs; seq++) {
+        const struct jm_job *j = job_model_find(m, seq);
+
+        if (j->batch && !j->removed && j->state != JM_STATE(COMPLETED) &&
+            jm_batch_count(m, j->batch).completed > 0)
+            return true;
+    }
+    return false;
+}
+
+/* Returns a run whose rerun would reuse items, or NULL. Such a run is too rare for choose(). */
+static const struct jm_run *choose_partial(struct world *w) {
+    const struct job_model *m = w->checker.model->jobs;
+
+    for (const struct jm_run *run = m->runs; run; run = run->next)
+        if ((is_open(run) || needs_rerun(run)) && has_reusable_items(m, run) &&
+            rng_chance(&w->rng, 700))
+            return run;
+    return NULL;
+}
+
 void sim_workflow_runs_manage(struct sim_node *n) {
     struct world *w = n->world;
-    const bool cancels = rng_chance(&w->rng, 300);
-    const struct jm_run *run = NULL;
+    const struct jm_run *run = choose_partial(w);
+    const bool cancels = run ? is_open(run) && rng_chance(&w->rng, 300) : rng_chance(&w->rng, 300);
 
-    if (!cancels && sim_has(w, SIM_APPROVALS) && rng_chance(&w->rng, 400))
+    if (run && is_open(run) && !cancels)
+        run = NULL;
+    if (!run && !cancels && sim_has(w, SIM_APPROVALS) && rng_chance(&w->rng, 400))
         run = choose_outdated(w);
     if (!run)
         run = choose(w, cancels ? is_open : needs_rerun);
