@@ -30,9 +30,8 @@ struct worker_cron {
     bool accepts_reports;                    /* the cluster does, and is connected */
     bool is_outdated;                        /* the cluster lacks a schedule that the table names */
     bool owes_missed;                        /* see worker_cron_owes_missed() */
-    int64_t booted_s;
-    struct mono held_alarm_at; /* 0 unless the entries are held or drained */
-    const char *held_problem;  /* NULL before that time */
+    struct mono held_alarm_at;               /* 0 unless the entries are held or drained */
+    const char *held_problem;                /* NULL before that time */
     char deferred_problem[CRON_MIRROR_PACKET_BYTES];
 };
 

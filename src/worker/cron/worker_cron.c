@@ -177,7 +177,7 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     o.boot_is_known = boot_read(&boot) < 0 || identity_boot_is_known(w->data_path);
     o.boot_id = boot.id;
     o.cron_has_run = boot.id == 0 || cron_has_run();
-    c->booted_s = o.booted_s = (clock_wall().ms - boot.uptime_ms) / 1000;
+    o.booted_s = (clock_wall().ms - boot.uptime_ms) / 1000;
     o.is_restored = c->store.is_restored = c->store.is_restored && claim.boot_id == boot.id;
     /* The journal may lack attempts that have started, which the cluster must not send again. */
     w->knows_all = w->knows_all && !o.is_restored;
@@ -320,8 +320,11 @@ bool worker_cron_has_entry(const struct worker_cron *c, const char *label) {
 }
 
 bool worker_cron_note_stray(struct worker_cron *c, int64_t tick_ms) {
-    return c && cron_mirror_note_stray(c->w->mirror) && cron_has_run() &&
-           tick_ms / 1000 >= c->booted_s;
+    struct boot boot;
+
+    /* The clock may have been corrected since the worker started. */
+    return c && cron_mirror_note_stray(c->w->mirror) && cron_has_run() && boot_read(&boot) == 0 &&
+           tick_ms / 1000 >= (clock_wall().ms - boot.uptime_ms) / 1000;
 }
 
 bool worker_cron_finish(struct worker_cron *c, const struct ref *ref,

@@ -102,6 +102,20 @@ def test_replacement_after_a_tick(c: checks.Checks, machine: Machine) -> None:
     c.equal("a tick from before the boot fails, because cron has not run it", outcomes(w, "plain", last), ["LOST"])
 
 
+def test_replacement_with_a_wrong_clock(c: checks.Checks, machine: Machine) -> None:
+    """The host boots with a clock that is ahead, and the clock is then corrected."""
+    w = mirrored_host(machine)
+    perform(w, "crash; wait 30")
+    w.command("worker declare-lost web1")
+    shutil.rmtree(WORKER_DIR)
+    w.facts.remove("enabled")
+    joined = minute(w)
+    perform(w, "stop node; step 180; boot")
+    w.clock.set_wall(w.clock.wall - 180000)  # The operation `step` does not apply while cron runs.
+    perform(w, "start node; until 10; until 10")
+    c.equal("the ticks since the boot are cancelled", outcomes(w, "plain", joined), ["CANCELLED"] * 2)
+
+
 def test_replacement_keeps_cron(c: checks.Checks, machine: Machine) -> None:
     w = replacement_host(machine)
     perform(w, "until 10")
@@ -235,7 +249,7 @@ def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
 
 if __name__ == "__main__":
     generated_world.enter()
-    checks.run(*checks.bind(Machine(), test_replacement_after_a_tick,
+    checks.run(*checks.bind(Machine(), test_replacement_after_a_tick, test_replacement_with_a_wrong_clock,
                             test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
                             test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
                             test_lost_ticks_that_wait, test_reboot_across_tick, test_disable_without_writes,
