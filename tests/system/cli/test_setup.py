@@ -116,10 +116,10 @@ def test_worker_settings(c, w):
 
 def test_new_address(c, w):
     """A worker that started before its node logs the failed connections, and follows the node's new address."""
-    def start_worker(what):
+    def start_worker(failure):
         start = len(w.log(3))
         w.start(3, "chronos-worker")
-        c.check(f"it logs {what}", checks.poll_for(
+        c.check(f"the worker logs {failure}", checks.poll_for(
             lambda: re.search(r"cannot connect to the node.*10\.0\.0\.3:7400", w.log(3)[start:]), 10),
             w.log(3)[start:])
 
