@@ -11,8 +11,6 @@
 #include "core/controllers/secrets/sealing.h"
 
 #include "core/fsm/command.h"
-#include "core/fsm/record.h"
-#include "lib/secrets/masked.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -21,10 +19,6 @@
 #define LANES 32
 #define AGAIN_MS 1000 /* retry delay after a local failure */
 #define NOTICE_ARENA_BYTES_MAX ((size_t) 1024 * 1024)
-#define JOB_ARENA_BYTES_MAX ((size_t) 16 * 1024 * 1024)
-#define VARIABLES_MAX 10      /* names of variables in an approval request */
-#define VARIABLE_BYTES_MAX 64 /* of one such name */
-#define VARIABLE_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"
 #define BODY(name) CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_##name
 
 /* A lane is a slot for one delivery in progress. In state TOLD, the outcome of the delivery is
@@ -95,67 +89,6 @@ static void sent(void *arg, const struct env_sent *res) {
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* Returns true if @name is short, and needs no escapes in any format. */
-static bool is_plain_name(struct slice name) {
-    for (size_t i = 0; i < name.len; i++)
-        if (!memchr(VARIABLE_CHARS, name.data[i], strlen(VARIABLE_CHARS)))
-            return false;
-    return name.len > 0 && name.len <= VARIABLE_BYTES_MAX;
-}
-
-/* Appends an entry of RunParams with @name and a masked value at @out. Returns its end. */
-static uint8_t *put_masked(uint8_t *out, struct slice name) {
-    uint8_t entry[VARIABLE_BYTES_MAX + 24];
-    const uint8_t *end =
-        wire_put_bytes(wire_put_bytes(entry, 1, name), 2, slice_of_text(MASKED_VALUE));
-
-    return wire_put_bytes(out, FIELD_RUN_PARAMS_PARAMS, slice_of(entry, (size_t) (end - entry)));
-}
-
-/* If @x requests an approval for a run that has undeclared variables, stores up to @max of their
- * names as its parameters, with masked values. The name "..." stands for the others. Returns 0 or a
- * negative error. */
-static int add_variables(struct fsm *f, Chronos__Internal__V1__NoticeRecord *x, size_t max,
-                         struct arena *a) {
-    _cleanup_(arena_done) struct arena own = {.max_bytes = JOB_ARENA_BYTES_MAX};
-    uint8_t encoded[(VARIABLES_MAX + 1) * (VARIABLE_BYTES_MAX + 32)], *end = encoded;
-    struct wire_reader fields;
-    struct slice entry, name, value;
-    struct record_job job;
-    bool has_more = false;
-    int r;
-
-    if (x->event != (int32_t) FSM_NOTICE_APPROVAL)
-        return 0;
-    r = fsm_read_job_flat(f, x->job_seq, &own, &job);
-    if (r != 0 || job.params.len == 0 || record_params_declared(job.params))
-        return MIN(r, 0);
-    for (fields = wire_reader_of(job.params); record_next_param(&fields, &entry);) {
-        record_map_entry(entry, &name, &value);
-        if (max > 0 && is_plain_name(name)) {
-            end = put_masked(end, name);
-            max--;
-        } else {
-            has_more = true;
-        }
-    }
-    if (has_more)
-        end = put_masked(end, slice_of_text("..."));
-    x->params =
-        chronos__internal__v1__run_params__unpack(arena_pb(a), (size_t) (end - encoded), encoded);
-    return x->params ? 0 : -ENOMEM;
-}
-
-/* Calls add_variables() for each event of @x. Only the first has space for names. */
-static int add_variables_of_group(struct fsm *f, Chronos__Internal__V1__NoticeRecord *x,
-                                  struct arena *a) {
-    int r = add_variables(f, x, VARIABLES_MAX, a);
-
-    for (size_t i = 0; r == 0 && x->members && i < x->members->n_events; i++)
-        r = add_variables(f, x->members->events[i], /* max= */ 0, a);
-    return r;
-}
-
 static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier *n,
                    uint64_t position, int64_t now_ms) {
     const struct env_sender *sender = &replica_env(r)->sender;
@@ -182,8 +115,6 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     }
     if (rc == 0)
         rc = fsm_read_notice(f, n->number, position, &a, &x);
-    if (rc == 0)
-        rc = add_variables_of_group(f, x, &a);
     if (rc == 0)
         rc = notice_write(&origin, to, x, now_ms, fsm_clock_steps_ms(f), &a, &m);
     if (rc == 0) {

@@ -1,14 +1,18 @@
-/* Adds the command line, the host, the caller and the declared parameters to a notice. Nothing else
- * is taken from the job, so the values of its environment variables never reach a receiver.
- * Passwords are masked when the notice is sent. Thread: the loop. */
+/* Adds the command line, the host, the caller and the parameters to a notice. Of undeclared
+ * variables, it takes at most the names, so the values of a job's environment variables never reach
+ * a receiver. Passwords are masked when the notice is sent. Thread: the loop. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"
 #include "lib/job/http_job.h"
+#include "lib/secrets/masked.h"
 
 #include "chronos/generated/schema_limits.h"
 
 #define ELLIPSIS "..."
+#define VARIABLES_MAX 10      /* names of variables in an approval request */
+#define VARIABLE_BYTES_MAX 64 /* of one such name */
+#define VARIABLE_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"
 
 /* Reads and decodes a record. Returns 0, STORE_NOT_FOUND or a negative error. */
 static int read_record(struct fsm *f, struct slice key, const struct record_shape *shape,
@@ -19,6 +23,47 @@ static int read_record(struct fsm *f, struct slice key, const struct record_shap
     if (r != 0)
         return r;
     return record_decode(shape, value, ret, NULL) < 0 ? ERR_CORRUPT : 0;
+}
+
+/* Returns true if @name is short, and needs no escapes in any format. */
+static bool is_plain_name(struct slice name) {
+    for (size_t i = 0; i < name.len; i++)
+        if (!memchr(VARIABLE_CHARS, name.data[i], strlen(VARIABLE_CHARS)))
+            return false;
+    return name.len > 0 && name.len <= VARIABLE_BYTES_MAX;
+}
+
+/* Appends an entry of RunParams with @name and a masked value at @out. Returns its end. */
+static uint8_t *put_masked(uint8_t *out, struct slice name) {
+    uint8_t entry[VARIABLE_BYTES_MAX + 24];
+    const uint8_t *end =
+        wire_put_bytes(wire_put_bytes(entry, 1, name), 2, slice_of_text(MASKED_VALUE));
+
+    return wire_put_bytes(out, FIELD_RUN_PARAMS_PARAMS, slice_of(entry, (size_t) (end - entry)));
+}
+
+struct slice notice_params_omitted(uint8_t out[NOTICE_PARAMS_OMITTED_BYTES]) {
+    return slice_of(out, (size_t) (put_masked(out, slice_of_text(ELLIPSIS)) - out));
+}
+
+struct slice notice_request_params(struct slice params, uint8_t out[RECORD_PARAMS_BRIEF_BYTES]) {
+    struct wire_reader fields = wire_reader_of(params);
+    struct slice entry, name, value;
+    size_t listed = 0, count = 0;
+    uint8_t *end = out;
+
+    if (params.len == 0 || record_params_declared(params))
+        return record_params_brief(params, out);
+    for (; record_next_param(&fields, &entry); count++) {
+        record_map_entry(entry, &name, &value);
+        if (listed < VARIABLES_MAX && is_plain_name(name)) {
+            end = put_masked(end, name);
+            listed++;
+        }
+    }
+    if (listed < count)
+        end += notice_params_omitted(end).len;
+    return slice_of(out, (size_t) (end - out));
 }
 
 static int add_caller(struct fsm *f, const struct record_job *job, struct record_notice *x) {
@@ -44,7 +89,9 @@ static int find_spec(struct fsm *f, struct record_notice *x, struct slice *ret,
 
     if (x->job_seq > 0)
         r = read_record(f, record_job_key(x->job_seq, key), &record_shape_job, &job);
-    if (r == 0 && f->feature_level >= FSM_RUNS_LEVEL && (r = add_caller(f, &job, x)) < 0)
+    /* An approval request already has its caller and its parameters. */
+    if (r == 0 && f->feature_level >= FSM_RUNS_LEVEL && x->event != FSM_NOTICE_APPROVAL &&
+        (r = add_caller(f, &job, x)) < 0)
         return r;
     if (job.step.len > 0 && x->state == (int32_t) S_COMPLETED && x->event != FSM_NOTICE_OUTPUT)
         return STORE_NOT_FOUND; /* no single command describes a completed run of a workflow */

@@ -142,6 +142,9 @@ int notice_join_group(struct fsm *f, struct record_notice *group, const struct r
                       struct buf *members) {
     const struct slice none = {0};
     const bool is_request = x->event == (int32_t) FSM_NOTICE_APPROVAL;
+    uint8_t mark[NOTICE_PARAMS_OMITTED_BYTES];
+    const struct slice omitted =
+        is_request && x->params.len > 0 ? notice_params_omitted(mark) : none;
     const struct record_notice member = {.event = x->event,
                                          .at_ms = x->at_ms,
                                          .index = x->index,
@@ -167,7 +170,7 @@ int notice_join_group(struct fsm *f, struct record_notice *group, const struct r
                                          .circuit = x->circuit,
                                          .single_run = x->single_run,
                                          .started_by = x->single_run ? x->started_by : none,
-                                         .params = x->single_run ? x->params : none,
+                                         .params = x->single_run ? x->params : omitted,
                                          .queue = x->circuit || x->alarm.len > 0 ? x->queue : none,
                                          .task = x->alarm.len > 0 ? x->task : none,
                                          .limit_key = x->limit_key};

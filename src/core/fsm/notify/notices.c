@@ -246,7 +246,7 @@ int notices_approval(struct fsm *f, struct apply *a, uint64_t seq, const struct 
     if (!f->notify.first)
         return 0;
     x.started_by = rec->submitted_by;
-    x.params = record_params_brief(rec->params, brief);
+    x.params = notice_request_params(rec->params, brief);
     while (rule.to_count < FSM_NOTIFY_TO_MAX &&
            wire_next_bytes(&names, FIELD_APPROVAL_NOTIFY_TO, &rule.to[rule.to_count]) == 0)
         rule.to_count++;

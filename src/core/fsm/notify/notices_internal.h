@@ -129,6 +129,14 @@ bool rollups_match(const struct fsm *f, struct slice key, struct slice value);
  * stored in @text. */
 int notice_add_command(struct fsm *f, struct record_notice *x, struct buf *text) _must_check_;
 
+/* Encodes in @out, and returns, the RunParams that an approval request shows for @params. Of
+ * undeclared variables, it has only the first names, and the name "..." stands for the others. */
+struct slice notice_request_params(struct slice params, uint8_t out[RECORD_PARAMS_BRIEF_BYTES]);
+
+#define NOTICE_PARAMS_OMITTED_BYTES 32
+/* Encodes in @out, and returns, a RunParams whose only name, "...", stands for omitted names. */
+struct slice notice_params_omitted(uint8_t out[NOTICE_PARAMS_OMITTED_BYTES]);
+
 /* ---- for opening, checking and freeing the state -------------------- */
 
 void notifiers_free_all(struct fsm *f);
