@@ -12,7 +12,7 @@
 struct kv_behind {
     kv_behind_write_fn *write;
     void *ctx;
-    /* The batch. It does not change while the writer thread runs. */
+    /* The batch. It does not change while the writer thread is busy. */
     struct buf memory; /* holds `ops`, `earlier`, and then the keys and values */
     struct kv_op *ops;
     size_t count;
@@ -23,9 +23,12 @@ struct kv_behind {
      * ops[i], or 0. */
     uint32_t *earlier;
     pthread_t writer;
-    bool writing;     /* the writer thread has not been joined */
-    atomic_bool busy; /* it has not finished either */
-    int result;       /* owned by the writer thread until it is joined */
+    bool has_writer;
+    pthread_mutex_t lock;   /* guards changes of `busy` and `is_closing` */
+    pthread_cond_t changed; /* signals them */
+    atomic_bool busy;       /* the writer thread has a batch */
+    bool is_closing;
+    int result; /* owned by the writer thread while it is busy */
 };
 
 struct kv_behind *kv_behind_new(kv_behind_write_fn *write, void *ctx) {
@@ -36,21 +39,50 @@ struct kv_behind *kv_behind_new(kv_behind_write_fn *write, void *ctx) {
     b->write = write;
     b->ctx = ctx;
     buf_init(&b->memory, KV_BEHIND_BYTES_MAX);
+    (void) pthread_mutex_init(&b->lock, NULL);
+    (void) pthread_cond_init(&b->changed, NULL);
     return b;
 }
 
-static void join(struct kv_behind *b) {
-    if (b->writing)
-        (void) pthread_join(b->writer, NULL);
-    b->writing = false;
+static void set_busy(struct kv_behind *b, bool busy) {
+    (void) pthread_mutex_lock(&b->lock);
+    atomic_store(&b->busy, busy);
+    (void) pthread_cond_broadcast(&b->changed);
+    (void) pthread_mutex_unlock(&b->lock);
+}
+
+/* Waits until b->busy equals @busy. Returns false if the store is closing instead. */
+static bool await_busy(struct kv_behind *b, bool busy) {
+    bool is_open;
+
+    (void) pthread_mutex_lock(&b->lock);
+    while (atomic_load(&b->busy) != busy && !b->is_closing)
+        (void) pthread_cond_wait(&b->changed, &b->lock);
+    is_open = !b->is_closing;
+    (void) pthread_mutex_unlock(&b->lock);
+    return is_open;
+}
+
+static void finish_batch(struct kv_behind *b) {
+    if (atomic_load(&b->busy))
+        (void) await_busy(b, false);
+}
+
+static void stop_writer(struct kv_behind *b) {
+    finish_batch(b);
+    (void) pthread_mutex_lock(&b->lock);
+    b->is_closing = true;
+    (void) pthread_cond_broadcast(&b->changed);
+    (void) pthread_mutex_unlock(&b->lock);
+    (void) pthread_join(b->writer, NULL);
 }
 
 bool kv_behind_is_busy(const struct kv_behind *b) {
-    return b->writing && atomic_load(&b->busy);
+    return atomic_load(&b->busy);
 }
 
 void kv_behind_drop(struct kv_behind *b) {
-    join(b);
+    finish_batch(b);
     b->count = 0;
     b->result = 0;
 }
@@ -58,14 +90,17 @@ void kv_behind_drop(struct kv_behind *b) {
 struct kv_behind *kv_behind_free(struct kv_behind *b) {
     if (!b)
         return NULL;
-    join(b);
+    if (b->has_writer)
+        stop_writer(b);
+    (void) pthread_cond_destroy(&b->changed);
+    (void) pthread_mutex_destroy(&b->lock);
     buf_done(&b->memory);
     free(b);
     return NULL;
 }
 
 int kv_behind_settle(struct kv_behind *b) {
-    join(b);
+    finish_batch(b);
     if (b->result < 0)
         b->result = b->write(b->ctx, b->ops, b->count);
     if (b->result == 0)
@@ -113,23 +148,30 @@ static void *writer_main(void *arg) {
     (void) pthread_setname_np(pthread_self(), "chronos-store");
     /* SCHED_BATCH keeps the thread's CPU share, but stops it from preempting the loop on wakeup. */
     (void) pthread_setschedparam(pthread_self(), SCHED_BATCH, &(struct sched_param){0});
-    b->result = b->write(b->ctx, b->ops, b->count);
-    atomic_store(&b->busy, false);
+    while (await_busy(b, true)) {
+        b->result = b->write(b->ctx, b->ops, b->count);
+        set_busy(b, false);
+    }
     return NULL;
 }
 
-/* Starts a writer thread for this batch, and returns false on failure. Creating a thread per batch
- * costs about 1% of the time to write the batch, and needs no locks. */
-static bool start_writer(struct kv_behind *b) {
-    atomic_store(&b->busy, true);
-    b->writing = pthread_create(&b->writer, NULL, writer_main, b) == 0;
-    return b->writing;
+/* Hands the batch to the writer thread, and returns false if that thread cannot be created.
+ *
+ * All batches must use the same thread. RocksDB draws the heights of its skip list from a generator
+ * that it seeds with the thread's id, and a new thread usually gets the id of the previous one.
+ * Each batch would then repeat the same heights, and searches would become linear. */
+static bool start_batch(struct kv_behind *b) {
+    if (!b->has_writer)
+        b->has_writer = pthread_create(&b->writer, NULL, writer_main, b) == 0;
+    if (b->has_writer)
+        set_busy(b, true);
+    return b->has_writer;
 }
 
 int kv_behind_write(struct kv_behind *b, const struct kv_op *ops, size_t n) {
     int r = kv_behind_settle(b);
 
-    if (r < 0 || (copy_batch(b, ops, n) && start_writer(b)))
+    if (r < 0 || (copy_batch(b, ops, n) && start_batch(b)))
         return r;
     b->count = 0;
     return b->write(b->ctx, ops, n);

@@ -80,6 +80,28 @@ static void test_large_batch(void **state) {
     (void) kv_behind_free(b);
 }
 
+static int count_on_thread(void *ctx, const struct kv_op *ops, size_t n) {
+    static _Thread_local unsigned batches;
+
+    (void) ops;
+    (void) n;
+    *(unsigned *) ctx = ++batches;
+    return 0;
+}
+
+/* Goal: all batches are written by one thread, so its thread-local state continues. */
+static void test_one_writer(void **state) {
+    const struct kv_op op = {str("a"), str("1"), false};
+    unsigned batches = 0;
+    struct kv_behind *b = kv_behind_new(count_on_thread, &batches);
+
+    (void) state;
+    for (unsigned i = 0; i < 1000; i++)
+        assert_int_equal(kv_behind_write(b, &op, 1), 0);
+    (void) kv_behind_free(b);
+    assert_int_equal(batches, 1000);
+}
+
 /* Goal: a record is found until the ring has gone round, and not afterwards. */
 static void test_recent(void **state) {
     static const uint8_t filler[1000];
@@ -182,9 +204,8 @@ static void test_against_model(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_failed_batch_stays),
-        cmocka_unit_test(test_large_batch),
-        cmocka_unit_test(test_recent),
+        cmocka_unit_test(test_failed_batch_stays), cmocka_unit_test(test_large_batch),
+        cmocka_unit_test(test_one_writer),         cmocka_unit_test(test_recent),
         cmocka_unit_test(test_against_model),
     };
 
