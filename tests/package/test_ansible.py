@@ -366,6 +366,8 @@ def test_clone(c, w):
     play = w.play("ansible-playbook site.yml --limit server5", chronos_wait_seconds=3)
     c.check("also without its original", play.fails_with("server4"), play)
 
+    # Cron runs the entries during the repair, so the first tick must come before it.
+    checks.wait_for(lambda: ledger()[CLONE, w.first_minute[CLONE]], 90, 0.5)
     play = w.follow("A cloned host")
     c.check("after the repair, the role changes nothing", play.changed_nothing(*FLEET, CLONE), play)
     wait_for_tick(4, CLONE)
