@@ -160,7 +160,16 @@ nothing_remains() {
 }
 # The workers forward the output of the jobs, so the logs of the pods are a ledger that is independent of the cluster.
 ledger() { kubectl logs -l $elastic --tail -1 | sed -n 's/.*"message":"ledger \([^"]*\)".*/\1/p' | sort; }
-each_ran_once() { diff <(ledger) <(sed 's/$/ 1/' submitted | sort) && [[ $(wc -l <submitted) -eq 500 ]]; }
+# Prints why the earlier attempts ended, for the first three jobs that needed another one.
+explain_repeats() {
+    local job
+    for job in $(ledger | awk '$2 > 1 && n++ < 3 {print $1}'); do chronos job get "$job" | grep -E '^(Job|Previous) '; done
+}
+each_ran_once() {
+    diff <(ledger) <(sed 's/$/ 1/' submitted | sort) && [[ $(wc -l <submitted) -eq 500 ]] && return
+    explain_repeats
+    return 1
+}
 field() { chronos job get -o json "$1" | "$source/tools/python" -c "import json, sys; print(json.load(sys.stdin)['$2'])"; }
 ends_with_attempt() { chronos job wait "$1" && [[ $(field "$1" attempt) -eq $2 ]]; }
 
