@@ -18,7 +18,8 @@ from mutation.process import Finished
 from mutation.tree import BuildError, Tree
 
 SIMULATOR = "chronos-sim"
-SEED_CPU_S = 10  # The limit of one simulator process. A seed takes about 0.2 s.
+SEED_CPU_S = 10  # The limit of one mutated simulator process. A seed takes about 0.2 s.
+CONTROL_SEED_CPU_S = 120  # It is far higher, so that a seed which just meets the limit above also passes its control.
 OTHERS_MAX = 20  # The search ends after this many failures that do not match the pattern.
 CONTROL_WALL_S = 1800
 SLOWDOWN = 5  # A mutant hangs if it takes this many times as long as its control run, plus a constant.
@@ -152,9 +153,9 @@ class Trial:
             self._built = self._tree.mutated_program(program, self._mutant)
         return self._built
 
-    def _simulate(self, program: pathlib.Path, first: int, last: int) -> Finished:
+    def _simulate(self, program: pathlib.Path, first: int, last: int, cpu_limit_s: float = SEED_CPU_S) -> Finished:
         return self._tree.runner.run([str(program), "--jobs", "1", "--seeds", f"{first}-{last}",
-                                      *self._mutant.sim_arguments], self._tree.root, cpu_limit_s=SEED_CPU_S)
+                                      *self._mutant.sim_arguments], self._tree.root, cpu_limit_s=cpu_limit_s)
 
     def _search_seeds(self) -> Outcome | None:
         """Runs the seeds in order. A seed at which a process fails or reaches its limit is then tried alone."""
@@ -177,7 +178,7 @@ class Trial:
             self._others.append(f"{name}: {message}")
             return None
         control = self._controls.require(
-            name, lambda: self._simulate(self._tree.unchanged_program(SIMULATOR), seed, seed))
+            name, lambda: self._simulate(self._tree.unchanged_program(SIMULATOR), seed, seed, CONTROL_SEED_CPU_S))
         if message == HANG and control.cpu_s * SLOWDOWN > SEED_CPU_S:
             return None
         return Outcome(Verdict.CAUGHT, f"{name}: {message}", seed)
