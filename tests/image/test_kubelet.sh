@@ -160,7 +160,7 @@ nothing_remains() {
 }
 # The workers forward the output of the jobs, so the logs of the pods are a ledger that is independent of the cluster.
 ledger() { kubectl logs -l $elastic --tail -1 | sed -n 's/.*"message":"ledger \([^"]*\)".*/\1/p' | sort; }
-# Prints why the earlier attempts ended, for the first three jobs that needed another one.
+# Prints why the first attempt ended, for up to three jobs that needed another one.
 explain_repeats() {
     local job
     for job in $(ledger | awk '$2 > 1 && n++ < 3 {print $1}'); do chronos job get "$job" | grep -E '^(Job|Previous) '; done

@@ -19,7 +19,7 @@ from mutation.tree import BuildError, Tree
 
 SIMULATOR = "chronos-sim"
 SEED_CPU_S = 10  # The limit of one mutated simulator process. A seed takes about 0.2 s.
-CONTROL_SEED_CPU_S = 120  # It is far higher, so that a seed which just meets the limit above also passes its control.
+CONTROL_SEED_CPU_S = 120  # The limit of a control run. It is far higher, so that a slow seed is not UNDECIDED.
 OTHERS_MAX = 20  # The search ends after this many failures that do not match the pattern.
 CONTROL_WALL_S = 1800
 SLOWDOWN = 5  # A mutant hangs if it takes this many times as long as its control run, plus a constant.
