@@ -211,9 +211,9 @@ def payload_rows(schema: Schema, job: Message) -> Iterator[list[object]]:
 
     def row(message: Message, field: Field, payload: Field) -> list[object]:
         name = payload.name if field is payload else f"{payload.name}.{field.name}"
-        text = payload.text if field is payload else f"{payload.text} {field.text}"
+        is_first = field is not payload and field is message.fields[0]  # Only this row describes the payload too.
+        text = f"{payload.text} {field.text}" if is_first else field.text
         key = field.name if "json" in field.tags else payload.name
-        text = field.text if "json" in field.tags else text
         return [code(name), code(key), syntax.get(key, ""),
                 "; ".join(Limits(schema, message, field).phrases(short=True)), max(field.level, payload.level),
                 prose(text)]
@@ -242,10 +242,8 @@ def job_spec_page(schema: Schema) -> str:
         "  [units](cli-conventions.md#times-and-units) such as `5m`, `512M` and `1.5`, and `none` for -1.\n"
         "- A field that is 0 or empty is unset. It takes its default, and its limits do not apply.\n"
         "- *Level* is the [feature level](../operations/upgrade.md#feature-levels) that the field needs.",
-        "Two fields are easy to misread:",
-        "- `max_attempts` does not retry a job that fails. It counts only attempts that are lost with their worker.\n"
-        "- In the API, `retry: {times: 0}` selects the default and runs a failing job three times. The CLI,\n"
-        "  schedule files, the dashboard and the SDKs send no policy for 0, which disables retries.",
+        "In the API, `retry: {times: 0}` does not disable retries. If you give 0 to the CLI, a schedule file, the\n"
+        "dashboard or an SDK, they send no policy, which does disable them.",
         "## Job", f"An encoded job has at most {job.tag('max_bytes')}. A job needs exactly one *payload*, which "
         "specifies what it runs: one of the fields in this table, or `http.url`. A job with `container.image` can omit "
         "the payload, and then runs the image's own command.",
