@@ -115,6 +115,17 @@ patient = app.task(name="patient", bind=True)(retry_once)
 late_patient = app.task(name="late_patient", bind=True, acks_late=True)(retry_once)
 
 
+@app.task(name="overtaken", bind=True)
+def overtaken(self, key):
+    """Fails in its retry, before its first run has stored its state."""
+    if self.request.retries:
+        raise ValueError(key)
+    hold(key)
+    retry = self.retry(countdown=1, throw=False)
+    hold(f"{key}-sent")
+    raise retry
+
+
 @app.task(name="parent")
 def parent(key):
     hold(key)

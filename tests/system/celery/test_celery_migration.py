@@ -249,6 +249,52 @@ def test_destination(c, b):
         c.equal("a task of a shared exchange moves only to its own queue", counts, [[1, 0], [1, 1]])
 
 
+def test_interrupted_source(c, b):
+    b.reset()
+    results = [note(b.chronos, "x", queue="cut").delay() for _ in range(2)]
+    with unittest.mock.patch.object(transport._backlog, "cancel", side_effect=transport.Disconnected), \
+            unittest.mock.patch.object(transport._migration.log, "warning") as warning:
+        c.check("an outage ends a migration", raised(lambda: migrate(b.chronos, b.redis, "cut")))
+    b.cluster.must(*(warning.call_args.args[0] % warning.call_args.args[1:]).split("`")[1].split()[1:])
+    migrate(b.chronos, b.redis, "cut")
+    c.equal("after the command in its warning, the next one doubles no task",
+            [message["headers"]["id"] for message in b.messages(b.redis, ["cut"])], [result.id for result in results])
+
+
+def test_scoped_token(c, b):
+    """Enables authentication, so it must be the last part."""
+    b.reset()
+    b.cluster.token = next(word for word in b.cluster.must("auth", "enable").split() if word.startswith("chr_"))
+
+    def app_with(name, role, *flags):
+        token = b.cluster.must("token", "create", name, "--role", role, *flags).strip()
+        return celery.Celery(broker=b.chronos.conf.broker_url.replace("//", f"//:{token}@"), set_as_current=False)
+
+    scope = "--queue", "scoped", "--queue", "celery.pidbox"
+    admin, viewer = app_with("all", "admin"), app_with("viewer", "viewer", *scope)
+    scoped = app_with("scoped", "submitter", "--kind", "task", *scope)
+    sent = [note(app, "x", queue="scoped", eta=DISTANT).delay().id for app in (admin, scoped)]
+    error = raised(lambda: migrate(viewer, b.redis, "scoped"))
+    c.equal("a token that cannot cancel copies nothing",
+            (getattr(error, "code", error), b.messages(b.redis, ["scoped"])), ("PERMISSION_DENIED", []))
+    note(admin, "x", queue="hidden").delay()
+    error = raised(lambda: migrate(scoped, b.redis, "hidden"))
+    c.equal("a queue outside the scope does not count as empty", getattr(error, "code", error), "PERMISSION_DENIED")
+    worker = b.start("wide", admin, "scoped,other")
+    call = admin.connection_for_write().transport.broker.call
+    checks.wait_for(lambda: any("scoped" in w["queues"] for w in call("GetClusterStatus")["workers"]), SECONDS)
+    error = raised(lambda: migrate(scoped, b.redis, "scoped"))
+    c.check("a worker that also has other queues is noticed", "stop the queue's workers" in str(error), error)
+    stop(worker)
+    migrate(scoped, b.redis, "scoped")
+    c.equal("a scoped token moves the tasks of all senders to Redis",
+            [message["headers"]["id"] for message in b.messages(b.redis, ["scoped"])], sent)
+    migrate(b.redis, scoped, "scoped")
+    jobs = call("ListJobs", queue="scoped", states=["JOB_STATE_PENDING"], oldest_first=True)["jobs"]
+    c.equal("and back", ([job["spec"]["labels"]["celery.id"] for job in jobs], b.messages(b.redis, ["scoped"])),
+            (sent, []))
+
+
 def test_revoking_many(c, b):
     b.reset()
     sent = [note(b.chronos, "x", queue="many", eta=DISTANT if n % 2 else None).delay().id for n in range(200)]
@@ -296,4 +342,5 @@ if __name__ == "__main__":
     del AsyncResult.__del__  # At the exit, it would wait for the Redis server, which has been stopped.
     brokers = Brokers()
     checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_destination,
-                            test_huge_chord, test_source, test_revoking_many), on_failure=brokers.print_logs)
+                            test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
+                            test_scoped_token), on_failure=brokers.print_logs)

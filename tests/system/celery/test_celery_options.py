@@ -363,6 +363,26 @@ def test_sends_of_tasks(c):
         stop(worker)
 
 
+def test_overtaken_retry(c):
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
+    worker = w.start("overtaken", "-c", "2", APP_BROKER=w.url().replace(PATIENT, "timeout=2"))
+    result, node = w.tasks.overtaken.delay("retry"), w.cluster.nodes[0]
+    w.await_start("retry")
+    node.kill()
+    w.open("retry")
+    checks.wait_for(lambda: "waiting for the cluster" in w.log("overtaken"), SECONDS, 0.1)
+    node.start()
+    w.job(result, "failed")
+    w.open("retry-sent")
+    checks.wait_for(lambda: w.jobs(result)[0].state == "cancelled", SECONDS, 0.1)
+    c.equal("a run whose retry has waited for the cluster does not overwrite that retry's result", result.state,
+            "FAILURE")
+    result = w.tasks.call_partner.delay()
+    checks.wait_for(lambda: w.jobs(result)[0].state == "cancelled", SECONDS, 0.1)
+    c.equal("any other retry stores its state", result.state, "RETRY")
+    stop(worker)
+
+
 def test_interrupted_chord(c):
     """The member of each chord waits to send the body. The errback `size` has one parameter, so Celery sends it."""
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
@@ -415,7 +435,9 @@ def test_stamps(c, w):
 
     def revoke(headers, **options):
         app = app_with(w, PATIENT, task_queues=[kombu.Queue("foreign")])  # Only the worker names the queue `stamps`.
-        app.control.broadcast("revoke_by_stamped_headers", {"headers": headers}, **options)
+        with unittest.mock.patch.object(transport._stamps.log, "warning") as warning:
+            app.control.broadcast("revoke_by_stamped_headers", {"headers": headers}, **options)
+        return "".join(call.args[0] % call.args[1:] for call in warning.call_args_list)
 
     worker = w.start("stamps", "-P", "solo", "-Q", "stamps,shared")
     neighbor = w.start("neighbor", "-P", "solo", "-Q", "shared", APP_CONTROL_EXCHANGE="foreign")
@@ -428,9 +450,12 @@ def test_stamps(c, w):
               send(other, "foreign", tenant="x"), send(other, "shared", tenant="x")]
     revoke({"owner": "x"}, destination=["absent@test"])
     revoke({"tenant": ["x", "y"]})
-    revoke(["batch=7"])
+    warning = revoke(["batch=7"])
+    c.check("a warning names the queue that is not searched", "in the queues shared," in warning, warning)
     stop(worker)
     stop(neighbor)
+    warning = revoke({"owner": "x"})
+    c.check("without a live worker, the caller is warned", "no worker of the application is alive" in warning, warning)
     c.equal("revoking by stamps cancels only the application's matching jobs",
             [w.jobs(result)[0].state for result in revoked + spared], ["cancelled"] * 3 + ["pending"] * 5)
     worker = w.start("later", "-P", "solo", "-Q", "stamps")
@@ -512,4 +537,4 @@ if __name__ == "__main__":
                             test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
                             test_lowered_level, test_stamps, test_queue_order),
                test_outage, test_sends_of_tasks, test_interrupted_chord, test_failed_host, test_use_ssl,
-               test_stopped_pool, on_failure=world.print_logs)
+               test_stopped_pool, test_overtaken_retry, on_failure=world.print_logs)

@@ -30,7 +30,7 @@ from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, M
 from ._session import Inbox
 
 __all__ = ["Transport"]
-KEYS = "chronos_keys"  # This property holds the idempotency keys of a message that Kombu may publish again.
+KEYS = "chronos_keys"  # This property holds the idempotency keys and the start of a send that Kombu may repeat.
 ANY_TOKEN = re.compile(r"chr_[\w-]{20,}")
 
 
@@ -105,8 +105,8 @@ class Channel(virtual.Channel):
         return publish()
 
     def _publish(self, message: Message, exchange: str, routing_key: str, is_task: bool) -> None:
+        keys, deferred, started = message["properties"].setdefault(KEYS, ({}, set(), time.monotonic()))
         self.connection.check()
-        keys, deferred = message["properties"].setdefault(KEYS, ({}, set()))
         body = message["body"]
         encoded, encoding = (body, None) if isinstance(body, str) else self.encode_body(body, "base64")
         properties = {name: value for name, value in message["properties"].items() if name != KEYS}
@@ -124,6 +124,7 @@ class Channel(virtual.Channel):
                                            deferred=deferred)
             for queue in self._queues_for(exchange, routing_key):
                 submit(task_spec(broker, queue, message), keys.setdefault(queue, _new_key()))
+            _outage.note_sent(message, time.monotonic() - started)
         elif not message["headers"].get("ticket"):  # Only a reply has this header.
             _control.broadcast(broker, exchange, message, body)
         elif worker := _worker.obeying.get():

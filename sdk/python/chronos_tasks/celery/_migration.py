@@ -112,7 +112,13 @@ class Source:
         """Cancels the job of a message, if this source has delivered it."""
         if not (job := self._delivered.pop(tag, None)):
             return
-        if not (_backlog.cancel(self._broker, job) or _backlog.is_cancelled(self._broker, job)):
+        try:
+            is_cancelled = _backlog.cancel(self._broker, job) or _backlog.is_cancelled(self._broker, job)
+        except BaseException:
+            log.warning("task %s has been copied, but may also remain in Chronos; run `chronos job cancel %s` before "
+                        "you repeat the migration", job["spec"]["labels"][ID_LABEL], job["id"])
+            raise
+        if not is_cancelled:
             raise ChronosError(f"a worker has received job {job['id']} during its migration, so task "
                                f"{job['spec']['labels'][ID_LABEL]} may run on both brokers; stop the queue's workers")
         self._seen.remove(job["id"])

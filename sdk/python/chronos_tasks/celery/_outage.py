@@ -1,23 +1,28 @@
-"""Makes the sends of a running task wait for the cluster.
+"""Makes the sends of a running task wait for the cluster, and keeps a delayed send from corrupting a result.
 
 If such a send raises an error, Celery ends the task's chain or chord in the result backend, which running the task
 again cannot undo. The wait therefore has no limit of its own.
 """
 from __future__ import annotations
 
+import functools
 import time
 import traceback
 from collections.abc import Callable
+from typing import Any
 
 from celery._state import _task_stack, get_current_worker_task
+from celery.backends.base import Backend
 from celery.canvas import maybe_signature
 from celery.exceptions import ChordError, SoftTimeLimitExceeded
 from kombu.exceptions import OperationalError
 
 from .._calls import log
-from ._broker import Disconnected
+from ._broker import Disconnected, Message, eta_of
 
 PAUSE = 0.1  # Broker.check() can raise Disconnected without waiting.
+SLOW_SECONDS = 1.0  # A send that takes longer was delayed, and a retry that is due within this time can overtake it.
+_overtaken: set[tuple[str, int]] = set()  # The task id and the number of retries of each run that must not store RETRY.
 
 
 def _is_in_task_function() -> bool:
@@ -70,3 +75,30 @@ def _repeat(send: Callable[[], None], name: str) -> None:
         except SoftTimeLimitExceeded:
             if _is_in_task_function():  # Otherwise the task has finished within its limit.
                 raise
+
+
+def note_sent(message: Message, seconds: float) -> None:
+    """Notes that a send has succeeded after this many seconds.
+
+    Celery stores the state RETRY after it has sent a retry. If the send has used up the countdown, the retry can finish
+    first, and that state would replace its result permanently. The state is then omitted.
+    """
+    if seconds > SLOW_SECONDS and (task := get_current_worker_task()):
+        run, headers = (task.request.id, task.request.retries), message["headers"]
+        if (headers["id"], (headers.get("retries") or 0) - 1) == run and eta_of(message) < time.time() + SLOW_SECONDS:
+            _overtaken.add(run)
+
+
+def _guard_retry_state() -> None:
+    original = Backend.mark_as_retry
+
+    @functools.wraps(original)
+    def mark_as_retry(backend: Any, task_id: str, *args: Any, **kwargs: Any) -> Any:
+        if (run := (task_id, getattr(kwargs.get("request"), "retries", -1))) in _overtaken:
+            return _overtaken.discard(run)
+        return original(backend, task_id, *args, **kwargs)
+
+    Backend.mark_as_retry = mark_as_retry
+
+
+_guard_retry_state()

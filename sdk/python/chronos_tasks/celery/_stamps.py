@@ -27,17 +27,24 @@ def _matches(job: dict[str, Any], queues: set[str], revoked: dict[str, Any]) -> 
 
 
 def _own_queues(control_queue: str, workers: list[dict[str, Any]]) -> set[str]:
-    """Returns the queues that have a live worker with this control queue, and no worker without it.
+    """Returns the queues that have a live worker with this control queue, and no worker without it. Warns of others.
 
     Unlike ids, stamps are not unique. The caller's configuration cannot decide, because it also names the queues of
     other applications to which the caller sends tasks.
     """
-    own, foreign = set(), set()
+    known, own, foreign = set(), set(), set()
     for worker in workers:
         if worker["labels"].get(CONTROL_LABEL) != control_queue:
             foreign.update(worker["queues"])
-        elif worker["is_alive"]:
-            own.update(worker["queues"])
+        else:
+            known.update(worker["queues"])
+            own.update(worker["queues"] if worker["is_alive"] else ())
+    if not own:
+        log.warning("revoking by stamps cancels no waiting task, because no worker of the application is alive; repeat "
+                    "the call when one is, or revoke the tasks by their ids")
+    elif skipped := known - (own - foreign):
+        log.warning("revoking by stamps cancels no waiting task in the queues %s, because they have no live worker or "
+                    "one of another application; revoke those tasks by their ids", ", ".join(sorted(skipped)))
     return own - foreign
 
 
