@@ -195,14 +195,15 @@ def spec_row(x: SpecField) -> list[object]:
     option = ", ".join(code(name) for name in options if name)
     option += f" (schedules: {code(x.field.tag('schedule_option'))})" if "schedule_option" in x.field.tags else ""
     limits = [", ".join(map(code, x.enum.short_names()))] if x.enum else x.limits.phrases(short=True)
-    return [code(x.api_name), "" if x.submit_only else code(x.key), option, code(x.default) if x.enum
+    has_key = not (x.submit_only or "not_in_files" in (x.parent or x.field).tags)
+    return [code(x.api_name), code(x.key) if has_key else "", option, code(x.default) if x.enum
             else default_cell(x.limits),
             "; ".join(limits), x.level, prose(x.field.text)]
 
 
 def spec_table(schema: Schema, name: str) -> str:
     return table("API field, YAML key, CLI option, Default, Limits, Level, Description",
-                 map(spec_row, spec_fields(schema, name)))
+                 map(spec_row, spec_fields(schema, name, with_api_only=True)))
 
 
 def payload_rows(schema: Schema, job: Message) -> Iterator[list[object]]:
@@ -231,7 +232,7 @@ def nested_item(field: Field, message: Message) -> str:
 
 def job_spec_page(schema: Schema) -> str:
     job, schedule = schema.messages[PUBLIC + "JobSpec"], schema.messages[PUBLIC + "ScheduleSpec"]
-    fields = spec_fields(schema, job.name) + spec_fields(schema, schedule.name)
+    fields = [x for spec in (job, schedule) for x in spec_fields(schema, spec.name, with_api_only=True)]
     groups = {x.parent.name: nested_item(x.parent, x.message) for x in fields if x.parent}
     enums = {x.enum.name: x.enum for x in fields if x.enum}
     return page(

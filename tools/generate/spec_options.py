@@ -87,8 +87,11 @@ def has_options(schema: Schema, payload: Field) -> bool:
     return payload.type == "message" and any("option" in x.tags for x in schema.messages[payload.type_name].fields)
 
 
-def spec_fields(schema: Schema, spec_name: str) -> list[SpecField]:
-    """Returns the fields of a message in the order of --help. A schedule's job has its own syntax."""
+def spec_fields(schema: Schema, spec_name: str, with_api_only: bool = False) -> list[SpecField]:
+    """Returns the fields of a message in the order of --help. A schedule's job has its own syntax.
+
+    Without `with_api_only`, the fields that have neither an option nor a YAML key are omitted.
+    """
     spec = schema.messages[PUBLIC + spec_name]
     found = []
     for outer in spec.fields:
@@ -97,7 +100,9 @@ def spec_fields(schema: Schema, spec_name: str) -> list[SpecField]:
             continue
         if nested and outer.repeated:  # a list of messages has its own syntax
             continue
-        if spec_name.endswith("Request") and not nested and "option" not in outer.tags or "not_in_files" in outer.tags:
+        if spec_name.endswith("Request") and not nested and "option" not in outer.tags:
+            continue
+        if "not_in_files" in outer.tags and not with_api_only:
             continue
         for field in nested.fields if nested else [outer]:
             if spec_name == "ScheduleSpec" and "not_in_schedules" in field.tags:
@@ -106,7 +111,7 @@ def spec_fields(schema: Schema, spec_name: str) -> list[SpecField]:
                           schema.enums.get(field.type_name))
             if match := re.fullmatch(r"(?:-(\w) )?--([a-z-]+)(?: (\S+))?: (.+)", field.tag("option")):
                 x.letter, x.option, x.value_name, x.help = (group or "" for group in match.groups())
-            elif "option" in field.tags or "yaml" not in field.tags:
+            elif "option" in field.tags or not ("yaml" in field.tags or "not_in_files" in outer.tags):
                 field.fail("expected `@option [-x] --name [VALUE]: help`, or @yaml for a field without an option")
             found.append(x)
     return found

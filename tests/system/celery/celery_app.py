@@ -104,6 +104,11 @@ def call_partner():
     raise OSError("the partner is down")
 
 
+@app.task(name="poll_partner", bind=True, default_retry_delay=3600)
+def poll_partner(self, status):
+    raise self.retry(exc=status and OSError(f"status {status}"))
+
+
 def retry_once(self, key):
     hold(key)
     if not self.request.retries:

@@ -271,17 +271,17 @@ def test_scoped_token(c, b):
         return celery.Celery(broker=b.chronos.conf.broker_url.replace("//", f"//:{token}@"), set_as_current=False)
 
     scope = "--queue", "scoped", "--queue", "celery.pidbox"
-    admin, viewer = app_with("all", "admin"), app_with("viewer", "viewer", *scope)
+    wide, viewer = app_with("all", "submitter", "--allow", "work"), app_with("viewer", "viewer", *scope)
     scoped = app_with("scoped", "submitter", "--kind", "task", *scope)
-    sent = [note(app, "x", queue="scoped", eta=DISTANT).delay().id for app in (admin, scoped)]
+    sent = [note(app, "x", queue="scoped", eta=DISTANT).delay().id for app in (wide, scoped)]
     error = raised(lambda: migrate(viewer, b.redis, "scoped"))
     c.equal("a token that cannot cancel copies nothing",
             (getattr(error, "code", error), b.messages(b.redis, ["scoped"])), ("PERMISSION_DENIED", []))
-    note(admin, "x", queue="hidden").delay()
+    note(wide, "x", queue="hidden").delay()
     error = raised(lambda: migrate(scoped, b.redis, "hidden"))
     c.equal("a queue outside the scope does not count as empty", getattr(error, "code", error), "PERMISSION_DENIED")
-    worker = b.start("wide", admin, "scoped,other")
-    call = admin.connection_for_write().transport.broker.call
+    worker = b.start("wide", wide, "scoped,other")
+    call = wide.connection_for_write().transport.broker.call
     checks.wait_for(lambda: any("scoped" in w["queues"] for w in call("GetClusterStatus")["workers"]), SECONDS)
     error = raised(lambda: migrate(scoped, b.redis, "scoped"))
     c.check("a worker that also has other queues is noticed", "stop the queue's workers" in str(error), error)

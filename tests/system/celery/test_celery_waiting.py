@@ -16,9 +16,9 @@ from tests.system.celery.celery_world import PATIENT, SECONDS, World, raised, st
 REPORTS = "&report_waiting=true"
 
 
-def fail_once(w, queue):
+def fail_once(w, queue, task="call_partner", *args):
     """Sends a task that fails, and returns its result and the job of its retry."""
-    result = w.app.send_task("call_partner", queue=queue)
+    result = w.app.send_task(task, args, queue=queue)
     checks.wait_for(lambda: [job.state for job in w.jobs(result)] == ["cancelled", "pending"], SECONDS, 0.1)
     return result, w.call("GetJob", job_id=w.jobs(result)[1].id)["job"]
 
@@ -69,6 +69,14 @@ def test_retries(c, w):
     stop(worker)
     w.cluster.must("job", "retry", job["id"])
     c.equal("a manual retry is no resubmission", activity(w, "retries"), [0, 0, 0, 1])
+
+
+def test_causes(c, w):
+    worker = start(w, "causes", "causes", REPORTS)
+    c.equal("outside an except block, the error is the argument of retry(), or else names the task",
+            [fail_once(w, "causes", "poll_partner", status)[1]["last_error"] for status in (503, None)],
+            ["OSError: status 503", "poll_partner has called retry() without an exception"])
+    stop(worker)
 
 
 def test_scheduled(c, w):
@@ -135,5 +143,5 @@ def test_level_8(c):
 
 if __name__ == "__main__":
     world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
-    checks.run(*checks.bind(world, test_default, test_retries, test_scheduled, test_quiet), test_level_8,
+    checks.run(*checks.bind(world, test_default, test_retries, test_causes, test_scheduled, test_quiet), test_level_8,
                on_failure=world.print_logs)

@@ -11,6 +11,7 @@ import select
 import socket
 import sys
 import time
+import traceback
 import urllib.parse
 import uuid
 from collections.abc import Callable, Iterator
@@ -57,6 +58,14 @@ def _size(broker: Broker, queue: str) -> int:
     return 0 if queue.endswith(_control.SUFFIX) else _backlog.size(broker, safe_name(queue))
 
 
+def _retry_cause(task: str) -> str:
+    """Describes the argument `exc` of the caller retry(), or else the exception that is being handled."""
+    given = next((frame.f_locals.get("exc") for frame, _ in traceback.walk_stack(None)
+                  if (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("celery.app.task", "retry")), None)
+    error = sys.exc_info()[1] if given is None else given
+    return f"{task} has called retry() without an exception" if error is None else f"{type(error).__name__}: {error}"
+
+
 class Channel(virtual.Channel):
     do_restore = False  # The cluster requeues the attempts of a worker.
     _owner: _worker.Worker | None = None  # This worker has consumed from the channel.
@@ -96,8 +105,8 @@ class Channel(virtual.Channel):
         is_task = bool(message["headers"].get("task"))
         if not is_task and self.connection.carries_events(exchange):
             return _events.send(self.connection.broker, exchange, routing_key, message)
-        if message["headers"].get("retries") and get_current_worker_task() and (error := sys.exc_info()[1]):
-            message["properties"].setdefault(ERROR_PROPERTY, safe_text(f"{type(error).__name__}: {error}", 200))
+        if message["headers"].get("retries") and is_task and get_current_worker_task():
+            message["properties"].setdefault(ERROR_PROPERTY, safe_text(_retry_cause(message["headers"]["task"]), 200))
         publish = functools.partial(self._publish, message, exchange, routing_key, is_task)
         if (is_task and self.connection.broker.waits_in_task and get_current_worker_task()
                 and _worker.sending_app() in self.connection.apps()):

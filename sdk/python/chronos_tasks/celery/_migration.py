@@ -51,7 +51,13 @@ class Source:
         self._round: Iterator[dict[str, Any]] = iter(())
         self._checked = -INTERVAL
         self._served: set[str] = set()  # Live workers move the deferred tasks of these control queues.
+        self._check_access()
         self._check_workers()
+
+    def _check_access(self) -> None:
+        """Raises ApiError if the token's scope hides the queue's jobs, or if it could copy but not cancel them."""
+        self._broker.call("GetQueue", name=safe_name(self._queue))
+        self._broker.pending("CancelJobs", "pending_job_ids", queue=safe_name(self._queue), created_before_ms=1)
 
     def _check_workers(self) -> None:
         """Raises ChronosError if a worker could run a task while it is being moved."""
