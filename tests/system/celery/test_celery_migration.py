@@ -29,6 +29,7 @@ Redis = importlib.import_module("celery_generated.brokers").Redis
 transport = importlib.import_module("chronos_tasks.celery")
 CANCEL, COPY, MIGRATE, REPEAT, CHECK_REDIS, CHECK_CHRONOS = manual.blocks(
     manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")
+MIGRATE_WITH_OPTIONS, = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "python")
 DISTANT = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=400)
 
 
@@ -75,6 +76,11 @@ class Brokers:
                                              cwd=self.directory)
         c.require(f"`{commands.splitlines()[0]}` succeeds", code == 0, output + errors)
         return output
+
+    def remaining_keys(self, c):
+        """Returns the keys that the guide's check of Redis reports."""
+        words = self.shell(c, CHECK_REDIS, self.redis, self.chronos).split()
+        return {word for word in words if word != "0" and not word.endswith(".pidbox")}
 
     def take(self, queue):
         """Receives one job as a worker, and never reports its outcome."""
@@ -147,7 +153,7 @@ def follow_procedure(c, b, old, new):
     b.shell(c, MIGRATE, old, new)
     if new is b.chronos:
         b.shell(c, REPEAT, old, new)
-        c.equal("no task is assigned in Redis", b.shell(c, CHECK_REDIS, old, new), "0\n")
+        c.equal("no task is found in Redis", b.remaining_keys(c), set())
     else:
         c.check("no job is listed", "note" not in b.shell(c, CHECK_CHRONOS, old, new))
     c.equal("the old broker is empty", b.messages(old), [])
@@ -249,6 +255,21 @@ def test_destination(c, b):
         c.equal("a task of a shared exchange moves only to its own queue", counts, [[1, 0], [1, 1]])
 
 
+def test_transport_options(c, b):
+    b.reset()
+    app = celery.Celery(broker=b.server.url, set_as_current=False)
+    app.conf.broker_transport_options = {"priority_steps": list(range(10)), "sep": ":"}
+    for priority in range(3):
+        note(app, "x", priority=priority).delay()
+    migrate(b.redis, b.chronos, "celery")
+    b.server.client.hset("prefix:unacked", "tag", "message")
+    c.equal("the guide's check finds the tasks that the command has missed", b.remaining_keys(c),
+            {"celery:1", "celery:2", "prefix:unacked"})
+    exec(MIGRATE_WITH_OPTIONS, {"app": app, "OLD": b.server.url, "NEW": b.chronos.conf.broker_url, "queue": "celery"})
+    c.equal("its alternative moves them", (b.remaining_keys(c), len(b.unfinished(queue="celery"))),
+            ({"prefix:unacked"}, 3))
+
+
 def test_interrupted_source(c, b):
     b.reset()
     results = [note(b.chronos, "x", queue="cut").delay() for _ in range(2)]
@@ -343,4 +364,4 @@ if __name__ == "__main__":
     brokers = Brokers()
     checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_destination,
                             test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
-                            test_scoped_token), on_failure=brokers.print_logs)
+                            test_transport_options, test_scoped_token), on_failure=brokers.print_logs)
