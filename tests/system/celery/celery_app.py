@@ -92,6 +92,16 @@ def fail(order):
     raise ValueError(f"order {order} has no address")
 
 
+class Unprintable(Exception):
+    def __str__(self):
+        return self.args[0]  # This is not a string.
+
+
+@app.task(name="unprintable", autoretry_for=(Unprintable,), max_retries=1, default_retry_delay=0.05)
+def unprintable():
+    raise Unprintable(503)
+
+
 @app.task(name="flaky", bind=True)
 def flaky(self):
     if self.request.retries < 2:

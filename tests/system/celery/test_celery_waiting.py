@@ -76,6 +76,9 @@ def test_causes(c, w):
     c.equal("outside an except block, the error is the argument of retry(), or else names the task",
             [fail_once(w, "causes", "poll_partner", status)[1]["last_error"] for status in (503, None)],
             ["OSError: status 503", "poll_partner has called retry() without an exception"])
+    result = w.app.send_task("unprintable", queue="causes")
+    c.equal("an exception whose __str__() fails can be retried, and then fails its job",
+            (w.job(result, "failed").raw["failure_message"], len(w.jobs(result))), ("Unprintable: Unprintable(503)", 2))
     stop(worker)
 
 

@@ -26,7 +26,7 @@ from kombu.transport import virtual
 from .._calls import _new_key
 from .._errors import ChronosError
 from . import _backlog, _control, _deferred, _events, _migration, _options, _outage, _routing, _worker
-from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, safe_name, safe_text,
+from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, describe, safe_name,
                       task_spec)
 from ._session import Inbox
 
@@ -63,7 +63,7 @@ def _retry_cause(task: str) -> str:
     given = next((frame.f_locals.get("exc") for frame, _ in traceback.walk_stack(None)
                   if (frame.f_globals.get("__name__"), frame.f_code.co_name) == ("celery.app.task", "retry")), None)
     error = sys.exc_info()[1] if given is None else given
-    return f"{task} has called retry() without an exception" if error is None else f"{type(error).__name__}: {error}"
+    return f"{task} has called retry() without an exception" if error is None else describe(error)
 
 
 class Channel(virtual.Channel):
@@ -106,7 +106,7 @@ class Channel(virtual.Channel):
         if not is_task and self.connection.carries_events(exchange):
             return _events.send(self.connection.broker, exchange, routing_key, message)
         if message["headers"].get("retries") and is_task and get_current_worker_task():
-            message["properties"].setdefault(ERROR_PROPERTY, safe_text(_retry_cause(message["headers"]["task"]), 200))
+            message["properties"].setdefault(ERROR_PROPERTY, _retry_cause(message["headers"]["task"]))
         publish = functools.partial(self._publish, message, exchange, routing_key, is_task)
         if (is_task and self.connection.broker.waits_in_task and get_current_worker_task()
                 and _worker.sending_app() in self.connection.apps()):

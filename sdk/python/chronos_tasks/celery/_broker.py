@@ -14,6 +14,7 @@ from celery.exceptions import ImproperlyConfigured
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.exceptions import OperationalError
 from kombu.utils import json
+from kombu.utils.encoding import safe_repr
 
 from .._calls import INPUT_BYTES, Calls, _new_key
 from .._client import Client
@@ -210,6 +211,15 @@ def task_name(name: str) -> str:
 def safe_text(text: object, limit: int) -> str:
     """Returns at most `limit` characters of a value, without the characters that the API rejects."""
     return str(text)[:limit].encode(errors="replace").decode().replace("\0", "?")
+
+
+def describe(error: object) -> str:
+    """Returns the type and message of an application's exception, whose __str__() can fail."""
+    try:
+        text = str(error)
+    except Exception:
+        text = safe_repr(error)
+    return safe_text(f"{type(error).__name__}: {text}", 200)
 
 
 def pack(message: Message) -> dict[str, Any]:

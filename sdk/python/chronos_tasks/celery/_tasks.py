@@ -29,8 +29,8 @@ from .._programs import kill_descendants
 from .._system import lease_time
 from .._worker import SLOTS_MAX
 from . import _scheduled
-from ._broker import (CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name, safe_text, task_name,
-                      unpack)
+from ._broker import (CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, Message, describe, eta_of, safe_name, safe_text,
+                      task_name, unpack)
 from ._options import queue_order
 from ._routing import QUEUE_PROPERTY
 from ._session import Attempt, Session
@@ -530,7 +530,7 @@ class Tasks:
         if in_chord and isinstance(error, (TimeLimitExceeded, WorkerLostError)):
             # If the task was sending the body, the backend has already counted it, and may not record a failure.
             advice = " (its chord has failed or may stay pending; unless the body has run, send the chord again)"
-        self.session.end(attempt, "FAILED", message=safe_text(f"{type(error).__name__}: {error}", 200) + advice,
+        self.session.end(attempt, "FAILED", message=describe(error) + advice,
                          reason=f"FAILURE_REASON_{'TIMEOUT' if isinstance(error, TimeLimitExceeded) else 'ERROR'}",
                          unrepeatable=in_chord, **_output(output))
 
