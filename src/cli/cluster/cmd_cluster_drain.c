@@ -17,13 +17,15 @@
 #define WAIT_POLL_MS 200
 #define HEARTBEAT_WAIT_MS 15000
 #define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
+#define RESTART_LEVEL 7   /* from this level and release on, a stopped @reboot entry starts again */
+#define RESTART_RELEASE "0.7.0"
 
 struct drain_values {
     struct cli_common common;
     const char *worker;
     uint64_t drain_ms;
     const char *wait_extra; /* NULL if the editions of the workers decide */
-    bool wait;
+    bool wait, ignore_daemons;
 };
 
 /* Exactly one of node and worker. */
@@ -129,15 +131,25 @@ static bool has_successor(const Chronos__V1__SetDrainRequest *req,
     return false;
 }
 
-/* What the drain waits for; NULL: it is over. */
+/* Returns true if a worker of the drain has attempts other than the ignored daemons. */
+static bool has_attempts(const Chronos__V1__SetDrainRequest *req,
+                         const Chronos__V1__GetClusterStatusResponse *s,
+                         const struct drain_jobs *jobs) {
+    for (size_t i = 0; i < s->n_workers; i++)
+        if (drain_covers(req, s, s->workers[i]) &&
+            s->workers[i]->running > drain_jobs_daemons(jobs, s->workers[i]->id))
+            return true;
+    return jobs->ignores_daemons && drain_jobs_are_running(jobs);
+}
+
+/* Returns the reason why the drain is not complete, or NULL if it is. */
 static const char *what_lasts(const Chronos__V1__SetDrainRequest *req,
-                              const Chronos__V1__GetClusterStatusResponse *s) {
+                              const Chronos__V1__GetClusterStatusResponse *s,
+                              const struct drain_jobs *jobs) {
     if (s->leader_id == 0)
         return "the cluster has no leader, so the running jobs are unknown";
-    for (size_t i = 0; i < s->n_workers; i++) {
-        if (drain_covers(req, s, s->workers[i]) && s->workers[i]->running > 0)
-            return "attempts are still running; see \"chronos worker list\", or raise --wait-extra";
-    }
+    if (has_attempts(req, s, jobs))
+        return "attempts are still running; see \"chronos worker list\", or raise --wait-extra";
     if (s->leader_id != req->node_id)
         return NULL;
     if (has_successor(req, s))
@@ -203,9 +215,12 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         const char *lasts;
         int r = cli_call(jobs->client, "drain", &ask.base, &s);
 
+        /* The status only counts the attempts, so the daemons among them must be looked up. */
+        if (r == EXIT_CODE_OK && jobs->ignores_daemons && s->leader_id != 0)
+            r = drain_jobs_look(jobs, req);
         if (r != EXIT_CODE_OK)
             return r;
-        lasts = what_lasts(req, s);
+        lasts = what_lasts(req, s, jobs);
         if (!lasts)
             return EXIT_CODE_OK;
         r = drain_jobs_note_timeout(jobs, req);
@@ -228,7 +243,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
 static void print_drained(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
                           const Chronos__V1__SetDrainResponse *res, const struct drain_jobs *jobs,
                           bool alone) {
-    _cleanup_(buf_done) struct buf list = {0};
+    _cleanup_(buf_done) struct buf list = {0}, daemons = {0};
     struct buf b = {0};
 
     if (v->common.output != CLI_JSON) {
@@ -237,12 +252,33 @@ static void print_drained(const struct drain_values *v, const Chronos__V1__SetDr
         drain_jobs_print(jobs);
         return;
     }
-    drain_jobs_json(jobs, &list);
+    drain_jobs_json(jobs, &list, &daemons);
     cli_json_put(&b, AS_MESSAGE(NULL, &res->base));
     b.len--; /* reopen the object */
     cli_json_put(&b, AS_BOOL("all_ended_by_themselves", alone), AS_LIST("jobs", &list));
+    if (v->ignore_daemons)
+        cli_json_put(&b, AS_LIST("daemons", &daemons));
     must_do(buf_append_str(&b, "}"));
     cli_print_json(&b);
+}
+
+/* Checks that each ignored daemon would start again after the drain. Returns 0 or the exit code. */
+static int check_daemons(const struct drain_jobs *jobs) {
+    const Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
+    const int r = cli_call(jobs->client, "drain", &ask.base, &s);
+
+    for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
+        const Chronos__V1__WorkerStatus *w = s->workers[i];
+
+        if (drain_jobs_daemons(jobs, w->id) > 0 &&
+            (s->feature_level < RESTART_LEVEL || strverscmp(w->version, RESTART_RELEASE) < 0))
+            return cli_error(
+                "drain: --ignore-daemons needs feature level %d, and release " RESTART_RELEASE
+                " on worker %s, to start its @reboot entries again; upgrade, or omit the option",
+                RESTART_LEVEL, w->id);
+    }
+    return r;
 }
 
 /* The jobs are looked at on both sides of the order: before it some may still begin there, and
@@ -251,7 +287,7 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
                           int64_t extra_ms) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
-    struct drain_jobs jobs = {0};
+    struct drain_jobs jobs = {.ignores_daemons = v->ignore_daemons};
     bool alone = true;
     char id[32];
     int r = cli_connect(&v->common, &c);
@@ -259,6 +295,8 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     jobs.client = c;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
+    if (r == EXIT_CODE_OK && v->ignore_daemons)
+        r = check_daemons(&jobs);
     if (r == EXIT_CODE_OK)
         r = cli_call(c, target_text(req, id), &req->base, &res);
     jobs.until_ms = cli_now_ms() + req->timeout_ms;
@@ -295,6 +333,8 @@ static int run_drain(void *values, char **rest, size_t rest_count) {
         return r;
     if (v->wait_extra && args_set(&duration, v->wait_extra, &extra_ms, &why) != 0)
         return cli_usage("drain: --wait-extra: %s", why.s);
+    if (v->ignore_daemons && !v->wait)
+        return cli_usage("drain: --ignore-daemons requires --wait");
     req.on = true;
     req.timeout_ms = (int64_t) v->drain_ms;
     return v->wait ? drain_and_wait(v, &req, v->wait_extra ? (int64_t) extra_ms : -1)
@@ -335,6 +375,9 @@ static const struct arg_option drain_options[] = {
      "how long running attempts may continue before they are stopped", "30s", NULL,
      offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
     FLAG_OPTION("wait", 0, offsetof(struct drain_values, wait), "wait until the drain is complete"),
+    FLAG_OPTION(
+        "ignore-daemons", 0, offsetof(struct drain_values, ignore_daemons),
+        "do not wait for the @reboot entries of mirrored crontabs; --timeout still stops them"),
     STRING_OPTION("wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
                   "how long --wait continues after --timeout (default: by the worker's edition)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),

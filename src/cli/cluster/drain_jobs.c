@@ -1,7 +1,9 @@
 #include "cli/cluster/drain_jobs.h"
 
+#include "cli/call/schedule_calls.h"
 #include "cli/job/cli_job.h"
 #include "cli/must.h"
+#include "lib/cron/cron.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <stdlib.h>
@@ -22,6 +24,7 @@ struct drain_job {
     int64_t ends_ms; /* when the job's time limit expires; INT64_MAX if none */
     bool once;       /* max_attempts is 1, so it cannot be requeued */
     bool at_boot;    /* it is the run of an @reboot entry */
+    bool ignored;    /* it is a daemon, which --ignore-daemons does not wait for */
     bool running;    /* it was running at the last drain_jobs_look() */
     bool late;       /* it was still running after the timeout */
     bool alone;      /* its attempt ended without being stopped; set by drain_jobs_settle */
@@ -36,7 +39,6 @@ void drain_jobs_done(struct drain_jobs *d) {
         free(d->first);
         d->first = next;
     }
-    d->count = 0;
 }
 
 static struct drain_job *find(const struct drain_jobs *d, const char *id) {
@@ -49,34 +51,59 @@ static struct drain_job *find(const struct drain_jobs *d, const char *id) {
 
 /* ---- running jobs --------------------------------------------------------------------------- */
 
-/* Of the mirrored crontab entries, only those with @reboot have no limit for their start. */
-static bool is_boot_run(const Chronos__V1__Job *job) {
-    for (size_t i = 0; job->spec->queue_timeout_ms == 0 && i < job->spec->n_labels; i++)
+static bool is_entry(const Chronos__V1__Job *job) {
+    for (size_t i = 0; i < job->spec->n_labels; i++)
         if (strcmp(job->spec->labels[i]->key, CRONTAB_ENTRY_LABEL) == 0)
             return true;
     return false;
 }
 
-static void note(struct drain_jobs *d, const Chronos__V1__Job *job) {
+/* Of the mirrored crontab entries, only those with @reboot have no limit for their start. */
+static bool is_boot_run(const Chronos__V1__Job *job) {
+    return job->spec->queue_timeout_ms == 0 && is_entry(job);
+}
+
+/* Sets j->ignored if @job is a run of a mirrored @reboot entry. This asks for the schedule, because
+ * a user can change the limit that is_boot_run() tests. Returns 0 or the exit code. */
+static int note_daemon(const struct drain_jobs *d, const Chronos__V1__Job *job,
+                       struct drain_job *j) {
+    _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
+    const Chronos__V1__ScheduleSpec *spec;
+    struct client_error e;
+    int r;
+
+    if (!d->ignores_daemons || !job->schedule[0] || !is_entry(job))
+        return 0;
+    r = schedule_try_get(d->client, job->schedule, &res, &e);
+    if (r != 0)
+        return r == RPC_NOT_FOUND ? 0 : cli_fail("drain", &e);
+    spec = res->schedule->spec;
+    j->ignored = spec->n_cron > 0 && cron_is_reboot(spec->cron[0]);
+    return 0;
+}
+
+static int note(struct drain_jobs *d, const Chronos__V1__Job *job) {
     struct drain_job *j = find(d, job->id);
+    int r = 0;
 
     if (!j) {
         j = must_have(calloc(1, sizeof(*j)));
         j->next = d->first;
         d->first = j;
-        d->count++;
+        r = note_daemon(d, job, j);
     }
     (void) snprintf(j->id, sizeof(j->id), "%s", job->id);
     (void) snprintf(j->worker, sizeof(j->worker), "%s", job->worker_id);
     (void) cli_job_command_text(job->spec, j->command, sizeof(j->command));
     j->token = job->fencing_token;
-    j->at_boot = is_boot_run(job);
+    j->at_boot = j->ignored || is_boot_run(job);
     j->once = job->spec->max_attempts == 1;
     j->ends_ms = job->spec->run_timeout_ms > 0 && job->started_at_ms > 0
                      ? job->started_at_ms + job->spec->run_timeout_ms
                      : INT64_MAX;
     j->running = true;
     d->has_tasks = d->has_tasks || cli_job_is_task(job->spec);
+    return r;
 }
 
 static int look_at_worker(struct drain_jobs *d, const char *worker) {
@@ -85,16 +112,17 @@ static int look_at_worker(struct drain_jobs *d, const char *worker) {
     _cleanup_(cli_pages_done) struct cli_pages pages = {
         .client = d->client, .what = "drain", .request = &req.base};
     const Chronos__V1__ListJobsResponse *res;
+    int r = 0;
 
     req.page_size = PAGE_SIZE;
     req.states = &running;
     req.n_states = 1;
     req.worker_id = (char *) (uintptr_t) worker;
     req.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE;
-    while ((res = cli_next_page(&pages)))
-        for (size_t i = 0; i < res->n_jobs; i++)
-            note(d, res->jobs[i]);
-    return pages.exit_code;
+    while (r == 0 && (res = cli_next_page(&pages)))
+        for (size_t i = 0; r == 0 && i < res->n_jobs; i++)
+            r = note(d, res->jobs[i]);
+    return r != 0 ? r : pages.exit_code;
 }
 
 /* Sets d->is_polling for @worker. A polling worker is the only kind that belongs to no node. */
@@ -141,7 +169,6 @@ static void forget_worker(struct drain_jobs *d, const char *worker) {
             continue;
         }
         *at = j->next;
-        d->count--;
         free(j);
     }
 }
@@ -176,6 +203,21 @@ int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *re
             r = look_at_worker(d, s->workers[i]->id);
     }
     return r;
+}
+
+size_t drain_jobs_daemons(const struct drain_jobs *d, const char *worker) {
+    size_t n = 0;
+
+    for (const struct drain_job *j = d->first; j; j = j->next)
+        n += j->running && j->ignored && strcmp(j->worker, worker) == 0;
+    return n;
+}
+
+bool drain_jobs_are_running(const struct drain_jobs *d) {
+    for (const struct drain_job *j = d->first; j; j = j->next)
+        if (j->running && !j->ignored)
+            return true;
+    return false;
 }
 
 int drain_jobs_note_timeout(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) {
@@ -222,7 +264,7 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
         return;
     }
     for (const struct drain_job *j = d->first; j; j = j->next) {
-        if (!j->running || j->ends_ms <= d->until_ms)
+        if (!j->running || j->ignored || j->ends_ms <= d->until_ms)
             continue;
         n++;
         table_add(&t, NULL, "%s", j->id);
@@ -307,26 +349,34 @@ int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) {
         if (r != 0)
             return r;
         judge(d, j, res->job);
-        alone = alone && j->alone;
+        alone = alone && (j->alone || j->ignored);
     }
     *ret_alone = alone;
     return 0;
 }
 
 void drain_jobs_print(const struct drain_jobs *d) {
-    size_t in_time = 0;
+    size_t awaited = 0, in_time = 0;
+    bool has_daemons = false;
 
     for (const struct drain_job *j = d->first; j; j = j->next) {
-        in_time += j->in_time;
+        awaited += !j->ignored;
+        in_time += !j->ignored && j->in_time;
+        has_daemons = has_daemons || (j->ignored && j->running);
         if (!j->in_time)
-            printf("%s %s\n", j->id, j->outcome);
+            printf("%s %s%s\n", j->id, j->ignored ? "(@reboot entry) " : "", j->outcome);
     }
-    if (d->count > 0)
-        printf("%zu of %zu jobs finished before the drain timeout.\n", in_time, d->count);
+    if (awaited > 0)
+        printf("%zu of %zu jobs finished before the drain timeout.\n", in_time, awaited);
+    if (has_daemons)
+        puts(
+            "The drain timeout or a shutdown stops the @reboot entries. They then start again "
+            "after undrain.");
 }
 
-void drain_jobs_json(const struct drain_jobs *d, struct buf *list) {
+void drain_jobs_json(const struct drain_jobs *d, struct buf *jobs, struct buf *daemons) {
     for (const struct drain_job *j = d->first; j; j = j->next)
-        cli_json_add(list, AS_STRING("job_id", j->id), AS_STRING("worker_id", j->worker),
-                     AS_BOOL("ended_by_itself", j->alone), AS_STRING("outcome", j->outcome));
+        cli_json_add(j->ignored ? daemons : jobs, AS_STRING("job_id", j->id),
+                     AS_STRING("worker_id", j->worker), AS_BOOL("ended_by_itself", j->alone),
+                     AS_STRING("outcome", j->outcome));
 }

@@ -11,10 +11,11 @@ struct drain_job;
 struct drain_jobs {
     struct client *client; /* borrowed */
     struct drain_job *first;
-    size_t count;
-    int64_t until_ms; /* when the remaining attempts are stopped */
-    bool has_started; /* the cluster has accepted the drain */
-    bool has_expired; /* drain_jobs_note_timeout() has seen the timeout pass */
+    int64_t until_ms;     /* when the remaining attempts are stopped */
+    bool has_started;     /* the cluster has accepted the drain */
+    bool has_expired;     /* drain_jobs_note_timeout() has seen the timeout pass */
+    bool ignores_daemons; /* --ignore-daemons: the runs of mirrored @reboot entries are not awaited
+                           */
     bool has_tasks;
     bool is_polling; /* the worker polls for tasks, so the drain stops none of them */
 };
@@ -29,6 +30,10 @@ void drain_jobs_done(struct drain_jobs *d);
 /* Records the jobs that are running on the workers selected by @req. Returns 0, or the exit code
  * after printing the error. */
 int drain_jobs_look(struct drain_jobs *d, const Chronos__V1__SetDrainRequest *req) _must_check_;
+/* Returns the number of ignored daemons that were running on @worker at the last look. */
+size_t drain_jobs_daemons(const struct drain_jobs *d, const char *worker);
+/* Returns true if a job other than an ignored daemon was running at the last look. */
+bool drain_jobs_are_running(const struct drain_jobs *d);
 /* If the timeout has just expired, records the jobs that are still running. They have not finished
  * in time, even if a user cancels them during their cleanup. Returns as drain_jobs_look() does. */
 int drain_jobs_note_timeout(struct drain_jobs *d,
@@ -38,11 +43,11 @@ int drain_jobs_note_timeout(struct drain_jobs *d,
  * final warning. For a polling worker, it explains that its tasks continue, and @last means that
  * the timeout has expired. */
 void drain_jobs_warn(struct drain_jobs *d, bool last);
-/* Fetches the outcome of each job. Sets *ret_alone to true if all jobs finished without being
- * stopped by the drain. Returns 0 or the exit code. */
+/* Fetches the outcome of each job. Sets *ret_alone to true if all awaited jobs finished without
+ * being stopped by the drain. Returns 0 or the exit code. */
 int drain_jobs_settle(struct drain_jobs *d, bool *ret_alone) _must_check_;
 /* Prints a line for each job that did not finish before the timeout, and the number of the others.
  */
 void drain_jobs_print(const struct drain_jobs *d);
-/* Returns the jobs and their outcomes as a JSON array that the caller owns. */
-void drain_jobs_json(const struct drain_jobs *d, struct buf *list);
+/* Adds the awaited jobs to the JSON array @jobs, and the ignored daemons to @daemons. */
+void drain_jobs_json(const struct drain_jobs *d, struct buf *jobs, struct buf *daemons);

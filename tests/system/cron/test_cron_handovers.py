@@ -173,6 +173,51 @@ def test_drain_of_node_and_worker(c: checks.Checks, machine: Machine) -> None:
             "plain on web1: 2 ticks" in (text := w.command("cluster undrain 1")), text)
 
 
+def daemon_host(machine: Machine, *commands: str) -> World:
+    """Returns a host that runs `daemon`. The commands precede its boot."""
+    w = World(machine, 2)
+    w.set_up([])
+    perform(w, "remove slow; add daemon; wait 5")
+    for command in commands:
+        w.command(command)
+    perform(w, "wait 2; shutdown; boot; until 10")
+    return w
+
+
+def daemons(w: World) -> tuple[int, int]:
+    """Returns the number of starts of `daemon` by Chronos, and the number of its processes."""
+    return starters(w, "daemon", 0).count("chronos"), sum(s.entry == "daemon" for s in w.open_starts.values())
+
+
+def test_ignore_daemons(c: checks.Checks, machine: Machine) -> None:
+    """The host starts the daemon in the first round, and the cluster in the second."""
+    for setting in [], ["schedule update daemon --overlap skip"]:
+        w = daemon_host(machine, *setting)
+        c.equal("the option needs --wait", w.try_command("worker drain web1 --ignore-daemons")[0], 2)
+        perform(w, "add job09; until 15")  # Its run of this minute has 10 more seconds.
+        before = w.clock.monotonic
+        result = json.loads((text := w.command("worker drain web1 --wait --ignore-daemons --timeout 10m -o json"))
+                            [text.index("{"):])
+        c.check("the drain waits only for the other job", 9000 < w.clock.monotonic - before < 20000, text)
+        c.equal("and lists both", ([j["ended_by_itself"] for j in result["jobs"]],
+                                   [j["outcome"] for j in result["daemons"]], result["all_ended_by_themselves"]),
+                ([True], ["still running on web1"], True))
+        text = w.command("cluster drain 1 --wait --ignore-daemons --timeout 10m")
+        c.check("so does the drain of the node", "(@reboot entry) still running on web1" in text, text)
+        for drains, sequence, starts in ((["cluster undrain 1", "worker undrain web1"], "shutdown; boot; wait 20", 2),
+                                         (["worker undrain web1"], "wait 40", 3)):
+            perform(w, sequence)
+            c.equal("the daemon waits for the end of the drain", daemons(w), (starts - 1, 0))
+            for command in drains:
+                w.command(command)
+            perform(w, "wait 65")
+            c.equal("and then runs again", daemons(w), (starts, 1))
+            w.command("worker drain web1 --wait --ignore-daemons --timeout 30s")
+        w.command("worker undrain web1")
+        perform(w, "wait 40")
+        c.equal("an early undrain does not disturb it", daemons(w), (3, 1))
+
+
 def test_disable_without_writes(c: checks.Checks, machine: Machine) -> None:
     w = mirrored_host(machine)
     w.command("schedule pause plain")
@@ -253,4 +298,4 @@ if __name__ == "__main__":
                             test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
                             test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
                             test_lost_ticks_that_wait, test_reboot_across_tick, test_disable_without_writes,
-                            test_drain_of_node_and_worker))
+                            test_drain_of_node_and_worker, test_ignore_daemons))
