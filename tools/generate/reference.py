@@ -27,6 +27,8 @@ from spec_options import SpecField, has_options, spec_fields
 # An option that this many commands share is listed once, at the top of the page.
 COMMON_OPTION_USES = 20
 
+Option = tuple[str, str]  # the syntax and the help
+
 
 def output(*command: object) -> str:
     return subprocess.run([str(word) for word in command], check=True, capture_output=True, text=True).stdout
@@ -66,7 +68,7 @@ class Command:
     summary: str
     usage: str
     details: list[str]
-    options: dict[str, list[tuple[str, str]]]  # (syntax, help) by the title of the group
+    options: dict[str, list[Option]]  # by the title of the group
     examples: str
 
 
@@ -98,43 +100,72 @@ def code_block(text: str) -> str:
     return "```\n" + re.sub(r"^  ", "", text, flags=re.M) + "\n```" if text else ""
 
 
-def option_table(options: list[tuple[str, str]]) -> str:
+def option_table(options: list[Option]) -> str:
     return table("Option, Description", ((code(syntax), sentence(text)) for syntax, text in options))
 
 
-def command_section(command: Command, common: list[tuple[str, str]], groups: dict[str, str]) -> str:
-    """`groups` maps each option table that was already printed to its command, so that it appears only once."""
-    parts = [f"{'#' * min(command.path.count(' ') + 1, 4)} {command.path}", sentence(command.summary),
-             code_block(command.usage)]
-    parts += [code_block(text) if re.search(r"^  ", text, re.M) else prose(text) for text in command.details]
-    shared = [syntax for options in command.options.values() for syntax, text in options if (syntax, text) in common]
+def command_link(path: str) -> str:
+    return f"[{path}](#{path.replace(' ', '-')})"
+
+
+def option_names(options: Iterable[Option]) -> str:
+    return ", ".join(code(re.sub(r"^-\w, | .*", "", syntax)) for syntax, _ in options)
+
+
+def option_group(title: str, options: list[Option], printed: list[tuple[str, list[Option]]], path: str) -> list[str]:
+    """Returns the paragraphs for one group of options of the command `path`, and adds the group to `printed`.
+
+    `printed` has the earlier groups with their commands. If one of them has most of these options, this group
+    links to it instead of repeating the descriptions.
+    """
+    other, others = max(printed or [("", [])], key=lambda earlier: len(set(options) & set(earlier[1])))
+    shared = [option for option in options if option in others]
+    if len(shared) < 2 or len(shared) <= len(options) / 2:
+        shared = []
+    own = [option for option in options if option not in shared]
+    printed.append((path, options))
+    if not shared:
+        return [f"{title}:", option_table(own)]
+    if not own:
+        names = "the same as" if shared == others else f"{option_names(shared)}, as"
+        return [f"{title}: {names} for {command_link(other)}."]
+    return [f"{title}: {option_names(shared)}, as for {command_link(other)}, and these:", option_table(own)]
+
+
+def command_section(command: Command, common: list[Option], printed: list[tuple[str, list[Option]]]) -> str:
+    heading = f"{'#' * min(command.path.count(' ') + 1, 4)} {command.path}"
+    details = [code_block(text) if re.search(r"^  ", text, re.M) else prose(text) for text in command.details]
+    if "<command>" in command.usage and not command.options:  # the index and the subcommands have the rest
+        return "\n\n".join([heading, *details])
+    has_arguments = command.usage.replace("[options]", "").strip() != command.path
+    parts = [heading, sentence(command.summary), code_block(command.usage) if has_arguments else "", *details]
+    shared = [option for options in command.options.values() for option in options if option in common]
     if command.path == "chronos server":
         parts.append("[Configuration](configuration.md) lists the options.")
     for title, options in command.options.items() if command.path != "chronos server" else ():
-        own = [option for option in options if option not in common]
-        first = groups.setdefault(option_table(own), command.path)
-        if first != command.path and len(own) > 4:
-            parts.append(f"{title}: the same as for [{first}](#{first.replace(' ', '-')}).")
-        elif own:
-            parts += [f"{title}:", option_table(own)]
-    if shared:
-        names = (code(re.sub(r"^-\w, | .*", "", syntax)) for syntax in shared)
-        parts.append(f"[Common options](#common-options): {', '.join(names)}.")
-    return "\n\n".join(part for part in [*parts, code_block(command.examples)] if part)
+        if own := [option for option in options if option not in common]:
+            parts += option_group(title, own, printed, command.path)
+    if len(shared) < len(common):
+        parts.append(f"[Common options](#common-options): {option_names(shared) or 'none'}.")
+    if command.examples.strip() != command.path:
+        parts.append(code_block(command.examples))
+    return "\n\n".join(part for part in parts if part)
 
 
 def cli_page(program: pathlib.Path) -> str:
     _, *commands = read_commands(program, [])
     uses = collections.Counter(option for command in commands for group in command.options.values() for option in group)
     common = [option for option, count in uses.items() if count >= COMMON_OPTION_USES]
-    groups: dict[str, str] = {}
+    printed: list[tuple[str, list[Option]]] = []
     return page(
         "Commands", "the --help texts",
-        "`--help` after a command prints the same text. [Command-line conventions](cli-conventions.md) covers\n"
-        "exit codes, addresses, retries, output formats and units.",
-        table("Command, Purpose", ((f"[{c.path}](#{c.path.replace(' ', '-')})", sentence(c.summary))
+        "`--help` after a command prints the same information. A synopsis is shown if a command takes arguments.\n"
+        "[Command-line conventions](cli-conventions.md) covers exit codes, addresses, retries, output formats and "
+        "units.",
+        table("Command, Purpose", ((command_link(c.path), sentence(c.summary))
                                    for c in commands if c.path.count(" ") == 1)),
-        "## Common options", option_table(common), *(command_section(command, common, groups) for command in commands))
+        "## Common options", "A command accepts all of these options, unless its section lists its common options.",
+        option_table(common), *(command_section(command, common, printed) for command in commands))
 
 
 # ---- configuration.md and metrics.md
@@ -170,13 +201,15 @@ def configuration_page(rows: list[list[str]]) -> str:
 def metrics_page(rows: list[list[str]]) -> str:
     titles = {"node": "Metrics of the node", "counted": "Events in the cluster", "leader": "State of the cluster"}
     intros = {"node": "Kind *node*: each node reports these about itself.",
-              "counted": "Kind *counted*: each event is counted by the node that is the leader when it happens. Sum "
-                         "these metrics over all nodes.",
-              "leader": "Kind *leader*: only the leader reports these, so aggregate them without `instance`."}
+              "counted": "Kind *counted*: each event is counted by the node that is the leader when it happens. Use "
+                         "`sum(increase(...))` over all nodes. Counters reset when a node restarts. A failover can "
+                         "lose a few events, but never counts one twice.",
+              "leader": "Kind *leader*: only the leader reports these, so aggregate them with `max by (...)` or "
+                        "`sum by (...)`, without `instance`."}
     return page(
         "Metrics", "src/server/api/metrics/metrics_table.c",
         "Each node serves these at `/metrics`. [Monitoring](../operations/monitoring.md#prometheus) explains how\n"
-        "to scrape and aggregate them, and how many queues and schedules get their own series.",
+        "to scrape them. The [number of series](resource-use.md#metric-series) is limited.",
         *(f"## {title}\n\n{intros[kind]}\n\n" + table("Metric, Type, Description", (
             (code(name + (f"{{{labels}}}" if labels else "")), type_name, prose(text))
             for _, name, labels, type_name, row_kind, text in rows if row_kind == kind)) for kind,
@@ -268,10 +301,13 @@ def routes_page(schema: Schema) -> str:
     repeat = {"read": "yes", "repeatable": "yes", "keyed": "with a key", "targeted": "with a target", "once": "no"}
     parts = []
     for service, group in itertools.groupby(routes(schema), lambda route: route.method.service):
-        rows = ((code(f"{r.verb} {documented_path(schema, r)}"), code(r.method.name),
-                 role(r.method) + " or `run`" * ("or_run" in r.method.tags),
-                 "no" if r.method.tag("scope") == "cluster" else "yes", repeat[retry_class(r.method)], r.method.level,
-                 prose(r.method.text.partition(". ")[0].removesuffix(".") + ".")) for r in group)
+        paths: dict[tuple[object, ...], list[str]] = {}  # the routes of one method share a row
+        for r in group:
+            cells = (code(r.method.name), role(r.method) + " or `run`" * ("or_run" in r.method.tags),
+                     "no" if r.method.tag("scope") == "cluster" else "yes", repeat[retry_class(r.method)],
+                     r.method.level, prose(r.method.text.partition(". ")[0].removesuffix(".") + "."))
+            paths.setdefault(cells, []).append(code(f"{r.verb} {documented_path(schema, r)}"))
+        rows = ([", ".join(names), *cells] for cells, names in paths.items())
         parts += [f"## {service.name}", prose(service.text),
                   table("Route, Method, Role, Scoped token, Safe to repeat, Level, Description", rows)]
     return page(

@@ -8,8 +8,8 @@ NOTES = {
     "node.peer_listen": "The member's address is this node's `address` in `cluster.members`.",
     "node.advertise": "The node reports this address to clients and workers.",
     "node.advertise_peer": "The other nodes connect to this address. A wildcard is an address such as `0.0.0.0`.",
-    "node.bootstrap_once": "It applies to the packaged service. Without it, such a node logs an error and creates a "
-                           "new, empty cluster.",
+    "node.bootstrap_once": "It applies to the packaged service. See [the behavior without "
+                           "it](../edition-1/hosts.md#a-node-has-lost-its-data).",
     "node.keep_longer_pauses": "See [Overlapping pauses](pauses.md).",
     "cluster.name": "It has 1 to 64 of the characters `A-Za-z0-9._-`. Changing it later has no effect.",
     "cluster.hold_level": "See [Upgrade](../operations/upgrade.md).",
@@ -54,17 +54,16 @@ NOTES = {
     "worker.cron_grace": "`worker.drain_grace` limits it too. It also applies to other jobs with `like_cron`.",
     "worker.complete_after_stop": "Set it only if no command exits with 0 when it is interrupted. It does not apply to "
                                   "`@reboot` entries.",
-    "worker.drain_grace": "See [Draining a worker](../guide/workers.md#draining-a-worker).",
+    "worker.drain_grace": "See [Worker rules](worker-rules.md#jobs-that-a-drain-stops).",
     "worker.data_dir": "It applies to this node's own worker.",
     "worker.keep_jobs": "See [Restarting without interrupting "
                         "jobs](../guide/workers.md#restarting-without-interrupting-jobs).",
     "worker.no_cron_guards": "The worker then runs each line as written. See [Skipped "
                              "commands](job-environment.md#skipped-commands).",
     "worker.users": "See [Running jobs as other users](../guide/workers.md#running-jobs-as-other-users).",
-    "worker.cgroup": "The default is the cgroup of the systemd service, if its unit has `Delegate=yes`. See [Resource"
-                     " limits](../guide/workers.md#resource-limits).",
+    "worker.cgroup": "See [cgroups](resource-use.md#cgroups).",
     "worker.container_images": "Without this setting, the worker runs no container jobs.",
-    "notify.task_delay": "While further events arrive, each later notification collects them for ten times as long.",
+    "notify.task_delay": "See [Tasks](notification-delivery.md#tasks).",
     "notify.heartbeat": "It is an `http` or `https` URL. See [External "
                         "heartbeat](../operations/monitoring.md#external-heartbeat).",
     "notify.allow_addresses": "It lists up to 32 addresses or ranges. Public addresses are always allowed.",
