@@ -1,4 +1,4 @@
-/* The recent output of tasks, which their polling workers send while they run (ADR-0108).
+/* The recent output of tasks, which their polling workers send while they run (ADR-0112).
  *
  * Like progress, it is not stored in the log. The node that receives it sends it to the other
  * nodes, and each keeps it in memory. It outlasts its attempt, because the job's record has little
