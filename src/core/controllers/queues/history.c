@@ -196,7 +196,10 @@ static void count_cancel(struct task_health *x, const struct fsm_transition *t) 
 
     if (!ran && t->event != JOB_EVENT_CANCEL)
         return;
-    /* A worker withdraws the job that it has resubmitted, so that work is still being retried. */
+    /* A worker withdraws a job both after resubmitting it and to discard it. Only the number of the
+     * other resubmitted jobs shows which it has done. */
+    if (t->is_withdrawn && t->prior_failures > 0)
+        x->retrying = MIN(x->retrying, x->open + (int64_t) t->backlog->resubmitted - 1);
     if (x->retrying > 0 && !t->is_withdrawn &&
         (t->prior_failures > 0 || t->attempt > (ran ? 1U : 0U)))
         x->retrying--;

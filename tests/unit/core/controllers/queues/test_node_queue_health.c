@@ -5,6 +5,7 @@
  * notifications stay in the queue, where the test reads them. */
 #include "unit/core/fsm/fsm_fixture.h"
 #include "unit/core/fsm/log_commands.h"
+#include "unit/core/fsm/task_pause_commands.h"
 #include "unit/core/node/node_snapshot_fixture.h"
 #include "unit/core/node/node_stream.h"
 
@@ -644,15 +645,15 @@ static void test_outage_with_an_open_circuit(void **state) {
 static uint64_t submit_task(struct node_world *w, Chronos__V1__JobSpec spec) {
     Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
 
-    task.name = pb_text("call");
+    task.name = pb_text("charge");
     spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
     spec.task = &task;
     return submit_spec(w, &spec);
 }
 
 static bool is_task_failing(struct node_world *w) {
-    const struct history_row *row = u64map_get(&history_of(leader(w))->rows,
-                                               fsm_backlog_hash("default", slice_of_text("call")));
+    const struct history_row *row = u64map_get(
+        &history_of(leader(w))->rows, fsm_backlog_hash("default", slice_of_text("charge")));
 
     return queue_health_failing(leader(w), row, &(struct alarm){0}) != 0;
 }
@@ -683,6 +684,47 @@ static void test_resubmissions(void **state) {
         assert_false(is_task_failing(&w));
         node_world_close(&w);
     }
+}
+
+/* Cancels the running job @seq as its worker. */
+static void withdraw(struct node_world *w, uint64_t seq) {
+    Chronos__Internal__V1__UpdateJobStatus item = CHRONOS__INTERNAL__V1__UPDATE_JOB_STATUS__INIT;
+
+    item.job_seq = seq;
+    item.fencing_token = fsm_job_find(replica_fsm(leader(w)), seq)->fencing_token;
+    item.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_CANCELLED;
+    item.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;
+    item.unrepeatable = true;
+    assert_int_equal(propose(w, COMMAND(UPDATE_JOB_STATUS, item, 0)).code, FSM_OK);
+}
+
+/* A worker withdraws a job that it has resubmitted, and also one that is revoked or has expired.
+ * Only the first kind is still being retried. */
+static void test_withdrawn_resubmissions(void **state) {
+    Chronos__V1__Resubmission prior = CHRONOS__V1__RESUBMISSION__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    struct node_world w;
+
+    (void) state;
+    begin(&w, 1);
+    prior.failures = 1;
+    prior.as_retry = true;
+    spec.resubmission = &prior;
+    for (int i = 0; i < 5; i++)
+        (void) submit_task(&w, spec);
+    node_world_run(&w, 6 * MINUTE);
+    assert_int_equal(propose(&w, cmd_register_app(replica_applied(leader(&w)), 0)).code, FSM_OK);
+    prior.failures = 2;
+    for (uint64_t seq = 1; seq <= 5; seq++) {
+        (void) submit_task(&w, spec);
+        withdraw(&w, seq);
+    }
+    for (uint64_t seq = 6; seq <= 10; seq++) {
+        assert_true(is_task_failing(&w));
+        withdraw(&w, seq);
+    }
+    assert_false(is_task_failing(&w));
+    node_world_close(&w);
 }
 
 /* Quiet jobs raise no alarm by waiting or by failing, and do not hide a later job of their task. */
@@ -739,6 +781,7 @@ int main(void) {
                                        cmocka_unit_test(test_rate_keys_full),
                                        cmocka_unit_test(test_outage_with_an_open_circuit),
                                        cmocka_unit_test(test_resubmissions),
+                                       cmocka_unit_test(test_withdrawn_resubmissions),
                                        cmocka_unit_test(test_quiet_jobs),
                                        cmocka_unit_test(test_scale_up)};
 
