@@ -1,4 +1,4 @@
-"""An experimental Kombu transport that makes Chronos the broker of a Celery application.
+"""A Kombu transport that makes Chronos the broker of a Celery application.
 
 Only this subpackage imports Celery. Exchanges and bindings exist only in the sender's memory.
 """
@@ -204,7 +204,7 @@ class Channel(virtual.Channel):
 
 
 class Transport(virtual.Transport):
-    """The experimental transport for Celery. Kombu creates it for a broker URL that starts with its name."""
+    """The transport for Celery. Kombu creates it for a broker URL that starts with its name."""
 
     Channel = Channel
     can_parse_url = True
