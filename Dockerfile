@@ -34,6 +34,8 @@ LABEL org.opencontainers.image.title=Chronos \
       org.opencontainers.image.licenses=Apache-2.0
 # The output of jobs goes to the container's log. A worker that a server starts inherits this variable.
 ENV CHRONOS_WORKER_FORWARD_OUTPUT=stdout
+# An image that adds systemd or dbus gets a new /etc/machine-id in each build. That must not make it look like a clone.
+ENV CHRONOS_IGNORE_MACHINE_ID=true
 USER 7400:7400
 # The default data directories are relative to this directory, and commands find a running node there.
 WORKDIR /data

@@ -17,8 +17,25 @@
 
 #define RECORD_BYTES 512
 
+static bool ignores_machine_id(void) {
+    const char *value = getenv(WORKER_IGNORE_MACHINE_ID);
+
+    return value && strcmp(value, "true") == 0;
+}
+
+int worker_origin_check_environment(struct errtext *reterr) {
+    const char *value = getenv(WORKER_IGNORE_MACHINE_ID);
+
+    if (!value || !value[0] || ignores_machine_id() || strcmp(value, "false") == 0)
+        return 0;
+    return errtext_fail(
+        reterr, 1, WORKER_IGNORE_MACHINE_ID ": \"%.32s\" is invalid; use true or false", value);
+}
+
 const char *worker_origin_machine_id(char out[64]) {
-    (void) !files_read_text("/etc/machine-id", out, 64); /* a container may have none */
+    out[0] = '\0';
+    if (!ignores_machine_id())
+        (void) !files_read_text("/etc/machine-id", out, 64); /* a container may have none */
     out[strspn(out, "0123456789abcdef")] = '\0';
     return out;
 }
@@ -84,9 +101,10 @@ struct worker_origin worker_origin_read(const char *dir) {
     (void) snprintf(o.host, sizeof(o.host), "%s", next_line(&rest));
     (void) snprintf(o.id, sizeof(o.id), "%s", next_line(&rest));
     o.is_known = rest;
-    /* A container has no machine id, and sees the UUID of whichever machine runs it. */
+    /* A container has no machine id, and sees the UUID of whichever machine runs it. The record
+     * may be older than the statement that the id means nothing. */
     o.is_other_machine =
-        o.is_known && machine[0] &&
+        o.is_known && machine[0] && !ignores_machine_id() &&
         (differ(machine, worker_origin_machine_id(now)) || differ(uuid, firmware_uuid(now)));
     o.is_same_machine = o.is_known && !o.is_other_machine && hash != 0 && hash == hash_of(dir);
     o.has_same_name = o.is_known && !o.is_other_machine && strcmp(o.host, host_name(now)) == 0;

@@ -3,7 +3,7 @@
  */
 #pragma once
 
-#include "base/defs.h"
+#include "base/err.h"
 
 #include <limits.h>
 #include <stdint.h>
@@ -11,6 +11,9 @@
 /* These files are in the data directory. The second marks a copy that a cluster has rejected. */
 #define WORKER_ORIGIN_FILE "origin"
 #define WORKER_COPY_FILE "copy"
+/* If this variable is "true", the machine counts as having no machine id. A container image sets
+ * it, because its /etc/machine-id identifies a build. */
+#define WORKER_IGNORE_MACHINE_ID "CHRONOS_IGNORE_MACHINE_ID"
 
 /* If a record exists and no comparison is true, the directory was moved or copied without a
  * new machine id, or both the network interface and the name have changed. */
@@ -28,6 +31,8 @@ struct worker_origin worker_origin_read(const char *dir);
 /* Records this machine and the worker id @id in @dir. Returns 0 or -errno. */
 int worker_origin_write(const char *dir, const char *id) _must_check_;
 
+/* Returns 0, or 1 with *reterr if WORKER_IGNORE_MACHINE_ID has an invalid value. */
+int worker_origin_check_environment(struct errtext *reterr) _must_check_;
 /* Writes /etc/machine-id to @out and returns it. It is empty if the machine has none. */
 const char *worker_origin_machine_id(char out[64]);
 /* Returns a hash of the machine's id, its first network interface and the inode @inode. A reboot

@@ -5,11 +5,13 @@ Method: each worker has its own host name and /etc/machine-id in private namespa
 directory. tests/package/clones.sh tests the commands that repair a clone and prepare an image.
 """
 import os
+import re
 import shutil
 import subprocess
+from unittest import mock
 
 from tests.system.lib import checks, processes
-from tests.system.lib.cluster import BIN
+from tests.system.lib.cluster import BIN, ROOT
 from tests.system.lib.fixture import Fixture
 
 
@@ -90,12 +92,30 @@ def test_no_identity_taken(c: checks.Checks, w: World) -> None:
     stop(*workers)
 
 
+def test_rebuilt_image(c: checks.Checks, w: World) -> None:
+    flags = "--node", w.node.address, "--id", "e"
+    image = dict(re.findall(r"^ENV (\w+)=(.*)", (ROOT / "Dockerfile").read_text(encoding="utf-8"), re.M))
+    stop(w.join("e", "1", *flags))  # This image does not have the variable yet.
+    with mock.patch.dict(os.environ, image):
+        for machine in "23":
+            worker = w.join("e", machine, *flags)
+            c.equal("a rebuilt image raises no alarm", w.alarms("host e "), "")
+            stop(worker)
+        shutil.copytree(w.dir / "e", w.dir / "e2", symlinks=True)
+        workers = w.join("e", "3", *flags), w.start("e2", "3", *flags)
+        c.check("a copy that runs concurrently still does",
+                checks.poll_for(lambda: "on host e2" in w.alarms("from host e,"), 30, 0.2), w.alarms(""))
+        stop(*workers)
+    with mock.patch.dict(os.environ, CHRONOS_IGNORE_MACHINE_ID="yes"):
+        c.equal("an invalid value is rejected", w.start("f", "1").wait(30), 2)
+
+
 def main() -> None:
     checks.need_root("to create namespaces")
     if not os.path.exists("/etc/machine-id"):
         checks.skip_script("this machine has no /etc/machine-id to mount over")
     checks.run(*checks.bind(World(), test_other_machine, test_same_machine_id, test_host_of_node,
-                            test_no_identity_taken))
+                            test_no_identity_taken, test_rebuilt_image))
 
 
 if __name__ == "__main__":
