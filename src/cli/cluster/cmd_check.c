@@ -36,6 +36,9 @@ struct problem {
     bool is_stall; /* see verdict_is_stall() */
     char *about;   /* such as "schedule backup"; both strings are owned */
     char *text;
+    char *lost_worker; /* the worker's id if this is the alarm worker_lost, or NULL; owned */
+    bool has_jobs;     /* jobs are still assigned to that worker */
+    size_t effects;    /* the number of schedules that are critical because of that worker */
 };
 
 struct check {
@@ -82,6 +85,7 @@ static void done(struct check *c) {
     for (size_t i = 0; i < c->count; i++) {
         free(c->problems[i].about);
         free(c->problems[i].text);
+        free(c->problems[i].lost_worker);
     }
     free(c->problems);
     c->client = client_free(c->client);
@@ -149,6 +153,24 @@ static bool has_unrecorded(const Chronos__V1__Schedule *s) {
     return false;
 }
 
+/* Returns true if @s is critical because of the lost worker that @p reports. */
+static bool is_effect(const Chronos__V1__Schedule *s, const struct problem *p) {
+    const Chronos__V1__HealthReason reason = schedule_health(s);
+
+    if (!s->spec->job || !s->spec->job->host[0])
+        return reason == HEALTH_REASON(UNREACHABLE) && p->has_jobs;
+    if (strcmp(s->spec->job->host, p->lost_worker) != 0)
+        return false;
+    if (reason == HEALTH_REASON(FAILED))
+        return s->last_run && (s->last_run->failure_reason ==
+                                   CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_QUEUE_TIMEOUT ||
+                               s->last_run->failure_reason ==
+                                   CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_WORKER_LOST);
+    return reason == HEALTH_REASON(NOT_REPORTED) || reason == HEALTH_REASON(UNREACHABLE) ||
+           reason == HEALTH_REASON(WAITING) || reason == HEALTH_REASON(LATE) ||
+           reason == HEALTH_REASON(NOT_RUN) || reason == HEALTH_REASON(NO_PROGRESS);
+}
+
 static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
     struct check *c = arg;
     char about[160];
@@ -157,6 +179,8 @@ static int look_at_schedule(void *arg, const Chronos__V1__Schedule *s) {
     if (s->alarm[0])
         add(c, status_of(HEALTH_REASON(CANNOT_FIRE)), about, "cannot fire: %s", s->alarm);
     look_at_runs(c, s, about);
+    for (size_t i = 0; i < c->count; i++)
+        c->problems[i].effects += c->problems[i].lost_worker && is_effect(s, &c->problems[i]);
     if (s->missed > 0) {
         c->missed += s->missed;
         add(c, status_of(HEALTH_REASON(MISSED)), about,
@@ -236,6 +260,10 @@ static void look_at_verdict(struct check *c,
                 (char *) must_have(alarm_line(x, &a)));
         /* Without a leader, the text of that cause names the stalled disks. */
         c->problems[c->count - 1].is_stall = s.leader_id != 0 && verdict_is_stall(x->name);
+        if (alarm_kind_named(x->name) == ALARM_WORKER_LOST) {
+            c->problems[c->count - 1].lost_worker = must_have(strdup(x->subject->id));
+            c->problems[c->count - 1].has_jobs = !alarm_is_of_idle_worker(x);
+        }
     }
     for (size_t i = 0; i < s.verdict->n_causes; i++) {
         const Chronos__V1__VerdictCause *x = s.verdict->causes[i];
@@ -310,14 +338,28 @@ static void print_numbers(const struct check *c) {
     putchar('\n');
 }
 
+/* Returns the problem for the summary line, or NULL. It is the first one, unless that concerns a
+ * schedule and a lost worker has made schedules critical. */
+static const struct problem *main_problem(const struct check *c) {
+    const struct problem *found = c->count > 0 ? c->problems : NULL;
+
+    if (!found || strncmp(found->about, "schedule ", strlen("schedule ")) != 0)
+        return found;
+    for (size_t i = 1; i < c->count; i++)
+        found = c->problems[i].effects > found->effects ? &c->problems[i] : found;
+    return found;
+}
+
 static void print_text(const struct check *c, enum status status) {
-    const struct problem *first = c->count > 0 ? c->problems : NULL;
+    const struct problem *first = main_problem(c);
 
     if (!first)
         printf("CHRONOS OK: %" PRIu64 " schedule%s", c->schedules,
                c->schedules == 1 ? c->last_success : "s");
     else
         printf("CHRONOS %s: %s: %s", status_names[status], first->about, first->text);
+    if (first && first->effects > 0)
+        printf(" (affects %zu schedule%s)", first->effects, first->effects == 1 ? "" : "s");
     if (c->count > 1)
         printf(" (and %zu more)", c->count - 1);
     print_numbers(c);

@@ -333,6 +333,38 @@ def test_lost_worker(w):
     w.expect_health("worker_lost")
 
 
+@follows("IDLE_WORKER_LOST")
+def test_replaced_host(w):
+    w.single()
+    w.worker("web2")
+    write("/etc/cron.d/report", "".join(f"* * * * * root true {i}\n" for i in range(10)))
+    w.pass_time(20)
+    w.command(f"cron enable --yes --data-dir {STATE}/web1")
+    w.command("schedule create pinned --cron '* * * * *' --host web1 --start-within 1m -- true")
+    w.end("web1")
+    w.alarm("worker_lost", "A replacement with the same name ends this alarm")
+    w.pass_time(300)
+    summary, *problems = w.try_command("check")[1].splitlines()
+    w.c.check("the summary names the cause", summary.startswith("CHRONOS CRITICAL: worker web1: unreachable")
+              and "(affects 11 schedules)" in summary, [summary, *problems])
+    w.c.check("the list still starts with the most severe problem", problems[0].startswith("CRITICAL: "), problems)
+    w.worker("web1", directory="replacement")
+    w.c.check("the replacement ends the alarm", w.within(60, lambda: "worker_lost" not in
+                                                         [a["name"] for a in w.status()["active_alarms"]]))
+
+
+@follows("IDLE_WORKER_LOST")
+def test_unrelated_lost_worker(w):
+    w.single()
+    w.worker("web2")
+    w.end("web2")
+    w.command("schedule create broken --cron '* * * * *' -- false")
+    w.alarm("worker_lost")
+    w.pass_time(120)
+    output = w.try_command("check")[1]
+    w.c.check("the summary names the failure", output.startswith("CHRONOS CRITICAL: schedule broken"), output)
+
+
 @follows("NO_WORKER")
 def test_no_worker(w):
     w.single()

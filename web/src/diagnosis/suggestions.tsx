@@ -112,7 +112,7 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
     method: 'ForgetWorker',
     isDanger: true,
     effect:
-      'The worker is removed from the list, and pending jobs that may run only on it fail. Continue only if it will not return.',
+      'The worker is removed from the list, and pending jobs that may run only on it fail. Continue only if it will not return, and no new host takes its name.',
     act: (worker_id) => call('ForgetWorker', { worker_id }),
   },
   ACTION_KIND_TEST_NOTIFIER: {
