@@ -53,7 +53,7 @@ def package_tests(steps: Steps) -> Iterator[Task]:
     yield from (service("cron"), service("runbooks"), service("reboot_cleanup"),
                 service("hold_cluster", previous), service("hold_single", previous), service("downgrade", "0.4.0"),
                 service("deb_debian12", previous), service("deb_debian13"), service("rpm_debian12"),
-                service("tar_debian13"), service("clones"))
+                service("tar_debian13"), service("clones"), service("hints"))
     yield from map(root, ("debian12", "debian13", "with_rpm"))
     yield dataclasses.replace(root("oldest"), targets=("chronos", "test_sender"))
     yield from (root("too_old", Load.COMPUTE), root("repack", Load.COMPUTE))

@@ -4,7 +4,7 @@
 # The option --dev selects the node for development.
 set -eu
 [ "${1:-}" != dev ] || echo "Note: \"dev\" listens only on the container's loopback address. To connect through a" \
-    "published port, start the image with --dev instead." >&2
+    "published port, start the image with \"--dev --edition 2\" instead." >&2
 data=${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}
 
 # Prepares the volume for a node without --dev.
@@ -16,6 +16,13 @@ prepare_volume() {
     fi
     # A first start with --dev has failed before it created a cluster. Its token may be known, so it must not be used.
     rm -f "$data/admin-token" "$data/worker-token" "$data/development"
+}
+
+# Prints the edition that the options $@ and the variables select, unless they are invalid.
+name_edition() {
+    edition=$(chronos server --print-config "$@" 2>/dev/null | sed -n 's/^edition: //p')
+    [ -z "$edition" ] || echo "Chronos uses the defaults of edition $edition."
+    [ "$edition" != 1 ] || echo 'For safer defaults, start the container with -e CHRONOS_SERVER_EDITION=2.'
 }
 
 [ "${1:-}" != server ] || prepare_volume
@@ -48,6 +55,8 @@ Starting Chronos with one node and a worker. If you published port 7400:
        $engine exec $name cat $token
 
 To use the command line: $engine exec $name chronos status
+
+$(name_edition "$@")
 
 TEXT
 exec chronos server "$@"

@@ -6,6 +6,7 @@
 #include "server/server_internal.h"
 
 #include "common/client/inherited_edition.h"
+#include "lib/edition/edition.h"
 #include "common/client/node_dir.h"
 #include "core/node/new_cluster.h"
 #include "platform/os/files.h"
@@ -124,8 +125,8 @@ static int check_bootstrap(struct server *s, struct errtext *why) {
     if (!c->bootstrap) {
         errtext_set(
             why,
-            "the data directory %.100s is empty. To form a new cluster, run: chronos server "
-            "--node.id %" PRIu64
+            "the data directory %.100s is empty. To form a new cluster, run: chronos "
+            "server " EDITION_FLAG " --node.id %" PRIu64
             " --node.data_dir %.100s --bootstrap. To join a cluster, use --join HOST:PORT (the "
             "client address of any member) instead of --bootstrap. If the service has lost its "
             "data, see \"chronos setup --help\"",

@@ -2,6 +2,7 @@
 #include "worker/worker_main.h"
 
 #include "base/exit_code.h"
+#include "common/client/worker_origin.h"
 #include "base/units.h"
 #include "platform/os/crash.h"
 #include "platform/os/log_sink.h"
@@ -319,6 +320,8 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
     choose_nodes_file(o, v);
     if (r == 0)
         r = set_parent(o, v, e);
+    if (r == 0 && worker_origin_check_environment(e) != 0)
+        r = EXIT_CODE_USAGE;
     return r == 0 ? worker_edition_apply(&v->by_edition, v->join ? &o->token : NULL, &o->w, e) : r;
 }
 
@@ -549,10 +552,12 @@ const struct arg_command worker_command = {
         "The options below apply to the worker process, not to the commands. Each can also\n"
         "come from a variable: CHRONOS_WORKER_DATA_DIR sets --data-dir.",
     .examples =
-        "  chronos worker --node 10.0.0.1:7400,10.0.0.2:7400 --data-dir /var/lib/chronos/worker\n"
+        "  chronos worker --edition 2 --node 10.0.0.1:7400,10.0.0.2:7400 \\\n"
+        "      --data-dir /var/lib/chronos/worker\n"
         "  chronos worker --join TOKEN --data-dir /var/lib/chronos/worker\n"
-        "  chronos worker --node localhost:7400 --slots 16 --label gpu=true --id builder-1\n"
-        "  chronos worker --node localhost:7400 --default-user nobody --users backup,deploy",
+        "  chronos worker --edition 2 --node localhost:7400 --slots 16 --label gpu=true --id gpu1\n"
+        "  chronos worker --edition 2 --node localhost:7400 --default-user nobody \\\n"
+        "      --users backup,deploy",
     .options = options,
     .options_count = ARRAY_LEN(options),
     .values_bytes = sizeof(struct worker_values),

@@ -105,6 +105,11 @@ clones() {
     suite "clones are reported and repaired" tests/package/clones.sh
 }
 
+hints() {
+    tools/hosts.sh init "$new"/*.deb cron
+    suite "each hint leads to the latest edition" tests/package/test_hints.py
+}
+
 reboot_cleanup() {
     tools/hosts.sh init "$new"/*.deb cron
     suite "cleanups finish at a reboot, as under cron" tests/package/reboot_cleanup.sh

@@ -1,9 +1,11 @@
 #include "cli/cluster/status_editions.h"
 
 #include "cli/call/common.h"
+#include "lib/edition/edition.h"
 #include "cli/must.h"
 
 #include <inttypes.h>
+#include <unistd.h>
 
 #define HOSTS_SHOWN 8 /* of each edition, without --verbose */
 
@@ -42,7 +44,11 @@ void status_editions_print(const Chronos__V1__GetClusterStatusResponse *s, bool 
     const uint32_t lowest = next_edition(s, 0);
 
     if (next_edition(s, lowest) == 0) {
-        if (verbose && lowest > 0)
+        if (lowest > 0 && lowest < EDITION_LATEST && isatty(STDOUT_FILENO))
+            text_fieldf("Edition",
+                        "%u; for safer defaults, see \"Switching to edition %d\" in the manual",
+                        lowest, EDITION_LATEST);
+        else if (verbose && lowest > 0)
             text_fieldf("Edition", "%u", lowest);
         return;
     }

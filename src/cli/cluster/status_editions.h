@@ -7,7 +7,8 @@
 
 #define EDITIONS_LEVEL 8 /* the level of the first release that has the setting "edition" */
 
-/* Lists the hosts of each edition if they differ. With @verbose, a common edition is shown too. */
+/* Lists the hosts of each edition if they differ. A common edition is shown with @verbose,
+ * and on a terminal if it is not the latest. */
 void status_editions_print(const Chronos__V1__GetClusterStatusResponse *s, bool verbose);
 /* Returns true if a hold still allows a downgrade to a release that rejects the setting "edition".
  */

@@ -213,6 +213,7 @@ static int start_again(const struct setup_values *v) {
         return r;
     print_json(v, "chronos chronos-worker", FIRST_COMMAND, /* dashboard= */ NULL,
                /* changed= */ true);
+    setup_edition_print(v, /* is_new_cluster= */ true);
     fputs(
         "This machine will create a new, empty cluster. To start it, run:\n"
         "  systemctl restart chronos chronos-worker\n"
@@ -242,6 +243,8 @@ static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_co
     if (!grows && changed)
         fprintf(cli_prose(v->common.output), "This machine is set up as %s, at %s.\n",
                 is_single ? "a single server" : "the first node of a cluster", listen);
+    if (changed)
+        setup_edition_print(v, /* is_new_cluster= */ !grows);
     say_next(v, "chronos chronos-worker", FIRST_COMMAND, "https", listen, changed);
     if (!is_single && changed)
         say_join(v);
@@ -327,8 +330,10 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    if (changed)
+    if (changed) {
         say_node(v, c.node.data_dir, &t.parsed);
+        setup_edition_print(v, /* is_new_cluster= */ false);
+    }
     say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " SETUP_CONFIG_DIR "/chronos.yaml", "https",
              joined_address(&c, &t.parsed, address), changed);
@@ -362,8 +367,10 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    if (changed)
+    if (changed) {
         fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
+        setup_edition_print(v, /* is_new_cluster= */ false);
+    }
     t.parsed.addresses[strcspn(t.parsed.addresses, ",")] = '\0';
     say_next(v, "chronos-worker",
              "chronos worker --join TOKEN --config " SETUP_CONFIG_DIR
@@ -469,6 +476,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     fprintf(cli_prose(v->common.output),
             "\nThis machine is set up as the only node of the restored cluster, at %s.\n",
             c.node.advertise);
+    setup_edition_print(v, /* is_new_cluster= */ false);
     say_next(v, "chronos chronos-worker",
              "chronos server --config " SETUP_CONFIG_DIR "/chronos.yaml",
              c.tls.own || c.tls.cert ? "https" : "http", c.node.advertise, /* changed= */ true);
@@ -570,7 +578,7 @@ static const struct arg_command restore = {
     .examples =
         "  chronos setup restore chronos.backup --edition 2   # on a new machine\n"
         "  chronos setup restore chronos.backup --reset       # on a node of the old cluster\n"
-        "  chronos setup restore chronos.backup --paused",
+        "  chronos setup restore chronos.backup --edition 2 --paused",
     ARG_OPTIONS(restore_options, struct setup_values),
     .run = run_restore,
 };

@@ -1,6 +1,7 @@
 #include "cli/host/dev.h"
 
 #include "base/exit_code.h"
+#include "cli/host/edition_notice.h"
 #include "common/client/client.h"
 #include "common/config/config.h"
 #include "cli/json_output.h"
@@ -252,6 +253,7 @@ static void print_ready(const struct dev *d, uint64_t leader_id) {
     }
     /* The dashboard must survive the suggested failover. */
     printf("\nDashboard: http://%s/\n", d->nodes[can_fail_over && leader_id == 1].address);
+    edition_notice_print_for_dev(d->o->edition);
     if (d->o->is_private)
         puts(geteuid() == 0 ? "Only root can connect." : "Only you and root can connect.");
     else if (leader_id != 0) /* otherwise authentication is on */

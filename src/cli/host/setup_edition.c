@@ -1,6 +1,7 @@
 #include "cli/host/setup_edition.h"
 
 #include "cli/host/setup_single.h"
+#include "cli/host/edition_notice.h"
 #include "common/client/inherited_edition.h"
 #include "common/config/config.h"
 
@@ -54,6 +55,16 @@ int setup_edition_check_kept(const struct setup_values *v) {
         "set \"edition: %u\" in %s. %s",
         MAX(declared, (uint32_t) EDITION_DEFAULT), v->edition, path,
         declared == 0 ? EDITION_HOLD_NOTE : "");
+}
+
+void setup_edition_print(const struct setup_values *v, bool is_new_cluster) {
+    char path[PATH_MAX];
+    uint32_t declared = 0;
+
+    (void) snprintf(path, sizeof(path), "%s/chronos.yaml", v->dir);
+    if (read_declared(path, &declared) == 0)
+        edition_notice_print(MAX(declared, (uint32_t) EDITION_DEFAULT), v->dir, !is_new_cluster,
+                             cli_prose(v->common.output));
 }
 
 int setup_edition_add_to_kept(const struct setup_values *v) {

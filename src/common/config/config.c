@@ -366,10 +366,10 @@ const struct arg_command config_server_command = {
         "On SIGTERM, the node transfers leadership and gives running attempts\n"
         "worker.drain_timeout to finish. SIGHUP reloads log.level and the certificates.",
     .examples =
-        "  chronos server --node.data_dir /var/lib/chronos --bootstrap\n"
+        "  chronos server --edition 2 --node.data_dir /var/lib/chronos --bootstrap\n"
         "  chronos server --config /etc/chronos/chronos.yaml --log.level debug\n"
         "  chronos server --config chronos.yaml --print-config\n"
-        "  chronos server --node.id 2 --member 1=10.0.0.1:7402,10.0.0.1:7400 \\\n"
+        "  chronos server --edition 2 --node.id 2 --member 1=10.0.0.1:7402,10.0.0.1:7400 \\\n"
         "      --member 2=10.0.0.2:7402,10.0.0.2:7400 --member 3=10.0.0.3:7402,10.0.0.3:7400 \\\n"
         "      --security.insecure_bind --bootstrap\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",

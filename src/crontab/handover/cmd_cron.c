@@ -2,6 +2,7 @@
 #include "crontab/commands.h"
 
 #include "crontab/handover/cmd_cron.h"
+#include "cli/host/edition_notice.h"
 #include "crontab/host/cron_daemon.h"
 #include "crontab/host/cron_unit.h"
 #include "crontab/handover/cron_gap.h"
@@ -308,17 +309,20 @@ static bool is_single(const struct cron_values *v) {
     return !v->has_data_dir && setup_single_is(SETUP_CONFIG_DIR);
 }
 
-/* Checks that --edition agrees with a worker that is already set up. Changing its edition needs a
- * restart and affects all its jobs, so this command does not do that. */
-static int check_edition(const struct mirror *x, const struct cron_values *v, bool is_new) {
+/* Finds the edition that the worker has or will have. --edition must agree with an existing worker,
+ * because changing its edition needs a restart and affects all its jobs. */
+static int find_edition(const struct mirror *x, const struct cron_values *v, bool is_new,
+                        uint32_t *ret) {
     const uint32_t running = MAX(x->worker.edition, (uint32_t) EDITION_DEFAULT);
     struct errtext why;
     uint32_t wanted;
 
     if (edition_parse(v->edition, &wanted, &why) != 0)
         return cli_usage("cron enable: --edition: %s", why.s);
-    if (!v->edition || is_new || wanted == running)
+    if (!v->edition || is_new || wanted == running) {
+        *ret = is_new ? wanted : running;
         return 0;
+    }
     return cli_error(
         "cron enable: this host is already set up, and its worker has edition %u. Omit --edition, "
         "or set \"edition: %u\" in " SETUP_CONFIG_DIR "/chronos.yaml and restart the services. %s",
@@ -352,6 +356,7 @@ static bool is_enabled(struct mirror *x, const struct cron_values *v) {
 
 /* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
 static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool *ret_changes) {
+    uint32_t edition = EDITION_DEFAULT;
     struct errtext why;
     int r;
 
@@ -361,7 +366,7 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool
         match_offline(&x->m);
     else if (fetch(x, v->data_dir, is_new) != 0)
         return EXIT_CODE_FAILED;
-    r = check_edition(x, v, is_new);
+    r = find_edition(x, v, is_new, &edition);
     if (r != 0)
         return r;
     *ret_changes = is_new || !is_enabled(x, v);
@@ -391,6 +396,9 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool
     print_privileges(x, cli_prose(v->output));
     print_differences(x, !is_new && (!x->cache.new_entry || x->cache.new_entry->needs_cluster[0]),
                       cli_prose(v->output));
+    edition_notice_print(edition, is_new ? NULL : SETUP_CONFIG_DIR,
+                         x->feature_level < EDITIONS_LEVEL, cli_prose(v->output));
+    fputc('\n', cli_prose(v->output));
     (void) fflush(stdout);
     return 0;
 }

@@ -2,6 +2,7 @@
 #include "crontab/mirror/mirror.h"
 
 #include "cli/host/setup_single.h"
+#include "lib/edition/edition.h"
 #include "cli/must.h"
 #include "crontab/mirror/host_rules.h"
 #include "common/config/config.h"
@@ -68,8 +69,9 @@ int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
     if (r < 0)
         return errtext_fail(
             reterr, 1,
-            "%.200s/connection: %s. To set up this host, run \"chronos cron enable\" or see "
-            "\"chronos setup --help\". Otherwise, this needs a worker of release 0.5.0 or later "
+            "%.200s/connection: %s. To set up this host, run \"chronos cron enable " EDITION_FLAG
+            "\" or see \"chronos setup --help\". Otherwise, this needs a worker of release 0.5.0 "
+            "or later "
             "that runs as root; name its directory with --data-dir",
             dir, err_name(r));
     chronos__v1__cron_host__init(&x->host);

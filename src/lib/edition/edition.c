@@ -7,16 +7,25 @@
 
 /* The values of a released edition never change. */
 const struct edition_difference edition_differences[] = {
-    {EDITION_OF_HOST, "node.bootstrap_once", {"false", "true"}},
-    {EDITION_OF_HOST, "node.keep_longer_pauses", {"false", "true"}},
-    {EDITION_OF_HOST, "worker.drain_grace", {"2s", "1h"}},
-    {EDITION_OF_HOST, "worker.cron_grace", {"0s", "90s"}},
-    {EDITION_OF_HOST, "drain --wait-extra", {"30s", "1h30s"}},
-    {EDITION_OF_HOST, "setup --idempotent", {"false", "true"}},
-    {EDITION_OF_HOST, "dev --private", {"false", "true"}},
-    {EDITION_OF_SCHEDULE_FILE, "schedule apply --source-only", {"false", "true"}},
-    {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-paused", {"true", "false"}},
-    {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-whole-source", {"true", "false"}},
+    {EDITION_OF_HOST,
+     "node.bootstrap_once",
+     {"false", "true"},
+     "A service that has lost its data creates an empty cluster, instead of refusing to start."},
+    {EDITION_OF_HOST,
+     "node.keep_longer_pauses",
+     {"false", "true"},
+     "A timed pause replaces a longer pause."},
+    {EDITION_OF_HOST,
+     "worker.drain_grace",
+     {"2s", "1h"},
+     "At a shutdown or drain, a job has only 2 seconds to clean up."},
+    {EDITION_OF_HOST, "worker.cron_grace", {"0s", "90s"}, NULL},
+    {EDITION_OF_HOST, "drain --wait-extra", {"30s", "1h30s"}, NULL},
+    {EDITION_OF_HOST, "setup --idempotent", {"false", "true"}, NULL},
+    {EDITION_OF_HOST, "dev --private", {"false", "true"}, NULL},
+    {EDITION_OF_SCHEDULE_FILE, "schedule apply --source-only", {"false", "true"}, NULL},
+    {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-paused", {"true", "false"}, NULL},
+    {EDITION_OF_SCHEDULE_FILE, "schedule apply --prune-whole-source", {"true", "false"}, NULL},
 };
 const size_t edition_differences_count = ARRAY_LEN(edition_differences);
 

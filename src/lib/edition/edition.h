@@ -10,6 +10,11 @@
 
 #define EDITION_DEFAULT 1 /* applies if no edition is declared */
 #define EDITION_LATEST 2
+/* Every suggested command that sets up something new has this option. Help texts, the dashboard and
+ * the packages spell it out, and tests/lint/edition_hints.py compares them with EDITION_LATEST. */
+#define EDITION_FLAG "--edition " EDITION_QUOTE(EDITION_LATEST)
+#define EDITION_QUOTE(number) EDITION_QUOTE_TOKEN(number)
+#define EDITION_QUOTE_TOKEN(token) #token
 
 /* Accompanies each message that suggests adding the setting to an existing chronos.yaml. */
 #define EDITION_HOLD_NOTE                                                                          \
@@ -29,6 +34,7 @@ struct edition_difference {
      * "dev --private". The name is unique in the table. */
     const char *option;
     const char *values[EDITION_LATEST]; /* as a user would write them; edition 1 comes first */
+    const char *drawback; /* the effect of an earlier edition's value, if `setup` reports it */
 };
 
 extern const struct edition_difference edition_differences[];

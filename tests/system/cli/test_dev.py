@@ -65,6 +65,8 @@ def test_banner(c: checks.Checks) -> None:
     dev = Dev("--nodes", "1")
     c.check("the default names the risk, and one node has no failover",
             "Other local users can submit jobs" in dev.banner and "kill" not in dev.banner, dev.banner)
+    c.check("it names edition 1, a drawback and the remedy",
+            re.search(r"of edition 1.*--edition 2.*\n.*2 seconds to clean up", dev.banner), dev.banner)
     dev.stop()
 
 
@@ -72,6 +74,7 @@ def test_edition(c: checks.Checks) -> None:
     for options, is_private in ((), True), (("--private=false",), False):
         dev = Dev("--nodes", "1", "--edition", "2", *options)
         c.equal(f"whether edition 2 is private with {options}", "can connect" in dev.banner, is_private)
+        c.check("the banner names it", "uses the defaults of edition 2.\n" in dev.banner, dev.banner)
         status = cli("status", "--json", address=f"127.0.0.1:{dev.port}")[1]
         c.check("its node has that edition", '"edition": 2' in status, status)
         dev.stop()

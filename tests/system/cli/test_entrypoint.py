@@ -5,9 +5,12 @@ The test runs the script with the real program, and needs no image. tests/image 
 """
 import os
 import pathlib
+import re
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import BIN, ROOT, temporary_directory
+
+PATH = f"{os.path.dirname(os.path.abspath(BIN))}:{os.environ['PATH']}"
 
 
 def start(files: list[str], *arguments: str) -> tuple[int, str, list[str]]:
@@ -15,8 +18,7 @@ def start(files: list[str], *arguments: str) -> tuple[int, str, list[str]]:
     data = pathlib.Path(temporary_directory())
     for name in files:
         (data / name).touch()
-    env = {"PATH": f"{os.path.dirname(os.path.abspath(BIN))}:{os.environ['PATH']}",
-           "CHRONOS_SERVER_NODE_DATA_DIR": str(data)}
+    env = {"PATH": PATH, "CHRONOS_SERVER_NODE_DATA_DIR": str(data)}
     code, _, errors = processes.run([ROOT / "packaging/container/entrypoint.sh", *arguments], env=env)
     return code, errors, sorted(os.listdir(data))
 
@@ -31,5 +33,15 @@ def test_server(c: checks.Checks) -> None:
     c.equal("another command changes nothing", start(files, "worker", "--help")[2], files)
 
 
+def test_edition(c: checks.Checks) -> None:
+    script = (ROOT / "packaging/container/entrypoint.sh").read_text(encoding="utf-8")
+    command = re.findall(r"^name_edition\(\) \{.*?^\}", script, re.M | re.S)[0] + '; name_edition "$@"'
+    for options, variable, edition in ((), "", 1), ((), "2", 2), (("--edition", "2"), "", 2):
+        env = {"PATH": PATH, "CHRONOS_SERVER_EDITION": variable}
+        output = processes.run(["sh", "-euc", command, "sh", *options], env=env)[1]
+        c.equal(f"the banner names edition {edition}, and suggests only a later one",
+                (f"of edition {edition}." in output, "CHRONOS_SERVER_EDITION=2" in output), (True, edition == 1))
+
+
 if __name__ == "__main__":
-    checks.run(test_server)
+    checks.run(test_server, test_edition)

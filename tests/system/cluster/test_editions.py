@@ -78,6 +78,20 @@ def test_repeated_setup(c: checks.Checks) -> None:
     c.equal("and keeps the settings", etc.files()["chronos.yaml"], before["chronos.yaml"])
 
 
+def test_setup_names_edition(c: checks.Checks) -> None:
+    for command, edition, may_be_held in ((FIRST, 1, False), ((*FIRST, "--edition", "2"), 2, False),
+                                          (("node", make_token(0)), 1, True), (("worker", make_token(2)), 2, False)):
+        etc = Etc()
+        output = etc.setup(*command)[1]
+        c.equal(f"setup {command[0]} names edition {edition}, its drawbacks, the remedy and the risk for a hold",
+                [text in output for text in (f"uses the defaults of edition {edition}", "2 seconds to clean up",
+                                             f'"edition: 2" in {etc.yaml}', NOTE)],
+                [True, edition == 1, edition == 1, may_be_held])
+    c.check("a repetition names none", "edition" not in etc.setup(*command)[1])
+    output = etc.setup("worker", make_token(0), "--reset")[1]
+    c.check("--reset names the edition of the settings that it keeps", "defaults of edition 2" in output, output)
+
+
 def test_setup_inherits(c: checks.Checks) -> None:
     for role in "node", "worker":
         etc = Etc()
@@ -96,7 +110,7 @@ def test_setup_inherits(c: checks.Checks) -> None:
 def test_existing_host(c: checks.Checks) -> None:
     """A host without an edition gets one only on request, and learns that this prevents a downgrade."""
     etc = Etc()
-    c.check("edition 1 is not mentioned", "edition" not in etc.setup(*FIRST)[1] + etc.text())
+    c.check("the settings declare no edition", etc.setup(*FIRST)[0] == 0 and "edition" not in etc.text())
     before = etc.files()
     for args in (*FIRST, "--edition", "2"), ("first", "--address", "192.0.2.1", "--edition", "2"):
         code, out = etc.setup(*args)
@@ -163,5 +177,5 @@ def test_hold(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_unknown, test_repeated_setup, test_setup_inherits, test_existing_host, test_tokens, test_addresses,
-               test_hold)
+    checks.run(test_unknown, test_repeated_setup, test_setup_names_edition, test_setup_inherits, test_existing_host,
+               test_tokens, test_addresses, test_hold)

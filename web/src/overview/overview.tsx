@@ -12,7 +12,7 @@ import { listUnwell, useScheduleCount, Why } from '../schedules/schedules';
 import { scan } from '../ui/list';
 import { link, stepLink } from '../ui/route';
 import { loadSummary } from '../ui/status';
-import { Act, Command, Heading, Shape, Shown, State, Time, Trouble } from '../ui/ui';
+import { Act, Command, CRON_ENABLE, Heading, Shape, Shown, State, Time, Trouble } from '../ui/ui';
 import { bySeverity, countText, now, plain, scheduleState, shorten, type Tone } from '../ui/words';
 import { warningsOf } from '../workflows/approval';
 import { listApprovals } from '../workflows/approvals';
@@ -205,7 +205,7 @@ const FirstSteps = () => (
       <div class="panel">
         <h3>Take over crontabs</h3>
         <p>Run this as root on a host with cron. It shows its plan and asks first. The crontab files stay as they are.</p>
-        <Command text="chronos cron enable" />
+        <Command text={CRON_ENABLE} />
       </div>
       <div class="panel">
         <h3>Run tasks</h3>

@@ -11,7 +11,7 @@ import { reportStop } from './lost';
 import { link } from '../ui/route';
 import { placesText, status, workersOf } from '../ui/status';
 import type { Schedule } from '../api/types';
-import { Act, Command, Empty, Heading, Shown, State, Time } from '../ui/ui';
+import { Act, Command, CRON_ENABLE, Empty, Heading, Shown, State, Time } from '../ui/ui';
 import {
   countText,
   elapsedText,
@@ -421,7 +421,7 @@ export function Schedules() {
                     <a href="#/schedules">Show all</a>
                   ) : (
                     <>
-                      To let Chronos run the crontabs of a host, run this there as root: <Command text="chronos cron enable" />
+                      To let Chronos run the crontabs of a host, run this there as root: <Command text={CRON_ENABLE} />
                     </>
                   )}
                 </Empty>
