@@ -420,7 +420,7 @@ int64_t queue_health_failing(struct replica *r, const struct history_row *row, s
     else
         (void) snprintf(cause, sizeof(cause), "%" PRId64 "%% of its recent jobs have failed",
                         100 * x->failed / (x->failed + x->completed));
-    since_ms += fsm_clock_steps_ms(f);
+    since_ms = (outage_ms != 0 ? MIN(since_ms, outage_ms) : since_ms) + fsm_clock_steps_ms(f);
     alarm_set(ret, row->task[0] ? ALARM_TASK_FAILING : ALARM_QUEUE_FAILING,
               row->task[0] ? row->task : row->queue, "failing since %s; %s",
               civil_print_utc(since_ms / 1000, since), cause);

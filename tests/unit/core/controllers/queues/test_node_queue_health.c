@@ -651,11 +651,15 @@ static uint64_t submit_task(struct node_world *w, Chronos__V1__JobSpec spec) {
     return submit_spec(w, &spec);
 }
 
-static bool is_task_failing(struct node_world *w) {
+static int64_t task_failing_since(struct node_world *w) {
     const struct history_row *row = u64map_get(
         &history_of(leader(w))->rows, fsm_backlog_hash("default", slice_of_text("charge")));
 
-    return queue_health_failing(leader(w), row, &(struct alarm){0}) != 0;
+    return queue_health_failing(leader(w), row, &(struct alarm){0});
+}
+
+static bool is_task_failing(struct node_world *w) {
+    return task_failing_since(w) != 0;
 }
 
 /* Resubmitted tasks raise the alarm of a task whose jobs are all being retried, but only with
@@ -727,6 +731,29 @@ static void test_withdrawn_resubmissions(void **state) {
     node_world_close(&w);
 }
 
+/* Further failures do not move the start of an outage. */
+static void test_start_of_an_outage(void **state) {
+    Chronos__V1__Resubmission prior = CHRONOS__V1__RESUBMISSION__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    struct node_world w;
+    int64_t since_ms[2];
+
+    (void) state;
+    begin(&w, 1);
+    prior.as_retry = true;
+    spec.resubmission = &prior;
+    spec.delay_ms = 60 * MINUTE;
+    for (prior.failures = 1; prior.failures <= 2; prior.failures++) {
+        for (int i = 0; i < 5; i++)
+            (void) submit_task(&w, spec);
+        node_world_run(&w, 6 * MINUTE);
+        since_ms[prior.failures - 1] = task_failing_since(&w);
+    }
+    assert_int_not_equal(since_ms[0], 0);
+    assert_int_equal(since_ms[1], since_ms[0]);
+    node_world_close(&w);
+}
+
 /* Quiet jobs raise no alarm by waiting or by failing, and do not hide a later job of their task. */
 static void test_quiet_jobs(void **state) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
@@ -781,6 +808,7 @@ int main(void) {
                                        cmocka_unit_test(test_rate_keys_full),
                                        cmocka_unit_test(test_outage_with_an_open_circuit),
                                        cmocka_unit_test(test_resubmissions),
+                                       cmocka_unit_test(test_start_of_an_outage),
                                        cmocka_unit_test(test_withdrawn_resubmissions),
                                        cmocka_unit_test(test_quiet_jobs),
                                        cmocka_unit_test(test_scale_up)};
