@@ -21,6 +21,8 @@ import sys
 from collections.abc import Iterator
 
 import peers
+import sync_delay
+from sync_delay import DELAY
 
 
 def measure(options: argparse.Namespace, runs: list[tuple[str, str]]) -> Iterator[list[peers.Figures]]:
@@ -32,7 +34,7 @@ def measure(options: argparse.Namespace, runs: list[tuple[str, str]]) -> Iterato
 
 def compare_brokers(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
     with peers.Servers(options) as redis, peers.Servers(options) as rabbitmq:
-        urls = (chronos, f"redis://{peers.start_redis(redis, 'everysec')}",
+        urls = (chronos, f"redis://{peers.start_redis(redis, 'always' if DELAY.ms else 'everysec')}",
                 f"amqp://{peers.start_rabbitmq(rabbitmq, f'{options.prefix}/lib/rabbitmq/sbin')}")
         for mode in "early", "late":
             for ours, *others in measure(options, [(url, mode) for url in urls]):
@@ -73,10 +75,12 @@ def main() -> int:
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
     parser.add_argument("--query", default="edition=2", help="the options in the broker URL of Chronos")
+    sync_delay.add_option(parser)
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
     options = parser.parse_args(namespace=argparse.Namespace(follower=False))
     os.environ["PATH"] = f"{options.prefix}/bin:{os.environ['PATH']}"
+    DELAY.start(options.sync_delay)
     return peers.run_comparisons({name: functools.partial(compare, name, options)
                                   for name in options.only or COMPARISONS}, options.json)
 

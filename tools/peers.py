@@ -44,6 +44,9 @@ import urllib.parse
 import urllib.request
 from typing import Any, Callable, Iterator, NoReturn, Optional, Sequence, TypeVar
 
+import sync_delay
+from sync_delay import DELAY
+
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TASKS = ROOT / "tests/bench/tasks"
 NODE_LOAD = ("node", TASKS / "node_load.mjs")
@@ -59,6 +62,8 @@ PROCESSES = 2
 NODE_JOBS, PYTHON_JOBS, CELERY_JOBS, LATENCY_WARM_UP_JOBS = 10_000, 10_000, 1000, 125
 BLOCK_JOBS = {"start": 10, "result": 25}
 BLOCKS_PER_ROUND = 8
+# Before a start is timed, the result of the previous job must have been synced.
+PAUSE_MS, PAUSE_SYNCS = 5, 5
 HISTORY_JOBS = 1_000_000
 BATCH_MEMBERS = 10_000
 MEMBER_COST_MAX = 1.2
@@ -134,7 +139,8 @@ def output_of(*command: object, **more: Any) -> str:
 
 
 def load(*command: object) -> Figures:
-    return dict(json.loads(output_of(*command)))
+    with DELAY.reaching(" ".join(map(str, command))):
+        return dict(json.loads(output_of(*command)))
 
 
 class Servers:
@@ -300,8 +306,10 @@ def chronos_bench(options: argparse.Namespace, name: str, outstanding: Sequence[
     """Runs a benchmark of `chronos bench`, and returns its figures by the number of outstanding calls."""
     with Servers(options) as scratch:
         file = scratch.directory / "chronos.json"
-        output_of(options.binary, "bench", name, "--concurrency", ",".join(map(str, outstanding)), "--payload",
-                  f"{VALUE_BYTES}B", "--duration", f"{options.seconds}s", "--dir", scratch.directory, "--json", file)
+        with DELAY.reaching(f"chronos bench {name}"):
+            output_of(options.binary, "bench", name, "--concurrency", ",".join(map(str, outstanding)),
+                      "--payload", f"{VALUE_BYTES}B", "--duration", f"{options.seconds}s",
+                      "--dir", scratch.directory, "--json", file)
         return {r["concurrency"]: {"per_s": r["ops_s"], "p50_us": r["p50_us"], "p99_us": r["p99_us"],
                                    "floor_us": r["floor_p50_us"]}
                 for r in json.loads(file.read_text(encoding="utf-8"))
@@ -356,7 +364,17 @@ def chronos(options: argparse.Namespace, nodes: int = NODES, tls: bool = False) 
                   lambda servers: start_chronos(servers, options, nodes, tls))
 
 
+def old_chronos(options: argparse.Namespace, nodes: int) -> System:
+    """Returns a cluster of the program `--old`, with the TypeScript SDK of the checkout that contains it."""
+    sdk = next(folder for parent in options.old.parents if (folder := parent / "sdk/typescript").is_dir())
+    output_of(sdk / "build.sh")
+    cluster = chronos(argparse.Namespace(binary=options.old, follower=options.follower), nodes)
+    return System(f"{cluster.title}, old", f"chronos:{sdk}", cluster.start)
+
+
 def on_redis(name: str, appendfsync: str) -> System:
+    if DELAY.ms:  # With any other setting, no write would wait for the disk.
+        appendfsync = "always"
     return System(f"{name}, {appendfsync}", name.lower(), lambda servers: start_redis(servers, appendfsync))
 
 
@@ -375,6 +393,8 @@ def compare_sizes(what: str, peer: System, targets: dict[int, Optional[float]], 
                   rounds: int, prepare: Callable[[System], Callable[[], Figures]]) -> Iterator[Sample]:
     """Compares a peer with a cluster of each size in `targets`. `prepare` returns the measurement of a system."""
     clusters = [(chronos(options, nodes), target) for nodes, target in targets.items() if target or not options.targets]
+    if options.old and peer is GRAPHILE:
+        clusters += [(old_chronos(options, nodes), None) for nodes in targets]
     for theirs, *results in in_turns(rounds, [prepare(peer), *(prepare(cluster) for cluster, _ in clusters)]):
         for (cluster, target), ours in zip(clusters, results):
             yield Sample(f"{what}, {cluster.title}", peer.title, target, ours, theirs)
@@ -394,10 +414,14 @@ def compare_latency(options: argparse.Namespace, mode: str, peer: System,
 
         def block(jobs: int) -> Figures:
             assert client.stdin and client.stdout
-            print(jobs, file=client.stdin, flush=True)
-            if not (select.select([client.stdout], [], [], RUN_S)[0] and (line := client.stdout.readline())):
-                fail(f"the client of {system.client} has failed")
-            return dict(json.loads(line))
+            with DELAY.reaching(system.title):
+                print(jobs, max(PAUSE_MS, PAUSE_SYNCS * DELAY.ms), file=client.stdin, flush=True)
+                if not (select.select([client.stdout], [], [], RUN_S)[0] and (line := client.stdout.readline())):
+                    fail(f"the client of {system.client} has failed")
+            figures = dict(json.loads(line))
+            if figures["p50_us"] < DELAY.ms * 1000:
+                fail(f"the delay has not reached {system.title}: a job took {figures['p50_us']:.0f} microseconds")
+            return figures
 
         block(LATENCY_WARM_UP_JOBS * options.seconds)
         return functools.partial(block, BLOCK_JOBS[mode] * options.seconds)
@@ -420,7 +444,8 @@ def prepare_node() -> None:
 def compare_graphile(options: argparse.Namespace) -> Iterator[Sample]:
     prepare_node()
     print(f"  {output_of(find_postgres(), '--version').strip()}", file=sys.stderr)
-    return compare_sizes("Produce and consume", GRAPHILE, {3: 2.0, 1: 2.8}, options, options.rounds, lambda system: (
+    targets = {3: 2.0, 1: None if DELAY.ms else 2.8}
+    return compare_sizes("Produce and consume", GRAPHILE, targets, options, options.rounds, lambda system: (
         functools.partial(system.measure, options, NODE_LOAD, 256, NODE_JOBS * options.seconds)))
 
 
@@ -576,15 +601,24 @@ def main() -> int:
     parser.add_argument("--follower", action="store_true", help="connect the SDKs to a follower, not to the leader")
     parser.add_argument("--rounds", type=int, default=ROUNDS, help="the number of rounds of each comparison")
     parser.add_argument("--seconds", type=int, default=4, help="the approximate duration of one measurement")
+    parser.add_argument("--producers", type=int, default=1, metavar="N",
+                        help="keep this many bulk submits of each Node.js producer outstanding")
+    parser.add_argument("--worker-options", default="{}", metavar="JSON",
+                        help="further options of the TypeScript worker")
+    parser.add_argument("--old", type=lambda path: pathlib.Path(path).resolve(), metavar="PROGRAM",
+                        help="also compare this program and the SDK of its checkout with graphile-worker")
+    sync_delay.add_option(parser)
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")
     options = parser.parse_args()
-    if min(options.rounds, options.seconds) < 1:
-        parser.error("--rounds and --seconds must be at least 1")
+    if min(options.rounds, options.seconds, options.producers) < 1:
+        parser.error("--rounds, --seconds and --producers must be at least 1")
+    os.environ.update(PRODUCERS=str(options.producers), WORKER_OPTIONS=options.worker_options)
     names = options.only or list(COMPARISONS)
     groups = {"bullmq" if name == "batches" else name.partition("-")[0] for name in names}
     subprocess.run([ROOT / "tools/packages.sh", *groups], check=True,
                    env={**os.environ, "CHRONOS_PACKAGES": "tests/bench/packages.txt"})
+    DELAY.start(options.sync_delay)
     return run_comparisons({name: functools.partial(COMPARISONS[name], options) for name in names}, options.json)
 
 

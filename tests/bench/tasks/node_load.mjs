@@ -6,10 +6,13 @@
 // SYSTEM is chronos, bullmq or graphile. Each job adds two numbers, and must run exactly once. By default, an additional
 // quarter of the jobs runs first and is not measured. The variable INPUT_BYTES adds that much text to each input.
 //
+// The variable PRODUCERS is the number of outstanding bulk submits, and WORKER_OPTIONS a JSON object with further options
+// of the Chronos worker. With chronos:DIRECTORY as SYSTEM, the SDK in that directory is used, without these options.
+//
 // If ADDRESSES ends with @DIRECTORY, Chronos is reached with the CA and the tokens of `chronos credentials`.
 //
 // The second form measures the time from a submit to the start of the handler or to the result, for one job at a time.
-// Each line of its standard input is the number of jobs in a block.
+// Each line of its standard input has the number of jobs in a block, and the milliseconds to wait before each start.
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -20,7 +23,7 @@ import { json } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const BATCH_JOBS = 500;
-const PAUSE_MS = 5;
+const PRODUCERS = Number(process.env.PRODUCERS ?? 1);
 const pad = process.env.INPUT_BYTES && randomBytes(process.env.INPUT_BYTES / 2).toString('hex');
 
 /** Counts events, and wakes one waiting caller at a given count. */
@@ -49,13 +52,14 @@ async function add({ a, b }) {
 }
 
 async function chronos(target, concurrency) {
-  const { App } = await import('../../../sdk/typescript/dist/index.mjs');
+  const { App } = await import(`${otherSdk ?? '../../../sdk/typescript'}/dist/index.mjs`);
   const [address, credentials] = target.split(/@(.*)/);
   const read = (name) => credentials && readFileSync(`${credentials}/${name}`, 'utf8').trim();
   const [ca, token] = [read('ca.crt'), read('admin-token')];
   const app = new App({ address, token, tls: ca && { ca } });
   const task = app.task('add', add);
-  const worker = app.start({ concurrency, token: read('worker-token') });
+  const more = otherSdk ? {} : JSON.parse(process.env.WORKER_OPTIONS ?? '{}');
+  const worker = app.start({ concurrency, token: read('worker-token'), ...more });
   const status = `${ca ? 'https' : 'http'}://${address.split(',')[0]}/v1/cluster`;
   const options = ca ? { ca, headers: { authorization: `Bearer ${token}` } } : {};
   const get = () => new Promise((resolve, reject) => (ca ? https : http).get(status, options, resolve).on('error', reject));
@@ -140,9 +144,11 @@ function verify() {
 async function throughput(system, jobs, warmUpJobs) {
   const run = async (count) => {
     const start = performance.now();
-    for (let left = count; left > 0; left -= BATCH_JOBS) {
-      await system.submitMany(Array.from({ length: Math.min(BATCH_JOBS, left) }, nextInput));
-    }
+    const end = runs.length + count;
+    const produce = async () => {
+      while (runs.length < end) await system.submitMany(Array.from({ length: Math.min(BATCH_JOBS, end - runs.length) }, nextInput));
+    };
+    await Promise.all(Array.from({ length: PRODUCERS }, produce));
     await finish(system);
     return (count * 1000) / (performance.now() - start);
   };
@@ -154,8 +160,8 @@ async function throughput(system, jobs, warmUpJobs) {
 
 // Each function runs one job, and returns its latency in milliseconds.
 const latencies = {
-  async start(system) {
-    await sleep(PAUSE_MS); // The worker first completes the previous job.
+  async start(system, pauseMs) {
+    await sleep(pauseMs); // The worker first completes the previous job.
     const [input, start] = [nextInput(), performance.now()];
     const [handledAt] = await Promise.all([handled.reach(runs.length), system.submit(input)]);
     return handledAt - start;
@@ -167,18 +173,19 @@ const latencies = {
   },
 };
 
-async function block(system, latency, jobs) {
+async function block(system, latency, jobs, pauseMs) {
   const times = [];
-  while (times.length < jobs) times.push((await latency(system)) * 1000);
+  while (times.length < jobs) times.push((await latency(system, pauseMs)) * 1000);
   await finish(system);
   verify();
   return { p50_us: times.sort((x, y) => x - y)[jobs >> 1] };
 }
 
-const [name, address, mode, jobs, warmUpJobs = jobs >> 2] = process.argv.slice(2);
+const [client, address, mode, jobs, warmUpJobs = jobs >> 2] = process.argv.slice(2);
+const [name, otherSdk] = client.split(/:(.*)/);
 const latency = latencies[mode];
 const system = await { chronos, bullmq, graphile }[name](address, latency ? 4 : Number(mode), mode);
 const print = (figures) => console.log(JSON.stringify(figures));
-if (latency) for await (const line of createInterface(process.stdin)) print(await block(system, latency, Number(line)));
+if (latency) for await (const line of createInterface(process.stdin)) print(await block(system, latency, ...line.split(' ').map(Number)));
 else print(await throughput(system, Number(jobs), Number(warmUpJobs)));
 await system.stop();
