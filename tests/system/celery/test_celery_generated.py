@@ -72,7 +72,7 @@ def run_on(new_broker, steps):
 
 def has_reconnected(steps, history):
     """Returns true if a run has stalled after a restart of Redis. Some workers of Celery 5.2 stop polling then."""
-    return any(step.verb == "outage" and step.arguments[0] == "down" for step in steps[:history.stall[0]])
+    return any(step.verb == "outage" and step.arguments[0] == "down" for step in steps[:history.stall[0] + 1])
 
 
 def run_reference(steps):
