@@ -20,6 +20,10 @@ prepare_volume() {
 
 # Prints the edition that the options $@ and the variables select, unless they are invalid.
 name_edition() {
+    for word; do
+        shift
+        [ "$word" = --dev ] || set -- "$@" "$word"
+    done
     edition=$(chronos server --print-config "$@" 2>/dev/null | sed -n 's/^edition: //p')
     [ -z "$edition" ] || echo "Chronos uses the defaults of edition $edition."
     [ "$edition" != 1 ] || echo 'For safer defaults, start the container with -e CHRONOS_SERVER_EDITION=2.'
@@ -34,7 +38,10 @@ engine=docker
 [ "${container:-}" != podman ] || engine=podman
 name=$(uname -n)
 for option; do
-    [ "$option" != --dev ] || exec chronos-development "$data" "$engine exec $name" "$@"
+    if [ "$option" = --dev ]; then
+        name_edition "$@"
+        exec chronos-development "$data" "$engine exec $name" "$@"
+    fi
 done
 prepare_volume
 

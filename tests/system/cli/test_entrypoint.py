@@ -36,7 +36,7 @@ def test_server(c: checks.Checks) -> None:
 def test_edition(c: checks.Checks) -> None:
     script = (ROOT / "packaging/container/entrypoint.sh").read_text(encoding="utf-8")
     command = re.findall(r"^name_edition\(\) \{.*?^\}", script, re.M | re.S)[0] + '; name_edition "$@"'
-    for options, variable, edition in ((), "", 1), ((), "2", 2), (("--edition", "2"), "", 2):
+    for options, variable, edition in ((), "", 1), ((), "2", 2), (("--dev", "--edition", "2"), "", 2):
         env = {"PATH": PATH, "CHRONOS_SERVER_EDITION": variable}
         output = processes.run(["sh", "-euc", command, "sh", *options], env=env)[1]
         c.equal(f"the banner names edition {edition}, and suggests only a later one",
