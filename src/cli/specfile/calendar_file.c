@@ -13,12 +13,15 @@ void calendar_file_init(struct calendar_file *c, int32_t until_day) {
     c->labels = must_have(calloc(CALENDAR_DAY_MAX + 1, sizeof(*c->labels)));
     buf_init(&c->notes, CALENDAR_FILE_BYTES_MAX);
     arena_init(&c->arena, CALENDAR_FILE_BYTES_MAX);
+    arena_init(&c->versions_arena, SIZE_MAX); /* it grows in proportion to the files */
 }
 
 void calendar_file_done(struct calendar_file *c) {
+    bytesmap_done(&c->versions);
     free(c->labels);
     buf_done(&c->notes);
     arena_done(&c->arena);
+    arena_done(&c->versions_arena);
 }
 
 /* Writes @code, which is below U+10000, as UTF-8. Returns the end. */

@@ -5,6 +5,7 @@
 #pragma once
 
 #include "base/arena.h"
+#include "base/map.h"
 #include "base/buf.h"
 #include "lib/cron/calendar.h"
 
@@ -18,9 +19,11 @@ struct calendar_file {
     uint32_t weekdays;     /* as in struct calendar */
     const char **labels;   /* by day, up to CALENDAR_DAY_MAX; NULL if the day is not included */
     size_t days_count;
-    bool has_days;    /* the last file has a date or a weekday */
-    struct buf notes; /* lines of untrusted text for the user, about the last file */
-    struct arena arena;
+    bool has_days;            /* the last file has a date or a weekday */
+    struct buf notes;         /* lines of untrusted text for the user, about the last file */
+    size_t files_count;       /* of those in iCalendar format */
+    struct bytesmap versions; /* their events by identity; see calendar_ics.c */
+    struct arena arena, versions_arena;
 };
 
 void calendar_file_init(struct calendar_file *c, int32_t until_day);

@@ -132,6 +132,7 @@ struct reader {
     size_t ignored[IGNORED_KINDS];
     struct example examples[IGNORED_KINDS][EXAMPLES_MAX];
     bool marks_days_off;     /* as in Apple's feeds, whose other events are observances */
+    bool cancels;            /* the open VCALENDAR has METHOD:CANCEL */
     bool is_cut;             /* a recurrence continues after until_day */
     int64_t last_single_day; /* the last day of an event that does not recur */
 };
@@ -265,7 +266,13 @@ static int read_line(struct reader *r, char *line) {
     } else if (r->depth == 0) {
         return CALENDAR_FAIL(r->err, "is outside of BEGIN:VCALENDAR; export the file again");
     } else if (is(line, "END")) {
+        if (r->depth == r->event_depth && r->cancels)
+            r->events[r->events_count - 1].values[STATUS] =
+                (char *) (uintptr_t) "CANCELLED"; /* only read */
         r->event_depth = r->depth-- == r->event_depth ? 0 : r->event_depth;
+        r->cancels = r->cancels && r->depth > 0;
+    } else if (r->depth == 1 && is(line, "METHOD")) {
+        r->cancels = is(value, "CANCEL");
     } else if (r->depth == r->event_depth) {
         return read_property(r, line, parameters, value);
     }
@@ -497,6 +504,58 @@ static int add_recurrence(struct reader *r, const struct event *e, int32_t first
     return check_work(r);
 }
 
+/* The latest version of an event in one file. */
+struct version {
+    size_t file;
+    long sequence;
+    int32_t day;
+    const char *title;
+    bool recurs, is_kept;
+};
+
+/* Returns true if @a and @b appear to be different versions of one event, and one of them is kept.
+ */
+static bool contradicts(const struct version *a, const struct version *b) {
+    const bool same_title = b->title && is(a->title, b->title);
+    const bool is_same_event =
+        (a->recurs && b->recurs && (a->file != b->file || same_title)) || a->day == b->day ||
+        a->day == NO_DAY || b->day == NO_DAY ||
+        ((same_title || (a->file != b->file && a->sequence != b->sequence)) &&
+         llabs((int64_t) a->day - b->day) <= MOVE_DAYS_MAX);
+
+    return is_same_event && (a->is_kept || b->is_kept) &&
+           (a->is_kept != b->is_kept || a->day != b->day || a->sequence != b->sequence);
+}
+
+/* Warns if @e contradicts a version that SEQUENCE cannot replace, because it is equal or because
+ * that version is in another file. An occurrence without its series changes another file's series.
+ */
+static void compare_versions(struct reader *r, const struct event *e, bool is_kept) {
+    struct calendar_file *c = r->file;
+    const char *title = e->values[SUMMARY] ? e->values[SUMMARY] : "(no title)";
+    const char *key = must_have(arena_printf(&c->versions_arena, "%d %s",
+                                             e->series ? e->occurrence : NO_DAY, e->values[UID]));
+    const struct version *other = bytesmap_get(&c->versions, slice_of_text(key));
+    const struct version v = {
+        .file = c->files_count,
+        .sequence = e->sequence,
+        .day = day_of(e->values[DTSTART]),
+        .title = e->values[SUMMARY] ? must_have(arena_strdup(&c->versions_arena, title)) : NULL,
+        .recurs = e->values[RRULE] || e->has_rdate || e->values[RECURRENCE_ID],
+        .is_kept = is_kept};
+
+    if (other && (other->file != v.file || e->series) && contradicts(other, &v)) {
+        r->work += NOTE_WORK;
+        must_print(&c->notes,
+                   "line %zu: %.*s: warning: an event with the same UID %s differs, and neither "
+                   "replaces the other; remove the obsolete one\n",
+                   e->line, (int) utf8_cut(slice_of_text(title), 60), title,
+                   other->file == v.file ? "and SEQUENCE" : "in an earlier file");
+    }
+    must_do(bytesmap_put(&c->versions, slice_of_text(key),
+                         must_have(arena_memdup(&c->versions_arena, &v, sizeof(v)))));
+}
+
 static int add_event(struct reader *r, const struct event *e) {
     enum ignored why = kind_of(r, e);
     int32_t first = 0;
@@ -510,10 +569,12 @@ static int add_event(struct reader *r, const struct event *e) {
     else if (why == IGNORED_KINDS &&
              (first > CALENDAR_DAY_MAX || (first + days <= 0 && !e->values[RRULE])))
         why = OUT_OF_RANGE;
+    if (e->values[UID] && !e->has_newer)
+        compare_versions(r, e, /* is_kept= */ why == IGNORED_KINDS);
     if (why != IGNORED_KINDS)
         ignore(r, why, e->values[SUMMARY]);
     if (why < OUT_OF_RANGE)
-        return 0;
+        return check_work(r);
     if (e->values[EXRULE])
         return CALENDAR_FAIL(
             r->err, "cannot expand a recurrence with EXRULE; export the event as single dates");
@@ -587,6 +648,7 @@ int calendar_ics_read(struct calendar_file *c, char *text, size_t *ret_line,
     size_t lines = 0;
     int rc = 0;
 
+    c->files_count++;
     while (rc == 0 && text) {
         *ret_line = lines + 1;
         rc = read_line(&r, take_line(&text, &lines));

@@ -15,7 +15,7 @@ import icalendar
 from dateutil import rrule
 
 from tests.system.lib import checks
-from tests.system.lib.cluster import cli
+from tests.system.lib.cluster import cli, temporary_directory
 
 SAMPLES = pathlib.Path(__file__).with_name("calendars")
 UNTIL = datetime.datetime(2029, 12, 31)
@@ -133,6 +133,9 @@ def test_revisions(c: checks.Checks) -> None:
                               ("@0301 STATUS:CANCELLED|@0301 #1", "03-01", "cancelled"),
                               (f"{series} SUMMARY:a|{series} #1 SUMMARY:b EXDATE:20270204", "01-04", "ignored"),
                               ("@0301|@0308", "03-01 03-08", ""),
+                              ("@0301 SUMMARY:a|@0308 SUMMARY:a", "03-01 03-08", "UID and SEQUENCE differs"),
+                              ("@0301|@0301 STATUS:CANCELLED", "03-01", "UID and SEQUENCE differs"),
+                              ("@0301 SUMMARY:a|@0308 SUMMARY:b", "03-01 03-08", ""),
                               ("@0301 SUMMARY:a|@0308 #1 SUMMARY:b", "03-01 03-08", "kept"),
                               ("@0301|@0302|@0308 #1", "03-01 03-02 03-08", "kept"),
                               ("@0301 SUMMARY:a DTEND:20270303|@0301 #1 SUMMARY:b", "03-01 03-02", "kept"),
@@ -156,6 +159,19 @@ def test_revisions(c: checks.Checks) -> None:
         _, out, err = read(event("UID:u", *lines.replace("#", "SEQUENCE:").split()).encode())
         c.check(text, [x[5:10] for x in out.splitlines()] == want.split() and (words in err if words else not err),
                 (out, err))
+
+
+def test_revisions_in_other_files(c: checks.Checks) -> None:
+    first = event("UID:u", "DTSTART:20270301", "SUMMARY:a")
+    cancel = event("UID:u", "DTSTART:20270301", "SEQUENCE:1").replace("BEGIN:VEVENT", "METHOD:CANCEL\nBEGIN:VEVENT")
+    c.equal("METHOD:CANCEL applies to the events of its own calendar",
+            days((first + cancel + event("DTSTART:20270401")).encode()), "2027-04-01")
+    path = pathlib.Path(temporary_directory(), "first.ics")
+    path.write_text(first, encoding="utf-8")
+    for second, warns in ((first.replace("0301", "0308"), True), (cancel, True), (first, False),
+                          (first.replace("2027", "2028"), False)):
+        err = read(second.encode(), str(path), "--allow-empty")[2]
+        c.check(f"the warning for {second!r}", ("in an earlier file differs" in err) == warns, err)
 
 
 def test_errors(c: checks.Checks) -> None:
@@ -230,4 +246,5 @@ def test_random_rules(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_text, test_cells, test_feeds, test_ics, test_revisions, test_errors, test_random_rules)
+    checks.run(test_text, test_cells, test_feeds, test_ics, test_revisions, test_revisions_in_other_files,
+               test_errors, test_random_rules)
