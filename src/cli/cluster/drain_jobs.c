@@ -137,9 +137,9 @@ static int look_at_protocol(struct drain_jobs *d, const char *worker) {
     return r;
 }
 
-/* Returns the only node whose drain can apply to @w. */
+/* Returns the only node whose drain can apply to @w, or 0. */
 static uint64_t node_of(const Chronos__V1__WorkerStatus *w) {
-    return w->home_node_id ? w->home_node_id : w->node_id;
+    return w->remote ? 0 : w->home_node_id ? w->home_node_id : w->node_id;
 }
 
 /* Returns true if @s reflects the drain @req of a node. A new leader may not have applied it. */

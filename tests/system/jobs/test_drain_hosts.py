@@ -104,6 +104,18 @@ def test_stopped_node(c: checks.Checks) -> None:
     w.stop()
 
 
+def test_unreachable_guest(c: checks.Checks) -> None:
+    w = Cluster(1, workers=False, flags=("--worker.lease", "3s", "--worker.heartbeat_interval", "300ms"))
+    worker = start_far_worker(w, w.addresses)
+    run_until_gate(c, w, "far")
+    worker.kill()
+    checks.wait_for(lambda: status_of(w, "far")[1] == "unreachable", 20)
+    code, out, err = w.cli("cluster", "drain", "1", "--timeout", "1s", "--wait", "--wait-extra", "1s", seconds=60)
+    c.check("a node's drain ignores an unreachable worker of another host", code == 0 and "far" not in err, out + err)
+    pathlib.Path(w.directory, "gate").touch()
+    w.stop()
+
+
 def test_unreported_run(c: checks.Checks) -> None:
     """A run that was assigned to a silent worker has no known start or duration."""
     w = Cluster(1, workers=False, flags=("--worker.lease", "3s", "--worker.heartbeat_interval", "300ms"))
@@ -127,4 +139,4 @@ if __name__ == "__main__":
     if not os.environ.get("CHRONOS_TEST_HOST"):  # this also grants the right to create the workers' namespaces
         os.environ["CHRONOS_TEST_HOST"] = "yes"
         checks.restart_in_namespaces("--uts")
-    checks.run(test_moves, test_only_node, test_stopped_node, test_unreported_run)
+    checks.run(test_moves, test_only_node, test_stopped_node, test_unreachable_guest, test_unreported_run)

@@ -622,6 +622,7 @@ static bool leases_list_workers(struct replica *r, struct arena *a,
         st->id = arena_strdup(a, w->id);
         st->node_id = w->node_id;
         st->home_node_id = w->home_node_id;
+        st->remote = w->node_id != 0 && fsm_worker_home_node_id(replica_fsm(r), w) == 0;
         st->slots = w->slots;
         st->running = w->running;
         st->last_heartbeat_ms = age_ms(r, w->id);
