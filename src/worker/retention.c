@@ -44,12 +44,20 @@ static void forget(struct retention *t, struct retained *r) {
     free(r);
 }
 
-void retention_take(struct retention *t, const char *name) {
+/* Stops counting the file @name. Returns false if it was not counted. */
+static bool take(struct retention *t, const char *name) {
     struct retained *r =
         (struct retained *) bytesmap_get(&t->by_name, slice_of(name, strlen(name)));
 
-    if (r)
-        forget(t, r);
+    if (!r)
+        return false;
+    forget(t, r);
+    return true;
+}
+
+void retention_remove(struct retention *t, const char *name) {
+    if (take(t, name))
+        (void) unlinkat(t->dir_fd, name, 0);
 }
 
 static void evict(struct retention *t) {
@@ -84,7 +92,7 @@ static int append(struct retention *t, const char *name, uint64_t bytes, int64_t
 int retention_add(struct retention *t, const char *name, uint64_t bytes) {
     int r;
 
-    retention_take(t, name);
+    (void) take(t, name);
     r = append(t, name, bytes, INT64_MAX);
     if (r < 0)
         return r;

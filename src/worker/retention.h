@@ -36,5 +36,5 @@ int retention_load(struct retention *t, bool (*is_written)(void *arg, const char
  * are met. Returns 0 or -ENOMEM. On failure the file is not tracked, so it stays on disk at least
  * until the next start. */
 int retention_add(struct retention *t, const char *name, uint64_t bytes) _must_check_;
-/* Stops tracking the file @name without deleting it. Call this before the file is written again. */
-void retention_take(struct retention *t, const char *name);
+/* Deletes the file @name if it is tracked. Call this before the name is used again. */
+void retention_remove(struct retention *t, const char *name);

@@ -6,6 +6,7 @@
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
 #include "platform/os/files.h"
+#include "platform/process/procstat.h"
 #include "lib/job/queue_list.h"
 
 #include <errno.h>
@@ -106,10 +107,18 @@ static int report_again(struct worker *w, const struct ref *ref) {
     return r;
 }
 
+static bool is_running(const struct journal_entry *e) {
+    struct procstat_ids ids;
+
+    return e->state == JOURNAL_STARTED && procstat_read_ids(e->pid, &ids) == 0 &&
+           ids.start_ticks == e->start_time && ids.state != 'Z';
+}
+
 /* Lets the executors adopt or terminate the previous worker's attempts. The journal's other entries
  * are reported again if they have ended, and as lost if they have not. */
 static int recover(struct worker *w, struct errtext *reterr) {
     _cleanup_(freep) struct journal_entry *entries = NULL;
+    _cleanup_(freep) bool *was_running = NULL;
     struct journal_entry e;
     size_t pos = 0, count = 0, i = 0;
     int r = 0;
@@ -118,17 +127,22 @@ static int recover(struct worker *w, struct errtext *reterr) {
         count++;
     entries = calloc(count + 1, sizeof(*entries));
     w->gone = calloc(count + 1, sizeof(*w->gone));
-    if (!entries || !w->gone)
+    was_running = calloc(count + 1, sizeof(*was_running));
+    if (!entries || !w->gone || !was_running)
         return -ENOMEM;
-    for (pos = 0; journal_next(w->journal, &pos, &entries[i]);)
-        i++;
+    for (pos = 0; journal_next(w->journal, &pos, &entries[i]); i++)
+        was_running[i] = is_running(&entries[i]);
     for (i = 0; r == 0 && executor_table[i]; i++)
         if (executor_table[i]->recover)
             r = executor_table[i]->recover(w->env.states[i], entries, count, reterr);
+    for (i = 0; r == 0 && i < count; i++)
+        if (was_running[i] && !worker_find(w, &entries[i].ref))
+            w->gone[w->gone_count++] = entries[i].ref;
+    w->killed_count = w->gone_count;
     for (i = 0; r == 0 && i < count; i++) {
         if (entries[i].state == JOURNAL_ENDED)
             r = report_again(w, &entries[i].ref);
-        else if (!worker_find(w, &entries[i].ref))
+        else if (!was_running[i] && !worker_find(w, &entries[i].ref))
             w->gone[w->gone_count++] = entries[i].ref;
     }
     /* The attempts that a crashed predecessor has left count toward the limit. */

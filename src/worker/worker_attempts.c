@@ -327,6 +327,7 @@ static bool refuses_entry(struct worker *w, const struct ref *ref,
 }
 
 void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
+    char name[REF_NAME_BYTES_MAX];
     struct ref ref;
 
     if (ref_from_pb(a->attempt, &ref) != 0 || !a->spec || cron_run_is_name(ref.job_id)) {
@@ -335,6 +336,9 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
     }
     if (is_duplicate(w, &ref))
         return;
+    /* A new or restored cluster can reuse the name of an attempt whose output is still stored. */
+    ref_name(&ref, name);
+    retention_remove(&w->retention, name);
     if (worker_is_cut_off(w)) { /* the node may be behind: a hello brings what still holds */
         session_abandon(w->session, "the node assigns jobs, but the leader does not respond");
         return;
@@ -369,7 +373,6 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
 
 static void start_one(struct worker *w, struct held *h) {
     const struct ref *ref = &h->attempt->ref;
-    char name[REF_NAME_BYTES_MAX];
     int r;
 
     if (worker_is_cut_off(w)) {
@@ -389,10 +392,6 @@ static void start_one(struct worker *w, struct held *h) {
         worker_advance(w);
         return;
     }
-    /* After a restore an attempt number may come again; the keeper removes what was written then.
-     */
-    ref_name(ref, name);
-    retention_take(&w->retention, name);
     if (h->attempt->executor->start(h->attempt, session_lease(w->session)->renewed) != 0)
         worker_on_ended(w, h->attempt);
 }
@@ -443,6 +442,7 @@ static bool host_continues(struct worker *w) {
 static void explain_release(struct worker *w, const struct held *h,
                             Chronos__V1__AttemptReport *io) {
     const bool is_entry = h->is_entry || cron_run_is_name(h->attempt->ref.job_id);
+    const bool is_drained = h->is_drained || w->drained;
 
     if (h->attempt->grace_expired && w->grace_cut)
         log_warn(w->log, "killed a job during its cleanup, because the worker got another signal",
@@ -452,12 +452,12 @@ static void explain_release(struct worker *w, const struct held *h,
                  "killed a job that did not exit after SIGTERM; to allow a longer cleanup, raise "
                  "the job's kill_grace, and raise worker.drain_grace (--grace) if it is lower",
                  "job=%s drain_grace_ms=%" PRIu64, h->attempt->ref.job_id, w->o.drain_grace_ms);
-    if (!w->drained || is_entry) {
+    if (!is_drained || is_entry) {
         io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_INTERRUPTED;
         io->host_continues = host_continues(w);
     }
-    if (is_entry && (w->drained || w->host_stops))
-        io->message = (char *) (uintptr_t) (w->drained ? "the drain of its worker stopped it"
+    if (is_entry && (is_drained || w->host_stops))
+        io->message = (char *) (uintptr_t) (is_drained ? "the drain of its worker stopped it"
                                                        : "the shutdown of its host stopped it");
     worker_cron_interrupt(w->cron, &h->attempt->ref, io);
 }
@@ -626,6 +626,7 @@ void worker_stop_all(struct worker *w, enum keeper_cause cause, uint64_t grace_m
         next = h->next;
         if (w->leaving && h->attempt->executor->survives_restart)
             continue;
+        h->is_drained = h->is_drained || w->drained;
         if (cause == KEEPER_CAUSE_RELEASED && belongs_to_cron(w, h))
             abandon(w, h);
         else

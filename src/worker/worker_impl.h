@@ -43,6 +43,7 @@ struct held {
     struct attempt *attempt; /* owned */
     bool queued;             /* it has not been started yet */
     bool is_entry;           /* it runs a crontab entry; unknown if it was adopted */
+    bool is_drained;         /* a drain has stopped it, even if that drain has ended since */
     struct held *prev;
     struct held *next;
 };
@@ -86,6 +87,7 @@ struct worker {
      * node has taken a hello. */
     struct ref *gone;
     size_t gone_count;
+    size_t killed_count; /* the first items of `gone` were still running when the worker started */
     /* The journal has everything that was ever begun here since the host started: what it does not
      * name was never begun. */
     bool knows_all;

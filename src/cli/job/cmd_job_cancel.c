@@ -1,4 +1,5 @@
 /* `chronos job cancel`: cancels jobs by id, or page by page by filter. */
+#include "base/map.h"
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
@@ -30,7 +31,28 @@ static int print_cancelled(const Chronos__V1__Job *j, uint32_t output) {
     return EXIT_CODE_OK;
 }
 
-static int cancel_one(struct client *c, const char *id, uint32_t output) {
+/* Prints a job that has finished or was removed since its cancellation, which left it in @state. */
+static int print_gone(struct client *c, const char *id, Chronos__V1__JobState state,
+                      uint32_t output) {
+    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *res = NULL;
+    Chronos__V1__Job known = CHRONOS__V1__JOB__INIT;
+    struct client_error e;
+    int r;
+
+    known.id = req.job_id = (char *) (uintptr_t) id;
+    known.state = state;
+    known.cancel_requested = true;
+    r = cli_try(c, &req.base, &res, &e);
+    if (r != 0 && r != RPC_NOT_FOUND)
+        return cli_job_fail(id, &e);
+    return print_cancelled(res && res->job ? res->job : &known, output);
+}
+
+/* @reached maps the ids that an earlier call has cancelled to their states after that call. */
+static int cancel_one(struct client *c, const char *id, const struct bytesmap *reached,
+                      uint32_t output) {
+    const uintptr_t state = (uintptr_t) bytesmap_get(reached, slice_of_text(id));
     Chronos__V1__CancelJobRequest req = CHRONOS__V1__CANCEL_JOB_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CancelJobResponse *res = NULL;
     struct client_error e;
@@ -38,6 +60,8 @@ static int cancel_one(struct client *c, const char *id, uint32_t output) {
 
     req.job_id = (char *) (uintptr_t) id;
     r = cli_try(c, &req.base, &res, &e);
+    if (state != 0 && (r == RPC_NOT_FOUND || r == RPC_FAILED_PRECONDITION))
+        return print_gone(c, id, (Chronos__V1__JobState) state, output);
     if (r != 0)
         return cli_job_fail(id, &e);
     return res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;
@@ -47,10 +71,19 @@ static int newest_first(const void *a, const void *b) {
     return strcmp(*(char *const *) b, *(char *const *) a);
 }
 
+/* Adds those of @ids that are in @list to @reached, which borrows its keys from @ids. */
+static void note_reached(struct bytesmap *reached, char **ids, size_t count, char *const *list,
+                         size_t list_count, Chronos__V1__JobState state) {
+    for (size_t i = 0; i < count; i++)
+        for (size_t k = 0; k < list_count; k++)
+            if (strcmp(ids[i], list[k]) == 0)
+                must_do(bytesmap_put(reached, slice_of_text(ids[i]), (void *) (uintptr_t) state));
+}
+
 /* Cancels @ids, which are in descending order, with one call. If the node rejects it, because it is
  * too old or an id is invalid, cancels them separately: a job waits only for older ones. Returns 0,
  * or an exit code if the cluster is unavailable. The caller reports the outcome of each job. */
-static int cancel_together(struct client *c, char **ids, size_t count) {
+static int cancel_together(struct client *c, char **ids, size_t count, struct bytesmap *reached) {
     Chronos__V1__CancelJobListRequest req = CHRONOS__V1__CANCEL_JOB_LIST_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CancelJobListResponse *res = NULL;
     struct client_error e;
@@ -59,14 +92,22 @@ static int cancel_together(struct client *c, char **ids, size_t count) {
     req.job_ids = ids;
     req.n_job_ids = count;
     r = cli_try(c, &req.base, &res, &e);
+    if (res) {
+        note_reached(reached, ids, count, res->pending_job_ids, res->n_pending_job_ids,
+                     CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
+        note_reached(reached, ids, count, res->running_job_ids, res->n_running_job_ids,
+                     CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING);
+    }
     for (size_t i = 0; !res && i < count; i++) {
         Chronos__V1__CancelJobRequest one = CHRONOS__V1__CANCEL_JOB_REQUEST__INIT;
-        _cleanup_(cli_reply_freep) Chronos__V1__CancelJobResponse *unused = NULL;
+        _cleanup_(cli_reply_freep) Chronos__V1__CancelJobResponse *done = NULL;
 
         if (r == RPC_UNAVAILABLE || r == RPC_DEADLINE_EXCEEDED)
             return cli_fail("cancel", &e);
         one.job_id = ids[i];
-        r = cli_try(c, &one.base, &unused, &e);
+        r = cli_try(c, &one.base, &done, &e);
+        if (done && done->job)
+            note_reached(reached, ids + i, 1, ids + i, 1, done->job->state);
     }
     return EXIT_CODE_OK;
 }
@@ -74,15 +115,16 @@ static int cancel_together(struct client *c, char **ids, size_t count) {
 static int cancel_by_id(const struct cli_common *common, char **ids, size_t count) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(freep) void *sorted = must_have(calloc(count, sizeof(*ids)));
+    _cleanup_(bytesmap_done) struct bytesmap reached = {0};
     int worst = cli_connect(common, &c);
 
     qsort(memcpy(sorted, (void *) ids, count * sizeof(*ids)), count, sizeof(*ids), newest_first);
     for (size_t i = 0; worst == EXIT_CODE_OK && count > 1 && i < count; i += CANCEL_LIST_MAX)
-        worst = cancel_together(c, (char **) sorted + i, MIN(count - i, CANCEL_LIST_MAX));
+        worst = cancel_together(c, (char **) sorted + i, MIN(count - i, CANCEL_LIST_MAX), &reached);
     if (worst != EXIT_CODE_OK)
         return worst;
     for (size_t i = 0; i < count; i++) { /* a repeated cancellation only reports the job */
-        int r = cancel_one(c, ids[i], common->output);
+        int r = cancel_one(c, ids[i], &reached, common->output);
 
         worst = worst == EXIT_CODE_OK ? r : worst;
     }

@@ -45,6 +45,8 @@ enum cron_mirror_packet {
 #define CRON_HELD_FILE "/run/chronos-cron-held"
 /* Starts with "START_MS END_MS" of the last hold that has ended. */
 #define CRON_RELEASED_FILE "/run/chronos-cron-released"
+/* Exists if an @reboot entry has been stopped after `cron disable`, until that is acknowledged. */
+#define CRON_STRANDED_FILE "/run/chronos-cron-stranded"
 
 /* Exists while Chronos keeps cron's service masked, and contains the path of the data directory. It
  * outlasts the loss of that directory. */

@@ -135,20 +135,21 @@ static int restore_lines(void) {
     return worst;
 }
 
-/* Lets cron run the entries, and then sets the mode @after. Cron starts first, because the mirror
- * yields to it even if this process dies. The worker refuses the runs of the schedules from now on,
- * even if they cannot be ended yet. It can still start a tick that was due earlier, unless it
- * was away at that tick and has not checked that the line existed. Returns 0 or 1. */
+/* Ends the mirror, and then sets the mode @after. The caller must start cron first, because the
+ * mirror yields to it even if this process dies. The worker refuses the runs of the schedules from
+ * now on, even if they cannot be ended yet. It can still start a tick that was due earlier, unless
+ * it was away at that tick and has not checked that the line existed. Returns 0 or 1. */
 static int hand_back(struct mirror *x, const char *dir, enum cron_mode after,
                      const struct cron_gap *gap, struct errtext *reterr) {
     struct errtext why;
 
-    if (host_rules_start_daemon(dir, reterr) ||
-        cron_begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
-        set_mode(x, CRON_MODE_RETIRE, reterr) ||
-        mirror_allow(x, /* at_once= */ gap->was_away, NULL, reterr))
+    if (cron_begin(x, dir, /* locks= */ true, /* reads= */ false, reterr) ||
+        set_mode(x, CRON_MODE_RETIRE, reterr))
         return 1;
+    /* A repetition does nothing from here on, and the worker completes only the later steps. */
     (void) unlink(CRON_HELD_FILE); /* it must not affect a later handover */
+    if (mirror_allow(x, /* at_once= */ gap->was_away, NULL, reterr))
+        return 1;
     if (cron_gap_store(gap, dir))
         fputs(
             "The schedules run nothing. When the worker is started, it records the missed ticks "
@@ -451,8 +452,9 @@ int cron_enable(struct mirror *x, const struct cron_values *v) {
         if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR ||
             (before == CRON_MODE_MIRROR && cron_daemon_pid() == 0))
             return cli_error("cron enable: %s; nothing was changed", why.s);
-        return hand_back(x, v->data_dir, before == CRON_MODE_WATCH ? before : CRON_MODE_OFF,
-                         &(struct cron_gap){0}, &second) == 0
+        return host_rules_start_daemon(v->data_dir, &second) == 0 &&
+                       hand_back(x, v->data_dir, before == CRON_MODE_WATCH ? before : CRON_MODE_OFF,
+                                 &(struct cron_gap){0}, &second) == 0
                    ? cli_error("cron enable: %s; cron still runs the entries", why.s)
                    : cli_error("cron enable: %s, and %s", why.s, second.s);
     }
@@ -470,7 +472,8 @@ int cron_enable(struct mirror *x, const struct cron_values *v) {
     return r;
 }
 
-/* Describes the hold, the drain and the pauses, none of which applies to cron. */
+/* Describes the hold, the drain, the pauses and the waiting ticks, none of which cron takes over.
+ */
 static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
     const char *title = "Cron also runs these paused entries, unless you comment them out:\n";
     struct errtext why;
@@ -478,7 +481,10 @@ static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
     if (access(CRON_HELD_FILE, F_OK) == 0)
         must_print(out, "The hold has ended. To stop the entries again, stop cron.\n");
     if (cron_begin(x, dir, /* locks= */ false, /* reads= */ true, &why) || mirror_fetch(x, &why)) {
-        must_print(out, "Pauses that this host has not learned of cannot be listed: %s\n", why.s);
+        must_print(out,
+                   "Pauses that this host has not learned of cannot be listed, nor can the waiting "
+                   "ticks that are dropped: %s\n",
+                   why.s);
         mirror_load(x);
         mirror_pair(x);
     }
@@ -494,26 +500,41 @@ static void describe_stops(struct mirror *x, const char *dir, struct buf *out) {
             title = "";
         }
     }
+    for (size_t i = 0; i < x->cache.n_schedules; i++) {
+        const char *name = x->cache.schedules[i]->spec->name;
+        const char *ticks = bytesmap_get(&x->waiting, slice_of_text(name));
+
+        if (ticks && !cron_entry_is_retired(x->cache.schedules[i]->spec))
+            must_print(out, "Cron does not run %s of %s.\n", ticks, name);
+    }
 }
 
-/* Describes the @reboot entries that the worker has yet to start in this boot. */
+/* Describes the @reboot entries that the worker has yet to start in this boot, or may be stopping.
+ */
 static void describe_boots(const struct mirror *x, struct buf *out) {
+    const bool is_drained = x->cache.new_entry && x->cache.new_entry->drained;
     struct host_claim c;
 
     if (!worker_dir_read_copy(x->worker.directory, &c))
         return;
-    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++)
+    for (const struct host_boot_item *b = c.items; b < c.items + c.items_count; b++) {
+        const char *name = b->schedule[0] ? b->schedule : "without a schedule";
+
         if (host_boot_is_waiting(b))
             must_print(
                 out,
                 "The @reboot entry %s waits to start, and cron will not start it in this boot.\n",
-                b->schedule[0] ? b->schedule : "without a schedule");
+                name);
+        else if (is_drained && b->state != BOOT_DROPPED && b->job_id[0])
+            must_print(
+                out, "If the drain is already stopping the @reboot entry %s, start it yourself.\n",
+                name);
+    }
     free(c.items);
 }
 
 int cron_disable(struct mirror *x, const struct cron_values *v) {
-    const enum cron_mode mode = worker_dir_cron_mode(v->data_dir);
-    const bool is_mirrored = mode == CRON_MODE_MIRROR;
+    const bool is_mirrored = worker_dir_cron_mode(v->data_dir) == CRON_MODE_MIRROR;
     _cleanup_(buf_done) struct buf stops = {.max = SCHEDULE_ARENA_BYTES};
     _cleanup_(cron_gap_done) struct cron_gap gap = {0};
     struct progress progress;
@@ -525,10 +546,7 @@ int cron_disable(struct mirror *x, const struct cron_values *v) {
     if (!is_mirrored &&
         ((v->if_enabled && access(CRON_STOPPED_FILE, F_OK) < 0) || cron_daemon_pid() != 0)) {
         fputs(v->if_enabled ? "" : "Cron already runs the entries.\n", stderr);
-        if (mode != CRON_MODE_RETIRE)
-            return 0;
-        (void) unlink(CRON_HELD_FILE); /* an earlier call may have failed before these steps */
-        return restore_lines();
+        return 0;
     }
     if (is_mirrored) {
         describe_stops(x, v->data_dir, &stops);
@@ -542,8 +560,12 @@ int cron_disable(struct mirror *x, const struct cron_values *v) {
         describe_boots(x, &stops);
     if (is_mirrored && (gap.was_away || gap.is_stopped))
         cron_gap_find(&gap, x, v->data_dir, minute_ms);
-    r = is_mirrored ? hand_back(x, v->data_dir, CRON_MODE_OFF, &gap, &why)
-                    : host_rules_start_daemon(v->data_dir, &why);
+    r = host_rules_start_daemon(v->data_dir, &why);
+    /* The lines precede the mode, because only the mode shows that they are no longer migrated. */
+    if (r == 0 && is_mirrored && restore_lines() != 0)
+        r = errtext_fail(&why, 1, "cannot restore the lines that migrate-cron has commented out");
+    if (r == 0 && is_mirrored)
+        r = hand_back(x, v->data_dir, CRON_MODE_OFF, &gap, &why);
     if (r != 0 && cron_daemon_pid() == 0)
         return cli_error("cron disable: %s%s", why.s,
                          is_mirrored ? "; Chronos still runs the entries until its worker stops"
@@ -552,8 +574,6 @@ int cron_disable(struct mirror *x, const struct cron_values *v) {
     cron_gap_warn(&gap);
     if (r != 0)
         r = cli_error("cron disable: %s; correct that, and repeat the command", why.s);
-    else if (is_mirrored)
-        r = restore_lines();
     fprintf(cli_prose(v->output),
             "Cron runs the entries from %s on. Schedules keep their history and settings.\n%.*s",
             text_time_zoned(minute_ms + MINUTE_MS, when), (int) stops.len,

@@ -122,9 +122,22 @@ void host_rules_report(struct mirror *x) {
     store_report(x, report);
 }
 
+void host_rules_add_change(struct mirror *x, const char *text) {
+    const char *report = load(x->dir, "changes", &x->m.arena);
+
+    report = must_have(
+        report[0]
+            ? arena_printf(&x->m.arena, "%s; %s", report, text)
+            : arena_printf(&x->m.arena,
+                           "%s (to clear this alarm, run \"chronos cron acknowledge\")", text));
+    if (store(x->dir, "changes", report) < 0)
+        must_print(&x->problems, "%s\n", text);
+}
+
 static int acknowledge(struct mirror *x, const struct cron_values *v) {
     struct errtext why;
     const char *report;
+    bool was_stranded;
     int r;
 
     if (cron_begin(x, v->data_dir, /* locks= */ true, /* reads= */ false, &why) != 0)
@@ -133,7 +146,9 @@ static int acknowledge(struct mirror *x, const struct cron_values *v) {
     r = report[0] ? store(x->dir, "changes", "") : 0;
     if (r < 0)
         return cli_error("cron acknowledge: cannot write to %.256s: %s", x->dir, err_name(r));
-    puts(report[0] ? "The changes are acknowledged." : "There are no changes to acknowledge.");
+    was_stranded = unlink(CRON_STRANDED_FILE) == 0;
+    puts(report[0] || was_stranded ? "The changes are acknowledged."
+                                   : "There are no changes to acknowledge.");
     return 0;
 }
 
@@ -146,7 +161,7 @@ static const struct arg_option options[] = {
 
 const struct arg_command cmd_cron_acknowledge = {
     .name = "acknowledge",
-    .summary = "clear the alarm that lists how an upgrade has changed this host's entries",
+    .summary = "clear the alarm about changed entries, dropped ticks or a stopped daemon",
     .examples = "  sudo chronos cron status\n  sudo chronos cron acknowledge",
     ARG_OPTIONS(options, struct cron_values),
     .run = run_acknowledge,

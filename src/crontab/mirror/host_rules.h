@@ -19,3 +19,5 @@ int host_rules_start_daemon(const char *dir, struct errtext *reterr) _must_check
 /* Writes the report, unless that has been done. @x must have paired its entries with the schedules,
  * and must not have changed them yet. */
 void host_rules_report(struct mirror *x);
+/* Adds @text to that report, which is an alarm until `cron acknowledge`. */
+void host_rules_add_change(struct mirror *x, const char *text);

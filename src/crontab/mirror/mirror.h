@@ -43,7 +43,8 @@ struct mirror {
     struct bytesmap listed;                 /* cache.schedules by name, once they are paired */
     struct bytesmap not_reported;           /* the names of those that have this state */
     struct bytesmap open_jobs;              /* the oldest unfinished job of each that has one */
-    const char *not_run;                    /* describes one whose due ticks do not run, or NULL */
+    struct bytesmap waiting; /* a text such as "2 waiting ticks", for each that has some */
+    const char *not_run;     /* describes one whose due ticks do not run, or NULL */
     void (*on_change)(const char *what, const char *name); /* may be NULL */
 };
 

@@ -91,6 +91,7 @@ void mirror_done(struct mirror *x) {
     bytesmap_done(&x->listed);
     bytesmap_done(&x->not_reported);
     bytesmap_done(&x->open_jobs);
+    bytesmap_done(&x->waiting);
     import_done(&x->m);
     x->dir = NULL;
 }

@@ -103,6 +103,10 @@ static Chronos__V1__Schedule *trim(struct mirror *x, const Chronos__V1__Schedule
     if (s->n_open_job_ids > 0)
         must_do(bytesmap_put(&x->open_jobs, slice_of_text(t.spec->name),
                              must_have(arena_strdup(&x->m.arena, s->open_job_ids[0]))));
+    if (s->buffered > 0)
+        must_do(bytesmap_put(&x->waiting, slice_of_text(t.spec->name),
+                             must_have(arena_printf(&x->m.arena, "%u waiting tick%s", s->buffered,
+                                                    s->buffered == 1 ? "" : "s"))));
     if (s->health && s->health->reason == CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_NOT_REPORTED)
         must_do(bytesmap_put(&x->not_reported, slice_of_text(t.spec->name), x));
     if (s->health && s->health->reason == CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_NOT_RUN &&
@@ -151,6 +155,8 @@ int mirror_list(struct mirror *x, struct errtext *reterr) {
         return 1;
     req.host = &x->host;
     cache->n_schedules = 0;
+    bytesmap_done(&x->waiting);
+    x->waiting = (struct bytesmap){0};
     do {
         _cleanup_(cli_reply_freep) Chronos__V1__ListSchedulesResponse *res = NULL;
         Chronos__V1__Schedule **all;
@@ -338,6 +344,17 @@ static int put(struct mirror *x, const struct import_entry *e, struct client_err
     return r;
 }
 
+/* Raises an alarm if the schedule @name had waiting ticks, which its end or new times have dropped.
+ */
+static void report_dropped(struct mirror *x, const char *name) {
+    const char *ticks = bytesmap_get(&x->waiting, slice_of_text(name));
+
+    if (ticks && worker_dir_cron_mode(x->dir) == CRON_MODE_MIRROR) /* `cron disable` lists them */
+        host_rules_add_change(
+            x, must_have(arena_printf(&x->m.arena, "a change of the crontabs has dropped %s of %s",
+                                      ticks, name)));
+}
+
 static int apply_entry(struct mirror *x, const struct import_entry *e,
                        struct client_error *reterr) {
     const enum mirror_action action = mirror_action_of(e);
@@ -348,6 +365,9 @@ static int apply_entry(struct mirror *x, const struct import_entry *e,
         mirror_is_listed(x, e, BOOT_AWAITED);
     int r = action == MIRROR_KEEP ? 0 : put(x, e, reterr);
 
+    if (r == 0 && action == MIRROR_UPDATE && !cron_entry_is_retired(e->stored) &&
+        cron_entry_times(e->stored) != cron_entry_times(e->spec))
+        report_dropped(x, e->stored->name);
     if (r == 0 && action == MIRROR_ADOPT && match_is_paused(&x->m, e->stored) &&
         !match_is_held(&x->m, e->stored))
         r = change(x, CHANGE(RESUME), e->spec->name, NULL, "resumed", reterr);
@@ -362,7 +382,10 @@ static int apply_removal(struct mirror *x, Chronos__V1__ScheduleSpec *s,
 
     if (cron_entry_is_mirrored(s) && !cron_entry_is_retired(s)) {
         s->end_ms = cli_now_ms();
-        return change(x, CHANGE(PUT), s->name, s, "ended", reterr);
+        r = change(x, CHANGE(PUT), s->name, s, "ended", reterr);
+        if (r == 0)
+            report_dropped(x, s->name);
+        return r;
     }
     /* The schedules of an earlier installation may be the only copy of its entries. */
     if (cron_entry_is_retired(s) && !match_is_foreign(&x->m, s) &&

@@ -164,6 +164,21 @@ const char *host_cron_deferred(const struct host_cron *h, struct wall now,
     return NULL;
 }
 
+const char *host_cron_stopped_boot(const struct host_cron *h) {
+    const struct host_boot_item *end = h->claim.items + h->claim.items_count;
+
+    for (const struct host_boot_item *b = h->claim.items; b < end; b++) {
+        bool is_stopped = b->tick_s != 0 && (host_boot_is_waiting(b) || b->state == BOOT_DROPPED);
+
+        /* A manual run adds another item for an entry that was dropped. */
+        for (const struct host_boot_item *later = b + 1; later < end; later++)
+            is_stopped = is_stopped && later->key != b->key;
+        if (is_stopped)
+            return b->schedule[0] ? b->schedule : "without a schedule";
+    }
+    return NULL;
+}
+
 static struct host_boot_item *find_run(const struct host_cron *h, const char *job_id,
                                        uint64_t token) {
     for (size_t i = 0; i < h->claim.items_count; i++) {
@@ -186,6 +201,16 @@ void host_cron_end_boot_run(struct host_cron *h, const char *job_id, uint64_t to
     if (!b)
         return;
     b->job_id[0] = '\0';
+    host_cron_save(h, /* sync= */ false);
+}
+
+void host_cron_repeat_boot_run(struct host_cron *h, const char *job_id, uint64_t token) {
+    struct host_boot_item *b = find_run(h, job_id, token);
+
+    if (!b)
+        return;
+    set_state(b, b->state == BOOT_STARTED ? BOOT_OWED : BOOT_AWAITED);
+    b->tick_s = 0; /* see follow_cluster() */
     host_cron_save(h, /* sync= */ false);
 }
 

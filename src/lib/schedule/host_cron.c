@@ -413,6 +413,15 @@ bool host_cron_is_behind(const struct host_cron *h) {
            MIN(c->fixed_s, c->wild_s) < c->woke_s;
 }
 
+int64_t host_cron_suspended_until_s(const struct host_cron *h) {
+    const bool is_ahead = h->claim.fixed_s - h->claim.woke_s > h->o.rules->late_s;
+
+    for (const struct host_entry *e = is_ahead ? h->first : NULL; e; e = e->next)
+        if (host_entry_starts_here(e) && !e->at_boot && !timetable_follows_clock(e->times))
+            return h->claim.fixed_s;
+    return 0;
+}
+
 bool host_cron_may_start(const struct host_cron *h, struct wall now) {
     return minute_of(now) != h->seen_s || host_cron_is_behind(h);
 }

@@ -128,6 +128,9 @@ void host_cron_confirm(struct host_cron *h);
 void host_cron_advance(struct host_cron *h, struct wall now, struct mono mono);
 /* Returns true if the last call has left something undecided. */
 bool host_cron_is_behind(const struct host_cron *h);
+/* Returns the minute up to which the entries with fixed times do not start, because the clock has
+ * gone back by more than a late wake-up. Returns 0 if that affects no entry. */
+int64_t host_cron_suspended_until_s(const struct host_cron *h);
 /* Returns false if a call at @now is certain to start nothing. */
 bool host_cron_may_start(const struct host_cron *h, struct wall now);
 
@@ -157,9 +160,15 @@ bool host_boot_is_waiting(const struct host_boot_item *b);
  * pause defers it, or *ret_why is HOST_PERMITTED and the cluster's assignment is overdue. */
 const char *host_cron_deferred(const struct host_cron *h, struct wall now,
                                enum host_permit *ret_why);
+/* Returns the name of an @reboot entry that the worker has stopped and not started again, or NULL.
+ */
+const char *host_cron_stopped_boot(const struct host_cron *h);
 bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token);
 /* Notes that an attempt has ended. If it was such a run, a manual run can take its place. */
 void host_cron_end_boot_run(struct host_cron *h, const char *job_id, uint64_t token);
+/* Notes that an attempt was killed, and that the cluster will not repeat it. If it was such a run,
+ * its entry waits as after a boot. */
+void host_cron_repeat_boot_run(struct host_cron *h, const char *job_id, uint64_t token);
 /* Makes @io the report of an @reboot run that has ended without a result of its own. */
 void host_boot_cancel(Chronos__V1__AttemptReport *io);
 /* Notes that the worker has stopped an attempt, whose report is @io. If it belongs to an @reboot

@@ -32,7 +32,8 @@ struct worker_cron {
     bool owes_missed;                        /* see worker_cron_owes_missed() */
     struct mono held_alarm_at;               /* 0 unless the entries are held or drained */
     const char *held_problem;                /* NULL before that time */
-    char deferred_problem[CRON_MIRROR_PACKET_BYTES];
+    bool has_stranded;                       /* CRON_STRANDED_FILE existed at the last heartbeat */
+    char start_problem[CRON_MIRROR_PACKET_BYTES];
 };
 
 /* ---- cron_effects.c -------------------- */

@@ -2,7 +2,9 @@
  * sleeps in between. Otherwise it looks once a second. */
 #include "worker/cron/cron_internal.h"
 
+#include "lib/cron/civil.h"
 #include "platform/os/boot.h"
+#include "platform/os/files.h"
 #include "worker/identity.h"
 
 #include <errno.h>
@@ -47,22 +49,54 @@ static void review_hold(struct worker_cron *c) {
         session_tell(c->w->session);
 }
 
-void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *io) {
-    enum host_permit why;
-    const char *deferred = c ? host_cron_deferred(c->host, clock_wall(), &why) : NULL, *problem;
+/* Returns the name of an @reboot entry that was stopped after `cron disable`, or NULL once it runs
+ * again or the user has acknowledged it. */
+static const char *find_stranded(struct worker_cron *c) {
+    const char *name = c->has_stranded ? host_cron_stopped_boot(c->host) : NULL;
 
-    if (!c)
-        return;
+    if (c->has_stranded && !name)
+        (void) unlink(CRON_STRANDED_FILE);
+    c->has_stranded = name && access(CRON_STRANDED_FILE, F_OK) == 0;
+    return c->has_stranded ? name : NULL;
+}
+
+/* Returns the reason why an entry does not start although it should, or "". */
+static const char *describe_starts(struct worker_cron *c) {
+    enum host_permit why;
+    const char *deferred = host_cron_deferred(c->host, clock_wall(), &why);
+    const char *stranded = find_stranded(c);
+    const int64_t suspended_s = host_cron_suspended_until_s(c->host);
+    char until[CIVIL_TEXT_BYTES];
+
+    c->start_problem[0] = '\0';
     if (deferred)
         (void) snprintf(
-            c->deferred_problem, sizeof(c->deferred_problem),
+            c->start_problem, sizeof(c->start_problem),
             "the @reboot entry %s waits to start, because %s", deferred,
             why != HOST_PERMITTED
                 ? host_permit_because(why)
                 : "the cluster has not started it; run \"chronos cron status\" on that host");
+    else if (stranded)
+        (void) snprintf(c->start_problem, sizeof(c->start_problem),
+                        "the @reboot entry %s was stopped, and cron will not start it in this "
+                        "boot; start its command on that host, and run \"chronos cron "
+                        "acknowledge\" there",
+                        stranded);
+    else if (suspended_s != 0)
+        (void) snprintf(c->start_problem, sizeof(c->start_problem),
+                        "the host's clock was set back, so entries with a fixed time do not run "
+                        "until after %s; trigger those that must run earlier",
+                        civil_print(suspended_s, "Z", until));
+    return c->start_problem;
+}
+
+void worker_cron_describe(struct worker_cron *c, Chronos__V1__WorkerHeartbeat *io) {
+    const char *problem;
+
+    if (!c)
+        return;
     problem = c->held_problem ? c->held_problem : cron_mirror_problem(c->w->mirror);
-    io->crontab_problem =
-        (char *) (uintptr_t) (deferred && !problem[0] ? c->deferred_problem : problem);
+    io->crontab_problem = (char *) (uintptr_t) (problem[0] ? problem : describe_starts(c));
     io->cron_held = is_held(c);
 }
 
@@ -184,7 +218,11 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     c->host = host_cron_new(&o, clock_wall());
     if (c->host)
         cron_effects_restore(c, &claim);
+    /* Without a restore, the cluster fails such a run, and may retry it. */
+    for (size_t i = 0; c->host && o.is_restored && i < w->killed_count; i++)
+        host_cron_repeat_boot_run(c->host, w->gone[i].job_id, w->gone[i].token);
     free(claim.items);
+    c->has_stranded = access(CRON_STRANDED_FILE, F_OK) == 0;
     return c->host ? 0 : -ENOMEM;
 }
 
@@ -350,8 +388,18 @@ void worker_cron_end_boot_run(struct worker_cron *c, const struct ref *ref) {
 
 void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
                            Chronos__V1__AttemptReport *io) {
-    if (c)
-        host_cron_interrupt(c->host, ref->job_id, ref->token, c->w->host_stops, io);
+    if (!c)
+        return;
+    /* `cron disable` has come after the signal, so it was too late to leave the process running. */
+    if (worker_cron_is_boot_run(c, ref) && !c->w->host_stops &&
+        worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR) {
+        const int r = files_replace(CRON_STRANDED_FILE, "");
+
+        c->has_stranded = true;
+        if (r < 0)
+            log_warn(c->w->log, "cannot write to /run", "error=\"%s\"", err_name(r));
+    }
+    host_cron_interrupt(c->host, ref->job_id, ref->token, c->w->host_stops, io);
 }
 
 enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,

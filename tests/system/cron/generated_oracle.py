@@ -196,6 +196,11 @@ class Oracle(Timeline):
         stopped = s.terminated or s.ended
         return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[stopped]
 
+    def was_killed(self, s: Start) -> bool:
+        """If a copy of the worker's directory lists a run, "the worker kills the process, and the entry waits"."""
+        return s.ended is not None and s.exit_code is None and self.moments[s.ended].event == "start worker" and \
+            self.happened("rolled back", s.moment, s.ended)
+
     def is_forgotten(self, earlier: Start, s: Start) -> bool:
         """Returns true if a restore before the start `s` has used a backup that can lack the result of `earlier`."""
         restores = [i for i in range(earlier.moment, s.moment + 1) if self.moments[i].event == "restored"]
@@ -229,7 +234,7 @@ class Oracle(Timeline):
         # "An @reboot entry that Chronos itself has stopped starts again."
         # If "the cluster started the run, but no longer knows it", "the worker kills the process".
         if s.entry in AT_BOOT:
-            return self.was_drained(earlier) or (
+            return self.was_drained(earlier) or self.was_killed(earlier) or (
                 id(earlier) in self.manual and earlier.exit_code is None and self.is_forgotten(earlier, s) and
                 earlier.ended is not None and earlier.ended <= s.moment)
         # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."
@@ -498,6 +503,9 @@ class Oracle(Timeline):
                     not any(s.moment <= seen.moment for s in self.starts.get((entry, number), [])):
                 yield "check is OK although an @reboot entry has not run", entry
             starts = [s for s in self.starts.get((entry, number), []) if s.moment <= seen.moment]
+            if code == 0 and seen.is_final and starts and self.was_killed(starts[-1]) and \
+                    {"enabled", f"line {entry}"} <= self.always(starts[-1].moment, seen.moment):
+                yield "check is OK although a rollback has killed an @reboot entry", entry
             if code == 0 and starts and starts[-1].exit_code == 1 and starts[-1].attempt > 0 and \
                     starts[-1].ended <= self.at(seen.moment, -EFFECT_S):
                 yield "check is OK although an @reboot entry has failed", entry

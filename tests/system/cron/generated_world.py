@@ -355,6 +355,8 @@ class World:
                 break
             self.follow_restore(output)
             self.follow_lost_trigger(output)
+            if "was stopped, and cron will not start it" in output:
+                self.cron("acknowledge")
         self.perform("inspect")
         self.record.inspections[-1].is_final = True
 

@@ -70,6 +70,8 @@ FIXED = [
     "add daemon; begin_for 30 queue pause; wait 2; crash; boot; wait 6; trigger daemon; wait 30",
     # The backup has a daemon of the previous boot, whose schedule had ended because another cron daemon ran.
     "add daemon; crash; boot; wait 6; start cron; wait 25; backup; stop cron; shutdown; boot; wait 15; restore",
+    # A worker starts on a copy of its data directory that lists a daemon.
+    "add daemon; wait 15; trigger daemon; wait 6; snapshot; rollback; wait 40",
     # A triggered daemon is lost after another cron daemon has ended its schedule.
     "add daemon; wait 15; trigger daemon; start cron; snapshot; stop worker; wait 15; rollback; stop cron; "
     "start worker",

@@ -5,6 +5,7 @@ Method: the host of generated_world.py, in virtual time. Its entries `plain`, `f
 the ledger shows which scheduler has started each run.
 """
 import json
+import pathlib
 import re
 import shutil
 import signal
@@ -13,7 +14,7 @@ import time
 
 from tests.system.cron import generated_world
 from tests.system.cron.generated_world import FIRST_LINES, WORKER_DIR, Machine, World
-from tests.system.lib import checks, processes
+from tests.system.lib import checks, cron_host, processes
 from tests.system.lib.cron_host import write
 
 EVERY_MINUTE = "fixed", "plain", "slow"
@@ -218,6 +219,99 @@ def test_ignore_daemons(c: checks.Checks, machine: Machine) -> None:
         c.equal("an early undrain does not disturb it", daemons(w), (3, 1))
 
 
+def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
+    """The copy lists a job of the cluster as running, so the worker kills the daemon."""
+    w = World(machine, 2)
+    w.set_up([])
+    perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6; snapshot; rollback; wait 40")
+    c.equal("the host starts the daemon again", (daemons(w), alarms(w)), ((2, 1), ""))
+    w = daemon_host(machine, "schedule update daemon --overlap skip")
+    perform(w, "snapshot; rollback; wait 220")
+    c.check("if it needs the cluster, check reports it",
+            (result := w.try_command("check"))[0] != 0 and "entry daemon waits to start" in result[1], result)
+    perform(w, "trigger daemon; wait 10")
+    c.equal("until it is triggered", (daemons(w), alarms(w)), ((2, 1), ""))
+
+
+def test_disable_during_cleanup(c: checks.Checks, machine: Machine) -> None:
+    for remedy in "acknowledge", "enable":
+        w = daemon_host(machine)
+        perform(w, "cleanup 20; begin worker drain; wait 12; disable")
+        c.check("the command names the daemon", "entry daemon" in (text := w.record.disables[-1][1]), text)
+        perform(w, "wait 25; end worker drain; wait 10")
+        c.check("and so does check",
+                (result := w.try_command("check"))[0] != 0 and "entry daemon was stopped" in result[1], result)
+        if remedy == "acknowledge":
+            perform(w, "stop worker; start worker; wait 240")
+            c.check("the alarm outlasts a restart", "entry daemon was stopped" in alarms(w), alarms(w))
+            w.cron(remedy)
+        else:
+            perform(w, remedy)
+        perform(w, "wait 15")
+        c.equal(f"{remedy} ends it", (alarms(w), daemons(w)[1]), ("", int(remedy == "enable")))
+
+
+def test_boot_after_wrong_clock(c: checks.Checks, machine: Machine) -> None:
+    w = mirrored_host(machine)
+    perform(w, "remove slow; wait 5; shutdown; stop node; step 1200; boot; until 10; shutdown; step -1200; "
+               "start node; boot; until 10")
+    last = minute(w)
+    perform(w, "until 10")
+    c.check("check reports the entries that do not run", not starters(w, "fixed", last)[1:] and
+            "entries with a fixed time do not run" in (text := w.try_command("check")[1]), text)
+    perform(w, "wait 1200")
+    c.equal("until they run again", alarms(w), "")
+
+
+def host_with_waiting_ticks(machine: Machine) -> World:
+    """Returns a host on which the first of three lost ticks of `slow` is running."""
+    w = mirrored_host(machine)
+    w.command("schedule pause slow")
+    perform(w, "until 10; until 10; until 10")
+    w.command("schedule resume slow")
+    w.command("schedule run-lost slow --from 10m")
+    perform(w, "wait 2")
+    return w
+
+
+def test_dropped_ticks(c: checks.Checks, machine: Machine) -> None:
+    for times in "*/2", "#":
+        w = host_with_waiting_ticks(machine)
+        perform(w, "edit slow; wait 10")
+        c.equal("a new command keeps the waiting ticks",
+                (json.loads(w.command("schedule get slow -o json"))["buffered"], alarms(w)), (2, ""))
+        write("/etc/cron.d/slow", f"# chronos: slow\n{times} * * * * root /var/spool/slow 2 70\n")
+        perform(w, "wait 10")
+        c.check("new times or a removal raise an alarm", "dropped 2 waiting ticks of slow" in alarms(w), alarms(w))
+        if times != "#":
+            lost = w.try_command("schedule lost slow")[1]
+            c.check("the tick that has run is no longer lost", ": 2 ticks" in lost, lost)
+        w.cron("acknowledge")
+        perform(w, "wait 10")
+        c.equal("which can be acknowledged", alarms(w), "")
+    w = host_with_waiting_ticks(machine)
+    c.check("cron disable lists them", "2 waiting ticks of slow" in (text := w.cron("disable")), text)
+    perform(w, "wait 10")
+    c.equal("without an alarm", alarms(w), "")
+
+
+def test_disable_fails_halfway(c: checks.Checks, machine: Machine) -> None:
+    """A file that is a mount point cannot be replaced. The worker continues before the command is repeated."""
+    crontab, line = pathlib.Path("/etc/cron.d/old"), "0 0 1 1 * root true\n"
+    for path in WORKER_DIR / "cron/entries", crontab:
+        w = mirrored_host(machine)
+        write(crontab, f"#chronos# {line}")
+        perform(w, "wait 5; hold")
+        cron_host.mount("--bind", "-o", "ro", path, path)
+        code, output = w.try_command(f"cron disable --data-dir {WORKER_DIR}")
+        subprocess.run(["umount", "--lazy", path], check=True)
+        c.check(f"the command cannot write {path}", code == 1, output)
+        perform(w, "wait 25")
+        w.cron("disable")
+        c.equal("its repetition leaves no hold and no commented line",
+                (pathlib.Path("/run/chronos-cron-held").exists(), crontab.read_text()), (False, line))
+
+
 def test_disable_without_writes(c: checks.Checks, machine: Machine) -> None:
     w = mirrored_host(machine)
     w.command("schedule pause plain")
@@ -298,4 +392,6 @@ if __name__ == "__main__":
                             test_replacement, test_replacement_keeps_cron, test_disable_without_worker,
                             test_disable_after_idle_worker, test_disable_after_cron, test_stop_after_enable,
                             test_lost_ticks_that_wait, test_reboot_across_tick, test_disable_without_writes,
-                            test_drain_of_node_and_worker, test_ignore_daemons))
+                            test_drain_of_node_and_worker, test_ignore_daemons, test_daemon_after_rollback,
+                            test_disable_during_cleanup, test_boot_after_wrong_clock, test_dropped_ticks,
+                            test_disable_fails_halfway))

@@ -159,6 +159,21 @@ def test_why(c: checks.Checks) -> None:
     w.stop()
 
 
+def test_undrain_during_cleanup(c: checks.Checks) -> None:
+    w = Cluster(1, flags=["--edition=2"])
+    path = start(w, 'until test -e $FILE; do sleep 0.2; done', max_attempts=1)
+    job, node = w.must("job", "list").splitlines()[1].split()[0], w.nodes[0]
+    w.must("worker", "drain", node.worker_id, "--timeout=1ms")
+    checks.wait_for(lambda: "is being stopped" in w.must("why", job), 20, 0.2)
+    w.must("worker", "undrain", node.worker_id)
+    checks.wait_for(lambda: "drain cancelled" in node.log(), 20)
+    path.touch()
+    w.cli("job", "wait", job)
+    c.equal("the reason is that of any drain", json.loads(w.must("job", "get", job, "--json"))["failure_reason"],
+            "FAILURE_REASON_WORKER_LOST")
+    w.stop()
+
+
 def test_cancel_during_cleanup(c: checks.Checks) -> None:
     w = Cluster(1, flags=["--edition=2"])
     path = start(w, 'until test -e $FILE; do sleep 0.2; done')
@@ -197,4 +212,5 @@ def test_complete_after_stop(c: checks.Checks) -> None:
 
 if __name__ == "__main__":
     checks.run(test_default, test_drain, test_shutdown, test_impatient, test_edition_drain, test_edition_shutdown,
-               test_overrides, test_why, test_cancel_during_cleanup, test_complete_after_stop)
+               test_overrides, test_why, test_undrain_during_cleanup, test_cancel_during_cleanup,
+               test_complete_after_stop)

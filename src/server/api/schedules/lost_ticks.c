@@ -115,6 +115,23 @@ static uint64_t add_range(struct search *x, const Chronos__Internal__V1__TickRec
     return first_s >= from_s && end_s == last_s && i.at_s >= end_s ? count : UINT64_MAX;
 }
 
+/* Returns the number of the ticks of the range @l that have run since. Each has its own record. */
+static uint64_t count_runs(const struct tick_history *h,
+                           const Chronos__Internal__V1__TickRecord *l) {
+    uint64_t count = 0;
+
+    for (size_t i = 0; i < h->count; i++) {
+        const int64_t tick_s = h->lines[i]->tick_s;
+        bool counts = h->lines[i]->count == 1 && tick_s >= l->tick_s && tick_s <= l->last_tick_s &&
+                      tick_history_has_run(h, tick_s);
+
+        for (size_t k = 0; counts && k < i; k++)
+            counts = h->lines[k]->count != 1 || h->lines[k]->tick_s != tick_s;
+        count += counts;
+    }
+    return count;
+}
+
 /* A record has only the first and the last of its ticks. The others follow from the timetable,
  * unless an edit has replaced it. */
 static void add_line(struct search *x, const Chronos__Internal__V1__TickRecord *l,
@@ -136,7 +153,8 @@ static void add_line(struct search *x, const Chronos__Internal__V1__TickRecord *
         tick_history_has_run(&x->history, l->last_tick_s))
         return;
     x->is_incomplete = true;
-    x->out->summary.count += (uint32_t) MIN(l->count, (uint64_t) COUNTED_MAX);
+    count = l->count - MIN(count_runs(&x->history, l), l->count - 1); /* the last has not run */
+    x->out->summary.count += (uint32_t) MIN(count, (uint64_t) COUNTED_MAX);
     note_time(&x->out->summary, l->tick_s);
     note_time(&x->out->summary, l->last_tick_s);
 }
