@@ -49,7 +49,11 @@ def package_tests(steps: Steps) -> Iterator[Task]:
         return Task(f"package.roots.{scenario}", ["tests/package/test_roots.sh", BUILD, scenario], load,
                     (steps.program, downloads), ("chronos",))
 
-    yield dataclasses.replace(service("ansible"), timeout_s=5400)  # It runs many playbooks, one after the other.
+    # These run many playbooks, one after the other, with Debian's ansible-core and with the newest one.
+    for task in service("ansible"), service("ansible_upgrade", previous), service("ansible_adoption"):
+        yield dataclasses.replace(task, timeout_s=5400)
+        yield dataclasses.replace(task, name=f"{task.name}.newest", timeout_s=5400,
+                                  command=["tests/package/with_newest_ansible.py", *task.command])
     yield from (service("cron"), service("runbooks"), service("reboot_cleanup"),
                 service("hold_cluster", previous), service("hold_single", previous), service("downgrade", "0.4.0"),
                 service("deb_debian12", previous), service("deb_debian13"), service("rpm_debian12"),

@@ -12,18 +12,26 @@
         name: chronos
         tasks_from: drain
 
-    - name: Upgrade the system's packages
-      ansible.builtin.apt:
-        update_cache: true
-        upgrade: safe
+    - name: Patch the host
+      block:
+        - name: Upgrade the system's packages
+          ansible.builtin.apt:
+            update_cache: true
+            upgrade: safe
 
-    - name: Check that no node has failed in the meantime
-      ansible.builtin.import_role:
-        name: chronos
-        tasks_from: check_nodes
+        - name: Check that no node has failed in the meantime
+          ansible.builtin.import_role:
+            name: chronos
+            tasks_from: check_nodes
 
-    - name: Reboot
-      ansible.builtin.reboot:
+        - name: Reboot
+          ansible.builtin.reboot:
+
+      rescue:
+        - name: Report that the host stays drained
+          ansible.builtin.import_role:
+            name: chronos
+            tasks_from: fail_drained
 
     - name: Wait for the host, and undrain it
       ansible.builtin.import_role:

@@ -17,6 +17,7 @@ from tests.system.lib import checks
 
 EXAMPLE = pathlib.Path(__file__).resolve().parents[2] / "examples/ansible"
 ROLE = EXAMPLE / "roles/chronos"
+ANSIBLE = os.environ.get("ANSIBLE_PLAYBOOK", "ansible-playbook")
 ACCEPTED = "unreachable"
 
 
@@ -43,7 +44,7 @@ def run(plays, nodes, *options):
         hosts = {name: {"chronos_address": "10.0.0.1", **variables} for name, variables in nodes.items()}
         (home / "inventory.yml").write_text(yaml.safe_dump({"chronos_nodes": {"hosts": hosts}}), encoding="utf-8")
         done = subprocess.run(
-            ["ansible-playbook", "-i", "inventory.yml", "plays.yml", *options], cwd=home, stdin=subprocess.DEVNULL,
+            [ANSIBLE, "-i", "inventory.yml", "plays.yml", *options], cwd=home, stdin=subprocess.DEVNULL,
             capture_output=True, text=True, check=False, timeout=300,
             env={"PATH": os.environ["PATH"], "HOME": directory, "LC_ALL": "C.UTF-8", "ANSIBLE_HOME": directory,
                  "ANSIBLE_ROLES_PATH": str(ROLE.parent), "ANSIBLE_SSH_EXECUTABLE": shutil.which("false"),

@@ -74,10 +74,13 @@ runbooks() {
     suite "the procedures work" tools/hosts.sh outside tests/package/test_runbooks.py "$build/chronos"
 }
 
-ansible() {
+fleet() { # NAME SCRIPT [ARGUMENT]
     tools/hosts.sh init "$new"/*.deb cron openssh-server python3 python3-apt sudo
-    suite "Ansible manages a fleet" tools/hosts.sh outside tests/package/test_ansible.py
+    suite "$1" tools/hosts.sh outside "${@:2}"
 }
+ansible() { fleet "Ansible manages a fleet" tests/package/test_ansible.py; }
+ansible_adoption() { fleet "Ansible adopts single servers" tests/package/test_ansible_adoption.py; }
+ansible_upgrade() { fleet "Ansible upgrades a fleet" tests/package/test_ansible_upgrade.py "$old"/*.deb; }
 
 # 0.4.0 is the last release that cannot mirror crontabs, so a downgrade to it must return them to cron.
 downgrade() {

@@ -34,6 +34,7 @@ ELSEWHERE = {
     "Scaling from zero": ("image/test_kubelet.sh", "scale_from_zero"),
     "Preparing an image": ("package/clones.sh", "prepare-image"),
     "Repairing a clone": ("package/clones.sh", "repair-clone"),
+    "Adopting a server": ("package/test_ansible_adoption.py", "Adopting a server"),
     "Replacing a node": ("package/test_ansible.py", "Replacing a node"),
     "A cloned host": ("package/test_ansible.py", "A cloned host"),
     "CI jobs": ("system/security/test_sign_on.py", "test_ci"),

@@ -1,27 +1,7 @@
 ---
-# Sets chronos_seed to a node of the cluster. Every node of the inventory is asked, also with --limit, so that a
-# reinstalled first node cannot create a second cluster.
-- name: Ask the nodes for their cluster
-  ansible.builtin.shell: test -e /etc/chronos/chronos.yaml.started || exit 100; chronos status --output json
-  delegate_to: "{{ item }}"
-  loop: "{{ groups.chronos_nodes }}"
-  run_once: true
-  register: chronos_survey
-  changed_when: false
-  failed_when: false
-  ignore_unreachable: true
-  ignore_errors: true  # Otherwise, run_once stops the play at an unreachable node, despite ignore_unreachable.
-  check_mode: false
-
-- name: Choose a node
-  ansible.builtin.set_fact:
-    chronos_seed: "{{ chronos_answers[0].item | default(groups.chronos_nodes[0]) }}"
-    chronos_members: "{{ (chronos_answers[0].stdout | from_json).nodes if chronos_answers else [] }}"
-    chronos_is_new: "{{ chronos_reached | selectattr('rc', '==', 100) | list | length == groups.chronos_nodes | length }}"
-  vars:
-    chronos_reached: "{{ chronos_survey.results | selectattr('rc', 'defined') | list }}"
-    chronos_answers: "{{ chronos_reached | selectattr('rc', '==', 0) | list }}"
-  run_once: true
+# The services of a joined host may have been started since the first survey.
+- name: Find the cluster
+  ansible.builtin.import_tasks: survey.yml
 
 - name: Check that the cluster is available, or can be created
   ansible.builtin.assert:

@@ -19,26 +19,52 @@
     fail_msg: The cluster has two voters, and loses its quorum if one of them reboots. Add a third node.
   when: chronos_is_node and chronos_own_node.membership == 'voter'
 
-# If the drain had to stop a job, the command prints its result and exits with 1.
-- name: Drain the host
-  ansible.builtin.command: chronos {{ item.kind }} drain {{ item.id | quote }} --wait --timeout {{ chronos_drain_timeout | quote }} --output json
+# Releases before 0.9.0 lack the option.
+- name: Check whether the drain can ignore daemons
+  ansible.builtin.command: chronos worker drain --help
   delegate_to: "{{ chronos_contact }}"
-  loop: "{{ chronos_drains }}"
-  register: chronos_drained
-  changed_when: true
-  failed_when: chronos_drained.rc != 0 and 'all_ended_by_themselves' not in chronos_drained.stdout
-  when: not ansible_check_mode
+  register: chronos_drain_help
+  changed_when: false
+  check_mode: false
 
-- name: List the jobs that the drain has stopped
+# Ansible runs no rescue section after an interruption, or if it loses its connection to the host.
+- name: Announce the drain
   ansible.builtin.debug:
-    msg: "{{ chronos_stops | map(attribute='stdout') | map('from_json') | map(attribute='jobs') | flatten }}"
-  vars:
-    chronos_stops: "{{ chronos_drained.results | rejectattr('rc', '==', 0) | list }}"
-  when: not ansible_check_mode and chronos_stops | length > 0
-
-- name: Check that the host runs no job
-  ansible.builtin.import_tasks: wait.yml
-  vars:
-    chronos_awaited: >-
-      {{ chronos_node_problems or ('Jobs are still running on the host.' if chronos_own_worker.running else '') }}
+    msg: >-
+      {{ inventory_hostname }} is now drained, and stays drained if this run stops. {{ chronos_undrain_advice }}
+      {{ '' if chronos_drain_option else 'The release on %s cannot ignore @reboot daemons, so the drain waits up to %s for them.'
+                                         % (chronos_contact, chronos_drain_timeout) }}
   when: not ansible_check_mode
+
+- name: Drain the host, and wait for its jobs
+  when: not ansible_check_mode
+  block:
+    # If the drain had to stop a job, the command prints its result and exits with 1.
+    - name: Drain the host
+      ansible.builtin.command: >-
+        chronos {{ item.kind }} drain {{ item.id | quote }} --wait {{ chronos_drain_option }}
+        --timeout {{ chronos_drain_timeout | quote }} --output json
+      delegate_to: "{{ chronos_contact }}"
+      loop: "{{ chronos_drains }}"
+      register: chronos_drained
+      changed_when: true
+      failed_when: chronos_drained.rc != 0 and 'all_ended_by_themselves' not in chronos_drained.stdout
+
+    - name: List the jobs that the drain has stopped
+      ansible.builtin.debug:
+        msg: "{{ chronos_stops | map(attribute='stdout') | map('from_json') | map(attribute='jobs') | flatten }}"
+      vars:
+        chronos_stops: "{{ chronos_drained.results | rejectattr('rc', '==', 0) | list }}"
+      when: chronos_stops | length > 0
+
+    - name: Check that the host runs only daemons
+      ansible.builtin.import_tasks: wait.yml
+      vars:
+        chronos_daemons: "{{ (chronos_drained.results[-1].stdout | from_json).daemons | default([]) }}"
+        chronos_awaited: >-
+          {{ chronos_node_problems or ('Jobs are still running on the host. See "chronos job list --state running".'
+                                       if chronos_own_worker.running > chronos_daemons | length else '') }}
+
+  rescue:
+    - name: Report that the host stays drained
+      ansible.builtin.import_tasks: fail_drained.yml

@@ -73,6 +73,11 @@
     that: chronos_setup.rc == 0
     fail_msg: "{{ chronos_setup.stderr }}"
 
+# The feature level rises as soon as no member has a hold, so a node that joins during an upgrade needs one too.
+- name: Hold the feature level
+  ansible.builtin.import_tasks: hold.yml
+  when: chronos_is_node and chronos_is_held
+
 # After an interrupted run, a service may still be trying an expired token.
 - name: Start the services
   ansible.builtin.systemd:

@@ -30,7 +30,9 @@
     fi
     if test -e /etc/chronos/chronos.yaml && ! grep -qxF {{ chronos_header | quote }} /etc/chronos/chronos.yaml
     then echo unmanaged; fi
-    if test -e /etc/chronos/chronos.yaml.started; then echo node; fi
+    if grep -qs '^edition: 2' /etc/chronos/chronos.yaml; then echo edition; fi
+    if test -e /etc/chronos/chronos.yaml.started && { systemctl is-enabled --quiet chronos || systemctl is-active --quiet chronos; }
+    then echo node; fi
     if test -e {{ chronos_restart_marker }}; then echo interrupted; fi
   register: chronos_host
   changed_when: false
@@ -50,9 +52,26 @@
       unmanaged: >-
         This role did not write /etc/chronos/chronos.yaml. Copy its settings to chronos_settings and chronos_users,
         and add this line to the file: "{{ chronos_header }}" (without the quotes).
-        The next run then replaces the file, and the host gets edition 2.
-      node: This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
+        The next run then replaces the file, and the host gets edition 2. {{ chronos_adoption_advice }}
+      node: >-
+        This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
+        {{ chronos_adoption_advice }}
       package: Chronos is not installed. Set chronos_package to the path of the Debian package.
+
+- name: Examine the cluster
+  ansible.builtin.import_tasks: survey.yml
+
+# Release 0.8.0, whose feature level is 8, has added the setting.
+- name: Check that the edition does not prevent a downgrade
+  ansible.builtin.assert:
+    quiet: true
+    that: >-
+      'edition' in chronos_host.stdout_lines or chronos_members | length == 0
+      or chronos_surveyed.level | int >= 8 or chronos_surveyed.is_rising | bool
+    fail_msg: >-
+      The role would write "edition: 2" on {{ inventory_hostname }}, but the cluster has feature level
+      {{ chronos_surveyed.level }}, and the release of that level does not start with this setting. First complete the
+      upgrade with upgrade.yml and finalize.yml.
 
 - name: Install the package
   when: "'installed' not in chronos_host.stdout_lines"
@@ -60,12 +79,12 @@
     - name: Copy the package
       ansible.builtin.copy:
         src: "{{ chronos_package }}"
-        dest: /var/cache/apt/archives/
+        dest: "{{ chronos_package_copy }}"
         mode: "0644"
 
     - name: Install the package and its dependencies
       ansible.builtin.apt:
-        deb: /var/cache/apt/archives/{{ chronos_package | basename }}
+        deb: "{{ chronos_package_copy }}"
         update_cache: true
       when: not ansible_check_mode
 
@@ -75,12 +94,13 @@
 - name: Find or create the cluster
   ansible.builtin.import_tasks: cluster.yml
 
+# The filters intersect and difference do not keep the order of the hosts.
 - name: List the new hosts, and the running hosts that have new settings
   ansible.builtin.set_fact:
-    chronos_new_nodes: "{{ chronos_new | intersect(groups.chronos_nodes) }}"
-    chronos_new_workers: "{{ chronos_new | difference(groups.chronos_nodes) }}"
-    chronos_stale_nodes: "{{ chronos_stale | intersect(groups.chronos_nodes) }}"
-    chronos_stale_workers: "{{ chronos_stale | difference(groups.chronos_nodes) }}"
+    chronos_new_nodes: "{{ chronos_new | select('in', groups.chronos_nodes) | list }}"
+    chronos_new_workers: "{{ chronos_new | reject('in', groups.chronos_nodes) | list }}"
+    chronos_stale_nodes: "{{ chronos_stale | select('in', groups.chronos_nodes) | list }}"
+    chronos_stale_workers: "{{ chronos_stale | reject('in', groups.chronos_nodes) | list }}"
   vars:
     chronos_new: >-
       {{ ansible_play_batch | map('extract', hostvars) | rejectattr('chronos_host.stdout', 'search', 'joined')

@@ -32,6 +32,37 @@
     fail_msg: "{{ chronos_created.stderr }}"
   when: not ansible_check_mode
 
+- name: Read the state of the notifier {{ chronos_notifier_name }}
+  ansible.builtin.command: chronos notify get {{ chronos_notifier_name | quote }} --output json
+  delegate_to: "{{ chronos_seed }}"
+  register: chronos_found
+  no_log: true
+  changed_when: false
+  when: not ansible_check_mode
+
+# The test is repeated in later runs until the notifier has delivered, so that a repetition cannot hide a failure.
+- name: Test a notifier that is new or failing
+  when: not ansible_check_mode and (chronos_state.delivered_at_ms == 0 or chronos_state.error != '')
+  vars:
+    chronos_state: "{{ chronos_found.stdout | from_json }}"
+  block:
+    - name: Send a test to the notifier {{ chronos_notifier_name }}
+      ansible.builtin.command: chronos notify test {{ chronos_notifier_name | quote }}
+      delegate_to: "{{ chronos_seed }}"
+      register: chronos_tested
+      changed_when: false
+      failed_when: false
+
+    - name: Check the test of the notifier {{ chronos_notifier_name }}
+      ansible.builtin.assert:
+        quiet: true
+        that: chronos_tested.rc == 0
+        fail_msg: >-
+          The notifier {{ chronos_notifier_name }} cannot deliver: {{ chronos_tested.stderr }}. Repair its receiver, or the
+          notify settings in chronos_settings, and repeat the run.
+      ignore_errors: "{{ not chronos_notifier_test_fatal | bool }}"
+      any_errors_fatal: true
+
 - name: Report if the cluster lacks the notifier {{ chronos_notifier_name }}
   ansible.builtin.shell: command -v chronos && chronos notify get {{ chronos_notifier_name | quote }}
   delegate_to: "{{ chronos_seed }}"

@@ -40,14 +40,8 @@
         state: restarted
       loop: "{{ chronos_services }}"
 
-    # The cluster counts the previous process as connected until its lease expires.
-    - name: Wait until the new worker has connected  # noqa: command-instead-of-module
-      ansible.builtin.command: systemctl show --value --property=StatusText chronos-worker
-      register: chronos_worker_status
-      until: "' is connected to ' in chronos_worker_status.stdout"
-      retries: "{{ chronos_retries }}"
-      delay: 3
-      changed_when: false
+    - name: Wait until the new worker has connected
+      ansible.builtin.import_tasks: wait_for_worker.yml
 
     - name: Wait until the host is back
       ansible.builtin.import_tasks: wait.yml

@@ -19,5 +19,26 @@
   ansible.builtin.import_tasks: wait.yml
   vars:
     chronos_awaited: >-
-      {{ chronos_host_problems or chronos_cluster.active_alarms | selectattr('name', '==', 'worker_copy')
-         | selectattr('subject.id', '==', chronos_worker_id) | map(attribute='cause') | join('. ') }}
+      {{ chronos_host_problems or chronos_own_alarms | selectattr('name', '==', 'worker_copy') | map(attribute='cause') | join('. ') }}
+
+# The survey has missed a node that did not respond at that time.
+- name: Check that the host is in the same cluster as the others
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_surveyed.id in ['', chronos_cluster.cluster_id]
+    fail_msg: "{{ inventory_hostname }} and {{ chronos_seed }} belong to different clusters. {{ chronos_adoption_advice }}"
+
+- name: Check the certificates
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_alarm_problems == ''
+    fail_msg: "A certificate of {{ inventory_hostname }} is invalid, or expires soon. {{ chronos_alarm_problems }}"
+  vars:
+    chronos_listed_alarms: >-
+      {{ chronos_own_alarms | selectattr('name', 'in', ['certificate', 'ca_certificate', 'worker_certificate']) | list }}
+
+- name: Report if the host is drained  # noqa: ignore-errors
+  ansible.builtin.fail:
+    msg: "{{ inventory_hostname }} is drained, and starts no jobs. {{ chronos_undrain_advice }}"
+  when: chronos_own_worker.state == 'draining' or chronos_own_node.draining | default(false)
+  ignore_errors: true  # A drain can be intended.

@@ -10,6 +10,7 @@
   throttle: 5  # By default, sshd accepts 10 sessions on a connection.
   changed_when: false
   check_mode: false
+  ignore_unreachable: true
   ignore_errors: true  # The next task reports the cause.
 
 - name: Stop if the cluster is unhealthy

@@ -9,11 +9,12 @@ chronos_retries: "{{ chronos_wait_seconds | int // 3 }}"
 chronos_options: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | from_yaml | list }}"
 chronos_derived: "{{ lookup('ansible.builtin.file', role_path ~ '/vars/main.yml') | from_yaml | list }}"
 # The tasks register or set these variables, which still exist in a later play.
-chronos_results: [chronos_created, chronos_drained, chronos_first, chronos_found, chronos_handover, chronos_host,
-                  chronos_is_new, chronos_local, chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers,
-                  chronos_node_token, chronos_previous, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes,
-                  chronos_stale_workers, chronos_status, chronos_survey, chronos_undrained, chronos_worker_status,
-                  chronos_worker_token, chronos_written]
+chronos_results: [chronos_created, chronos_drain_help, chronos_drained, chronos_finalized, chronos_first, chronos_found,
+                  chronos_handover, chronos_hold, chronos_host, chronos_is_new, chronos_local, chronos_log_end,
+                  chronos_members, chronos_new_nodes, chronos_new_workers, chronos_node_token, chronos_previous,
+                  chronos_program, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes, chronos_stale_workers,
+                  chronos_status, chronos_survey, chronos_surveyed, chronos_tested, chronos_undrained, chronos_validated,
+                  chronos_versions, chronos_worker_status, chronos_worker_token, chronos_written]
 # hostvars lacks the variables of roles, so a derived name that appears there comes from the user.
 chronos_unknown: >-
   {{ (query('ansible.builtin.varnames', '^chronos_') | difference(chronos_options + chronos_derived + chronos_results)
@@ -21,6 +22,12 @@ chronos_unknown: >-
 
 # This file exists while a running host may have settings that its services have not read.
 chronos_restart_marker: /run/chronos-ansible-restart
+
+chronos_hold_file: /etc/systemd/system/chronos.service.d/hold.conf
+chronos_package_copy: /var/cache/apt/archives/{{ chronos_package | basename }}
+chronos_release: "{{ chronos_versions.stdout | from_json }}"
+chronos_is_held: "{{ chronos_members | selectattr('hold_level', 'defined') | selectattr('hold_level') | list | length > 0 }}"
+chronos_adoption_advice: To move a single server into the cluster, see "Adopting a server" in docs/operations/ansible.md.
 
 chronos_header: "# Ansible overwrites this file. Change the variable chronos_settings instead."
 chronos_own_settings:
@@ -45,55 +52,82 @@ chronos_worker_id: "{{ (chronos_local.stdout | from_json).worker }}"
 chronos_cluster: "{{ chronos_status.stdout | default('{}', true) | from_json }}"
 chronos_own_node: "{{ chronos_cluster.nodes | default([]) | selectattr('client_address', '==', chronos_listen) | first | default({}) }}"
 chronos_own_worker: "{{ chronos_cluster.workers | default([]) | selectattr('id', '==', chronos_worker_id) | first | default({}) }}"
+chronos_own_alarms: >-
+  {{ chronos_cluster.active_alarms | selectattr('node_id', '==', chronos_own_node.id | default(-1)) | list
+     + chronos_cluster.active_alarms | selectattr('subject.kind', '==', 'worker') | selectattr('subject.id', '==', chronos_worker_id) | list }}
 
 # The node on which the commands that concern this host run.
 chronos_contact: "{{ inventory_hostname if chronos_is_node else chronos_seed | default(groups.chronos_nodes[0]) }}"
 
+# From ansible-core 2.19 on, a template without output yields None. Each of these texts therefore starts with an empty string.
+
 # This text is empty if the cluster has a leader, and all its nodes are up.
 chronos_node_problems: >-
+  {{- '' -}}
   {%- if not chronos_cluster.leader_id | default(0) -%}
-    The cluster has no leader, or cannot be reached. {{ chronos_status.stderr | default('') }}
+    The cluster has no leader, or cannot be reached from {{ chronos_contact }}. Start its nodes, and see "journalctl -u chronos".
+    {{- ' ' ~ chronos_status.stderr | default(chronos_status.msg | default('')) -}}
   {%- else -%}
     {%- for node in chronos_cluster.nodes if not node.is_alive or node.quarantined -%}
-      Node {{ node.id }} at {{ node.client_address }} is {{ 'quarantined. ' if node.is_alive else 'down. ' }}
+      Node {{ node.id }} at {{ node.client_address }} is {{ 'quarantined. See "chronos status". ' if node.is_alive
+                                                            else 'down. Start it, or replace it if its machine is lost. ' }}
     {%- endfor -%}
     {%- for node in chronos_cluster.nodes if node.membership not in ['voter', 'learner'] -%}
-      Node {{ node.id }} is {{ node.membership ~ '. ' }}
+      Node {{ node.id }} at {{ node.client_address }} is {{ node.membership ~ '. Wait for that change to finish. ' }}
     {%- endfor -%}
     {{ chronos_cluster.open_change }}
   {%- endif -%}
 
-# This text is empty if, in addition, nothing is drained, this host's worker takes jobs, and there is no alarm.
+# This text is empty if no node or worker is drained.
+chronos_drain_problems: >-
+  {{- '' -}}
+  {%- for worker in chronos_cluster.workers if worker.state == 'draining' and worker.id not in chronos_ignored_drains -%}
+    Worker {{ worker.id }} is draining. Run "chronos worker undrain {{ worker.id ~ '". ' }}
+  {%- endfor -%}
+  {%- for node in chronos_cluster.nodes if node.draining -%}
+    Node {{ node.id }} is drained. Run "chronos cluster undrain {{ node.id ~ '". ' }}
+  {%- endfor -%}
+
+# This text has the cause and the first remedy of each alarm in chronos_listed_alarms that is not ignored.
+chronos_listed_alarms: "{{ chronos_cluster.active_alarms }}"
+chronos_alarm_problems: >-
+  {{- '' -}}
+  {%- for alarm in chronos_listed_alarms if alarm.name not in chronos_ignored_alarms -%}
+    Alarm {{ alarm.name }} of {{ [alarm.subject.kind, alarm.subject.id] | select | join(' ') }}: {{ alarm.cause ~ '. ' }}
+    {%- for action in alarm.actions[:1] -%}
+      {{ [action.text, action.command] | select | join(': ') | regex_replace('[.]?$', '. ', count=1) }}
+    {%- endfor -%}
+  {%- endfor -%}
+
+# This text is empty if all nodes are up, nothing is drained, this host's worker takes jobs, and there is no alarm.
 chronos_problems: >-
   {{- chronos_node_problems -}}
   {%- if chronos_cluster.leader_id | default(0) -%}
-    {%- for node in chronos_cluster.nodes if node.draining -%}
-      Node {{ node.id }} is {{ 'drained. ' }}
-    {%- endfor -%}
+    {{- chronos_drain_problems -}}
     {%- if chronos_own_worker.state | default('') != 'live' -%}
-      Worker {{ chronos_worker_id }} is {{ chronos_own_worker.state | default('unknown') ~ '. ' }}
+      Worker {{ chronos_worker_id }} of this host has the state {{ chronos_own_worker.state | default('unknown') ~ '. ' }}
     {%- endif -%}
-    {%- for worker in chronos_cluster.workers
-        if worker.state == 'draining' and worker.id not in chronos_ignored_drains + [chronos_worker_id] -%}
-      Worker {{ worker.id }} is {{ 'draining. ' }}
-    {%- endfor -%}
-    {%- for alarm in chronos_cluster.active_alarms if alarm.name not in chronos_ignored_alarms -%}
-      Alarm {{ alarm.name }}: {{ alarm.cause ~ '. ' }}
-    {%- endfor -%}
+    {{- chronos_alarm_problems -}}
   {%- endif -%}
 
 # This text is empty if this host's node and worker are connected to the cluster. They may be drained.
 chronos_host_problems: >-
+  {{- '' -}}
   {%- if not chronos_cluster.leader_id | default(0) -%}
     {{ chronos_node_problems }}
   {%- elif chronos_is_node and not (chronos_own_node.is_alive | default(false)
                                     and chronos_own_node.membership in ['voter', 'learner']) -%}
-    The cluster has no working node at {{ chronos_listen }}. See "journalctl -u chronos".
+    The cluster has no working node at {{ chronos_listen }}. On {{ inventory_hostname }}, see "journalctl -u chronos".
   {%- elif not chronos_own_worker.is_alive | default(false) -%}
-    Worker {{ chronos_worker_id }} is not connected to the cluster. See "journalctl -u chronos-worker".
+    Worker {{ chronos_worker_id }} is not connected to the cluster of {{ chronos_contact }}. On {{ inventory_hostname -}}
+    , see "journalctl -u chronos-worker".
   {%- endif -%}
 
 # The drain of a node does not always recognize the worker of its host, so that worker is also drained by name.
 chronos_drains: >-
   {{ ([{'kind': 'cluster', 'id': chronos_own_node.id}] if chronos_is_node else [])
      + [{'kind': 'worker', 'id': chronos_worker_id}] }}
+chronos_drain_option: "{{ '--ignore-daemons' if '--ignore-daemons' in chronos_drain_help.stdout else '' }}"
+chronos_undrain_advice: >-
+  To end the drain, run on a node:
+  {% for drain in chronos_drains | reverse %}chronos {{ drain.kind }} undrain {{ drain.id }}{{ '.' if loop.last else '; ' }}{% endfor %}
