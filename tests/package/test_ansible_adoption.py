@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""Goal: the role adopts single servers as the manual describes, and does not report success for a fleet that cannot work.
+"""Goal: the role adopts single servers as the manual describes, and reports a fleet that cannot work.
 
 Method: of the hosts of fleet.py, 1, 2 and 4 start as single servers, and 3 is new. The fleet that results then gets a
 notifier that cannot deliver, and an expired certificate.
@@ -32,7 +32,8 @@ def join(heading, host):
     token = re.search(r"chronos-join:\S+", on(1, "\n".join(invitation)))[0]
     for command in steps:
         # The last command of a procedure shows the result, which can take a moment.
-        on(host, f"until {command}; do sleep 1; done" if command.endswith(" status") else command.replace("TOKEN", token))
+        script = f"until {command}; do sleep 1; done" if command.endswith(" status") else command
+        on(host, script.replace("TOKEN", token))
 
 
 def test_single_servers(c, w):

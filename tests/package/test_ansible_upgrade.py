@@ -70,7 +70,8 @@ def test_failed_upgrade(c, w):
     c.check("--check predicts an upgrade", play.succeeded and play.changed[1], play)
     c.equal("and makes none", (releases(), on(1, f"ls -d {UNITS} || true")), (everywhere(OLD, OLD_LEVEL), ""))
 
-    on(2, f"mkdir {UNITS}; echo -e '[Service]\\nExecStartPre=sh -c \"chronos version | grep -qF {OLD}\"' >{UNITS}/x.conf")
+    on(2, f"mkdir {UNITS}; "
+          f"echo -e '[Service]\\nExecStartPre=sh -c \"chronos version | grep -qF {OLD}\"' >{UNITS}/x.conf")
     play = w.play(UPGRADE)
     c.check("a node that does not start with the new release stops the upgrade",
             play.fails_with(f"server2 did not return with release {NEW}") and play.reports("downgrade.yml"), play)

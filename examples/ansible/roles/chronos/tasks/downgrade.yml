@@ -19,7 +19,7 @@
       ansible.builtin.import_tasks: survey.yml
 
     # finalize.yml removes this file, so it shows the feature level if no node responds.
-    - name: Read the hold
+    - name: Read the hold  # noqa: command-instead-of-module
       ansible.builtin.command: sed -n 's/.*HOLD_LEVEL=//p' {{ chronos_hold_file }}
       register: chronos_hold
       changed_when: false

@@ -44,7 +44,7 @@
 - name: Test a notifier that is new or failing
   when: not ansible_check_mode and (chronos_state.delivered_at_ms == 0 or chronos_state.error != '')
   vars:
-    chronos_state: "{{ chronos_found.stdout | from_json }}"
+    chronos_state: "{{ (chronos_found.stdout | from_json).notifier }}"
   block:
     - name: Send a test to the notifier {{ chronos_notifier_name }}
       ansible.builtin.command: chronos notify test {{ chronos_notifier_name | quote }}
@@ -53,7 +53,7 @@
       changed_when: false
       failed_when: false
 
-    - name: Check the test of the notifier {{ chronos_notifier_name }}
+    - name: Check the test of the notifier {{ chronos_notifier_name }}  # noqa: ignore-errors
       ansible.builtin.assert:
         quiet: true
         that: chronos_tested.rc == 0
