@@ -78,8 +78,9 @@ def test_misspelled(c):
             rejected(found["one"]), ["chronos_cron", "chronos_notifier", "chronos_replace", "chronos_user"])
     c.check("and lists the valid ones", all(name in found["one"] for name in load(ROLE / "defaults/main.yml")), found)
     c.check("a derived value cannot be set", "chronos_retries" in rejected(found["two"]), found)
-    found = run(load(EXAMPLE / "patch.yml"), {"one": {"chronos_drain_timout": "1h"}})
-    c.equal("the patch night rejects one too", rejected(found["one"]), ["chronos_drain_timout"])
+    for playbook in "patch.yml", "upgrade.yml", "downgrade.yml", "finalize.yml":
+        found = run(load(EXAMPLE / playbook), {"one": {"chronos_drain_timout": "1h"}})
+        c.equal(f"{playbook} rejects one too", rejected(found["one"]), ["chronos_drain_timout"])
 
 
 def test_accepted(c):

@@ -6,8 +6,8 @@ notifier that cannot deliver, and an expired certificate.
 """
 import re
 
-from tests.package.fleet import (FLEET, HOOK, SHARED, World, ask, check_minutes, commands, is_healthy, leaks, ledger,
-                                 on, prepare_control_machine, wait_for_tick)
+from tests.package.fleet import (FLEET, HOOK, World, ask, check_minutes, commands, is_healthy, leaks, ledger, on,
+                                 prepare_control_machine, wait_for_tick)
 from tests.system.lib import checks, manual
 from tests.system.lib.cluster import FEATURE_LEVEL
 
@@ -103,10 +103,10 @@ def test_notifier(c, w):
 
 
 def test_certificate(c, w):
-    on(1, "cd /shared; openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout public.key "
+    on(2, "cd /shared; openssl req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout public.key "
           "-subj /CN=chronos.test -addext subjectAltName=DNS:chronos.test | "
-          "openssl x509 -req -key public.key -copy_extensions copy -days -1 -out public.crt")
-    (SHARED / "public.key").chmod(0o644)
+          "openssl x509 -req -key public.key -copy_extensions copy -days -1 -out public.crt && "
+          "chown chronos public.key")
     expired = {**w.variables["chronos_settings"],
                "tls": {"public_cert": "/shared/public.crt", "public_key": "/shared/public.key"}}
     command = f"{INSTALL} --limit server2"

@@ -72,7 +72,7 @@ def test_failed_upgrade(c, w):
 
     on(2, f"mkdir {UNITS}; "
           f"echo -e '[Service]\\nExecStartPre=sh -c \"chronos version | grep -qF {OLD}\"' >{UNITS}/x.conf")
-    play = w.play(UPGRADE)
+    play = w.play(UPGRADE, chronos_wait_seconds=15)
     c.check("a node that does not start with the new release stops the upgrade",
             play.fails_with(f"server2 did not return with release {NEW}") and play.reports("downgrade.yml"), play)
     c.equal("no further host has changed", [ask("version", host)["version"] for host in FLEET], [NEW, NEW, OLD, OLD])

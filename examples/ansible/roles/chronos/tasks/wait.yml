@@ -1,7 +1,7 @@
 ---
 # Reads the cluster's status until the text chronos_awaited is empty. If it does not become empty, the host fails.
 - name: Wait for the cluster
-  ansible.builtin.command: chronos status --output json
+  ansible.builtin.command: chronos status --timeout 3s --output json
   delegate_to: "{{ chronos_contact }}"
   register: chronos_status
   until: chronos_awaited | trim == ''
