@@ -31,7 +31,7 @@
 - name: Announce the drain
   ansible.builtin.debug:
     msg: >-
-      {{ inventory_hostname }} is now drained, and stays drained if this run stops. {{ chronos_undrain_advice }}
+      {{ inventory_hostname }} is being drained, and stays drained if this run stops. {{ chronos_undrain_advice }}
       {{ '' if chronos_drain_option else 'The release on %s cannot ignore @reboot daemons, so the drain waits up to %s for them.'
                                          % (chronos_contact, chronos_drain_timeout) }}
   when: not ansible_check_mode
