@@ -110,5 +110,33 @@ def test_address(c):
     c.equal("a replacement and a new address are accepted", [found["replaced"], found["new"]], [ACCEPTED] * 2)
 
 
+def test_problems(c):
+    """The texts of rare problems are templates that the tests on booted hosts do not reach."""
+    node = {"id": 1, "client_address": "10.0.0.1:7400", "is_alive": True, "quarantined": False, "membership": "voter",
+            "draining": False}
+    worker = {"id": "w", "state": "live", "is_alive": True}
+    alarm = {"name": "disk_full", "subject": {"kind": "node", "id": "1"}, "cause": "no space",
+             "actions": [{"text": "To see more", "command": "df"}]}
+    cases = {
+        "healthy": ({}, ""),
+        "leaderless": ({"leader_id": 0}, "no leader, or cannot be reached from leaderless"),
+        "quarantined": ({"nodes": [{**node, "quarantined": True}]}, "Node 1 at 10.0.0.1:7400 is quarantined."),
+        "joining": ({"nodes": [{**node, "membership": "catching_up"}]}, "is catching_up."),
+        "drained": ({"nodes": [{**node, "draining": True}]}, 'Run "chronos cluster undrain 1".'),
+        "absent": ({"workers": []}, 'On absent, see "journalctl -u chronos-worker".'),
+        "alarmed": ({"active_alarms": [alarm]}, "Alarm disk_full of node 1: no space. To see more: df."),
+    }
+    healthy = {"leader_id": 1, "nodes": [node], "workers": [worker], "active_alarms": [], "open_change": ""}
+    found = run([{"hosts": "all", "gather_facts": False,
+                  "vars_files": [str(ROLE / "defaults/main.yml"), str(ROLE / "vars/main.yml")],
+                  "tasks": [{"ansible.builtin.fail": {
+                      "msg": "<{{ chronos_problems | trim }}{{ chronos_host_problems | trim }}>"}}]}],
+                {name: {"chronos_status": {"stdout": json.dumps({**healthy, **changes})}}
+                 for name, (changes, _) in cases.items()},
+                "-e", json.dumps({"chronos_address": "10.0.0.1", "chronos_worker_id": "w"}))
+    for name, (_, text) in cases.items():
+        c.check(f"the problems of the case {name}", text in found[name] if text else found[name] == "<>", found[name])
+
+
 if __name__ == "__main__":
-    checks.run(test_results, test_misspelled, test_accepted, test_address)
+    checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems)

@@ -214,7 +214,7 @@ def is_healthy(c, when):
 
 def prepare_control_machine(c):
     """Unpacks the package's copy of the role, and writes the files that the hosts share."""
-    print(f"#       {must(ANSIBLE, '--version').splitlines()[0]}")
+    print(f"#       {must('env', 'LC_ALL=C.UTF-8', ANSIBLE, '--version').splitlines()[0]}")
     (SHARED / "updates").mkdir()
     package = next(STATE.glob("*.deb"))
     must("dpkg-deb", "--extract", package, HOME)

@@ -95,7 +95,7 @@ chronos_alarm_problems: >-
   {%- for alarm in chronos_listed_alarms if alarm.name not in chronos_ignored_alarms -%}
     Alarm {{ alarm.name }} of {{ [alarm.subject.kind, alarm.subject.id] | select | join(' ') }}: {{ alarm.cause ~ '. ' }}
     {%- for action in alarm.actions[:1] -%}
-      {{ [action.text, action.command] | select | join(': ') | regex_replace('[.]?$', '. ', count=1) }}
+      {{ ([action.text, action.command] | select | join(': ')).rstrip('.') ~ '. ' }}
     {%- endfor -%}
   {%- endfor -%}
 
