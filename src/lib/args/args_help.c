@@ -199,13 +199,32 @@ static void put_commands(struct page *p) {
 
 /* ---- options --------------------------------------------------------------------------------- */
 
+/* Prints the values of an option. If they do not fit on the line, a short page omits the last ones,
+ * and a full page gives them a line of their own. */
+static void put_choices(struct page *p, const char *const *choices) {
+    size_t len = 0;
+
+    for (size_t i = 0; choices[i]; i++)
+        len += 1 + strlen(choices[i]);
+    const bool fits = p->width == 0 || p->column + len <= p->width;
+
+    print(p, "%s", fits || p->is_short ? "" : "\n ");
+    for (size_t i = 0; choices[i]; i++) {
+        if (!fits && p->is_short && p->column + strlen(choices[i]) + strlen("||...") > p->width) {
+            print(p, "|...");
+            return;
+        }
+        print(p, "%c%s", i > 0 ? '|' : ' ', choices[i]);
+    }
+}
+
 /* Prints the left column of an option, such as "-o, --output table|json". */
 static void put_syntax(struct page *p, const struct arg_option *o) {
     print(p, o->alias ? "  -%c, " : "     %c", o->alias ? o->alias : ' ');
     print(p, "--%s", o->name);
-    for (size_t i = 0; o->choices && o->choices[i]; i++)
-        print(p, "%c%s", i > 0 ? '|' : ' ', o->choices[i]);
-    if (!o->choices && o->value_name)
+    if (o->choices)
+        put_choices(p, o->choices);
+    else if (o->value_name)
         print(p, " %s", o->value_name);
 }
 
