@@ -49,6 +49,8 @@ echo 'deb [trusted=yes] file:/shared/updates ./' >/etc/apt/sources.list
 rm -r /var/lib/apt/lists/*
 dpkg -i /shared/updates/patched_1.deb
 echo 'w+ /shared/events - - - - %H booted\\n' >/etc/tmpfiles.d/events.conf
+# If a drain covered the tick of an hourly or daily entry, `check` would warn until its next run.
+sed -i '/^[0-9]/d' /etc/crontab /etc/cron.d/*
 printf '%s root %s\\n' '* * * * *' /shared/tick @reboot 'uname -n >>/shared/reboots' >/etc/cron.d/ledger
 mkdir -p /etc/dpkg/dpkg.cfg.d
 echo "post-invoke='test ! -e /usr/bin/chronos || cp /shared/wrapper /usr/local/bin/chronos'" \\
