@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Measures three nodes under a lasting load from the TypeScript SDK. `make bench ARGS=steady` runs it.
 
-Retention removes jobs, and a schedule runs every second. The exit code is 1 if the throughput falls, memory or disk use
+Retention removes jobs, and a schedule runs every second. The exit code is 1 if a job's CPU time, memory or disk use
 grows, or the leader changes. docs/benchmarks.md describes the method."""
 import argparse
 import contextlib
@@ -16,7 +16,8 @@ import peers
 from peers import Figures
 
 MIB = 1 << 20
-THROUGHPUT_MIN = 0.9
+CPU_PERIODS = 3  # The CPU time is compared between the first and the last so many periods after the warm-up.
+CPU_GROWTH_MAX = 1.1
 GROWTH_MAX = 1.15
 
 
@@ -29,12 +30,26 @@ def disk_mib(directory: pathlib.Path) -> float:
     return total / MIB
 
 
+def cpu_us(servers: peers.Servers) -> float:
+    """Returns the CPU time that all threads of all nodes have used, including the time in the kernel."""
+    ticks = 0
+    for node in servers.processes:
+        fields = pathlib.Path(f"/proc/{node.pid}/stat").read_text("latin-1").rpartition(") ")[2].split()
+        ticks += int(fields[11]) + int(fields[12])
+    return ticks * 1e6 / os.sysconf("SC_CLK_TCK")
+
+
+def cpu_us_per_job(periods: list[Figures]) -> float:
+    return float(sum(p["cpu_us"] for p in periods) / sum(p["jobs"] for p in periods))
+
+
 def measure(servers: peers.Servers, addresses: str, options: argparse.Namespace) -> list[Figures]:
     """Runs the load and prints each period. Memory and disk are the peaks of any node in that period."""
     periods: list[Figures] = []
     memory = disk = 0.0
+    cpu = cpu_us(servers)
     command = ["node", str(peers.TASKS / "node_steady.mjs"), addresses, str(options.periods), str(options.seconds)]
-    print("PERIOD  JOBS PER S  P99 MS  MEMORY MIB  DISK MIB  STORED JOBS  TICKS  LATEST TICK MS  TERM")
+    print("PERIOD  JOBS PER S  CPU US PER JOB  P99 MS  MEMORY MIB  DISK MIB  STORED JOBS  TICKS  LATEST TICK MS  TERM")
     with subprocess.Popen(command, env=peers.clean_environment(), stdout=subprocess.PIPE, bufsize=0) as load:
         assert load.stdout
         while True:
@@ -44,13 +59,18 @@ def measure(servers: peers.Servers, addresses: str, options: argparse.Namespace)
                 continue
             if not (line := load.stdout.readline()):
                 break
+            cpu_before, cpu = cpu, cpu_us(servers)
             status = peers.status_of(addresses)
             p = {**json.loads(line), "memory_mib": memory, "disk_mib": disk, "term": status["term"],
-                 "stored": status["jobs_completed"]}
+                 "stored": status["jobs_completed"], "cpu_us": cpu - cpu_before}
+            if p["jobs"] == 0:
+                load.kill()
+                peers.fail(f"no job has run in period {len(periods) + 1}")
             periods.append(p)
             memory = disk = 0
-            print(f"{len(periods):6}{p['per_s']:12,.0f}{p['p99_ms']:8}{p['memory_mib']:12.0f}{p['disk_mib']:10.0f}"
-                  f"{p['stored']:13,}{p['ticks']:7}{p['late_ms']:16}{p['term']:6}", flush=True)
+            print(f"{len(periods):6}{p['per_s']:12,.0f}{cpu_us_per_job([p]):16.1f}{p['p99_ms']:8}"
+                  f"{p['memory_mib']:12.0f}{p['disk_mib']:10.0f}{p['stored']:13,}{p['ticks']:7}{p['late_ms']:16}"
+                  f"{p['term']:6}", flush=True)
     if load.returncode != 0:
         peers.fail("the load has failed")
     return periods
@@ -59,9 +79,9 @@ def measure(servers: peers.Servers, addresses: str, options: argparse.Namespace)
 def judge(periods: list[Figures], term: int) -> bool:
     """Prints the verdicts. The first period is the warm-up."""
     half = (len(periods) + 1) // 2
-    throughput = periods[-1]["per_s"] / periods[1]["per_s"]
-    verdicts = [(f"Throughput, last to second period: {throughput:.2f} (at least {THROUGHPUT_MIN})",
-                 throughput >= THROUGHPUT_MIN)]
+    growth = cpu_us_per_job(periods[-CPU_PERIODS:]) / cpu_us_per_job(periods[1:1 + CPU_PERIODS])
+    verdicts = [(f"CPU time of the nodes for a job, last {CPU_PERIODS} periods to periods 2 to {1 + CPU_PERIODS}: "
+                 f"{growth:.2f} (at most {CPU_GROWTH_MAX})", growth <= CPU_GROWTH_MAX)]
     for name, key in (("Memory", "memory_mib"), ("Disk", "disk_mib")):
         growth = max(p[key] for p in periods[half:]) / max(p[key] for p in periods[:half])
         verdicts.append((f"{name}, peak of the second half to that of the first: {growth:.2f} (at most {GROWTH_MAX})",
@@ -75,12 +95,14 @@ def judge(periods: list[Figures], term: int) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
-    parser.add_argument("--periods", type=int, default=10, choices=range(3, 10_000), metavar="N")
+    parser.add_argument("--periods", type=int, default=10, metavar="N")
     parser.add_argument("--seconds", type=int, default=60, help="the length of a period")
     parser.add_argument("--max-jobs", type=int, default=100_000, help="the number of finished jobs to keep")
     parser.add_argument("--follower", action="store_true", help="connect to a follower, not to the leader")
     parser.add_argument("--dir", default=".", help="keep the nodes' data below this directory")
     options = parser.parse_args()
+    if options.periods <= 2 * CPU_PERIODS:
+        parser.error(f"--periods must be at least {2 * CPU_PERIODS + 1}, so that the compared periods do not overlap")
     peers.output_of(peers.ROOT / "sdk/typescript/build.sh")
     with peers.Servers(options) as servers:
         addresses = peers.start_chronos(servers, options)

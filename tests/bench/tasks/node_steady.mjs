@@ -2,8 +2,9 @@
 //
 //     node_steady.mjs ADDRESSES PERIODS PERIOD_SECONDS
 //
-// After each period it prints {"per_s": ..., "p99_ms": ..., "ticks": ..., "late_ms": ...}. The latency is from the start
-// of a submit to the start of the handler. The lateness of a tick also ends at its handler, and is the period's maximum.
+// After each period it prints {"jobs": ..., "per_s": ..., "p99_ms": ..., "ticks": ..., "late_ms": ...}. The latency is from
+// the start of a submit to the start of the handler. The lateness of a tick also ends at its handler, and is the period's
+// maximum.
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App } from '../../../sdk/typescript/dist/index.mjs';
@@ -55,6 +56,7 @@ for (let i = 0; i < Number(periods); i++) {
   period = newPeriod();
   console.log(
     JSON.stringify({
+      jobs,
       per_s: (jobs * 1000) / (period.start - start),
       p99_ms: byMs.findIndex((count) => (seen += count) >= jobs * 0.99) + 1,
       ticks: late.length,
