@@ -27,7 +27,9 @@
 #define STAGE_MEMTABLES_MAX 2
 #define BLOCK_CACHE_BYTES (8 * MIB)
 #define BACKGROUND_JOBS_MAX 2
-#define LEVEL1_BYTES (64 * MIB)
+/* A flushed file spans all kinds of records, so its compaction rewrites the whole first level. That
+ * level is therefore small, and lasting records such as idempotency keys soon move below it. */
+#define LEVEL1_BYTES (8 * MIB)
 #define FILE_BYTES (16 * MIB)
 #define REMOVED_WINDOW 1024 /* records that follow each other */
 #define REMOVED_MANY 256    /* of them */
@@ -149,11 +151,12 @@ static void set_options(rocksdb_options_t *o) {
     rocksdb_options_set_is_fd_close_on_exec(o, 1);
 }
 
-/* Three settings have no function of their own in the C API. Closing must not flush (kv.h), or a
+/* Four settings have no function of their own in the C API. Closing must not flush (kv.h), or a
  * stop after a failed write would write again; and a file that is written waits for its own
  * write-back, or megabytes of it stand before the log's fdatasync after all. With a hint for each
  * first letter of keys, an insert searches from the one before: a third less work when jobs change.
- */
+ * Compactions start a new file for each first letter, so that removing jobs rewrites no other kind
+ * of record below the first level. */
 static int finish_options(struct rocks_config *c, const rocksdb_options_t *base,
                           struct errtext *reterr) {
     char *err = NULL;
@@ -162,6 +165,7 @@ static int finish_options(struct rocks_config *c, const rocksdb_options_t *base,
     rocksdb_get_options_from_string(
         base,
         "avoid_flush_during_shutdown=true;strict_bytes_per_sync=true;"
+        "sst_partitioner_factory={id=SstPartitionerFixedPrefixFactory;length=1};"
         "memtable_insert_with_hint_prefix_extractor=fixed:1;" INFO_LOG_OPTIONS,
         c->options, &err);
     if (!err)
