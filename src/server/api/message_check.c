@@ -3,13 +3,11 @@
 #include "base/codec.h"
 #include "lib/codec/wire.h"
 #include "base/utf8.h"
+#include "server/api/plain_unpack.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-
-/* Our deepest message is jobs[].spec.env[]: four levels. */
-#define MESSAGE_CHECK_DEPTH_MAX 8
 
 struct frame {
     const ProtobufCMessageDescriptor *desc;
@@ -176,11 +174,15 @@ struct bytes *message_repair(const ProtobufCMessageDescriptor *d, struct bytes *
 
 int message_unpack(const ProtobufCMessageDescriptor *d, struct slice message, struct arena *arena,
                    ProtobufCMessage **ret, struct errtext *reterr) {
-    ProtobufCMessage *m;
+    ProtobufCMessage *m = NULL;
 
-    if (message_check(d, message, reterr) != 0)
+    /* A failed attempt must not take capacity from protobuf-c, so it needs an empty arena. */
+    if (arena->used_bytes == 0 && !(m = plain_unpack(d, message, arena)))
+        arena_clear(arena);
+    if (!m && message_check(d, message, reterr) != 0)
         return MESSAGE_CHECK_BAD;
-    m = protobuf_c_message_unpack(d, arena_pb(arena), message.len, message.data);
+    if (!m)
+        m = protobuf_c_message_unpack(d, arena_pb(arena), message.len, message.data);
     if (!m) {
         errtext_set(reterr, "the request is not a valid %s", d->name);
         return MESSAGE_UNPACK_FAILED;

@@ -13,6 +13,8 @@
 
 #include <protobuf-c/protobuf-c.h>
 
+#define MESSAGE_CHECK_DEPTH_MAX 8 /* no request of the API is nested this deeply */
+
 enum { MESSAGE_CHECK_BAD = 1, MESSAGE_UNPACK_FAILED };
 
 /* 0; MESSAGE_CHECK_BAD with a sentence naming the field, or the offset of malformed bytes:
