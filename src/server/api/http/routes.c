@@ -11,32 +11,31 @@ const size_t routes_count = ARRAY_LEN(routes);
 
 /* ---- route lookup ---------------------------------------------------------------------------- */
 
-/* Returns the next segment of *@path, which must start with a slash, and advances *@path past
- * it. */
-static struct slice part_of(const char **path) {
-    const char *from = *path + 1;
-    size_t len = strcspn(from, "/");
+/* Returns the text of *@path up to the next slash, and advances *@path past that text. */
+static struct slice segment_of(const char **path) {
+    const struct slice segment = slice_of(*path, strcspn(*path, "/"));
 
-    *path = from + len;
-    return slice_of(from, len);
+    *path += segment.len;
+    return segment;
 }
 
+/* Returns true if @path matches @pattern, in which "{name}" stands for a whole segment. */
 static bool fits(const char *pattern, const char *path, struct route_match *m) {
     m->fields_count = 0;
-    while (*pattern == '/' && *path == '/') {
-        struct slice want = part_of(&pattern), got = part_of(&path);
+    while (*pattern != '\0') {
+        if (*pattern == '{') {
+            const struct slice want = segment_of(&pattern), got = segment_of(&path);
 
-        if (want.len > 0 && want.data[0] == '{') {
             if (got.len == 0)
                 return false;
             ASSERT(m->fields_count < ROUTE_FIELDS_MAX);
             m->fields[m->fields_count++] =
                 (struct route_field){slice_of(want.data + 1, want.len - 2), got};
-        } else if (want.len != got.len || memcmp(want.data, got.data, want.len) != 0) {
+        } else if (*pattern++ != *path++) {
             return false;
         }
     }
-    return *pattern == '\0' && *path == '\0';
+    return *path == '\0';
 }
 
 static void add_verb(struct route_match *m, const char *verb) {
