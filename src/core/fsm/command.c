@@ -11,6 +11,8 @@
 #include <string.h>
 
 #define FIELD_ITEMS 1
+/* A command up to this size is encoded in one pass. That covers 500 assignments or reports. */
+#define SMALL_COMMAND_BYTES (48 * 1024)
 #define STAMP_PLACEHOLDER UINT64_MAX /* proto3 would leave out a zero */
 
 /* Field 100, wire type fixed64, as a varint. */
@@ -20,6 +22,8 @@ STATIC_ASSERT(sizeof(stamp_tag) + 8 == COMMAND_STAMP_BYTES, "tag and value");
 
 int command_encode(const Chronos__Internal__V1__LogCommand *cmd, struct bytes **ret) {
     Chronos__Internal__V1__LogCommand copy;
+    uint8_t small[SMALL_COMMAND_BYTES];
+    const uint8_t *end;
     struct bytes *b;
     size_t n, packed;
 
@@ -28,13 +32,14 @@ int command_encode(const Chronos__Internal__V1__LogCommand *cmd, struct bytes **
     copy = *cmd;
     copy.version = FSM_COMMAND_VERSION;
     copy.now_ms = STAMP_PLACEHOLDER;
-    n = sparse_size(&copy.base);
+    end = sparse_try_pack(&copy.base, small, sizeof(small));
+    n = end ? (size_t) (end - small) : sparse_size(&copy.base);
     if (n > UINT32_MAX / 2)
         return ERR_LIMIT;
-    b = bytes_new(n);
+    b = end ? bytes_copy(small, n) : bytes_new(n);
     if (!b)
         return -ENOMEM;
-    packed = sparse_pack(&copy.base, b->data);
+    packed = end ? n : sparse_pack(&copy.base, b->data);
     ASSERT(packed == n);
     ASSERT(memcmp(b->data + n - COMMAND_STAMP_BYTES, stamp_tag, sizeof(stamp_tag)) == 0);
     *ret = b;

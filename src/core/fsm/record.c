@@ -15,31 +15,78 @@
 
 enum { MAP_KEY = 1, MAP_VALUE = 2 }; /* the field numbers of a map entry */
 
+/* Every node reads and writes a job's record at each transition, and reads its specification, so
+ * the loops over their tables are unrolled. A table is indexed by field number. */
+STATIC_ASSERT(ARRAY_LEN(record_job_fields) <= 320 && ARRAY_LEN(record_job_spec_fields) <= 320,
+              "raise the unroll counts below");
+
+/* Returns the tag at @p, or 0 unless it is complete after one or two bytes. */
+WIRE_INLINE unsigned short_tag(const uint8_t *p, const uint8_t *end) {
+    if (p[0] < 0x80)
+        return p[0];
+    return end - p > 1 && p[1] > 0 && p[1] < 0x80 ? (p[0] & 0x7fU) | (unsigned) p[1] << 7 : 0;
+}
+
+/* Decodes the first fields of the nonempty @bytes, for as long as they are well-formed varints or
+ * bytes in ascending order, as nodes write them. Returns their length. */
+WIRE_INLINE size_t decode_ascending(const struct wire_desc *table, size_t table_len,
+                                    struct slice bytes, void *out) {
+    const uint8_t *p = bytes.data, *end = p + bytes.len;
+    unsigned tag = short_tag(p, end);
+
+#pragma GCC unroll 320
+    for (unsigned i = 1; i < table_len; i++) {
+        const unsigned kind = table[i].kind;
+        const unsigned expected = i << 3 | (kind == WIRE_KIND_BYTES ? WIRE_LEN : WIRE_VARINT);
+        const uint8_t *next;
+
+        if (kind == WIRE_KIND_NONE || kind == WIRE_KIND_NESTED || kind == WIRE_KIND_FIXED64 ||
+            tag != expected)
+            continue;
+        next = wire_field_get(table[i], p + (expected < 0x80 ? 1 : 2), end, out);
+        if (!next)
+            break;
+        p = next;
+        if (p == end)
+            break;
+        tag = short_tag(p, end);
+    }
+    return (size_t) (p - bytes.data);
+}
+
 int record_decode(const struct record_shape *shape, struct slice bytes, void *out,
                   size_t *ret_offset) {
-    size_t ignored;
+    size_t done = 0, offset = 0;
+    int r;
 
     ASSERT(shape);
     ASSERT(out);
     memset(out, 0, shape->struct_bytes);
-    return wire_decode(bytes, shape->table, shape->len, out, ret_offset ? ret_offset : &ignored);
+    if (bytes.len > 0 && shape == &record_shape_job)
+        done = decode_ascending(record_job_fields, ARRAY_LEN(record_job_fields), bytes, out);
+    else if (bytes.len > 0 && shape == &record_shape_job_spec)
+        done =
+            decode_ascending(record_job_spec_fields, ARRAY_LEN(record_job_spec_fields), bytes, out);
+    if (done == bytes.len)
+        return 0;
+    r = wire_decode(slice_of(bytes.data + done, bytes.len - done), shape->table, shape->len, out,
+                    &offset);
+    if (r < 0 && ret_offset)
+        *ret_offset = done + offset;
+    return r;
 }
-
-/* Every node writes a job's record at each transition, so its loops are unrolled. The table is
- * indexed by field number. */
-STATIC_ASSERT(ARRAY_LEN(record_job_fields) <= 288, "raise the unroll counts below");
 
 static size_t job_bytes_max(const void *in) {
     size_t n = 0;
 
-#pragma GCC unroll 288
+#pragma GCC unroll 320
     for (size_t i = 1; i < ARRAY_LEN(record_job_fields); i++)
         n += wire_field_bytes_max(record_job_fields[i], in);
     return n;
 }
 
 static uint8_t *job_put(const void *in, uint8_t *p) {
-#pragma GCC unroll 288
+#pragma GCC unroll 320
     for (size_t i = 1; i < ARRAY_LEN(record_job_fields); i++)
         p = wire_field_put(record_job_fields[i], (uint32_t) i, in, p);
     return p;

@@ -8,9 +8,10 @@
 #include <errno.h>
 #include <string.h>
 
-/* A result of json_field(). */
-struct guess {
+/* The key of a member, with the result of json_field(). */
+struct name {
     const ProtobufCMessageDescriptor *message;
+    struct slice text; /* from the opening quote to the value */
     struct slice key;
     const ProtobufCFieldDescriptor *field;
 };
@@ -23,7 +24,7 @@ struct parser {
     struct arena *arena;
     size_t nodes, containers;
     struct errtext *reterr;
-    struct guess guesses[61];
+    struct name guesses[61];
 };
 
 static int fail_at(const struct parser *s, const uint8_t *at, const char *problem) {
@@ -299,17 +300,32 @@ static int check_repetition(struct parser *s, const struct json_node *n, const u
     return 0;
 }
 
-/* Returns the field for the member @key of the object @n. The elements of a list tend to have the
- * same members in the same order, so the field that came next the last time is tried first. */
-static const ProtobufCFieldDescriptor *field_of(struct parser *s, const struct json_node *n,
-                                                const ProtobufCMessageDescriptor *d,
-                                                struct slice key) {
+/* Parses the key of the next member of the object @n, and finds its field. The elements of a list
+ * tend to have the same members in the same order, so the text that came next the last time is
+ * tried first. */
+static int parse_name(struct parser *s, const struct json_node *n,
+                      const ProtobufCMessageDescriptor *d, struct name *ret) {
     const void *previous = n->last ? (const void *) n->last->field : (const void *) d;
-    struct guess *g = &s->guesses[(uintptr_t) previous / sizeof(void *) % ARRAY_LEN(s->guesses)];
+    struct name *g = &s->guesses[(uintptr_t) previous / sizeof(void *) % ARRAY_LEN(s->guesses)];
 
-    if (g->message != d || !slice_equal(g->key, key))
-        *g = (struct guess){.message = d, .key = key, .field = json_field(d, key)};
-    return g->field;
+    if (g->message == d && g->text.len < (size_t) (s->end - s->p) &&
+        memcmp(s->p, g->text.data, g->text.len) == 0) {
+        s->p += g->text.len;
+    } else {
+        const uint8_t *start = s->p;
+        struct slice key = {0};
+        int e = parse_key(s, &key);
+
+        if (e != 0)
+            return e;
+        *g = (struct name){.message = d,
+                           .text = slice_of(start, (size_t) (s->p - start)),
+                           .key = key,
+                           .field = json_field(d, key)};
+    }
+    skip_space(s);
+    *ret = *g;
+    return 0;
 }
 
 static int parse_message(struct parser *s, struct json_node *n,
@@ -325,10 +341,10 @@ static int parse_message(struct parser *s, struct json_node *n,
         const ProtobufCFieldDescriptor *f;
         struct json_node *child = NULL;
         const uint8_t *at = s->p;
-        struct slice key = {0};
+        struct name name = {0};
 
-        e = parse_key(s, &key);
-        f = e == 0 ? field_of(s, n, d, key) : NULL;
+        e = parse_name(s, n, d, &name);
+        f = name.field;
         /* Two unknown members are enough for any error, and searches stay short. */
         if (e == 0 && !f && ++unknown > 2) {
             (void) skip_value(s);
@@ -339,7 +355,7 @@ static int parse_message(struct parser *s, struct json_node *n,
         if (e != 0)
             return e;
         child->field = f;
-        child->key = key;
+        child->key = name.key;
         e = !f                                      ? parse_leaf(s, child, false)
             : f->label == PROTOBUF_C_LABEL_REPEATED ? parse_repeated(s, child, f)
                                                     : parse_value(s, child, f);

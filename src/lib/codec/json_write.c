@@ -269,13 +269,14 @@ static bool is_default(const ProtobufCFieldDescriptor *f, const void *at, const 
 
 /* The recursion is bounded, because no message in the schemas contains itself. */
 static void put_message(struct writer *w, const ProtobufCMessage *m) {
+    const ProtobufCFieldDescriptor *f;
     bool is_first = true;
 
     ASSERT(m);
     w->depth++;
     put_text(w, "{");
-    for (unsigned i = 0; i < m->descriptor->n_fields; i++) {
-        const ProtobufCFieldDescriptor *f = &m->descriptor->fields[i];
+    f = m->descriptor->fields;
+    for (unsigned left = m->descriptor->n_fields; left > 0; left--, f++) {
         const void *at = (const char *) m + f->offset;
         const void *quantifier = (const char *) m + f->quantifier_offset;
         bool is_repeated = f->label == PROTOBUF_C_LABEL_REPEATED;

@@ -118,13 +118,27 @@ size_t sparse_size(const ProtobufCMessage *m) {
 
 /* ---- encoding -------------------------------------------------------------------------------- */
 
+/* The following functions return the end of their output, or NULL if it might exceed @limit, which
+ * is an address. Each value requires space for VALUE_HEAD_BYTES_MAX, even if it takes less. */
+#define VALUE_HEAD_BYTES_MAX 15 /* a tag, and a number or a length */
+
+static inline bool fits(const uint8_t *p, size_t len, uintptr_t limit) {
+    return (uintptr_t) p + VALUE_HEAD_BYTES_MAX + len <= limit;
+}
+
+static uint8_t *put_fields(uint8_t *p, const ProtobufCMessage *m, uintptr_t limit);
+
 static uint8_t *put_slice(uint8_t *p, struct slice s) {
     return s.len > 0 ? mempcpy(p, s.data, s.len) : p;
 }
 
 /* Assumes that the length takes one byte, and moves the message if it takes more. */
-static uint8_t *put_message(uint8_t *p, const ProtobufCMessage *m) {
-    const size_t len = m ? sparse_pack(m, p + 1) : 0;
+static uint8_t *put_message(uint8_t *p, const ProtobufCMessage *m, uintptr_t limit) {
+    const uint8_t *end = m ? put_fields(p + 1, m, limit) : p + 1;
+
+    if (!end || !fits(end, 0, limit))
+        return NULL;
+    const size_t len = (size_t) (end - p) - 1;
 
     if (wire_varint_bytes(len) > 1)
         memmove(p + wire_varint_bytes(len), p + 1, len);
@@ -132,7 +146,7 @@ static uint8_t *put_message(uint8_t *p, const ProtobufCMessage *m) {
 }
 
 static uint8_t *put_field(uint8_t *p, const ProtobufCFieldDescriptor *f, const void *values,
-                          size_t count) {
+                          size_t count, uintptr_t limit) {
     const bool is_packed = f->flags & PROTOBUF_C_FIELD_FLAG_PACKED;
     const enum wire_type type = wire_type_of(f);
     const uint64_t tag = (uint64_t) f->id << 3;
@@ -141,10 +155,14 @@ static uint8_t *put_field(uint8_t *p, const ProtobufCFieldDescriptor *f, const v
     if (is_packed) {
         const size_t len = values_size(f, values, count);
 
+        if (!fits(p, len, limit))
+            return NULL;
         p = wire_put_varint(wire_put_varint(p, tag | WIRE_LEN), len);
         end = p + len;
     }
     for (size_t i = 0; i < count; i++) {
+        if (!p || !fits(p, 0, limit))
+            return NULL;
         if (!is_packed)
             p = wire_put_varint(p, tag | type);
         if (type == WIRE_VARINT) {
@@ -153,32 +171,41 @@ static uint8_t *put_field(uint8_t *p, const ProtobufCFieldDescriptor *f, const v
             put_le64(p, number_at(f, values, i));
             p += 8;
         } else if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
-            p = put_message(p, message_at(values, i));
+            p = put_message(p, message_at(values, i), limit);
         } else {
             const struct slice s = bytes_at(f, values, i);
 
-            p = put_slice(wire_put_varint(p, s.len), s);
+            p = fits(p, s.len, limit) ? put_slice(wire_put_varint(p, s.len), s) : NULL;
         }
     }
     ASSERT(!is_packed || p == end);
     return p;
 }
 
-size_t sparse_pack(const ProtobufCMessage *m, uint8_t *out) {
+static uint8_t *put_fields(uint8_t *p, const ProtobufCMessage *m, uintptr_t limit) {
     const ProtobufCFieldDescriptor *f = m->descriptor->fields;
-    uint8_t *p = out;
 
     for (unsigned left = m->descriptor->n_fields; left > 0; left--, f++) {
         const size_t count = count_of(m, f);
 
-        if (count > 0)
-            p = put_field(p, f, values_of(m, f), count);
+        if (count > 0 && !(p = put_field(p, f, values_of(m, f), count, limit)))
+            return NULL;
     }
     for (unsigned i = 0; i < m->n_unknown_fields; i++) {
         const ProtobufCMessageUnknownField *u = &m->unknown_fields[i];
 
+        if (!fits(p, u->len, limit))
+            return NULL;
         p = wire_put_varint(p, (uint64_t) u->tag << 3 | u->wire_type);
         p = put_slice(p, slice_of(u->data, u->len));
     }
-    return (size_t) (p - out);
+    return p;
+}
+
+size_t sparse_pack(const ProtobufCMessage *m, uint8_t *out) {
+    return (size_t) (put_fields(out, m, UINTPTR_MAX) - out);
+}
+
+uint8_t *sparse_try_pack(const ProtobufCMessage *m, uint8_t *out, size_t capacity) {
+    return put_fields(out, m, (uintptr_t) out + capacity);
 }

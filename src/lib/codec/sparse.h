@@ -14,3 +14,6 @@
 size_t sparse_size(const ProtobufCMessage *m);
 /* Encodes @m at @out, which must have space for sparse_size() bytes. Returns that length. */
 size_t sparse_pack(const ProtobufCMessage *m, uint8_t *out);
+/* Encodes @m at @out without measuring it first, and returns the end of the output. Returns NULL if
+ * the encoding exceeds @capacity bytes, and possibly if it comes within 15 bytes of that. */
+uint8_t *sparse_try_pack(const ProtobufCMessage *m, uint8_t *out, size_t capacity);

@@ -5,48 +5,36 @@
 
 #include <string.h>
 
-/* Every node reads several records for each transition. The helpers take and return the position,
- * NULL when the bytes are malformed, and are inlined, so that it stays in a register. */
-WIRE_INLINE const uint8_t *read_varint(const uint8_t *p, const uint8_t *end, uint64_t *ret) {
+/* This is an external definition, which is also inlined in this file. */
+__attribute__((always_inline)) extern inline struct wire_varint
+wire_long_varint(const uint8_t *p, const uint8_t *end) {
+    const size_t len = (size_t) (end - p);
     uint64_t v = 0;
 
-    if (p < end && *p < 0x80) { /* most tags, lengths and enums */
-        *ret = *p;
-        return p + 1;
-    }
 #pragma GCC unroll 10
-    for (unsigned shift = 0; shift < 64; shift += 7) {
-        uint8_t b;
-
-        if (p == end)
+    for (size_t i = 0; i < 10; i++) {
+        if (i == len || (i == 9 && p[i] > 1)) /* it is truncated, or exceeds 64 bits */
             break;
-        b = *p++;
-        v |= (uint64_t) (b & 0x7f) << shift;
-        if (b < 0x80) {
-            *ret = v;
-            return shift == 63 && b > 1 ? NULL : p; /* would not fit into 64 bits */
-        }
+        /* Subtracting 1 removes the continuation bit of the previous byte. */
+        v += ((uint64_t) p[i] - (i > 0)) << 7 * i;
+        if (p[i] < 0x80)
+            return (struct wire_varint){.next = p + i + 1, .value = v};
     }
-    return NULL;
+    return (struct wire_varint){0};
 }
 
 WIRE_INLINE const uint8_t *read_field(const uint8_t *p, const uint8_t *end, struct wire_field *f) {
-    uint64_t tag = 0, len = 0;
+    uint64_t tag = 0;
 
-    p = read_varint(p, end, &tag);
+    p = wire_read_varint(p, end, &tag);
     if (!p || tag >> 3 == 0 || tag >> 3 > 0x1fffffff)
         return NULL;
     f->number = (uint32_t) (tag >> 3);
     f->type = (enum wire_type)(tag & 7);
     if (f->type == WIRE_VARINT)
-        return read_varint(p, end, &f->value);
-    if (f->type == WIRE_LEN) {
-        p = read_varint(p, end, &len);
-        if (!p || len > (uint64_t) (end - p))
-            return NULL;
-        f->bytes = slice_of(p, (size_t) len);
-        return p + len;
-    }
+        return wire_read_varint(p, end, &f->value);
+    if (f->type == WIRE_LEN)
+        return wire_read_bytes(p, end, &f->bytes);
     if (f->type == WIRE_FIXED64 && end - p >= 8) {
         f->value = get_le64(p);
         return p + 8;
@@ -67,7 +55,7 @@ static int move_to(struct wire_reader *r, const uint8_t *p) {
 
 int wire_next_varint(struct wire_reader *r, uint64_t *ret) {
     ASSERT(r->p <= r->end);
-    return r->p == r->end ? WIRE_END : move_to(r, read_varint(r->p, r->end, ret));
+    return r->p == r->end ? WIRE_END : move_to(r, wire_read_varint(r->p, r->end, ret));
 }
 
 int wire_next(struct wire_reader *r, struct wire_field *ret) {

@@ -231,15 +231,14 @@ static int check_field(const struct field_rule *rule, ProtobufCMessage *m, struc
 
 static int check_message(const struct message_rules *rules, ProtobufCMessage *m,
                          struct errtext *e) {
+    const struct field_rule *rule = rules->fields;
+
     ASSERT(m->descriptor == rules->descriptor);
     m->n_unknown_fields = 0;
-    for (size_t k = 0; k < rules->count; k++) {
-        const struct field_rule *rule = &rules->fields[k];
-
+    for (size_t left = rules->count; left > 0; left--, rule++)
         if ((rule->required || rule->has_default || is_set(rule, m)) &&
             check_field(rule, m, e) != 0)
             return FIELD_RULES_BAD;
-    }
     return 0;
 }
 
@@ -286,12 +285,13 @@ static int sort_map(map_entry **entries, size_t *count, struct arena *arena) {
 
 int field_rules_sort_maps(const struct message_rules *rules, ProtobufCMessage *m,
                           struct arena *arena) {
-    for (size_t k = 0; k < rules->count; k++) {
-        const struct field_rule *rule = &rules->fields[k];
+    const struct field_rule *rule = rules->fields;
+
+    for (size_t left = rules->count; left > 0; left--, rule++) {
         struct values v;
         int r = 0;
 
-        if (!rule->has_maps)
+        if (!rule->has_maps || !is_set(rule, m))
             continue;
         v = values_of(rule, m);
         if (rule->is_map && v.count > 1)

@@ -123,14 +123,18 @@ int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role r
 }
 
 /* Returns line @number of j->requirements without its newline. A missing line is empty. */
-static struct slice line_of(const struct fsm_job *j, unsigned number) {
+static inline struct slice line_of(const struct fsm_job *j, unsigned number) {
     const char *p = j->requirements ? j->requirements : "";
 
-    for (; number > 0 && *p; number--) {
-        p = *p == '\n' ? p : strchrnul(p, '\n'); /* most lines are empty */
-        p += *p == '\n';
+    for (;; p++, number--) {
+        const char *end = *p == '\n' ? p : strchrnul(p, '\n'); /* most lines are empty */
+
+        if (number == 0)
+            return slice_of(p, (size_t) (end - p));
+        if (*end == '\0')
+            return slice_of(end, 0);
+        p = end;
     }
-    return slice_of(p, (size_t) (strchrnul(p, '\n') - p));
 }
 
 bool fsm_is_picky(const struct fsm_job *j) {

@@ -367,15 +367,61 @@ static void test_codec_is_protobuf(void **state) {
     buf_done(&b);
 }
 
+/* Appends random fields of @shape in ascending order to @p, and returns the end of the output. */
+static uint8_t *put_random_fields(struct rng *rng, const struct record_shape *shape, uint8_t *p) {
+    for (uint32_t i = 1; i < shape->len; i++) {
+        const unsigned kind = shape->table[i].kind;
+
+        if (!rng_chance(rng, kind == WIRE_KIND_NONE ? 2 : 150))
+            continue;
+        if (kind == WIRE_KIND_BYTES || kind == WIRE_KIND_NESTED)
+            p = wire_put_bytes(p, i, slice_of("12345678", rng_below(rng, 9)));
+        else if (kind == WIRE_KIND_FIXED64)
+            p = mempcpy(wire_put_varint(p, i << 3 | WIRE_FIXED64), "12345678", 8);
+        else
+            p = wire_put_varint(wire_put_varint(p, i << 3), rng_next(rng) >> rng_below(rng, 64));
+    }
+    return p;
+}
+
+/* Goal: the unrolled decoders of jobs and their specifications agree with wire_decode(). Method:
+ * random fields, of which some are unknown, repeated, corrupt or truncated. */
+static void test_unrolled_decoders(void **state) {
+    struct rng rng = rng_seed(1);
+    unsigned rejected = 0;
+
+    (void) state;
+    for (unsigned i = 0; i < 20000; i++) {
+        const struct record_shape *shape = i % 2 ? &record_shape_job : &record_shape_job_spec;
+        uint8_t bytes[8192], *end = put_random_fields(&rng, shape, bytes), *exact;
+        uint64_t got[512], expected[512] = {0};
+        size_t len, got_at = 0, expected_at = 0;
+        int r;
+
+        end = rng_chance(&rng, 200) ? put_random_fields(&rng, shape, end) : end;
+        len = (size_t) (end - bytes);
+        len = len > 0 && rng_chance(&rng, 200) ? rng_below(&rng, len) : len;
+        if (len > 0 && rng_chance(&rng, 300))
+            bytes[rng_below(&rng, len)] = (uint8_t) rng_next(&rng);
+        exact = malloc(MAX(len, (size_t) 1)); /* so that a sanitizer sees a read past the end */
+        assert_true(exact && shape->struct_bytes <= sizeof(got));
+        memcpy(exact, bytes, len);
+        r = wire_decode(slice_of(exact, len), shape->table, shape->len, expected, &expected_at);
+        assert_int_equal(record_decode(shape, slice_of(exact, len), got, &got_at), r);
+        assert_int_equal(got_at, expected_at);
+        assert_true(r < 0 || memcmp(got, expected, shape->struct_bytes) == 0);
+        rejected += r < 0;
+        free(exact);
+    }
+    assert_in_range(rejected, 2000, 10000);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_encode_stamp_check),
-        cmocka_unit_test(test_stamp_limits),
-        cmocka_unit_test(test_refused),
-        cmocka_unit_test(test_feature_level_check),
-        cmocka_unit_test(test_item_limit),
-        cmocka_unit_test(test_mutations),
-        cmocka_unit_test(test_describe),
+        cmocka_unit_test(test_encode_stamp_check),  cmocka_unit_test(test_stamp_limits),
+        cmocka_unit_test(test_unrolled_decoders),   cmocka_unit_test(test_refused),
+        cmocka_unit_test(test_feature_level_check), cmocka_unit_test(test_item_limit),
+        cmocka_unit_test(test_mutations),           cmocka_unit_test(test_describe),
         cmocka_unit_test(test_codec_is_protobuf),
     };
 

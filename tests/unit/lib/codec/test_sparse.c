@@ -3,6 +3,7 @@
 #include "lib/codec/sparse.h"
 
 #include "base/arena.h"
+#include "base/bytes.h"
 #include "base/rand.h"
 
 #include "chronos/internal/v1/command.pb-c.h"
@@ -98,6 +99,19 @@ static ProtobufCMessage *make(struct maker *k, const ProtobufCMessageDescriptor 
     return m;
 }
 
+/* Tries a random capacity, and checks that the bytes after it are not written. */
+static void check_try_pack(struct maker *k, const ProtobufCMessage *m, struct slice expected) {
+    const size_t bytes = expected.len + 64;
+    const size_t capacity =
+        rng_chance(&k->rng, 500) ? bytes - rng_below(&k->rng, 64) : rng_below(&k->rng, bytes);
+    uint8_t *out = zeroed(k, bytes);
+    const uint8_t *end = sparse_try_pack(m, out, capacity);
+
+    assert_true(end ? slice_equal(slice_of(out, (size_t) (end - out)), expected)
+                    : capacity < expected.len + 15);
+    assert_true(memcmp(out + capacity, zeroed(k, bytes), bytes - capacity) == 0);
+}
+
 static void compare(const ProtobufCMessageDescriptor *d) {
     struct maker k = {.rng = rng_seed(1), .arena.max_bytes = SIZE_MAX / 2};
 
@@ -111,6 +125,7 @@ static void compare(const ProtobufCMessageDescriptor *d) {
         assert_int_equal(sparse_size(m), len);
         assert_int_equal(sparse_pack(m, got), len);
         assert_true(memcmp(got, expected, len) == 0 && got[len] == 0);
+        check_try_pack(&k, m, slice_of(expected, len));
         arena_clear(&k.arena);
     }
     arena_done(&k.arena);
