@@ -145,7 +145,8 @@ def test_late_report(c, w):
             w.cluster.await_ready()
             request = processes.start([BIN, "job", "get", run_id, "-a", node.address])
             w.cluster.must("job", "list")
-            has_waited = not checks.poll_for(lambda: request.poll() is not None, 0.5, 0.05)
+            time.sleep(0.5)  # A limit that grew with the load would use up the node's own.
+            has_waited = request.poll() is None
         finally:
             w.worker.send_signal(signal.SIGCONT)
         return request.wait(60) == 0 and has_waited
