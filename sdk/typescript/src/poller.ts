@@ -36,8 +36,6 @@ const SAVE_REQUESTS_MAX = 2;
 /** New output of the running handlers is sent this often. */
 const OUTPUT_MS = 500;
 const OUTPUT_CHARACTERS_MAX = 1 << 19;
-/** A prefetched job is released if it waits this long for other handlers. */
-const BUSY_MS = 100;
 /** A job is released if it waits this long for the event loop. */
 const BLOCKED_MS = 500;
 /** A job is released if it waits this long for a handler process to start. */
@@ -153,7 +151,7 @@ class Poller {
   ) {
     this.transport = new Transport(options.settings);
     this.identity = identityText(options, options.extraQueues);
-    this.window = new Window(options.concurrency, options.prefetch);
+    this.window = new Window(options.concurrency, options.prefetch, options.prefetchMs);
     this.attempts = new Attempts(
       new Shared(options.memory),
       this.post.bind(this),
@@ -258,7 +256,7 @@ class Poller {
     const isStarting = this.capacity < concurrency;
     // The capacity also excludes the processes that run success hooks.
     const startingMs = STARTING_MS + (isIsolated && this.options.successTasks.length > 0 ? SUCCESS_HOOKS_MS : 0);
-    if (now - attempts.waitingSince() > (isBusy ? BUSY_MS : isStarting ? startingMs : BLOCKED_MS)) {
+    if (now - attempts.waitingSince() > (isBusy ? window.busyMs : isStarting ? startingMs : BLOCKED_MS)) {
       const cause = isStarting ? 'a handler process is starting' : "the worker's event loop is blocked";
       attempts.releaseUnstarted(isBusy ? 'the worker is busy with other jobs' : cause);
       window.shrink(attempts.running);

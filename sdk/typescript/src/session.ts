@@ -71,7 +71,7 @@ export class Session {
   #notification: NodeJS.Immediate | undefined;
 
   constructor({ settings, decode }: Client, registry: Registry, options: ResolvedOptions, { hooks, onIdle, ...common }: Common) {
-    const { concurrency, prefetch, name, pool, capturesLogs, drainTimeoutMs, queues, labels } = options;
+    const { concurrency, prefetch, prefetchMs, name, pool, capturesLogs, drainTimeoutMs, queues, labels } = options;
     const names = [...registry.tasks.keys()];
     if (options.plainNames) for (const task of names) this.#aliases.set(task.slice(registry.schemas.prefix.length), task);
     for (const task of names) this.#aliases.delete(task);
@@ -92,6 +92,7 @@ export class Session {
       successTasks: served.filter((task) => definitionOf(task)?.successHooks.length),
       concurrency,
       prefetch,
+      prefetchMs,
       idleMs: options.exitWhenIdleMs ?? Infinity,
       ...common,
       isIsolated: pool !== undefined,

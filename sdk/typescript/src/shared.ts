@@ -89,6 +89,7 @@ export interface PollerOptions {
   successTasks: readonly string[];
   concurrency: number;
   prefetch: number;
+  prefetchMs: number;
   /** The poller reports to the main thread when it has had no job for this long. */
   idleMs: number;
   /** If true, the process has other work, such as a web server, and the worker must not end it. */

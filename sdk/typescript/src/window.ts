@@ -1,7 +1,6 @@
 // Decides how many attempts a worker accepts. Each change costs the cluster a log entry, so changes are coarse.
 
-/** The worker prefetches the jobs that it completes in about this time. */
-const PREFETCH_MS = 30;
+const BUSY_MS_MIN = 100;
 /** After jobs with a rate for their key, the worker must receive only other jobs for this long before it prefetches. */
 const PAUSE_MS = 1000;
 
@@ -11,7 +10,7 @@ export class Window {
   private prefetch = 0;
   /** Prefetching resumes after this much more time. */
   private pauseMs = 0;
-  /** The recent peak of completions per PREFETCH_MS. */
+  /** The recent peak of completions per `prefetchMs`. */
   private rate = 0;
   /** The number of handlers that have finished since the last tick. */
   completions = 0;
@@ -21,6 +20,8 @@ export class Window {
   constructor(
     private readonly concurrency: number,
     private readonly prefetchMax: number,
+    /** The worker prefetches the jobs that it completes in about this time. */
+    private readonly prefetchMs: number,
   ) {
     this.limit = concurrency;
   }
@@ -29,13 +30,18 @@ export class Window {
     return this.limit + this.prefetch;
   }
 
+  /** A prefetched job is released if it waits this long for other handlers. */
+  get busyMs(): number {
+    return Math.max(3 * this.prefetchMs, BUSY_MS_MIN);
+  }
+
   get isReduced(): boolean {
     return this.limit < this.concurrency;
   }
 
   /** Adapts the prefetch to the rate of completions, so that a prefetched job waits only briefly. */
   tick(elapsedMs: number): void {
-    this.rate = Math.max((this.completions * PREFETCH_MS) / elapsedMs, this.rate / 2);
+    this.rate = Math.max((this.completions * this.prefetchMs) / elapsedMs, this.rate / 2);
     this.pauseMs -= elapsedMs;
     const most = this.pauseMs > 0 ? 0 : this.prefetchMax;
     const target = this.rate < 2 ? 0 : Math.min(2 ** Math.floor(Math.log2(this.rate)), most);

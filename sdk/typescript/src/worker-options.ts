@@ -30,6 +30,11 @@ export interface WorkerOptions {
   labels?: Readonly<Record<string, string>> | undefined;
   /** While handlers are short, the worker fetches up to this many jobs in advance: 1,024 by default, or 0 for none. */
   prefetch?: number | undefined;
+  /**
+   * The worker prefetches the jobs that it completes in this time: 30 by default, and at most 250. A larger value keeps it
+   * busy if the cluster's commits are slow. If you set it, `prefetch` has no default limit.
+   */
+  prefetchMs?: number | undefined;
   /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
   drainTimeoutMs?: number | undefined;
   /** The worker stops after it has had no job for this long. By default, it keeps running. */
@@ -73,6 +78,7 @@ const OPTIONS = [
   'name',
   'labels',
   'prefetch',
+  'prefetchMs',
   'drainTimeoutMs',
   'exitWhenIdleMs',
   'log',
@@ -84,6 +90,8 @@ const OPTIONS = [
   'maxMemoryMiB',
 ] as const;
 const SLOTS_MAX = 10_000;
+/** With a longer time, the worker would mistake the wait of a prefetched job for a blocked event loop. */
+const PREFETCH_MS_MAX = 250;
 
 type SessionOptions = Omit<WorkerOptions, 'queues'> & { queues?: readonly string[] | undefined };
 
@@ -164,6 +172,7 @@ export function resolveWorkerOptions(options: SessionOptions, registry: Registry
   const pool: PoolOptions | undefined = isolate
     ? { argv: argvOf(isolate, isEmbedded), size: concurrency, opensInspectors: inspects && isInspectable(), ...limits }
     : undefined;
+  const isLimitedByTime = options.prefetchMs !== undefined && options.prefetch === undefined;
   return {
     ...options,
     labels: appName && hasRoom ? { [APP_LABEL]: appName, ...options.labels } : options.labels,
@@ -172,7 +181,8 @@ export function resolveWorkerOptions(options: SessionOptions, registry: Registry
     drainTimeoutMs,
     capturesLogs,
     pool,
-    prefetch: Math.min(wholeNumber('prefetch', options.prefetch ?? 1024, 0), SLOTS_MAX - concurrency),
+    prefetch: Math.min(isLimitedByTime ? Infinity : wholeNumber('prefetch', options.prefetch ?? 1024, 0), SLOTS_MAX - concurrency),
+    prefetchMs: wholeNumber('prefetchMs', options.prefetchMs ?? 30, 1, PREFETCH_MS_MAX),
     name: options.name ?? os.hostname().replace(/[^\w.-]/g, '-').slice(0, 48),
   };
 }

@@ -36,6 +36,7 @@ test('invalid options are rejected by name', () => {
   assert.throws(() => app.task('a b', () => 1), /invalid task name/);
   assert.throws(() => app.task('b', {}), /must be its handler/);
   assert.throws(() => app.start({ concurrency: 0 }), /concurrency must be/);
+  assert.throws(() => app.start({ prefetchMs: 251 }), /prefetchMs must be a whole number from 1 to 250/);
   assert.throws(() => app.start({ queues: [] }), /queues is empty/);
   assert.throws(() => new Client({ address: 'ftp://127.0.0.1' }), /must start with http/);
   assert.throws(() => new Client({ address: 'http://127.0.0.1', tls: {} }), /is unencrypted/);
@@ -250,6 +251,16 @@ withApp('prefetching does not exceed the concurrency or repeat a job', async ({ 
   const results = await Promise.all(jobs.map((job) => job.result()));
   assert.deepEqual(results, inputs.map((n) => (n % 100 ? 2 * n : 'x'.repeat(n))));
   assert.deepEqual([peak, calls], [3, 1500]);
+});
+
+// By default, the worker would prefetch none of these jobs, because it completes fewer than two in 30 ms.
+withApp('prefetchMs enlarges the window, up to the option prefetch', async ({ task, start }) => {
+  const slow = task('slow', () => sleep(30));
+  const jobs = await slow.submitMany(Array.from({ length: 1000 }));
+  const id = await start({ concurrency: 1, prefetchMs: 250, prefetch: 3 }).ready();
+  const slots = await until(() => cli('worker', 'list').workers.find((worker) => worker.id === id && worker.slots > 1)?.slots);
+  assert.ok(slots <= 4, `the worker has ${slots} slots`);
+  await Promise.allSettled(jobs.map((job) => job.cancel()));
 });
 
 withApp('jobs with a rate for their key are not prefetched', async ({ app, queue, task, start }) => {
