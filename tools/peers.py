@@ -17,7 +17,8 @@ is the median of the ratios of the rounds or blocks, and favors Chronos if it is
 median with a confidence of at least 95%, and needs six rounds or more.
 
 If a comparison fails, the others still run, and the table has all finished rounds. The exit code is then 1. It is also
-1 if the comparison with etcd or RabbitMQ misses its target, because these guard against regressions.
+1 if the comparison with etcd or RabbitMQ misses its target without --sync-delay, because these guard against
+regressions.
 
 Missing Debian and npm packages are installed, but their services are not used. If PATH contains `postgres`, that server
 replaces Debian's. docs/benchmarks.md describes the method."""
@@ -332,7 +333,7 @@ def compare_etcd(options: argparse.Namespace) -> Iterator[Sample]:
                 lambda: {n: load(program, "etcd", leader(), n, options.seconds) for n in outstanding}]):
             for n in outstanding:
                 yield Sample(f"Submit, {n} outstanding", "etcd", GUARDS["etcd"] if n == 256 else None,
-                             ours[n], theirs[n], is_guard=True)
+                             ours[n], theirs[n], is_guard=not DELAY.ms)
 
 
 def compare_rabbitmq(options: argparse.Namespace) -> Iterator[Sample]:
@@ -344,7 +345,7 @@ def compare_rabbitmq(options: argparse.Namespace) -> Iterator[Sample]:
                 lambda: {n: load(program, "rabbitmq", address, n, options.seconds) for n in outstanding}]):
             for n in outstanding:
                 yield Sample(f"No-op job, {n} outstanding", "RabbitMQ", GUARDS["RabbitMQ"] if n == 256 else None,
-                             ours[n], theirs[n], is_guard=True)
+                             ours[n], theirs[n], is_guard=not DELAY.ms)
 
 
 @dataclasses.dataclass
@@ -467,9 +468,10 @@ def compare_bullmq(options: argparse.Namespace) -> Iterator[Sample]:
     prepare_node()
     peer, jobs = on_redis("BullMQ", "everysec"), NODE_JOBS * options.seconds
     # Only Chronos gets the longer history, which would take BullMQ minutes and can only slow it down.
-    for what, concurrency, history, target in (("TypeScript, concurrency 256", 256, jobs // 4, 5),
-                                               ("TypeScript, concurrency 4", 4, jobs // 4, 1),
-                                               ("TypeScript, 256, after 1M", 256, HISTORY_JOBS, 5)):
+    loads = [("TypeScript, concurrency 256", 256, jobs // 4, 5), ("TypeScript, concurrency 4", 4, jobs // 4, 1),
+             ("TypeScript, 256, after 1M", 256, HISTORY_JOBS, 5)]
+    # With a delay, the other two would take minutes in each round.
+    for what, concurrency, history, target in loads[:1] if DELAY.ms else loads:
         for ours, theirs in in_turns(options.rounds, [
                 functools.partial(chronos(options).measure, options, NODE_LOAD, concurrency, jobs, history),
                 functools.partial(peer.measure, options, NODE_LOAD, concurrency, jobs)]):
