@@ -17,6 +17,7 @@ from typing import Iterable, Iterator
 
 import sdk_rules
 import sdk_types
+from command_homes import HOMES, OWN_SYNTAX, SPECIFIED
 from limits import Limits, Quantity
 from methods import retry_class, role, routes
 from openapi import documented_path
@@ -26,6 +27,7 @@ from spec_options import SpecField, has_options, spec_fields
 
 # An option that this many commands share is listed once, at the top of the page.
 COMMON_OPTION_USES = 20
+OUTPUT_OPTIONS = "--json", "-o json", "--utc"
 
 Option = tuple[str, str]  # the syntax and the help
 
@@ -108,33 +110,67 @@ def command_link(path: str) -> str:
     return f"[{path}](#{path.replace(' ', '-')})"
 
 
+def option_name(option: Option) -> str:
+    return re.sub(r"^-\w, | .*", "", option[0])
+
+
 def option_names(options: Iterable[Option]) -> str:
-    return ", ".join(code(re.sub(r"^-\w, | .*", "", syntax)) for syntax, _ in options)
+    return ", ".join(code(option_name(option)) for option in options)
 
 
-def option_group(title: str, options: list[Option], printed: list[tuple[str, list[Option]]], path: str) -> list[str]:
+def option_group(title: str, options: list[Option], printed: list[tuple[str, list[Option]]], path: str,
+                 specified: set[str]) -> list[str]:
     """Returns the paragraphs for one group of options of the command `path`, and adds the group to `printed`.
 
     `printed` has the earlier groups with their commands. If one of them has most of these options, this group
-    links to it instead of repeating the descriptions.
+    links to it instead of repeating the descriptions. It likewise links to job-spec.md for the `specified` options.
     """
     other, others = max(printed or [("", [])], key=lambda earlier: len(set(options) & set(earlier[1])))
     shared = [option for option in options if option in others]
-    if len(shared) < 2 or len(shared) <= len(options) / 2:
+    if len(shared) <= len(options) / 2:
         shared = []
     own = [option for option in options if option not in shared]
     printed.append((path, options))
-    if not shared:
-        return [f"{title}:", option_table(own)]
-    if not own:
-        names = "the same as" if shared == others else f"{option_names(shared)}, as"
-        return [f"{title}: {names} for {command_link(other)}."]
-    return [f"{title}: {option_names(shared)}, as for {command_link(other)}, and these:", option_table(own)]
+    linked = [option for option in own if option_name(option) in specified and title != "Main options"]
+    own = [option for option in own if option not in linked]
+    names = "the same as" if shared == others and len(shared) > 1 else f"{option_names(shared)}, as"
+    syntaxes = ", ".join(code(syntax) + " (repeatable)" * text.endswith("(repeatable)") for syntax, text in linked)
+    clauses = [f"{names} for {command_link(other)}"] if shared else []
+    clauses += [f"{syntaxes}, as in the [specification](job-spec.md)"] if linked else []
+    start = f"{title}: {'; '.join(clauses)}"
+    return [f"{start}, and these:" if clauses else f"{title}:", option_table(own)] if own else [f"{start}."]
 
 
-def command_section(command: Command, common: list[Option], printed: list[tuple[str, list[Option]]]) -> str:
+def detail_paragraphs(command: Command, commands: list[Command]) -> list[str]:
+    """Returns the details of a command. Links replace the paragraphs that another page or an earlier command has."""
+    home, *starts = HOMES.get(command.path.removeprefix("chronos "), ("",))
+    own = [text for text in command.details if not text.startswith(tuple(starts))]
+    if len(own) + len(starts) != len(command.details):
+        raise SystemExit(f"command_homes.py: the entry for {command.path} does not match its --help")
+    paragraphs = []
+    for text in own:
+        first = next(other for other in commands if text in other.details)
+        if first is not command:
+            paragraphs.append(f"See also {command_link(first.path)}.")
+        else:
+            paragraphs.append(code_block(text) if re.search(r"^  ", text, re.M) else prose(text))
+    return [*dict.fromkeys(paragraphs), *([f"See {home}."] if home else [])]
+
+
+def distinct_examples(command: Command, commands: list[Command]) -> str:
+    """Returns the examples, except those that repeat the synopsis, or another example with other output options."""
+    if any(other.examples == command.examples for other in commands[:commands.index(command)]):
+        return ""
+    lines = command.examples.splitlines()
+    text = "\n".join(line for line in lines
+                     if not any(line == f"{other} {option}" for other in lines for option in OUTPUT_OPTIONS))
+    return "" if re.fullmatch(rf" *{command.path}( \w+)?", text) else text
+
+
+def command_section(command: Command, commands: list[Command], common: list[Option],
+                    printed: list[tuple[str, list[Option]]], specified: set[str]) -> str:
     heading = f"{'#' * min(command.path.count(' ') + 1, 4)} {command.path}"
-    details = [code_block(text) if re.search(r"^  ", text, re.M) else prose(text) for text in command.details]
+    details = detail_paragraphs(command, commands)
     if "<command>" in command.usage and not command.options:  # the index and the subcommands have the rest
         return "\n\n".join([heading, *details])
     has_arguments = command.usage.replace("[options]", "").strip() != command.path
@@ -144,28 +180,29 @@ def command_section(command: Command, common: list[Option], printed: list[tuple[
         parts.append("[Configuration](configuration.md) lists the options.")
     for title, options in command.options.items() if command.path != "chronos server" else ():
         if own := [option for option in options if option not in common]:
-            parts += option_group(title, own, printed, command.path)
+            parts += option_group(title, own, printed, command.path, specified if command.path in SPECIFIED else set())
     if len(shared) < len(common):
         parts.append(f"[Common options](#common-options): {option_names(shared) or 'none'}.")
-    if command.examples.strip() != command.path:
-        parts.append(code_block(command.examples))
+    parts.append(code_block(distinct_examples(command, commands)))
     return "\n\n".join(part for part in parts if part)
 
 
-def cli_page(program: pathlib.Path) -> str:
+def cli_page(program: pathlib.Path, schema: Schema) -> str:
     _, *commands = read_commands(program, [])
     uses = collections.Counter(option for command in commands for group in command.options.values() for option in group)
     common = [option for option, count in uses.items() if count >= COMMON_OPTION_USES]
     printed: list[tuple[str, list[Option]]] = []
+    fields = [*spec_fields(schema, "JobSpec"), *spec_fields(schema, "ScheduleSpec")]
+    specified = {f"--{field.option}" for field in fields} - OWN_SYNTAX
     return page(
         "Commands", "the --help texts",
-        "`--help` after a command prints the same information. A synopsis is shown if a command takes arguments.\n"
+        "`--help` after a command prints its whole description. A synopsis is shown if a command takes arguments.\n"
         "[Command-line conventions](cli-conventions.md) covers exit codes, addresses, retries, output formats and "
         "units.",
         table("Command, Purpose", ((command_link(c.path), sentence(c.summary))
                                    for c in commands if c.path.count(" ") == 1)),
         "## Common options", "A command accepts all of these options, unless its section lists its common options.",
-        option_table(common), *(command_section(command, common, printed) for command in commands))
+        option_table(common), *(command_section(c, commands, common, printed, specified) for c in commands))
 
 
 # ---- configuration.md and metrics.md
@@ -324,7 +361,7 @@ def routes_page(schema: Schema) -> str:
 def pages(build: pathlib.Path) -> dict[pathlib.Path, str]:
     schema = Schema()
     rows = [line.split("\t") for line in output(build / "tests/print_tables").splitlines()]
-    texts = {"cli.md": cli_page(build / "chronos"),
+    texts = {"cli.md": cli_page(build / "chronos", schema),
              "configuration.md": configuration_page([row for row in rows if row[0] != "metric"]),
              "metrics.md": metrics_page([row for row in rows if row[0] == "metric"]),
              "job-spec.md": job_spec_page(schema), "http-routes.md": routes_page(schema)}

@@ -33,8 +33,8 @@ NOTES = {
     "limits.jobs_per_call": "It also applies to `RetryJobs`.",
     "limits.watch_events": "See [Lists and watches](consistency.md#lists-and-watches).",
     "limits.connections": 'Further connections are closed at once: the client reports `UNAVAILABLE` with "Socket '
-                          'closed" or "reset", and the node logs the reason. Each connection needs a file descriptor.'
-                          " The node raises its own limit as far as it may, and warns if that is not enough.",
+                          'closed" or "reset", and the node logs the reason. The node warns if it has too few '
+                          "[file descriptors](resource-use.md#file-descriptors-and-other-limits).",
     "limits.connections_per_address": "An address is one IPv4 address or one IPv6 /64 network. This keeps one host "
                                       "from using all of `limits.connections`.",
     "wal.segment_bytes": "It must be a multiple of 4KiB.",
@@ -49,8 +49,7 @@ NOTES = {
     "worker.heartbeat_interval": "The node sends this value to every worker that connects to it.",
     "worker.lease": "It must be at least twice `worker.heartbeat_interval`. The node sends it to every worker that "
                     "connects to it.",
-    "worker.lost_after": "It must be at least `worker.lease`. If you set only `worker.lease`, this setting gets the "
-                         "same value. A job's own `lost_after` takes precedence.",
+    "worker.lost_after": "It must be at least `worker.lease`. A job's own `lost_after` takes precedence.",
     "worker.cron_grace": "`worker.drain_grace` limits it too. It also applies to other jobs with `like_cron`.",
     "worker.complete_after_stop": "Set it only if no command exits with 0 when it is interrupted. It does not apply to "
                                   "`@reboot` entries.",
