@@ -53,7 +53,7 @@ class Link:
                      f"Content-Length: {len(body)}\r\n\r\n".encode() + body)
         head = (await reader.readuntil(b"\r\n\r\n")).lower()
         text = await reader.readexactly(int(head.split(b"content-length:")[1].split()[0]))
-        if head.split()[1] == b"504" and path == "/v1/workers/poll":  # The machine is overloaded.
+        if head.split()[1] in (b"503", b"504") and path == "/v1/workers/poll":  # The machine is overloaded.
             return await self.send(path, value)
         if not head.split()[1].startswith(b"2"):
             raise Rejected(f"{path}: {text[:300]!r}")

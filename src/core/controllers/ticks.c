@@ -53,8 +53,9 @@ struct zones *ticks_zones(const struct replica *r) {
     return ticks_of(r)->zones;
 }
 
-int64_t ticks_earliest_ms(const struct replica *r, const struct fsm_schedule *s) {
-    return s->host != 0 ? s->host_next_s * 1000 : ticker_earliest_ms(ticks_of(r)->ticker, s->seq);
+int64_t ticks_earliest_ms(const struct replica *r, const struct fsm_schedule *s, size_t *io_hint) {
+    return s->host != 0 ? s->host_next_s * 1000
+                        : ticker_earliest_ms(ticks_of(r)->ticker, s->seq, io_hint);
 }
 
 uint64_t ticks_steps(const struct replica *r) {

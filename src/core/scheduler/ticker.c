@@ -171,9 +171,13 @@ int64_t ticker_next_due_ms(const struct ticker *t) {
     return t->heap.count > 0 ? t->heap.slots[0].due_ms : INT64_MAX;
 }
 
-int64_t ticker_earliest_ms(const struct ticker *t, uint64_t seq) {
-    const struct entry *e = u64map_get(&t->by_seq, seq);
+int64_t ticker_earliest_ms(const struct ticker *t, uint64_t seq, size_t *io_hint) {
+    const struct entry *e = *io_hint < t->by_seq.count ? t->entries[*io_hint] : NULL;
 
+    if (!e || e->seq != seq)
+        e = u64map_get(&t->by_seq, seq);
+    if (e)
+        *io_hint = e->index + 1UL;
     if (!e || e->plan != 0 || e->catch_up || e->postponed || t->refreshed != REFRESHED_ALL)
         return INT64_MIN;
     return e->heap_pos > 0 ? t->heap.slots[e->heap_pos - 1].due_ms : INT64_MAX;

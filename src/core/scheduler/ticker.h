@@ -161,8 +161,9 @@ void ticker_alarm_done(struct ticker *t, uint64_t seq);
  */
 
 /* Returns a time before which the schedule @seq has no run to start. That is INT64_MAX if it has no
- * further tick, and INT64_MIN if the time is unknown. */
-int64_t ticker_earliest_ms(const struct ticker *t, uint64_t seq);
+ * further tick, and INT64_MIN if the time is unknown. *@io_hint may have any value. A caller that
+ * keeps it between calls for ascending numbers avoids most lookups. */
+int64_t ticker_earliest_ms(const struct ticker *t, uint64_t seq, size_t *io_hint);
 /* Returns when the oldest run of the schedule @seq without an outcome was due, if that was before
  * @before_ms, and otherwise 0. If ticks are being recorded (@is_processing), a schedule with the
  * missed policy `all` is exempt, because it catches up at a limited rate. */

@@ -168,7 +168,7 @@ static void check_schedule(struct fsm *f, const struct fsm_schedule *s, struct s
 
 void schedules_check_all(struct fsm *f, const struct schedules_recount *c) {
     struct schedules_recount expected = {0};
-    uint64_t n = 0, paused = 0;
+    uint64_t n = 0, paused = 0, health_counts[UINT8_MAX + 1] = {0};
     struct schedule_work w = {0};
     struct arena arena = {.max_bytes = SIZE_MAX / 2};
 
@@ -177,6 +177,7 @@ void schedules_check_all(struct fsm *f, const struct schedules_recount *c) {
         ASSERT(s->next ? s->next->prev == s && s->next->seq > s->seq : f->schedule_set->last == s);
         arena_clear(&arena);
         paused += s->paused;
+        health_counts[s->health]++;
         check_schedule(f, s, &w, &arena, &expected);
     }
     arena_done(&arena);
@@ -185,6 +186,7 @@ void schedules_check_all(struct fsm *f, const struct schedules_recount *c) {
     ASSERT(n == c->names);
     ASSERT(n == f->schedules.count);
     ASSERT(paused == f->schedules_paused);
+    ASSERT(memcmp(health_counts, f->schedule_set->health_counts, sizeof(health_counts)) == 0);
     ASSERT(expected.open_jobs == c->open_jobs);
     ASSERT(expected.lines == c->lines);
     ASSERT(expected.revisions == c->revisions);

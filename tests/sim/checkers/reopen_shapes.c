@@ -620,6 +620,7 @@ SHAPE(schedule_shape,
     SAME(skips_days), SAME(postponed), SAME(boot_deferred),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
+    SAME(counted),
     CUSTOM(next, schedule_next),
     CUSTOM(prev, schedule_prev));
 #undef SHAPE_TYPE
@@ -664,7 +665,7 @@ SHAPE(schedule_set_shape,
     CUSTOM(first, first_schedule), CUSTOM(last, last_schedule), STRUCT(follow, follow_shape),
     STRUCT(deadlines, deadlines_shape), U64MAP(unwell, schedule_shape),
     U64MAP(troubled, schedule_shape), U64MAP(at_boot, schedule_shape),
-    U64MAP(by_host, schedule_shape), U64MAP(deferred, schedule_shape),
+    U64MAP(by_host, schedule_shape), U64MAP(deferred, schedule_shape), SAME(health_counts),
     LOCAL(slabs), LOCAL(unused)); /* the allocator */
 #undef SHAPE_TYPE
 

@@ -2,7 +2,7 @@
 """Queries that skip most records of a large cluster.
 
 Goal: their results equal those of a plain listing, `check` counts every failing schedule, and `status` summarizes a
-large fleet. Method: one real node with 2,150 schedules, 70 workers and 9,000 jobs.
+large fleet. Method: one real node with 3,350 schedules, 70 workers and 9,000 jobs.
 """
 import json
 import random
@@ -20,8 +20,8 @@ SCHEDULES, FAILING, WORKERS = 2000, 1100, 60
 
 
 class World(Fixture):
-    def post(self, path, body):
-        status, response = post(self.node.address, path, body)
+    def post(self, path, body, token=""):
+        status, response = post(self.node.address, path, body, token or self.cluster.token)
         if status >= 300:
             raise checks.Abort(f"{path}: {response}")
         return response
@@ -30,13 +30,22 @@ class World(Fixture):
         with ThreadPoolExecutor(16) as pool:
             list(pool.map(lambda request: self.post(*request), requests))
 
-    def listing(self, method, field, **filters):
+    def listing(self, method, field, token="", **filters):
         page = {"next_page_token": ""}
         while True:
-            page = self.post(method, {"page_size": 300, "page_token": page["next_page_token"], **filters})
+            page = self.post(method, {"page_size": 300, "page_token": page["next_page_token"], **filters}, token)
             yield from page[field]
             if not page["next_page_token"]:
                 return
+
+    def check_next_runs(self, c, what, token="", **filters):
+        everything = sorted((s["next_run_ms"], s["spec"]["name"])
+                            for s in self.listing("ListSchedules", "schedules", token, **filters) if s["next_run_ms"])
+        c.require(f"{what}: some schedules will run", everything)
+        for size in (1, 5, 100):
+            page = self.post("ListSchedules", {"soonest_first": True, "page_size": size, **filters}, token)
+            c.equal(f"{what}: the next {size} are ordered by time and name",
+                    [(s["next_run_ms"], s["spec"]["name"]) for s in page["schedules"]], everything[:size])
 
     def submit_tasks(self, count, **fields):
         jobs = [{"spec": {"task": {"name": "waits"}, **fields}}] * count
@@ -48,25 +57,31 @@ def test_next_runs(c, w):
     w.post_all([("schedules", {"spec": {
         "name": f"s{k}", "cron": [f"{rng.randrange(60)} {rng.randrange(12)} * * *"], "time_zone": "UTC",
         "start_ms": FUTURE_MS, "spread_ms": rng.choice([0, 0, 600_000]), "labels": {"team": f"t{k % 100}"},
-        "job": {"task": {"name": "tick"}}}}) for k in rng.sample(range(SCHEDULES), SCHEDULES)])
+        "job": {"task": {"name": "tick"}, "queue": f"q{k % 9}"}}}) for k in rng.sample(range(SCHEDULES), SCHEDULES)])
     w.post_all([(f"schedules/s{k}/pause", {"until_ms": k % 2 * (FUTURE_MS + DAY_MS // 96)})
                 for k in range(0, SCHEDULES, 7)])
-    everything = sorted((s["next_run_ms"], s["spec"]["name"], s["spec"]["labels"])
-                        for s in w.listing("ListSchedules", "schedules") if s["next_run_ms"])
-    for size, labels in ((1, {}), (5, {}), (100, {}), (5, {"team": "t3"}), (100, {"team": "t3"})):
-        page = w.post("ListSchedules", {"soonest_first": True, "page_size": size, "labels": labels})
-        c.equal(f"the next {size} with the labels {labels} are ordered by time and name",
-                [s["spec"]["name"] for s in page["schedules"]],
-                [name for _, name, own in everything if labels in ({}, own)][:size])
+    w.check_next_runs(c, "all")
+    w.check_next_runs(c, "with a label", labels={"team": "t3"})
 
 
 def test_simultaneous_runs(c, w):
-    names = [f"midnight{k:03}" for k in range(150)]
-    for name in reversed(names):
-        w.post("schedules", {"spec": {"name": name, "cron": ["0 0 * * *"], "time_zone": "UTC",
-                                      "start_ms": FUTURE_MS - 2 * DAY_MS, "job": {"task": {"name": "tick"}}}})
-    page = w.post("ListSchedules", {"soonest_first": True, "page_size": 5})
-    c.equal("the names decide among many simultaneous runs", [s["spec"]["name"] for s in page["schedules"]], names[:5])
+    for days, count in ((2, 150), (4, 1200)):  # The node reads a few ties by number, and many by name.
+        names = [f"tie{days}-{k:04}" for k in range(count)]
+        w.post_all([("schedules", {"spec": {
+            "name": name, "cron": ["0 0 * * *"], "time_zone": "UTC", "start_ms": FUTURE_MS - days * DAY_MS,
+            "labels": {"team": f"t{k % 10}"}, "job": {"task": {"name": "tick"}, "queue": f"q{k % 9}"}}})
+            for k, name in enumerate(random.Random(3).sample(names, count))])
+        page = w.post("ListSchedules", {"soonest_first": True, "page_size": 5})
+        c.equal(f"the names decide among {count} simultaneous runs", [s["spec"]["name"] for s in page["schedules"]],
+                names[:5])
+        w.post(f"schedules/{names[0]}/rename", {"new_name": f"z{days}"})
+        w.post(f"schedules/{names[10]}/rename", {"new_name": f"a{days}"})
+        w.post(f"schedules/{names[1]}/pause", {})
+        w.post(f"schedules/{names[3]}/pause", {"until_ms": FUTURE_MS})
+        w.post(f"schedules/{names[4]}/pause", {"until_ms": FUTURE_MS - 9 * DAY_MS})
+        w.post_all([("DeleteSchedule", {"name": name}) for name in names[2::9]])
+        w.check_next_runs(c, f"{count} ties, after renames, pauses and deletions")
+        w.check_next_runs(c, f"{count} ties, with a label", labels={"team": "t3"})
 
 
 def test_failing_schedules(c, w):
@@ -136,10 +151,25 @@ def test_queued_jobs(c, w):
                     sorted(job for r in reasons for job in jobs.get(r, [])))
 
 
+def test_pages_and_scopes(c, w):
+    names = [f"page{k}" for k in random.Random(4).sample(range(1000), 250)]
+    w.post("jobs/batch", {"jobs": [{"spec": {"noop": {}, "queue": name, "delay_ms": DAY_MS}} for name in names]})
+    w.cluster.token = w.cli("auth", "enable").strip()
+    scoped = w.cli("token", "create", "team", "--role", "viewer", "--queue", "q3", "--queue", "page3*").strip()
+    for token, prefix in (("", "page"), (scoped, "page3")):
+        for size in (1, 7, 1000):
+            found = [q["name"] for q in w.listing("ListQueues", "queues", token, page_size=size,
+                                                  period="ACTIVITY_PERIOD_HOUR")]
+            c.equal(f"pages of {size} have the queues {prefix}* in order", [x for x in found if x.startswith("page")],
+                    sorted(name for name in names if name.startswith(prefix)))
+    w.check_next_runs(c, "with a scoped token", scoped)
+
+
 def main():
     w = World(1, workers=False, flags=["--worker.lease", "10m"])
     checks.run(*checks.bind(w, test_next_runs, test_simultaneous_runs, test_failing_schedules, test_fleet,
-                            test_queued_jobs, test_workers_of_queues), on_failure=w.cluster.print_logs)
+                            test_queued_jobs, test_workers_of_queues, test_pages_and_scopes),
+               on_failure=w.cluster.print_logs)
 
 
 if __name__ == "__main__":

@@ -126,15 +126,17 @@ static void worker_alarms(struct replica *r, const struct fsm_worker *w, int64_t
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
     struct u64map overdue = {0}; /* the hosts that have a schedule which is not reported */
+    const uint8_t unreported = CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_NOT_REPORTED;
     const struct fsm_schedule *s;
     int64_t now_ms;
 
     if (out->local_only)
         return;
     /* A full disk prevents the reports of all hosts, and has its own alarm. */
-    for (size_t pos = 0;
-         !replica_leader_is_low(r) && (s = fsm_schedule_next_unwell(replica_fsm(r), &pos));)
-        if (s->host != 0 && s->health == CHRONOS__V1__HEALTH_REASON__HEALTH_REASON_NOT_REPORTED)
+    for (size_t pos = 0; fsm_schedules_with_health(replica_fsm(r), unreported) > 0 &&
+                         !replica_leader_is_low(r) &&
+                         (s = fsm_schedule_next_unwell(replica_fsm(r), &pos));)
+        if (s->host != 0 && s->health == unreported)
             (void) !u64map_put(&overdue, s->host, r); /* the next call tries again */
     now_ms = replica_wall(r).ms;
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)

@@ -287,16 +287,21 @@ size_t fsm_queues_list(const struct fsm *f, const char *after, const struct fsm_
 
     while ((x = bytesmap_next(&f->queues, &pos))) {
         const struct fsm_queue *q = x->value;
-        size_t at = n;
+        size_t at = 0;
 
         if (strcmp(q->name, after) <= 0 || (n == max && strcmp(q->name, ret[n - 1]->name) > 0))
             continue;
-        if (n == max)
-            at = --n;
-        for (; at > 0 && strcmp(ret[at - 1]->name, q->name) > 0; at--)
-            ret[at] = ret[at - 1];
+        n -= n == max;
+        for (size_t end = n; at < end;) {
+            const size_t middle = (at + end) / 2;
+
+            if (strcmp(ret[middle]->name, q->name) < 0)
+                at = middle + 1;
+            else
+                end = middle;
+        }
+        memmove(ret + at + 1, ret + at, (n++ - at) * sizeof(const struct fsm_queue *));
         ret[at] = q;
-        n++;
     }
     return n;
 }

@@ -240,6 +240,10 @@ const struct u64map *fsm_schedules_unwell(const struct fsm *f) {
     return &f->schedule_set->unwell;
 }
 
+uint64_t fsm_schedules_with_health(const struct fsm *f, uint8_t health) {
+    return f->schedule_set->health_counts[health];
+}
+
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos) {
     const struct u64map_slot *x = u64map_next(&f->schedule_set->unwell, pos);
 

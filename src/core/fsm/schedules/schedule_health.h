@@ -85,6 +85,8 @@ struct slice fsm_run_line(int32_t reason, struct slice message, struct slice out
  * Returns NULL at the end. The result is valid until the next apply. */
 const struct fsm_schedule *fsm_schedule_next_unwell(const struct fsm *f, size_t *pos);
 const struct u64map *fsm_schedules_unwell(const struct fsm *f); /* returns them by seq */
+/* Returns the number of schedules whose fsm_schedule.health is @health. */
+uint64_t fsm_schedules_with_health(const struct fsm *f, uint8_t health);
 
 /* Returns when a schedule began to fail, or 0 if it is not failing. If it has failed runs and is
  * also stalled, the failed runs came first. */

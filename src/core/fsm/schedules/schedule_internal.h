@@ -100,6 +100,8 @@ struct schedule_set {
     struct u64map at_boot;       /* seq -> struct fsm_schedule, for @reboot schedules */
     struct u64map by_host;       /* the same for the schedules that their hosts start */
     struct u64map deferred;      /* the subset of at_boot whose boot waits for a pause */
+    /* The number of schedules with each value of fsm_schedule.counted. */
+    uint64_t health_counts[UINT8_MAX + 1];
 };
 
 /* Reads the next @count numbers of a packed field. Returns 0, WIRE_END or ERR_PROTO. */

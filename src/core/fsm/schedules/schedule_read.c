@@ -8,7 +8,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define SKIPS_MAX 512 /* healthy schedules that fsm_scan_unwell() skips between two visits */
+#define SKIPS_MAX 512 /* the schedules that a filter skips between two visits */
 
 typedef int each_fn(void *arg, const struct fsm_schedule *s,
                     const Chronos__Internal__V1__ScheduleRecord *rec);
@@ -92,8 +92,14 @@ static int visit(struct fsm *f, struct slice value, struct arena *arena, each_fn
     return s ? each(arg, s, rec) : ERR_CORRUPT;
 }
 
-/* Visits the schedule of a name record. Unless @skips is NULL, it counts and skips healthy ones. */
-static int visit_name(struct fsm *f, struct slice value, size_t *skips, struct arena *arena,
+struct filter {
+    bool (*wanted)(void *arg, uint64_t seq);
+    void *arg;
+    size_t skips;
+};
+
+/* Visits the schedule of a name record, unless @filter skips it. @filter may be NULL. */
+static int visit_name(struct fsm *f, struct slice value, struct filter *filter, struct arena *arena,
                       each_fn *each, void *arg) {
     uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
     struct record_name name;
@@ -102,7 +108,7 @@ static int visit_name(struct fsm *f, struct slice value, size_t *skips, struct a
 
     if (record_decode(&record_shape_name, value, &name, NULL) < 0)
         return ERR_CORRUPT;
-    if (skips && !u64map_get(&f->schedule_set->unwell, name.seq) && ++*skips % SKIPS_MAX != 0)
+    if (filter && !filter->wanted(filter->arg, name.seq) && ++filter->skips % SKIPS_MAX != 0)
         return 0;
     r = store_read(f, record_schedule_key(name.seq, key), &record);
     if (r != 0)
@@ -110,8 +116,8 @@ static int visit_name(struct fsm *f, struct slice value, size_t *skips, struct a
     return visit(f, record, arena, each, arg);
 }
 
-static int scan(struct fsm *f, struct slice from, size_t *skips, struct arena *arena, each_fn *each,
-                void *arg) {
+static int scan(struct fsm *f, struct slice from, struct filter *filter, struct arena *arena,
+                each_fn *each, void *arg) {
     const uint8_t next_prefix = (uint8_t) (from.data[0] + 1);
     const struct kv_range range = {from, slice_of(&next_prefix, 1)};
     struct kv_iter *it;
@@ -125,7 +131,7 @@ static int scan(struct fsm *f, struct slice from, size_t *skips, struct arena *a
         return r;
     for (it->ops->seek(it, from); r == 0 && it->ops->valid(it); it->ops->next(it))
         r = from.data[0] == 's' ? visit(f, it->ops->value(it), arena, each, arg)
-                                : visit_name(f, it->ops->value(it), skips, arena, each, arg);
+                                : visit_name(f, it->ops->value(it), filter, arena, each, arg);
     if (r == 0)
         r = store_seen(f, it->ops->status(it));
     it->ops->close(it);
@@ -140,6 +146,15 @@ int fsm_scan_schedules(struct fsm *f, struct slice from_name, struct arena *aren
     ASSERT(each);
     from_name.len = MIN(from_name.len, (size_t) FSM_SCHEDULE_NAME_BYTES_MAX);
     return scan(f, record_name_key('i', from_name, key), NULL, arena, each, arg);
+}
+
+int fsm_scan_wanted(struct fsm *f, struct slice from_name, struct arena *arena,
+                    bool (*wanted)(void *arg, uint64_t seq), each_fn *each, void *arg) {
+    uint8_t key[RECORD_KEY_BYTES_MAX];
+
+    ASSERT(from_name.len <= FSM_SCHEDULE_NAME_BYTES_MAX);
+    return scan(f, record_name_key('i', from_name, key),
+                &(struct filter){.wanted = wanted, .arg = arg}, arena, each, arg);
 }
 
 /* ---- those that are unwell ------------------------------------------------------------------- */
@@ -179,6 +194,10 @@ static int name_them(struct fsm *f, struct slice from, struct named *ret, size_t
     return 0;
 }
 
+static bool is_unwell(void *arg, uint64_t seq) {
+    return u64map_get(fsm_schedules_unwell(arg), seq);
+}
+
 int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena, each_fn *each,
                     void *arg) {
     uint8_t key[RECORD_KEY_BYTES_MAX];
@@ -190,7 +209,8 @@ int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena, 
     ASSERT(f && each);
     ASSERT(from_name.len <= FSM_SCHEDULE_NAME_BYTES_MAX);
     if (f->schedule_set->unwell.count > FEW_MAX)
-        return scan(f, record_name_key('i', from_name, key), &(size_t){0}, arena, each, arg);
+        return scan(f, record_name_key('i', from_name, key),
+                    &(struct filter){.wanted = is_unwell, .arg = f}, arena, each, arg);
     few = calloc(f->schedule_set->unwell.count + 1, sizeof(*few));
     if (!few)
         return -ENOMEM;

@@ -48,6 +48,7 @@ struct fsm_schedule *schedules_new(struct fsm *f, uint64_t seq) {
         return NULL;
     f->schedule_set->unused = s->next;
     *s = (struct fsm_schedule){.seq = seq};
+    f->schedule_set->health_counts[0]++;
     CHAIN_APPEND(f->schedule_set->first, f->schedule_set->last, s);
     return s;
 }
@@ -69,6 +70,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     ASSERT(s->prev || f->schedule_set->first == s);
     CHAIN_REMOVE_OF(f->schedule_set->first, f->schedule_set->last, s);
     f->schedules_paused -= s->paused;
+    f->schedule_set->health_counts[s->counted]--;
     (void) u64map_del(&f->schedule_set->unwell, s->seq);
     (void) u64map_del(&f->schedule_set->troubled, s->seq);
     (void) u64map_del(&f->schedule_set->at_boot, s->seq);
@@ -212,6 +214,9 @@ static int keep_in(struct u64map *m, struct fsm_schedule *s, bool is_in) {
 int schedules_list(struct fsm *f, struct fsm_schedule *s) {
     int r = keep_in(&f->schedule_set->unwell, s, s->health != 0);
 
+    f->schedule_set->health_counts[s->counted]--;
+    f->schedule_set->health_counts[s->health]++;
+    s->counted = s->health;
     if (r == 0)
         r = keep_in(&f->schedule_set->troubled, s, s->broken || s->late);
     if (r == 0)

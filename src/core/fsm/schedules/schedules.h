@@ -64,6 +64,7 @@ struct fsm_schedule {
     bool promised;        /* open runs have deadlines */
     bool late;            /* an open run has missed a deadline */
     uint8_t health;       /* a chronos.v1.HealthReason; 0 if it has no problem */
+    uint8_t counted;      /* its health at the last call of schedules_list() */
     struct fsm_schedule *next, *prev; /* all, by seq */
 };
 
@@ -169,7 +170,14 @@ int fsm_scan_unwell(struct fsm *f, struct slice from_name, struct arena *arena,
                     int (*each)(void *arg, const struct fsm_schedule *s,
                                 const Chronos__Internal__V1__ScheduleRecord *rec),
                     void *arg) _must_check_;
-/* The same in the order of seq, from @from_seq (inclusive): twice as fast, for loading all. */
+/* Like fsm_scan_schedules(), but skips most of the schedules for which @wanted returns false,
+ * without reading their records. It visits a few of them, so that @each can stop the scan. */
+int fsm_scan_wanted(struct fsm *f, struct slice from_name, struct arena *arena,
+                    bool (*wanted)(void *arg, uint64_t seq),
+                    int (*each)(void *arg, const struct fsm_schedule *s,
+                                const Chronos__Internal__V1__ScheduleRecord *rec),
+                    void *arg) _must_check_;
+/* Visits all in the order of seq, from @from_seq (inclusive): twice as fast, for loading all. */
 int fsm_load_schedules(struct fsm *f, uint64_t from_seq, struct arena *arena,
                        int (*each)(void *arg, const struct fsm_schedule *s,
                                    const Chronos__Internal__V1__ScheduleRecord *rec),

@@ -150,6 +150,7 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
     const struct overdue_rule rule = overdue_rule_of(r);
     const bool is_possible = overdue_is_possible(&rule);
     _cleanup_(u64map_done) struct u64map set = {0};
+    const bool needs_scan = is_possible || access_is_scoped(token);
     _cleanup_(arena_done) struct arena arena = {0};
     uint64_t counts[UINT8_MAX + 1] = {0}, unhealthy = 0;
     struct fsm *f = replica_fsm(r);
@@ -159,7 +160,7 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
     if (is_possible && overdue_set_fill(&rule, &set) < 0)
         verdict_add(v, VERDICT_SOURCE(SCHEDULES), "schedules_unchecked", SEVERITY(WARNING), 1);
     for (size_t pos = 0, reads = 0;
-         (slot = u64map_next(is_possible ? &set : fsm_schedules_unwell(f), &pos));) {
+         needs_scan && (slot = u64map_next(is_possible ? &set : fsm_schedules_unwell(f), &pos));) {
         const struct fsm_schedule *s = slot->value;
         const uint8_t reason = (uint8_t) reason_of(&rule, is_possible, s);
         Chronos__Internal__V1__ScheduleRecord *rec;
@@ -175,6 +176,8 @@ void schedule_rpc_verdict(struct replica *r, const struct fsm_token *token, stru
     for (int i = 1; i <= UINT8_MAX; i++) {
         char name[sizeof("schedule_") + METRICS_WORD_BYTES] = "schedule_";
 
+        if (!needs_scan)
+            counts[i] = fsm_schedules_with_health(f, (uint8_t) i);
         if (counts[i] == 0)
             continue;
         metrics_word(&chronos__v1__health_reason__descriptor, i, name + strlen(name));

@@ -14,6 +14,7 @@
 #define CLOCK_EVERY 8 /* each may be decoded and searched */
 #define SOONEST_MAX 100UL
 #define SKIPS_PER_RECORD 64 /* skipping this many schedules costs as much as reading one */
+#define FEW_TIES 512 /* reading this many schedules is faster than searching the index of names */
 
 struct schedule_rpc_list {
     struct listing l;   /* first */
@@ -31,6 +32,12 @@ struct schedule_rpc_list {
     } soonest[SOONEST_MAX + 1];
     size_t soonest_count;
     uint64_t rank_from; /* the number of the next schedule to rank */
+    /* Names are not in memory, so the first pass only counts the schedules that may tie for the
+     * last place. A second pass reads them all if they are few, or else the first ones by name. */
+    enum { RANK_TIMES, RANK_TIES_BY_NUMBER, RANK_TIES_BY_NAME } pass;
+    size_t ties; /* the count for the time tie_ms */
+    int64_t tie_ms;
+    size_t hint; /* for ticks_earliest_ms() */
 };
 
 STATIC_ASSERT(SCHEDULE_PAGE_TEXT_BYTES <= LISTING_TOKEN_TEXT_BYTES, "a token fits into the answer");
@@ -141,6 +148,9 @@ static bool is_before(const struct soonest *x, int64_t at_ms, const char *name) 
 static void rank(struct schedule_rpc_list *l, int64_t at_ms, uint64_t seq, const char *name) {
     struct soonest *x = l->soonest + l->soonest_count;
 
+    for (size_t i = 0; i < l->soonest_count; i++)
+        if (l->soonest[i].seq == seq)
+            return;
     for (; x > l->soonest && !is_before(x - 1, at_ms, name); x--)
         *x = x[-1];
     *x = (struct soonest){.at_ms = at_ms, .seq = seq};
@@ -207,21 +217,32 @@ static int list_scan(struct listing *base) {
                               &base->api->scratch, on_record, l);
 }
 
-/* Returns false if @s cannot be among the schedules that run next. @name is "" if it is unknown. */
-static bool may_rank(struct schedule_rpc_list *l, const struct fsm_schedule *s, const char *name) {
-    const struct replica *r = l->l.api->replica;
-    const int64_t earliest_ms = ticks_earliest_ms(r, s), now_ms = l->overdue.now_ms;
+/* Returns the last of the schedules that run next, or NULL if the page is not full. */
+static const struct soonest *last_place(const struct schedule_rpc_list *l) {
     const size_t size = MIN(l->l.page_size, SOONEST_MAX);
-    const struct soonest *last = l->soonest_count == size ? &l->soonest[size - 1] : NULL;
 
-    if (earliest_ms == INT64_MAX || (last && is_before(last, earliest_ms, name)))
-        return false;
-    return !fsm_schedule_paused(replica_fsm(r), s, now_ms) ||
-           schedule_rpc_pause_end_ms(replica_fsm(r), s, now_ms) != 0;
+    return l->soonest_count == size ? &l->soonest[size - 1] : NULL;
 }
 
-/* Ranks all schedules in the order of their numbers, and reads only those that may be next. */
-static int rank_all(struct schedule_rpc_list *l) {
+/* Returns true if the current pass must read @s. Counts the ties. */
+static bool may_rank(struct schedule_rpc_list *l, const struct fsm_schedule *s) {
+    const struct replica *r = l->l.api->replica;
+    const int64_t earliest_ms = ticks_earliest_ms(r, s, &l->hint), now_ms = l->overdue.now_ms;
+    const struct soonest *last = last_place(l);
+
+    if (earliest_ms == INT64_MAX || (last && earliest_ms > last->at_ms) ||
+        (fsm_schedule_paused(replica_fsm(r), s, now_ms) &&
+         schedule_rpc_pause_end_ms(replica_fsm(r), s, now_ms) == 0))
+        return false;
+    if (!last || earliest_ms < last->at_ms)
+        return l->pass == RANK_TIMES;
+    l->ties = earliest_ms == l->tie_ms ? l->ties + 1 : 1;
+    l->tie_ms = earliest_ms;
+    return l->pass != RANK_TIMES;
+}
+
+/* Ranks the schedules in the order of their numbers, and reads only those that may be next. */
+static int rank_by_number(struct schedule_rpc_list *l) {
     struct api *a = l->l.api;
     struct fsm *f = replica_fsm(a->replica);
     const struct fsm_schedule *s = fsm_schedule_by_seq(f, l->rank_from);
@@ -229,18 +250,56 @@ static int rank_all(struct schedule_rpc_list *l) {
     size_t skips = 0;
     int r = 0;
 
-    l->overdue = overdue_rule_of(a->replica);
     for (s = s ? s : fsm_schedule_first(f); r == 0 && s; s = s->next) {
         if (s->seq < l->rank_from) /* the next one was deleted between two slices */
             continue;
         l->rank_from = s->seq;
-        arena_clear(&a->scratch);
-        if (!may_rank(l, s, ""))
+        if (!may_rank(l, s)) {
             r = ++skips % SKIPS_PER_RECORD == 0 && listing_pause(&l->l);
-        else if ((r = fsm_read_schedule(f, s->seq, &a->scratch, &rec)) == 0)
-            r = may_rank(l, s, rec->name) ? on_record(l, s, rec) : listing_pause(&l->l);
+            continue;
+        }
+        arena_clear(&a->scratch);
+        r = fsm_read_schedule(f, s->seq, &a->scratch, &rec);
+        if (r == 0)
+            r = l->pass == RANK_TIMES || !is_before(last_place(l), l->tie_ms, rec->name)
+                    ? on_record(l, s, rec)
+                    : listing_pause(&l->l);
     }
     return MIN(r, 0);
+}
+
+static bool may_tie(void *arg, uint64_t seq) {
+    struct schedule_rpc_list *l = arg;
+    const struct fsm_schedule *s = fsm_schedule_by_seq(replica_fsm(l->l.api->replica), seq);
+
+    return s && may_rank(l, s);
+}
+
+static int on_tie(void *arg, const struct fsm_schedule *s,
+                  const Chronos__Internal__V1__ScheduleRecord *rec) {
+    return strcmp(rec->name, last_place(arg)->name) >= 0 ? 1 : on_record(arg, s, rec);
+}
+
+static int rank_all(struct schedule_rpc_list *l) {
+    struct api *a = l->l.api;
+    char from[SCHEDULE_PAGE_NAME_BYTES_MAX + 1];
+
+    l->overdue = overdue_rule_of(a->replica);
+    if (l->pass == RANK_TIMES) {
+        const int r = rank_by_number(l);
+
+        if (r < 0 || l->l.outcome != LISTING_END || l->ties == 0 ||
+            l->tie_ms != last_place(l)->at_ms)
+            return r;
+        l->pass = l->ties <= FEW_TIES ? RANK_TIES_BY_NUMBER : RANK_TIES_BY_NAME;
+        l->rank_from = 0;
+        l->next.name[0] = '\0';
+    }
+    if (l->pass == RANK_TIES_BY_NUMBER)
+        return rank_by_number(l);
+    memcpy(from, l->next.name, sizeof(from));
+    return fsm_scan_wanted(replica_fsm(a->replica), slice_of_text(from), &a->scratch, may_tie,
+                           on_tie, l);
 }
 
 /* With soonest_first, the slices only rank the schedules, and the last one fills the only page. */

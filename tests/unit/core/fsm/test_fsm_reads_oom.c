@@ -48,6 +48,10 @@ static int count_schedule(void *arg, const struct fsm_schedule *s,
     return 0;
 }
 
+static bool is_first(_unused_ void *arg, uint64_t seq) {
+    return seq == 1;
+}
+
 static int read_schedules(struct fsm *f, struct arena *arena) {
     Chronos__Internal__V1__ScheduleRecord *rec = NULL;
     Chronos__Internal__V1__TickRecord *tick = NULL;
@@ -63,7 +67,9 @@ static int read_schedules(struct fsm *f, struct arena *arena) {
         rc = fsm_scan_schedules(f, slice_of("", 0), arena, count_schedule, &seen);
     if (rc == 0)
         rc = fsm_load_schedules(f, 0, arena, count_schedule, &seen);
-    assert_true(rc < 0 || seen == 4);
+    if (rc == 0)
+        rc = fsm_scan_wanted(f, slice_of("", 0), arena, is_first, count_schedule, &seen);
+    assert_true(rc < 0 || seen == 5);
     return rc;
 }
 
