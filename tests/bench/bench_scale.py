@@ -13,7 +13,8 @@ Three nodes run with TLS, tokens and the default timeouts, and with loop_probe.c
 
 No phase may cause another election, or an iteration above 100 ms of CPU time. Each node's stall metric must agree with
 the probe, and a stall must be in its log. Other load causes elections, so run this on a quiet machine. The data is
-below TMPDIR, and needs about 1 GiB for each million jobs.
+below TMPDIR, and needs about 1 GiB for each million jobs. CHRONOS_TEST_PARTS=fill,retention runs only these phases, and
+CHRONOS_KEEP=1 keeps the data and the logs.
 """
 import argparse
 import concurrent.futures
@@ -126,12 +127,17 @@ class World:
         for probe in self.probes.values():
             probe[:8] = bytes(8)
         term, started, own_cpu = self.status(self.leader).term, time.monotonic(), time.process_time()
+        offsets = {n: len(n.log()) for n in self.cluster.nodes}
         yield
         live = self.cluster.live()
         elections = max(self.status(n).term for n in live) - term - transfers
         cpu_ms = [round(self.longest_ms(n)[0]) for n in live]
         print(f"#       {name}: {time.monotonic() - started:.0f} s, longest iterations {cpu_ms} ms of CPU time, "
               f"{elections} elections; the load took {time.process_time() - own_cpu:.0f} CPU s", flush=True)
+        if elections:
+            events = [f"{line} (node {n.id})" for n in live for line in n.log()[offsets[n]:].splitlines()
+                      if "role changed" in line or "stalled" in line]
+            print("".join(f"#       {event}\n" for event in sorted(events)), end="", flush=True)
         c.equal(f"{name}: elections", elections, 0)
         c.check(f"{name}: no iteration above {CPU_MS_MAX} ms of CPU time", max(cpu_ms) <= CPU_MS_MAX, cpu_ms)
 
@@ -185,8 +191,12 @@ class World:
         time.sleep(0.01)
 
     def await_progress(self, left, has_failed):
-        """Waits until `left()` is at most 0. It must decrease at least once a minute."""
+        """Waits until `left()` is at most 0. It must decrease at least once a minute, and is printed as often."""
+        printed = time.monotonic()
         while (before := left()) > 0 and not has_failed():
+            if time.monotonic() - printed >= 60:
+                printed = time.monotonic()
+                print(f"#       {before} jobs remain in this step", flush=True)
             checks.wait_for(lambda: left() < before or has_failed(), 60, 0.5)
 
 
