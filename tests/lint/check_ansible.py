@@ -138,5 +138,25 @@ def test_problems(c):
         c.check(f"the problems of the case {name}", text in found[name] if text else found[name] == "<>", found[name])
 
 
+def test_drained_host(c):
+    """A host that does not return from its reboot also has no status to report."""
+    def status(**fields):
+        return {"stdout": json.dumps({"nodes": [{"id": 3, "client_address": "10.0.0.1:7400"}], **fields})}
+
+    def role(name):
+        return {"ansible.builtin.import_role": {"name": "chronos", "tasks_from": name}}
+
+    found = run([{"hosts": "all", "gather_facts": False,
+                  "tasks": [{"ansible.builtin.set_fact": {"chronos_status": status()}}, role("list_drains"),
+                            {"ansible.builtin.set_fact": {"chronos_status": "{{ later }}"}}, role("fail_drained")]}],
+                {"silent": {"later": {"stdout": "", "stderr": "refused"}}, "unreachable": {"later": {"msg": "ssh"}},
+                 "removed": {"later": status(nodes=[])}},
+                "-e", json.dumps({"chronos_local": {"stdout": json.dumps({"worker": "w"})}}))
+    for host in "silent", "unreachable", "removed":
+        c.check(f"{host}: the error names the host and the commands that end its drain",
+                found[host].startswith(f"{host} stays drained") and
+                "chronos worker undrain w; chronos cluster undrain 3." in found[host], found[host])
+
+
 if __name__ == "__main__":
-    checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems)
+    checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host)

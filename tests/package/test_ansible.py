@@ -150,6 +150,20 @@ def test_patch_night(c, w):
     c.equal("each @reboot entry has run once", sorted(lines("reboots")), [f"server{host}" for host in FLEET])
 
 
+def test_failed_reboot(c, w):
+    """The services of a node's host, and then of a worker host, do not start at the boot."""
+    for host, services, ids in (1, "chronos chronos-worker", [1]), (4, "chronos-worker", []):
+        on(host, f"systemctl disable {services}")
+        play = w.play(f"ansible-playbook patch.yml --limit server{host}", chronos_wait_seconds=6)
+        c.require("the playbook names the drained host", play.fails_with(f"server{host} stays drained"), play)
+        on(host, f"systemctl enable --now {services}")
+        c.check("which is still drained when it returns",
+                checks.poll_for(lambda: drained() == [*ids, f"worker-server{host}"], 60, 1), drained())
+        on(2, re.search(r"run on a node: (.*?)\. Then", play.messages()[-1])[1])
+        c.equal("the advised commands end the drain", drained(), [])
+        is_healthy(c, "after that")
+
+
 def test_clone(c, w):
     def alarms():
         return [x["cause"] for x in ask("status")["active_alarms"] if x["name"] == "worker_copy"]
@@ -240,4 +254,4 @@ def test_secrets(c, w):
 
 if __name__ == "__main__":
     checks.run(*checks.bind(WatchedWorld(), test_prepare, test_install, test_settings, test_patch_night,
-                            test_clone, test_replace, test_ledger, test_secrets))
+                            test_failed_reboot, test_clone, test_replace, test_ledger, test_secrets))

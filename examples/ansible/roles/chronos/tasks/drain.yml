@@ -19,6 +19,9 @@
     fail_msg: The cluster has two voters, and loses its quorum if one of them reboots. Add a third node.
   when: chronos_is_node and chronos_own_node.membership == 'voter'
 
+- name: List the drains
+  ansible.builtin.import_tasks: list_drains.yml
+
 # Releases before 0.9.0 lack the option.
 - name: Check whether the drain can ignore daemons
   ansible.builtin.command: chronos worker drain --help

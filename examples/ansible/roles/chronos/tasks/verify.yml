@@ -37,6 +37,9 @@
     chronos_listed_alarms: >-
       {{ chronos_own_alarms | selectattr('name', 'in', ['certificate', 'ca_certificate', 'worker_certificate']) | list }}
 
+- name: List the drains
+  ansible.builtin.import_tasks: list_drains.yml
+
 - name: Report if the host is drained  # noqa: ignore-errors
   ansible.builtin.fail:
     msg: "{{ inventory_hostname }} is drained, and starts no jobs. {{ chronos_undrain_advice }}"

@@ -9,9 +9,9 @@ chronos_retries: "{{ chronos_wait_seconds | int // 3 }}"
 chronos_options: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | from_yaml | list }}"
 chronos_derived: "{{ lookup('ansible.builtin.file', role_path ~ '/vars/main.yml') | from_yaml | list }}"
 # The tasks register or set these variables, which still exist in a later play.
-chronos_results: [chronos_created, chronos_drain_help, chronos_drained, chronos_finalized, chronos_first, chronos_found,
-                  chronos_handover, chronos_hold, chronos_host, chronos_is_new, chronos_local, chronos_log_end,
-                  chronos_members, chronos_new_nodes, chronos_new_workers, chronos_node_token, chronos_previous,
+chronos_results: [chronos_created, chronos_drain_help, chronos_drained, chronos_drains, chronos_finalized, chronos_first,
+                  chronos_found, chronos_handover, chronos_hold, chronos_host, chronos_is_new, chronos_local,
+                  chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers, chronos_node_token, chronos_previous,
                   chronos_program, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes, chronos_stale_workers,
                   chronos_status, chronos_survey, chronos_surveyed, chronos_tested, chronos_undrained, chronos_validated,
                   chronos_versions, chronos_worker_status, chronos_worker_token, chronos_written]
@@ -123,10 +123,6 @@ chronos_host_problems: >-
     , see "journalctl -u chronos-worker".
   {%- endif -%}
 
-# The drain of a node does not always recognize the worker of its host, so that worker is also drained by name.
-chronos_drains: >-
-  {{ ([{'kind': 'cluster', 'id': chronos_own_node.id}] if chronos_is_node else [])
-     + [{'kind': 'worker', 'id': chronos_worker_id}] }}
 chronos_drain_option: "{{ '--ignore-daemons' if '--ignore-daemons' in chronos_drain_help.stdout else '' }}"
 chronos_undrain_advice: >-
   To end the drain, run on a node:
