@@ -179,6 +179,19 @@ static bool cron_has_run(void) {
     return false;
 }
 
+/* Notes that the worker has killed the attempt @ref of its predecessor. If that is the run of an
+ * @reboot entry, someone must start the entry again. Without a restore, the cluster fails the run
+ * of a mirrored entry, and may retry it. */
+static void note_killed(struct worker_cron *c, const struct ref *ref, bool is_restored) {
+    if (worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR)
+        worker_cron_interrupt(
+            c, ref,
+            &(Chronos__V1__AttemptReport){
+                .outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED});
+    else if (is_restored)
+        host_cron_repeat_boot_run(c->host, ref->job_id, ref->token);
+}
+
 int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     struct worker_cron *c = calloc(1, sizeof(*c));
     struct host_cron_options o = {
@@ -218,11 +231,10 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     c->host = host_cron_new(&o, clock_wall());
     if (c->host)
         cron_effects_restore(c, &claim);
-    /* Without a restore, the cluster fails such a run, and may retry it. */
-    for (size_t i = 0; c->host && o.is_restored && i < w->killed_count; i++)
-        host_cron_repeat_boot_run(c->host, w->gone[i].job_id, w->gone[i].token);
-    free(claim.items);
     c->has_stranded = access(CRON_STRANDED_FILE, F_OK) == 0;
+    for (size_t i = 0; c->host && i < w->killed_count; i++)
+        note_killed(c, &w->gone[i], o.is_restored);
+    free(claim.items);
     return c->host ? 0 : -ENOMEM;
 }
 
@@ -390,7 +402,7 @@ void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
                            Chronos__V1__AttemptReport *io) {
     if (!c)
         return;
-    /* `cron disable` has come after the signal, so it was too late to leave the process running. */
+    /* The process could not be left running, and after `cron disable` nothing starts it again. */
     if (worker_cron_is_boot_run(c, ref) && !c->w->host_stops &&
         worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR) {
         const int r = files_replace(CRON_STRANDED_FILE, "");

@@ -236,6 +236,18 @@ def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
             (result := w.try_command("check"))[0] != 0 and "entry daemon waits to start" in result[1], result)
     perform(w, "trigger daemon; wait 10")
     c.equal("until it is triggered", (daemons(w), alarms(w)), ((2, 1), ""))
+    for remedy in "acknowledge", "enable":
+        w = World(machine, 2)
+        w.set_up([])
+        perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6; disable; snapshot; rollback; wait 40")
+        c.check("after cron disable, check reports it",
+                (result := w.try_command("check"))[0] != 0 and "entry daemon was stopped" in result[1], result)
+        if remedy == "acknowledge":
+            w.cron(remedy)
+        else:
+            perform(w, remedy)
+        perform(w, "wait 15")
+        c.equal(f"{remedy} ends the alarm", (alarms(w), daemons(w)[1]), ("", int(remedy == "enable")))
 
 
 def test_disable_during_cleanup(c: checks.Checks, machine: Machine) -> None:
