@@ -37,7 +37,7 @@ RESULTS = sorted({name for path in ROLE.glob("tasks/*.yml") for name in results_
 
 
 def run(plays, nodes, *options):
-    """Runs plays on nodes with the given variables. Returns the error of each host that has one, or ACCEPTED."""
+    """Runs plays on nodes with the given variables. Returns the first error of each host that has one, or ACCEPTED."""
     with tempfile.TemporaryDirectory() as directory:
         home = pathlib.Path(directory)
         (home / "plays.yml").write_text(yaml.safe_dump(plays), encoding="utf-8")
@@ -53,7 +53,8 @@ def run(plays, nodes, *options):
     for line in done.stdout.splitlines():
         if line.startswith("fatal: ["):
             host = line.removeprefix("fatal: [").partition("]")[0].split()[0]
-            outcomes[host] = ACCEPTED if "UNREACHABLE!" in line else json.loads(line.partition(" => ")[2])["msg"]
+            error = ACCEPTED if "UNREACHABLE!" in line else json.loads(line.partition(" => ")[2])["msg"]
+            outcomes.setdefault(host, error)
     if not outcomes:
         raise checks.Abort(done.stdout + done.stderr)
     return outcomes
@@ -158,5 +159,31 @@ def test_drained_host(c):
                 "chronos worker undrain w; chronos cluster undrain 3." in found[host], found[host])
 
 
+def test_lost_connection(c):
+    """The first host becomes unreachable inside a block that has a rescue section."""
+    lose = {"block": [{"ansible.builtin.ping": None}], "rescue": [{"ansible.builtin.fail": None}],
+            "when": "inventory_hostname == 'one'"}
+    for playbook in "patch.yml", "upgrade.yml", "downgrade.yml":
+        play = load(EXAMPLE / playbook)[0]
+        found = run([{**play, "order": "sorted", "tasks": [lose, *play["tasks"]]}], {"one": {}, "two": {}},
+                    "-e", "chronos_package=x.deb")
+        c.check(f"{playbook} does not continue with the next host",
+                found.pop("one") == ACCEPTED and all(x.startswith("one has become") for x in found.values()), found)
+
+
+def test_failed_wait(c):
+    """A local program prints the status of a cluster without a leader."""
+    with tempfile.TemporaryDirectory() as directory:
+        program = pathlib.Path(directory, "chronos")
+        program.write_text(f"#!/bin/sh\necho >>{directory}/calls\necho '{{}}'\nexit 1\n", encoding="utf-8")
+        program.chmod(0o755)
+        found = run([{"hosts": "all", "gather_facts": False, "connection": "local", "environment": {"PATH": directory},
+                      "tasks": [{"ansible.builtin.import_role": {"name": "chronos", "tasks_from": "check_nodes"}}]}],
+                    {"one": {"chronos_wait_seconds": 3}})
+        c.equal("the wait repeats its request", len(pathlib.Path(directory, "calls").read_bytes()), 2)
+    c.check("and fails only with the cause", found["one"].startswith("The cluster has no leader"), found)
+
+
 if __name__ == "__main__":
-    checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host)
+    checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host,
+               test_lost_connection, test_failed_wait)

@@ -162,6 +162,7 @@ def test_finalize(c, w):
     for command, numbers in (FINALIZE, NODES), (UPGRADE, FLEET):
         play = w.play(command)
         c.check(f"{command}: a repetition changes nothing", play.changed_nothing(*numbers), play)
+    c.check("and reports why", play.reports(f"server4 is not changed, because it already has {NEW}"), play)
     c.equal("the last backup for the old release is kept", backup_level("before-finalize"), OLD_LEVEL)
     play = w.play(DOWNGRADE)
     c.check("the way back is rejected", play.fails_with("restore a backup") and play.changed == {4: 0}, play)

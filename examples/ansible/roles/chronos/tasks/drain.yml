@@ -3,6 +3,13 @@
 - name: Check the names of the variables
   ansible.builtin.import_tasks: check_names.yml
 
+- name: Check the earlier hosts
+  ansible.builtin.import_tasks: check_earlier.yml
+  vars:
+    chronos_remedy: >-
+      It may still be drained. Repair it, and end the drain with the commands that were announced above. Then repeat the
+      run, with --limit for that host and the remaining ones.
+
 - name: Identify the worker
   ansible.builtin.import_tasks: identify.yml
 

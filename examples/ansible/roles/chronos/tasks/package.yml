@@ -3,6 +3,11 @@
 - name: Check the names of the variables
   ansible.builtin.import_tasks: check_names.yml
 
+- name: Check the earlier hosts
+  ansible.builtin.import_tasks: check_earlier.yml
+  vars:
+    chronos_remedy: Repair it, run "dpkg --configure -a" there, and repeat the run.
+
 - name: Check that a package is specified
   ansible.builtin.assert:
     quiet: true
@@ -31,3 +36,8 @@
   register: chronos_versions
   changed_when: false
   check_mode: false
+
+- name: Report if the host already has the release
+  ansible.builtin.debug:
+    msg: "{{ inventory_hostname }} is not changed, because it already has {{ chronos_release.wanted }}, the release of chronos_package."
+  when: chronos_release.change == 'none'
