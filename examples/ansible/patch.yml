@@ -18,6 +18,10 @@
           ansible.builtin.apt:
             update_cache: true
             upgrade: safe
+          register: chronos_apt
+          until: not chronos_apt_is_locked | bool
+          retries: "{{ chronos_retries }}"
+          delay: 3
 
         - name: Check that no node has failed in the meantime
           ansible.builtin.import_role:

@@ -47,6 +47,18 @@ def backup_level(name):
     return ask(f"backup inspect /var/backups/{name}.backup", 1)["feature_level"]
 
 
+def play_with_lock(w, command, **variables):
+    """Runs a play while another process holds dpkg's lock on the first host, until the play has to wait for it."""
+    on(1, "systemd-run --unit lock --property Type=notify --property NotifyAccess=all python3 -c \"import fcntl, os; "
+          "f = open('/var/lib/dpkg/lock-frontend', 'w'); fcntl.lockf(f, fcntl.LOCK_EX); "
+          "os.system('systemd-notify --ready; sleep infinity')\"")
+    play = w.start(command, **variables)
+    checks.wait_for(lambda: re.search("RETRYING: .server1.: .*(Install|Upgrade) the", play.path.read_text()) or
+                    play.process.poll() is not None, 300, 0.5)
+    on(1, "systemctl stop lock")
+    return play.finish()
+
+
 def test_install(c, w):
     prepare_control_machine(c)
     shutil.copy(sys.argv[1], PLAYS / "OLD.deb")
@@ -88,8 +100,8 @@ def test_failed_upgrade(c, w):
 
 
 def test_upgrade_and_return(c, w):
-    play = w.play(UPGRADE)
-    c.require("the upgrade succeeds", play.succeeded, play)
+    play = play_with_lock(w, UPGRADE)
+    c.require("the upgrade waits for dpkg's lock, and succeeds", play.succeeded, play)
     c.equal("all hosts have the new release, and the level is held", releases(), everywhere(NEW, OLD_LEVEL))
     c.equal("there is a backup for the old release", backup_level("before-upgrade"), OLD_LEVEL)
     times = [on(host, "systemctl show --value --property=Active{Exit,Enter}TimestampMonotonic chronos-worker chronos")
@@ -98,6 +110,11 @@ def test_upgrade_and_return(c, w):
     c.check("the nodes have restarted one at a time", 0 < outages[0] and outages == sorted(outages), outages)
     play = w.play(UPGRADE, chronos_package="OLD.deb")
     c.check("upgrade.yml rejects an older package", play.fails_with("go back with downgrade.yml"), play)
+    on(4, "dpkg --unpack /root/*.deb")
+    for playbook in "site.yml", "upgrade.yml":
+        play = w.play(f"ansible-playbook {playbook} --limit server4")
+        c.require(f"{playbook} reports a half-installed package", play.fails_with("was interrupted"), play)
+    on(4, re.search('"(dpkg .*)"', play.messages()[-1])[1])
     wait_for_tick(*FLEET)
 
     on(4, "cp /etc/chronos/chronos.yaml /root; echo 'of_a_later_release: 1' >>/etc/chronos/chronos.yaml")
@@ -116,9 +133,9 @@ def test_upgrade_and_return(c, w):
             ["JOB_STATE_COMPLETED"] * 2)
 
 
-def patch_night(c, w, drain_timeout):
+def patch_night(c, w, drain_timeout, run=World.play):
     write(SHARED / "events", "", 0o666)
-    play = w.play("ansible-playbook patch.yml", chronos_drain_timeout=drain_timeout)
+    play = run(w, "ansible-playbook patch.yml", chronos_drain_timeout=drain_timeout)
     c.require("the patch night succeeds", play.succeeded, play)
     c.equal("one host at a time", lines("events"),
             [f"server{host} {event}" for host in FLEET for event in ("patched", "booted")])
@@ -129,7 +146,7 @@ def patch_night(c, w, drain_timeout):
 
 def test_old_patch_night(c, w):
     has_option = "--ignore-daemons" in on(1, "chronos worker drain --help")
-    play = patch_night(c, w, "3s")
+    play = patch_night(c, w, "3s", play_with_lock)
     c.equal("the playbook reports if it must wait for daemons", play.reports("cannot ignore @reboot"), not has_option)
 
 

@@ -2,11 +2,8 @@
 # The package restarts the services, and running jobs continue. The caller sets chronos_remedy.
 - name: Change the release
   block:
-    - name: Install the package and its dependencies
-      ansible.builtin.apt:
-        deb: "{{ chronos_package_copy }}"
-        allow_downgrade: true
-        update_cache: true
+    - name: Install the package
+      ansible.builtin.import_tasks: install_package.yml
 
     # The package restarts only active services, and the previous release may have failed to start.
     - name: Start the services

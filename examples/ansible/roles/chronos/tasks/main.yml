@@ -23,6 +23,7 @@
 - name: Examine the host
   ansible.builtin.shell: |
     if command -v chronos >/dev/null; then echo installed; fi
+    if {{ chronos_is_unfinished }}; then echo unfinished; fi
     if test -e {{ '/etc/chronos/chronos.yaml.started' if chronos_is_node else '/var/lib/chronos-worker/pki/machine.crt' }}
     then
       echo joined
@@ -46,6 +47,7 @@
   vars:
     chronos_obstacle: >-
       {{ 'unmanaged' if 'unmanaged' in chronos_host.stdout_lines
+         else 'unfinished' if 'unfinished' in chronos_host.stdout_lines
          else 'node' if 'node' in chronos_host.stdout_lines and not chronos_is_node
          else 'package' if 'installed' not in chronos_host.stdout_lines and chronos_package == '' else '' }}
     chronos_obstacles:
@@ -53,6 +55,7 @@
         This role did not write /etc/chronos/chronos.yaml. Copy its settings to chronos_settings and chronos_users,
         and add this line to the file: "{{ chronos_header }}" (without the quotes).
         The next run then replaces the file, and the host gets edition 2. {{ chronos_adoption_advice }}
+      unfinished: The installation of Chronos on this host was interrupted. Repeat it with "dpkg --install PACKAGE".
       node: >-
         This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
         {{ chronos_adoption_advice }}
@@ -82,10 +85,8 @@
         dest: "{{ chronos_package_copy }}"
         mode: "0644"
 
-    - name: Install the package and its dependencies
-      ansible.builtin.apt:
-        deb: "{{ chronos_package_copy }}"
-        update_cache: true
+    - name: Install the copy
+      ansible.builtin.import_tasks: install_package.yml
       when: not ansible_check_mode
 
 - name: Apply the settings

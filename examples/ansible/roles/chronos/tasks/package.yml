@@ -6,7 +6,7 @@
 - name: Check the earlier hosts
   ansible.builtin.import_tasks: check_earlier.yml
   vars:
-    chronos_remedy: Repair it, run "dpkg --configure -a" there, and repeat the run.
+    chronos_remedy: Repair it, and repeat the run.
 
 - name: Check that a package is specified
   ansible.builtin.assert:
@@ -31,11 +31,20 @@
     wanted=$(dpkg-deb --field {{ chronos_package_copy | quote }} Version)
     if dpkg --compare-versions "$wanted" gt "$installed"; then change=upgrade
     elif dpkg --compare-versions "$wanted" lt "$installed"; then change=downgrade
+    elif {{ chronos_is_unfinished }}; then change=unfinished
     else change=none; fi
     printf '{"installed": "%s", "wanted": "%s", "change": "%s"}' "$installed" "$wanted" "$change"
   register: chronos_versions
   changed_when: false
   check_mode: false
+
+- name: Check that the package is not half installed
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_release.change != 'unfinished'
+    fail_msg: >-
+      The installation on {{ inventory_hostname }} was interrupted. There, run
+      "dpkg --install {{ chronos_package_copy | quote }}", and repeat the run.
 
 - name: Report if the host already has the release
   ansible.builtin.debug:

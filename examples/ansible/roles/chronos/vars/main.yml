@@ -9,12 +9,12 @@ chronos_retries: "{{ chronos_wait_seconds | int // 3 }}"
 chronos_options: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | from_yaml | list }}"
 chronos_derived: "{{ lookup('ansible.builtin.file', role_path ~ '/vars/main.yml') | from_yaml | list }}"
 # The tasks register or set these variables, which still exist in a later play.
-chronos_results: [chronos_created, chronos_drain_help, chronos_drained, chronos_drains, chronos_finalized, chronos_first,
-                  chronos_found, chronos_handover, chronos_hold, chronos_host, chronos_is_new, chronos_local,
-                  chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers, chronos_node_token, chronos_previous,
-                  chronos_program, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes, chronos_stale_workers,
-                  chronos_status, chronos_survey, chronos_surveyed, chronos_tested, chronos_undrained, chronos_validated,
-                  chronos_versions, chronos_worker_status, chronos_worker_token, chronos_written]
+chronos_results: [chronos_apt, chronos_created, chronos_drain_help, chronos_drained, chronos_drains, chronos_finalized,
+                  chronos_first, chronos_found, chronos_handover, chronos_hold, chronos_host, chronos_is_new, chronos_local,
+                  chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers, chronos_node_token,
+                  chronos_previous, chronos_program, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes,
+                  chronos_stale_workers, chronos_status, chronos_survey, chronos_surveyed, chronos_tested, chronos_undrained,
+                  chronos_validated, chronos_versions, chronos_worker_status, chronos_worker_token, chronos_written]
 # hostvars lacks the variables of roles, so a derived name that appears there comes from the user.
 chronos_unknown: >-
   {{ (query('ansible.builtin.varnames', '^chronos_') | difference(chronos_options + chronos_derived + chronos_results)
@@ -25,6 +25,10 @@ chronos_restart_marker: /run/chronos-ansible-restart
 
 chronos_hold_file: /etc/systemd/system/chronos.service.d/hold.conf
 chronos_package_copy: /var/cache/apt/archives/{{ chronos_package | basename }}
+# The module apt does not always wait for another process, such as unattended-upgrades.
+chronos_apt_is_locked: "{{ chronos_apt is failed and chronos_apt | to_json is search('Could not get lock|locked by another') }}"
+# This shell command succeeds if the installation of the package was interrupted.
+chronos_is_unfinished: dpkg-query --show --showformat='${db:Status-Status}' chronos 2>/dev/null | grep -qE 'half|unpacked'
 chronos_release: "{{ chronos_versions.stdout | from_json }}"
 chronos_is_held: "{{ chronos_members | selectattr('hold_level', 'defined') | selectattr('hold_level') | list | length > 0 }}"
 chronos_adoption_advice: To move a single server into the cluster, see "Adopting a server" in docs/operations/ansible.md.
