@@ -82,6 +82,13 @@ bool membership_is_unheard(struct replica *r, uint64_t id) {
     return raft_peer_status(r->raft, id, &st) == 0 && !st.contacted;
 }
 
+/* Returns true if the node @id has reported a program that cannot apply the cluster's log. */
+static bool is_too_old(const struct replica *r, uint64_t id) {
+    const struct peer *p = peer_find(r, id);
+
+    return p && p->facts_known && MAX(p->feature_max, 1U) < fsm_feature_level(r->fsm);
+}
+
 void membership_open_change(struct replica *r, char *out, size_t out_bytes) {
     const struct raft_config *c = raft_config_latest(r->raft);
     const struct raft_member *m = c ? promoted_of(c) : NULL;
@@ -91,6 +98,11 @@ void membership_open_change(struct replica *r, char *out, size_t out_bytes) {
     if (c && c->joint) {
         (void) snprintf(out, out_bytes, "the voters are being changed (joint configuration %llu)",
                         ull(raft_config_latest_index(r->raft)));
+    } else if (m && is_too_old(r, m->id)) {
+        (void) snprintf(out, out_bytes,
+                        "node %llu at %s cannot become a voter, because its release does not "
+                        "support feature level %u; upgrade or remove it",
+                        ull(m->id), m->address, fsm_feature_level(r->fsm));
     } else if (m) {
         if (raft_peer_status(r->raft, m->id, &st) != 0)
             st.match = 0; /* this node does not lead: it does not know */
@@ -445,10 +457,14 @@ int membership_propose(struct replica *r, const struct raft_config *config,
  * began, and lacks little of what came meanwhile. */
 static bool caught_up(struct replica *r, uint64_t id) {
     struct membership *m = &r->membership;
+    const struct peer *p = peer_find(r, id);
     struct raft_peer_status st;
 
     if (raft_peer_status(r->raft, id, &st) != 0 || !membership_is_live(r, id) ||
         member_is_quarantined(r, id))
+        return false;
+    /* An older program acknowledges the entry that raises the level before it fails to apply it. */
+    if (!p || !p->facts_known || is_too_old(r, id))
         return false;
     if (m->round_of != id) {
         m->round_of = id;

@@ -249,6 +249,30 @@ static void test_replace_at_same_address(void **state) {
     cluster_free(c);
 }
 
+/* Goal: a node whose program lacks the cluster's feature level does not become a voter. It stores
+ * entries before it applies them, so it can catch up shortly before it fails. Method: the node
+ * reports an older level than its state machine supports, so it never fails. */
+static void test_add_older_program(void **state) {
+    struct node_world *c = cluster_new(1);
+    struct replica_change change = add(c, 1);
+    char open[300];
+
+    (void) state;
+    node_world_run(c, 3000);
+    cluster_join(c, 1);
+    c->nodes[1].replica->o.fsm.feature_level_max = FSM_FEATURE_LEVEL_MAX - 1;
+    assert_ok(cluster_change(c, 0, &change), true);
+    node_world_run(c, 5000);
+    assert_int_equal(raft_config_find(cluster_config(c, 0), 2)->flags,
+                     RAFT_MEMBER_LEARNER | RAFT_MEMBER_PROMOTE);
+    membership_open_change(c->nodes[0].replica, open, sizeof(open));
+    assert_non_null(strstr(open, "does not support feature level"));
+    node_world_stop(c, 1);
+    cluster_restart(c, 1);
+    cluster_await(c, 2, 0);
+    cluster_free(c);
+}
+
 /* Goal: what cannot be is refused in words, from any node, and changes nothing. */
 static void test_refused(void **state) {
     struct node_world *c = cluster_new(3);
@@ -647,6 +671,7 @@ int main(void) {
         cmocka_unit_test(test_leader_removes_itself),
         cmocka_unit_test(test_replace),
         cmocka_unit_test(test_replace_at_same_address),
+        cmocka_unit_test(test_add_older_program),
         cmocka_unit_test(test_refused),
         cmocka_unit_test(test_removal_after_a_death),
         cmocka_unit_test(test_last_voter),
