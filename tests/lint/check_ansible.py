@@ -171,19 +171,32 @@ def test_lost_connection(c):
                 found.pop("one") == ACCEPTED and all(x.startswith("one has become") for x in found.values()), found)
 
 
-def test_failed_wait(c):
-    """A local program prints the status of a cluster without a leader."""
+def run_locally(tasks_from, script, nodes):
+    """Runs tasks of the role on this machine, where a shell script takes the place of chronos."""
     with tempfile.TemporaryDirectory() as directory:
         program = pathlib.Path(directory, "chronos")
-        program.write_text(f"#!/bin/sh\necho >>{directory}/calls\necho '{{}}'\nexit 1\n", encoding="utf-8")
+        program.write_text(f"#!/bin/sh\n{script}\n", encoding="utf-8")
         program.chmod(0o755)
-        found = run([{"hosts": "all", "gather_facts": False, "connection": "local", "environment": {"PATH": directory},
-                      "tasks": [{"ansible.builtin.import_role": {"name": "chronos", "tasks_from": "check_nodes"}}]}],
-                    {"one": {"chronos_wait_seconds": 3}})
-        c.equal("the wait repeats its request", len(pathlib.Path(directory, "calls").read_bytes()), 2)
-    c.check("and fails only with the cause", found["one"].startswith("The cluster has no leader"), found)
+        return run([{"hosts": "all", "gather_facts": False, "connection": "local", "environment": {"PATH": directory},
+                     "tasks": [{"ansible.builtin.import_role": {"name": "chronos", "tasks_from": tasks_from}}]}], nodes)
+
+
+def test_failed_wait(c):
+    found = run_locally("check_nodes", "echo >>$0.calls; /usr/bin/wc -l <$0.calls >&2; exit 1",
+                        {"one": {"chronos_wait_seconds": 3}})
+    c.check("a wait fails only with its cause", found["one"].startswith("The cluster has no leader"), found)
+    c.check("after it has repeated the request", found["one"].endswith(" 2"), found)
+
+
+def test_older_node(c):
+    nodes = {name: {"chronos_surveyed": {"level": level}, "chronos_members": [], "chronos_seed": name}
+             for name, level in (("held", 9), ("finalized", 10))}
+    found = run_locally("join", """test $1 = version && echo '{"version": "0.9.0"}' || { echo accepted >&2; exit 1; }""",
+                        nodes)
+    c.check("a node cannot join a cluster of a later feature level", "has release 0.9.0" in found["finalized"], found)
+    c.equal("but can join during a hold", found["held"], "accepted")
 
 
 if __name__ == "__main__":
     checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host,
-               test_lost_connection, test_failed_wait)
+               test_lost_connection, test_failed_wait, test_older_node)

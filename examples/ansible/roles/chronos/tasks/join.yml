@@ -31,6 +31,25 @@
     fail_msg: The nodes {{ chronos_new_nodes | join(', ') }} are new. With chronos_replaces, select one with --limit.
   when: chronos_is_node and chronos_replaces | int > 0
 
+- name: Read the installed release
+  ansible.builtin.command: chronos version --output json
+  register: chronos_program
+  changed_when: false
+  when: chronos_is_node
+
+# Release 0.N supports the feature levels up to N.
+- name: Check that a new node can read the data of the cluster
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_version is version('0.' ~ chronos_surveyed.level, '>=')
+    fail_msg: >-
+      {{ inventory_hostname }} has release {{ chronos_version }}, which does not support the cluster's feature level
+      {{ chronos_surveyed.level }}. Run "apt remove chronos" there, set chronos_package to the release of the cluster, and
+      repeat the run.
+  vars:
+    chronos_version: "{{ (chronos_program.stdout | from_json).version }}"
+  when: chronos_is_node
+
 - name: Create a token for each node
   ansible.builtin.command: >-
     chronos cluster join-token {{ '--replace %d' % chronos_replaces | int if chronos_replaces | int else '' }}
