@@ -160,15 +160,18 @@ def test_drained_host(c):
 
 
 def test_lost_connection(c):
-    """The first host becomes unreachable inside a block that has a rescue section."""
-    lose = {"block": [{"ansible.builtin.ping": None}], "rescue": [{"ansible.builtin.fail": None}],
-            "when": "inventory_hostname == 'one'"}
+    lose = {"ansible.builtin.ping": None, "when": "inventory_hostname == 'one'"}
     for playbook in "patch.yml", "upgrade.yml", "downgrade.yml":
         play = load(EXAMPLE / playbook)[0]
         found = run([{**play, "order": "sorted", "tasks": [lose, *play["tasks"]]}], {"one": {}, "two": {}},
                     "-e", "chronos_package=x.deb")
         c.check(f"{playbook} does not continue with the next host",
                 found.pop("one") == ACCEPTED and all(x.startswith("one has become") for x in found.values()), found)
+
+
+def test_partial_finalize(c):
+    found = run(load(EXAMPLE / "finalize.yml"), {"one": {}, "two": {}}, "--limit", "one")
+    c.check("finalize.yml does not leave a hold on other nodes", "without --limit" in found["one"], found)
 
 
 def run_locally(tasks_from, script, nodes):
@@ -199,4 +202,4 @@ def test_older_node(c):
 
 if __name__ == "__main__":
     checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host,
-               test_lost_connection, test_failed_wait, test_older_node)
+               test_lost_connection, test_partial_finalize, test_failed_wait, test_older_node)

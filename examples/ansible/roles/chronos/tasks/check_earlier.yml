@@ -1,6 +1,5 @@
 ---
-# Despite any_errors_fatal, Ansible can continue with the next host if it has lost its connection to a host inside a block
-# that has a rescue section. The caller sets chronos_remedy.
+# Despite any_errors_fatal, Ansible continues with the next host if one is unreachable. The caller sets chronos_remedy.
 - name: Check that no earlier host has become unreachable
   ansible.builtin.assert:
     quiet: true

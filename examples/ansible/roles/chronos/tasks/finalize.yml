@@ -3,6 +3,13 @@
 - name: Check the names of the variables
   ansible.builtin.import_tasks: check_names.yml
 
+# A hold that stayed behind would make downgrade.yml assume the old level.
+- name: Check that the run includes all nodes
+  ansible.builtin.assert:
+    quiet: true
+    that: groups.chronos_nodes | reject('in', ansible_play_batch) | list | length == 0
+    fail_msg: The upgrade is finalized for all nodes at once. Repeat the run without --limit.
+
 - name: Find the cluster
   ansible.builtin.import_tasks: survey.yml
 
