@@ -194,8 +194,8 @@ def test_failed_wait(c):
 def test_older_node(c):
     nodes = {name: {"chronos_surveyed": {"level": level}, "chronos_members": [], "chronos_seed": name}
              for name, level in (("held", 9), ("finalized", 10))}
-    found = run_locally("join", """test $1 = version && echo '{"version": "0.9.0"}' || { echo accepted >&2; exit 1; }""",
-                        nodes)
+    script = """test $1 = version && echo '{"version": "0.9.0"}' || { echo accepted >&2; exit 1; }"""
+    found = run_locally("join", script, nodes)
     c.check("a node cannot join a cluster of a later feature level", "has release 0.9.0" in found["finalized"], found)
     c.equal("but can join during a hold", found["held"], "accepted")
 
