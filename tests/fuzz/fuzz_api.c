@@ -13,6 +13,7 @@
 #include "server/api/validate/validate_schedule.h"
 #include "unit/lib/cron/fake_zones.h"
 #include "core/fsm/command.h"
+#include "lib/codec/pack.h"
 
 #include "chronos/v1/job_service.pb-c.h"
 #include "chronos/v1/schedule_service.pb-c.h"
@@ -21,6 +22,22 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* Returns the request, or NULL if it is invalid. The node's decoder must agree with protobuf-c. */
+static void *unpack(const ProtobufCMessageDescriptor *d, struct arena *arena, struct slice in) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = SIZE_MAX};
+    const ProtobufCMessage *expected;
+    ProtobufCMessage *m = NULL;
+    struct errtext e;
+
+    if (message_unpack(d, in, arena, &m, &e) != 0)
+        return NULL;
+    ASSERT(message_check(d, in, &e) == 0);
+    expected = protobuf_c_message_unpack(d, arena_pb(&own), in.len, in.data);
+    ASSERT(expected);
+    ASSERT(slice_equal(pack_slice(m, &own), pack_slice(expected, &own)));
+    return m;
+}
+
 static void fuzz_submit(struct arena *arena, struct slice in) {
     Chronos__V1__SubmitJobRequest *req;
     struct submit_item item = {0};
@@ -28,9 +45,7 @@ static void fuzz_submit(struct arena *arena, struct slice in) {
     struct errtext e;
     size_t again;
 
-    if (message_check(&chronos__v1__submit_job_request__descriptor, in, &e) != 0)
-        return;
-    req = chronos__v1__submit_job_request__unpack(arena_pb(arena), in.len, in.data);
+    req = unpack(&chronos__v1__submit_job_request__descriptor, arena, in);
     if (!req || field_rules_check(&rules_submit_job_request, &req->base, "", &e) != 0 ||
         validate_job(req->spec, arena, &item.spec_bytes, &e) != 0)
         return;
@@ -48,9 +63,7 @@ static void fuzz_list(struct arena *arena, struct slice in) {
     struct job_filter f;
     struct errtext e;
 
-    if (message_check(&chronos__v1__list_jobs_request__descriptor, in, &e) != 0)
-        return;
-    req = chronos__v1__list_jobs_request__unpack(arena_pb(arena), in.len, in.data);
+    req = unpack(&chronos__v1__list_jobs_request__descriptor, arena, in);
     if (!req || field_rules_check(&rules_list_jobs_request, &req->base, "", &e) != 0)
         return;
     if (job_filter_init(&f, req, &e) == 0) {
@@ -89,9 +102,7 @@ static void fuzz_schedule(struct arena *arena, struct slice in) {
     struct timetable *t = NULL;
     struct errtext e;
 
-    if (message_check(&chronos__v1__create_schedule_request__descriptor, in, &e) != 0)
-        return;
-    req = chronos__v1__create_schedule_request__unpack(arena_pb(arena), in.len, in.data);
+    req = unpack(&chronos__v1__create_schedule_request__descriptor, arena, in);
     if (!req || zones_new(&env, &o.zones) != 0)
         return;
     if (validate_schedule(req->spec, &o, arena, &t, &e) == 0 &&

@@ -34,7 +34,9 @@ WIRE_INLINE size_t decode_ascending(const struct wire_desc *table, size_t table_
     const uint8_t *p = bytes.data, *end = p + bytes.len;
     unsigned tag = short_tag(p, end);
 
+#ifndef __clang__ /* Clang cannot unroll this loop, and warns about the request. */
 #pragma GCC unroll 320
+#endif
     for (unsigned i = 1; i < table_len; i++) {
         const unsigned kind = table[i].kind;
         const unsigned expected = i << 3 | (kind == WIRE_KIND_BYTES ? WIRE_LEN : WIRE_VARINT);
