@@ -252,8 +252,9 @@ class Poller {
     window.tick(now - this.tickedAt);
     this.tickedAt = now;
 
-    const isBusy = attempts.running >= concurrency;
     const isStarting = this.capacity < concurrency;
+    // Synchronous handlers never fill the slots. While they keep finishing, a large window explains a long wait.
+    const isBusy = attempts.running >= concurrency || (!isStarting && window.busyMs > BLOCKED_MS);
     // The capacity also excludes the processes that run success hooks.
     const startingMs = STARTING_MS + (isIsolated && this.options.successTasks.length > 0 ? SUCCESS_HOOKS_MS : 0);
     if (now - attempts.waitingSince() > (isBusy ? window.busyMs : isStarting ? startingMs : BLOCKED_MS)) {

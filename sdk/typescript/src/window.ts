@@ -12,6 +12,8 @@ export class Window {
   private pauseMs = 0;
   /** The recent peak of completions per `prefetchMs`. */
   private rate = 0;
+  /** No handler has finished for this long. */
+  private quietMs = 0;
   /** The number of handlers that have finished since the last tick. */
   completions = 0;
   /** This is true if all slots were occupied since the last tick. */
@@ -30,9 +32,9 @@ export class Window {
     return this.limit + this.prefetch;
   }
 
-  /** A prefetched job is released if it waits this long for other handlers. */
+  /** A prefetched job is released if it waits this long for other handlers. Long handlers never extend that time. */
   get busyMs(): number {
-    return Math.max(3 * this.prefetchMs, BUSY_MS_MIN);
+    return this.quietMs < BUSY_MS_MIN ? Math.max(3 * this.prefetchMs, BUSY_MS_MIN) : BUSY_MS_MIN;
   }
 
   get isReduced(): boolean {
@@ -43,6 +45,7 @@ export class Window {
   tick(elapsedMs: number): void {
     this.rate = Math.max((this.completions * this.prefetchMs) / elapsedMs, this.rate / 2);
     this.pauseMs -= elapsedMs;
+    this.quietMs = this.completions > 0 ? 0 : this.quietMs + elapsedMs;
     const most = this.pauseMs > 0 ? 0 : this.prefetchMax;
     const target = this.rate < 2 ? 0 : Math.min(2 ** Math.floor(Math.log2(this.rate)), most);
     if (target > this.prefetch ? this.wasFull : target <= this.prefetch / 4) this.prefetch = target;

@@ -32,7 +32,8 @@ export interface WorkerOptions {
   prefetch?: number | undefined;
   /**
    * The worker prefetches the jobs that it completes in this time: 30 by default, and at most 250. A larger value keeps it
-   * busy if the cluster's commits are slow. If you set it, `prefetch` has no default limit.
+   * busy if the cluster's commits are slow. If you set it, `prefetch` has no default limit. If the worker is
+   * killed, the prefetched jobs that have one attempt fail.
    */
   prefetchMs?: number | undefined;
   /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
@@ -90,7 +91,6 @@ const OPTIONS = [
   'maxMemoryMiB',
 ] as const;
 const SLOTS_MAX = 10_000;
-/** With a longer time, the worker would mistake the wait of a prefetched job for a blocked event loop. */
 const PREFETCH_MS_MAX = 250;
 
 type SessionOptions = Omit<WorkerOptions, 'queues'> & { queues?: readonly string[] | undefined };

@@ -35,7 +35,8 @@ class NodeProject:
     def __init__(self):
         self.project = node_sdk.install()
         self.cluster = Cluster(1, flags=("--worker.heartbeat_interval", "250ms", "--worker.http_allow", "127.0.0.1"))
-        self.env = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": self.cluster.addresses, "CHRONOS_BIN": BIN}
+        self.env = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": self.cluster.addresses, "CHRONOS_BIN": BIN,
+                    "SDK": str(node_sdk.SDK)}
 
     def write(self, name, text):
         (self.project / name).write_text(text, encoding="utf-8")
@@ -65,7 +66,7 @@ def check_stops(c, worker):
 
 
 def test_cases(c, w):
-    for program in ("cases.mjs", "application.mjs", "faults.mjs"):
+    for program in ("cases.mjs", "application.mjs", "faults.mjs", "window.mjs"):
         w.check_cases(c, program)
 
 
