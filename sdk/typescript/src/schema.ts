@@ -141,7 +141,7 @@ export interface Approval {
   timeoutMs?: number;
   /** This question is shown to the approvers. Limits: at most 1,000 bytes; no control characters. */
   prompt?: string;
-  /** These notifiers receive the request when the step opens, and "none" disables it. By default, it goes to the recipients of the notification rule for the step's queue, unless that rule has the event "none". Limits: at most 8 elements. */
+  /** These notifiers receive the request when the step opens, and "none" disables it. By default, it goes to the recipients of the notification rules for the workflow and for the step's queue. Limits: at most 8 elements. */
   notifyTo?: string[];
   /** If true, a caller that started or reran the run cannot approve the step, and a rerun reuses the approval only for the same definition and parameters. It requires authentication. It requires feature level 9. */
   secondPerson?: boolean;

@@ -364,7 +364,8 @@ const struct arg_command config_server_command = {
         "starts read the membership from the data directory, and use cluster.members only as\n"
         "a hint.\n\n"
         "On SIGTERM, the node transfers leadership and gives running attempts\n"
-        "worker.drain_timeout to finish. SIGHUP reloads log.level and the certificates.",
+        "worker.drain_timeout to finish. SIGHUP reloads log.level, log.format and\n"
+        "the certificates.",
     .examples =
         "  chronos server --edition 2 --node.data_dir /var/lib/chronos --bootstrap\n"
         "  chronos server --config /etc/chronos/chronos.yaml --log.level debug\n"
