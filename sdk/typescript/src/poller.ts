@@ -56,6 +56,8 @@ const REJECTED_MS = 60_000;
 const EXIT_MS = 10_000;
 /** The worker waits for at most this long for a lifeline before it takes jobs. */
 const LIFELINE_MS = 1000;
+/** A node puts at most this many assignments into a response. */
+const ASSIGNMENTS_MAX = 1000;
 const REPORTS_MAX = 4096;
 const REPORT_CHARACTERS_MAX = 1 << 20;
 
@@ -95,6 +97,8 @@ class Poller {
   private tickedAt = performance.now();
 
   private polling = false;
+  /** If true, the last response was full, so the node probably has more assignments. */
+  private hasMore = false;
   private reporting = false;
   private reportsInRequests = 0;
   private saveRequests = 0;
@@ -388,7 +392,8 @@ class Poller {
     if (!this.polling) {
       if (this.linger && attempts.reports.length === 0 && !draining) return;
       void this.poll(state, slots);
-    } else if (this.waitingState !== undefined) {
+    }
+    if (this.waitingState !== undefined) {
       if (this.waitingState !== state || this.leaving) this.interrupt.abort();
       else if (attempts.reports.length > 0 && !this.reporting) void this.report();
     }
@@ -415,10 +420,12 @@ class Poller {
     const sentAt = performance.now();
     // If the worker wants no more jobs, the cluster must know that first, or it would refill the freed slots.
     const announces = (this.stalled || this.drainEnd !== undefined) && state !== this.acknowledgedState;
-    const reports = announces ? [] : this.takeReports();
-    const leaves = this.leaving && this.attempts.reports.length === 0;
     // The lease counts from the sending of a poll, so two waiting polls in a row must fit into it.
     const mayWait = this.failures === 0 && sentAt - this.renewedAt + this.heartbeatMs < this.leaseMs * 0.7;
+    // A poll with reports waits for their commit. That would limit the worker to one full response for each commit.
+    const fetchesMore = this.hasMore && mayWait && !this.leaving;
+    const reports = announces || fetchesMore ? [] : this.takeReports();
+    const leaves = this.leaving && this.attempts.reports.length === 0;
     const waits = mayWait && reports.length === 0 && !leaves && !announces;
     const mayBeLast = waits && this.retiring;
     const isDone = reports.length > 0 && this.attempts.count + this.attempts.reports.length === 0;
@@ -440,6 +447,7 @@ class Poller {
     this.polling = true;
     this.waitingState = waits ? state : undefined;
     this.level = 0;
+    this.hasMore = false;
     const { signal } = this.interrupt;
     try {
       const timeoutMs = this.requestMs() + (waits ? this.heartbeatMs : lingers ? REPORT_WAIT_MS : 0);
@@ -488,6 +496,7 @@ class Poller {
     this.hasCheckpoints ||= this.level >= CHECKPOINT_LEVEL;
     if (drained !== this.isDrained) this.post({ type: 'drained', isDrained: (this.isDrained = drained) });
 
+    this.hasMore = assignments.length >= ASSIGNMENTS_MAX;
     if (assignments.length > 0) {
       this.activeAt = now;
       this.window.received(response.no_prefetch ?? false);

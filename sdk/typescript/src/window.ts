@@ -1,6 +1,8 @@
 // Decides how many attempts a worker accepts. Each change costs the cluster a log entry, so changes are coarse.
 
 const BUSY_MS_MIN = 100;
+/** The prefetch is a power of two, or a multiple of this number. */
+const STEP_MAX = 512;
 /** After jobs with a rate for their key, the worker must receive only other jobs for this long before it prefetches. */
 const PAUSE_MS = 1000;
 
@@ -47,7 +49,8 @@ export class Window {
     this.pauseMs -= elapsedMs;
     this.quietMs = this.completions > 0 ? 0 : this.quietMs + elapsedMs;
     const most = this.pauseMs > 0 ? 0 : this.prefetchMax;
-    const target = this.rate < 2 ? 0 : Math.min(2 ** Math.floor(Math.log2(this.rate)), most);
+    const step = Math.min(2 ** Math.floor(Math.log2(this.rate)), STEP_MAX);
+    const target = this.rate < 2 ? 0 : Math.min(Math.floor(this.rate / step) * step, most);
     if (target > this.prefetch ? this.wasFull : target <= this.prefetch / 4) this.prefetch = target;
     this.completions = 0;
     this.wasFull = false;

@@ -253,6 +253,18 @@ withApp('prefetching does not exceed the concurrency or repeat a job', async ({ 
   assert.deepEqual([peak, calls], [3, 1500]);
 });
 
+// After a full response, the next poll has no reports. With 1,000 jobs, it waits, so the reports need their own request.
+for (const count of [1000, 2500]) {
+  withApp(`a backlog of ${count} jobs that fills a response runs once`, async ({ task, start }) => {
+    let calls = 0;
+    const counted = task('counted', () => void calls++);
+    const jobs = await counted.submitMany(Array.from({ length: count }));
+    start({ concurrency: 3000 });
+    await Promise.all(jobs.map((job) => job.result()));
+    assert.equal(calls, count);
+  });
+}
+
 // By default, the worker would prefetch none of these jobs, because it completes fewer than two in 30 ms.
 withApp('prefetchMs enlarges the window, up to the option prefetch', async ({ task, start }) => {
   const slow = task('slow', () => sleep(30));
