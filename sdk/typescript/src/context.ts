@@ -104,9 +104,10 @@ export interface TaskContext extends Context {
   readonly save: (value: unknown) => Promise<void>;
   /**
    * Calls the function and saves its result, unless an earlier attempt has done so. In both cases, it returns the result
-   * after a conversion to JSON and back. Each stage of an attempt needs its own name. Throws like `save`. If the worker is
-   * draining, it can return the job to the cluster instead of starting the stage. In a resumable task, it then throws
-   * Stopped. In any other, the promise never settles, unless the stage has the option `throwOnReturn`.
+   * after a conversion to JSON and back. Without a schema, that turns `undefined` into `null`, which the return type does not show.
+   * Each stage of an attempt needs its own name. Throws like `save`. If the worker is draining, it can return the job to the
+   * cluster instead of starting the stage. In a resumable task, it then throws Stopped. In any other, the promise never settles,
+   * unless the stage has the option `throwOnReturn`.
    */
   readonly stage: {
     <Result>(name: string, body: () => Result | PromiseLike<Result>): Promise<Result>;

@@ -439,6 +439,17 @@ describe('the test helpers', () => {
       assert.equal(calls.join(''), 'startabc');
     });
 
+    test(`in edition ${edition}, a stage returns null for undefined, in each attempt`, async () => {
+      const app = new App({ name: 'shop', edition });
+      const results = [];
+      const task = app.task('find', async (_, { stage }) => {
+        results.push(await stage('find', () => undefined));
+        await stage('use', () => 1);
+      });
+      await eager(app, () => task.submit(), { interrupt: true });
+      assert.deepEqual([results.length > 1, new Set(results)], [true, new Set([null])]);
+    });
+
     test(`in edition ${edition}, a stage converts its result like a task, in each attempt`, async () => {
       const app = new App({ name: 'shop', edition });
       const task = app.task('date', (_, { stage }) => stage('now', () => new Date(0)).then((date) => typeof date));
