@@ -135,6 +135,9 @@ def test_attempts(c, w):
         c.equal("the metrics tell retries from snoozes",
                 {k: v for k, v in samples(w, "chronos_attempts_repeated_total").items() if "pdf" in k and v},
                 {'queue="pdf",reason="failed"': 1, 'queue="pdf",reason="snoozed"': 1})
+        c.equal("the durations include the snoozed attempt",
+                [sum(v for k, v in samples(w, f"chronos_{kind}_run_seconds_count").items() if "pdf" in k)
+                 for kind in ("job", "task")], [3, 3])
         job = must(w, "job", "submit", "--task", "report", "-q", "pdf")
         app.finish("SNOOZED", retry_after_ms=3600000)
         c.check("a snoozed job shows when it continues", "snoozed until" in must(w, "job", "get", job))

@@ -123,10 +123,21 @@ static struct record_resubmission resubmission_of(const struct fsm_job *j,
                                               : (struct record_resubmission){0};
 }
 
+static bool has_snoozed(const struct record_job *rec) {
+    return record_last_attempt(rec, 0).end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_SNOOZED;
+}
+
+/* Returns true if @event ends an attempt whose duration is counted. A released attempt is not,
+ * because it may not have started. */
+static bool is_timed(const struct record_job *rec, enum job_event event) {
+    return event == JOB_EVENT_COMPLETE || event == JOB_EVENT_FAIL ||
+           event == JOB_EVENT_FAIL_RETRY || event == JOB_EVENT_REPORT_CANCELLED ||
+           (event == JOB_EVENT_RELEASE && has_snoozed(rec));
+}
+
 static void count_task(struct fsm *f, const struct apply *a, const struct fsm_job *j,
                        const struct record_job *rec, enum job_event event) {
-    bool has_run = event == JOB_EVENT_COMPLETE || event == JOB_EVENT_FAIL ||
-                   event == JOB_EVENT_FAIL_RETRY || event == JOB_EVENT_REPORT_CANCELLED;
+    bool has_run = is_timed(rec, event);
     int64_t now_ms = a->now_ms - f->clock_steps_ms;
     const struct fsm_backlog *b = fsm_backlog_of(j);
     struct fsm_task_tally *t;
@@ -144,10 +155,6 @@ static void count_task(struct fsm *f, const struct apply *a, const struct fsm_jo
     t->failed += j->state == S_FAILED;
     if (has_run)
         buckets_add(&t->run, &buckets_late, (uint64_t) MAX(a->now_ms - rec->started_at_ms, 0));
-}
-
-static bool has_snoozed(const struct record_job *rec) {
-    return record_last_attempt(rec, 0).end == CHRONOS__V1__ATTEMPT_END__ATTEMPT_END_SNOOZED;
 }
 
 /* Returns the duration of the attempt of @rec that @event ends. */
@@ -192,12 +199,6 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
         break;
     case JOB_EVENT_FAIL_RETRY:
         t->again[FSM_AGAIN_FAILED]++;
-        buckets_add(&t->run, &buckets_long, (uint64_t) MAX(run_ms, 0));
-        break;
-    case JOB_EVENT_COMPLETE:
-    case JOB_EVENT_FAIL:
-    case JOB_EVENT_REPORT_CANCELLED:
-        buckets_add(&t->run, &buckets_long, (uint64_t) MAX(run_ms, 0));
         break;
     case JOB_EVENT_RELEASE:
         t->again[has_snoozed(rec) ? FSM_AGAIN_SNOOZED : FSM_AGAIN_GIVEN_BACK]++;
@@ -205,6 +206,9 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     case JOB_EVENT_LOSE_RETRY:
         t->again[FSM_AGAIN_LOST]++;
         break;
+    case JOB_EVENT_COMPLETE:
+    case JOB_EVENT_FAIL:
+    case JOB_EVENT_REPORT_CANCELLED:
     case JOB_EVENT_CANCEL:
     case JOB_EVENT_LOSE_FINAL:
     case JOB_EVENT_LOSE_CANCELLED:
@@ -214,6 +218,8 @@ void tally_moved(struct fsm *f, const struct apply *a, const struct fsm_job *j,
     case JOB_EVENT_COUNT:
         break;
     }
+    if (is_timed(rec, event))
+        buckets_add(&t->run, &buckets_long, (uint64_t) MAX(run_ms, 0));
     count_end(t, rec, j->state);
     count_task(f, a, j, rec, event);
 }

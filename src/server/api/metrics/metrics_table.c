@@ -81,7 +81,7 @@ const struct metric metrics_table[] = {
     {"chronos_job_wait_seconds", "queue", "histogram", METRIC_COUNTED,
      "Time from when a job was ready to start until it was assigned to a worker."},
     {"chronos_job_run_seconds", "queue", "histogram", METRIC_COUNTED,
-     "Duration of the attempts whose end was reported by their worker."},
+     "Duration of the attempts that a worker reported, except released ones."},
     {"chronos_tasks_submitted_total", "queue,task", "counter", METRIC_COUNTED,
      "Tasks that were created. Beyond 200 pairs of queue and task, both labels are \"(other)\"."},
     {"chronos_tasks_finished_total", "queue,task,outcome", "counter", METRIC_COUNTED,
@@ -91,7 +91,7 @@ const struct metric metrics_table[] = {
     {"chronos_tasks_resubmitted_total", "queue,task", "counter", METRIC_COUNTED,
      "Tasks that their client submitted again after a failure, as Celery does for a retry."},
     {"chronos_task_run_seconds", "queue,task", "histogram", METRIC_COUNTED,
-     "Duration of the attempts of tasks, from their assignment to their report."},
+     "Time from assignment to report for attempts of tasks, except released ones."},
     {"chronos_ticks_total", "outcome,reason", "counter", METRIC_COUNTED,
      "Ticks of schedules. The outcome is fired or skipped, and the reasons are those of \"chronos "
      "schedule history\"."},
