@@ -124,15 +124,15 @@ void channel_tell(struct keeper *k, enum keeper_news news, int error) {
         lose_channel(k);
 }
 
-void channel_readable(struct keeper *k) {
+bool channel_readable(struct keeper *k) {
     struct keeper_order o = {0};
     ssize_t n = recv(k->channel, &o, sizeof(o), MSG_DONTWAIT);
 
     if (n < 0 && (errno == EAGAIN || errno == EINTR))
-        return;
+        return false;
     if (n <= 0) {
         lose_channel(k);
-        return;
+        return false;
     }
     switch ((enum keeper_order_type) o.type) {
     case KEEPER_STOP:
@@ -150,6 +150,7 @@ void channel_readable(struct keeper *k) {
         k->stays = k->dismissed && o.type == KEEPER_STAY;
         break;
     }
+    return true;
 }
 
 /* --- waiting for the next worker --- */
@@ -183,7 +184,9 @@ static void close_listener(struct keeper *k) {
 
     files_close(&k->listener);
     (void) snprintf(name, sizeof(name), KEEPER_SOCKETS "/%s", k->plan.key);
+    keeper_enter_disk(k);
     (void) unlinkat(KEEPER_DATA_FD, name, 0);
+    keeper_leave_disk(k);
 }
 
 void channel_accept(struct keeper *k) {
@@ -233,7 +236,10 @@ void channel_on_time(struct keeper *k, struct mono now) {
     }
     if (!mono_reached(now, k->retry_at))
         return;
-    if (k->listener < 0)
+    if (k->listener < 0) {
+        keeper_enter_disk(k);
         (void) open_listener(k); /* retried soon if it fails, as on a full disk */
+        keeper_leave_disk(k);
+    }
     k->retry_at = mono_add_ms(now, RETRY_MS);
 }

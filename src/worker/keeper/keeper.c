@@ -54,7 +54,9 @@ static bool read_output(struct keeper *k) {
         mail_collect(k->late, buf, (size_t) n);
         return true;
     }
+    keeper_enter_disk(k);
     r = output_append(&k->output, buf, (size_t) n);
+    keeper_leave_disk(k);
     if (r < 0)
         channel_tell(k, KEEPER_TROUBLE, r);
     return true;
@@ -101,6 +103,7 @@ static bool wants_mail(const struct keeper *k) {
 }
 
 static void end(struct keeper *k) {
+    watchdog_stop(&k->watchdog);
     for (int i = 0; i < DRAIN_READS_MAX && k->output_fd >= 0; i++)
         if (!read_output(k))
             break;
@@ -156,6 +159,9 @@ static void look(struct keeper *k) {
     k->left_running = k->exited && leaves_running(k) && !nothing_left(k);
     k->spent |= k->left_running;
     if (k->left_running || nothing_left(k)) {
+        k->end_deferred = k->is_at_disk;
+        if (k->end_deferred)
+            return;
         move(k, KEEPER_EVENT_NOTHING_LEFT);
         end(k);
         return;
@@ -293,7 +299,6 @@ static void on_time(struct keeper *k, struct mono now) {
     if ((k->phase == KEEPER_PHASE_TERMINATING && mono_reached(now, k->grace_end)) ||
         (k->phase == KEEPER_PHASE_KILLING && mono_reached(now, k->look_at)))
         look(k);
-    channel_on_time(k, now);
 }
 
 static int wait_ms(const struct keeper *k) {
@@ -325,6 +330,38 @@ static void on_signal(struct keeper *k) {
     on_children(k);
 }
 
+static void read_orders(struct keeper *k) {
+    while (k->channel >= 0 && channel_readable(k))
+        continue;
+}
+
+/* Handles the events that can stop the job. Thread: the watchdog's. */
+static void supervise(void *arg) {
+    struct keeper *k = arg;
+
+    on_signal(k);
+    read_orders(k);
+    if (k->lease_fd >= 0)
+        on_lease(k);
+    on_time(k, clock_mono());
+}
+
+void keeper_enter_disk(struct keeper *k) {
+    const bool has_job = k->pid != 0 && k->phase != KEEPER_PHASE_ENDED;
+    const int r = has_job ? watchdog_start(&k->watchdog, supervise, k) : 0;
+
+    if (r < 0 && !k->lacks_watchdog)
+        channel_tell(k, KEEPER_TROUBLE, r);
+    k->lacks_watchdog = r < 0;
+    k->is_at_disk = true;
+    watchdog_enter(&k->watchdog);
+}
+
+void keeper_leave_disk(struct keeper *k) {
+    watchdog_leave(&k->watchdog);
+    k->is_at_disk = false;
+}
+
 void keeper_iterate(struct keeper *k, int extra_fd) {
     struct pollfd p[] = {
         {.fd = k->signal_fd, .events = POLLIN}, {.fd = k->output_fd, .events = POLLIN},
@@ -337,13 +374,28 @@ void keeper_iterate(struct keeper *k, int extra_fd) {
     if (p[0].revents)
         on_signal(k);
     if (p[2].revents && k->channel >= 0)
-        channel_readable(k);
+        (void) channel_readable(k);
     if (p[3].revents && k->listener >= 0)
         channel_accept(k);
     if (p[4].revents)
         on_lease(k);
-    if (!k->dismissed)
-        on_time(k, clock_mono());
+    if (k->dismissed)
+        return;
+    on_time(k, clock_mono());
+    channel_on_time(k, clock_mono());
+    if (k->end_deferred)
+        look(k);
+}
+
+/* Returns true if the attempt must not start, because its lease ran out during the preparation, as
+ * with a hung disk. Another attempt may already be running. */
+static bool is_too_late(struct keeper *k) {
+    if (lease_check(&k->lease, clock_boot()) == LEASE_FINE)
+        return false;
+    read_orders(k);
+    if (lease_check(&k->lease, clock_boot()) != LEASE_FINE)
+        keeper_stop(k, KEEPER_CAUSE_SILENCE, KEEPER_NEVER);
+    return k->cause != KEEPER_CAUSE_NONE;
 }
 
 static void start(struct keeper *k) {
@@ -371,7 +423,7 @@ static void start(struct keeper *k) {
     if (r == 0 && k->plan.container.name)
         r = podman_prepare(k, &req);
     if (r == 0)
-        r = spawn_start(&req, &res, &k->step);
+        r = is_too_late(k) ? -ECANCELED : spawn_start(&req, &res, &k->step);
     prepare_done(k);
     if (r < 0) {
         k->error = r;

@@ -9,6 +9,7 @@
 #include "worker/keeper/output.h"
 #include "worker/keeper/phase.h"
 #include "worker/keeper/podman.h"
+#include "worker/keeper/watchdog.h"
 #include "platform/process/cgroup.h"
 #include "platform/process/spawn.h"
 
@@ -55,6 +56,11 @@ struct keeper {
     struct lease lease;  /* tracks contact with the cluster, on CLOCK_BOOTTIME */
     int lease_fd;        /* owned; the lease timer, or -1 if the lease never expires */
 
+    struct watchdog watchdog;
+    bool lacks_watchdog; /* it could not be started, which was reported */
+    bool is_at_disk;     /* between keeper_enter_disk() and keeper_leave_disk() */
+    bool end_deferred;   /* the job ended during that time */
+
     int signal_fd; /* borrowed */
     int channel;   /* owned; the socket to the worker, or -1 */
     int listener;  /* owned; the socket that the next worker connects to, or -1 */
@@ -86,6 +92,11 @@ void keeper_iterate(struct keeper *k, int extra_fd);
 void keeper_stop(struct keeper *k, uint32_t cause, uint64_t grace_ms);
 void keeper_kill(struct keeper *k, uint32_t cause);
 void keeper_contact(struct keeper *k, uint64_t contact_ns);
+/* These bracket every access to the data directory while the job may be running, so that it is
+ * stopped in time even if the disk hangs. The access may use only `plan`, `output` and
+ * `listener`. */
+void keeper_enter_disk(struct keeper *k);
+void keeper_leave_disk(struct keeper *k);
 
 #define MAIL_BODY_BYTES_MAX (8U << 20) /* below the default limits of Postfix and Exim */
 
@@ -97,7 +108,8 @@ void mail_collect(struct buf *body, const void *data, size_t len);
 
 /* channel.c */
 void channel_tell(struct keeper *k, enum keeper_news news, int error);
-void channel_readable(struct keeper *k);
+/* Handles one order from the worker. Returns false if there was none. */
+bool channel_readable(struct keeper *k);
 void channel_accept(struct keeper *k);
 /* Runs the channel's timed actions: sending a pending report, opening the listener, or giving
  * up. */

@@ -35,7 +35,8 @@ class Ledger:
         return f"chronos_tasks.celery.Transport+http://{','.join(n.address for n in nodes)}?edition=2"
 
     def start_workers(self, kinds, first, name="w", data_dir=None, group=None):
-        """Starts workers named NAME-KIND, which use the node `first` until it fails."""
+        """Starts workers named NAME-KIND, which use the node `first` until it fails. Returns their processes."""
+        started = []
         nodes, sdks = sorted(self.w.nodes, key=lambda n: n is not first), self.w.worker_sdks
         for kind in kinds:
             worker = f"{name}-{kind}"
@@ -52,8 +53,9 @@ class Ledger:
                            "--concurrency", "2", "--without-mingle", "--without-gossip"],
             }[kind]
             with open(self.w.directory / f"{worker}.log", "ab") as log:
-                processes.start(argv, env=env, stdout=log, stderr=log, group=group)
+                started.append(processes.start(argv, env=env, stdout=log, stderr=log, group=group))
         self.kinds += [kind for kind in kinds if kind not in self.kinds]
+        return started
 
     def submit(self, kind, prefix="job"):
         """Submits a job through the healthy node. Returns its key, or None if the outcome is unknown."""

@@ -369,6 +369,54 @@ def test_hung_worker_directory(c, w):
     w.expect_recovery()
 
 
+def submit_endless(w, name, *options, prints=True):
+    """Submits a job whose attempts keep appending their number to a file, and returns that file."""
+    path = w.directory / name
+    path.touch()
+    w.cluster.must("run", "--lost-after", "15s", *options, "--shell",
+                   f"while echo $CHRONOS_ATTEMPT >>{path}; do {'echo tick; ' * prints}sleep 0.5; done")
+    return path
+
+
+def expect_no_overlap(c, path):
+    checks.wait_for(lambda: path.read_text().count("2") >= 4, 2 * LIMIT_S, 0.5)
+    c.check(f"the first attempt of the {path.name} job ended before the second", "2\n1" not in path.read_text())
+
+
+@case()
+def test_keepers_with_hung_directory(c, w):
+    """One keeper blocks when it stores output, and another when it creates a socket for the next worker."""
+    leader, _, _ = w.start()
+    worker, = w.ledger.start_workers(["command"], leader, "hung", w.new_disk("worker").path / "data")
+    w.begin()
+    printing, silent = submit_endless(w, "printing"), submit_endless(w, "silent", prints=False)
+    limited = submit_endless(w, "limited", "--timeout", "8s", "--max-attempts", "1")
+    checks.wait_for(lambda: all(path.read_text() for path in (printing, silent, limited)), 20, 0.2)
+    time.sleep(1)
+    w.freeze("worker")
+    worker.kill()
+    w.ledger.start_workers(["command"], leader)
+    expect_no_overlap(c, printing)
+    expect_no_overlap(c, silent)
+    before = limited.read_text()
+    time.sleep(2)
+    c.equal("the time limit has stopped its job", len(limited.read_text()), len(before))
+
+
+@case()
+def test_start_behind_hung_directory(c, w):
+    """The disk recovers after the job that was about to start has moved to another worker."""
+    leader, _, _ = w.start()
+    attach_workers(w, leader, ["command"], name="hung", data_dir=w.new_disk("worker").path / "data")
+    w.begin()
+    w.freeze("worker")
+    late = submit_endless(w, "late")
+    w.ledger.start_workers(["command"], leader)
+    checks.wait_for(late.read_text, 2 * LIMIT_S, 0.5)
+    w.expect_recovery()
+    c.equal("the attempts that have started", set(late.read_text().split()), {"2"})
+
+
 def expect_avoided(c, w, worker):
     """Checks that new jobs run elsewhere, and that the worker does not come back while the fault lasts."""
     held = w.worker(worker)["running"]
