@@ -620,7 +620,10 @@ int client_feature_level(struct client *c, uint32_t *ret, struct client_error *r
                     "this cluster is still initializing; retry when all its nodes have started"};
             return RPC_UNAVAILABLE;
         }
-        wait_ms(c, c->feature_level == 0 ? CLIENT_TICK_MS : 0);
+        if (c->feature_level == 0) { /* the node may only be waiting for its first snapshot */
+            c->current = (c->current + 1) % c->nodes_count;
+            wait_ms(c, CLIENT_TICK_MS);
+        }
     }
     *ret = c->feature_level;
     return 0;

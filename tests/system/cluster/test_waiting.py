@@ -8,7 +8,7 @@ processes whose peers are killed, or that nobody has added.
 import signal
 
 from tests.system.lib import checks
-from tests.system.lib.cluster import Cluster, silent_address
+from tests.system.lib.cluster import Cluster, cli, silent_address
 
 
 def says(node, before, *words):
@@ -60,5 +60,18 @@ def test_not_added(c):
     w.stop()
 
 
+def test_client_moves_on(c):
+    """A node without any state, such as one that waits for its first snapshot, does not know the feature level."""
+    healthy, forming = Cluster(1, workers=False), Cluster(3, workers=False, start=False)
+    empty = forming.nodes[0]
+    empty.start()
+    checks.wait_for(empty.status, 20)
+    addresses = f"{empty.address},{healthy.nodes[0].address}"
+    results = [cli("run", "--task", "add", address=addresses) for _ in range(8)]  # Each starts at a random address.
+    c.equal("the errors of submits that need the level", {errors for code, _, errors in results if code != 0}, set())
+    empty.kill()
+    healthy.stop()
+
+
 if __name__ == "__main__":
-    checks.run(test_no_majority, test_not_added)
+    checks.run(test_no_majority, test_not_added, test_client_moves_on)
