@@ -221,7 +221,7 @@ static void explain_start(struct process_attempt *a) {
         char why[160];
 
         a->no_keeper = true;
-        (void) snprintf(why, sizeof(why), "cannot start jobs: %s: %s", step, err_name(s->error));
+        (void) snprintf(why, sizeof(why), "%s: %s", step, err_name(s->error));
         a->env->on_trouble(a->env->arg, why);
     }
 }
@@ -508,7 +508,7 @@ int process_attempt_start(struct attempt *base, struct mono contact) {
     r = keepers_start(&a->host->keepers, &a->host->spares, &plan, &a->keeper.pid, &a->channel);
     if (r < 0) {
         a->no_keeper = true;
-        (void) snprintf(a->message, sizeof(a->message), "cannot start jobs%s: %s",
+        (void) snprintf(a->message, sizeof(a->message), "cannot start a keeper%s: %s",
                         r == -ENOENT ? ", files are missing from the worker's data directory" : "",
                         err_name(r));
         a->env->on_trouble(a->env->arg, a->message);
