@@ -23,6 +23,7 @@ from ._calls import backoff, log
 from ._channel import CAN_SAVE, CONFIRMED, DRAINING, SHUTTING_DOWN, TIMES_STAGES
 from ._checkpoint import LEVEL, TIMING_LEVEL
 from ._child import OwnDescriptors
+from ._console import nonblocking_logs
 from ._errors import ApiError, ChronosError
 from ._execute import success_hooks
 from ._handler import OUTPUT_BYTES, Ending, failure
@@ -721,6 +722,7 @@ def run(endpoints: Endpoints, groups: list[Settings], program: Program, exit_whe
         log.warning("the async on_process_start functions never run, because this worker has no async task; for "
                     "synchronous handlers, use a plain def function")
     with contextlib.closing(asyncio.SelectorEventLoop(descriptors)) as loop, contextlib.ExitStack() as services:
+        services.enter_context(nonblocking_logs(loop))
         for service in program.hooks.services:
             services.enter_context(service(loop, descriptors))
         with restoring_terminal() if program.debug else contextlib.nullcontext():

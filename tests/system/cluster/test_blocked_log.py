@@ -10,6 +10,7 @@ import os
 import re
 import signal
 import socket
+import sys
 import threading
 import urllib.request
 
@@ -18,10 +19,22 @@ from tests.system.lib import mounts
 mounts.own_namespace()
 
 from tests.system.lib import checks, processes, rpc  # noqa: E402
-from tests.system.lib.cluster import BIN  # noqa: E402
+from tests.system.lib.cluster import BIN, ROOT  # noqa: E402
 from tests.system.lib.fixture import Fixture  # noqa: E402
 
 RELOAD_FAILED = "cannot reload the configuration"
+PYTHON_APP = """
+import logging
+from chronos_tasks import App
+
+logging.basicConfig(level=logging.INFO, format="%(message)-300000s")
+app = App("blocked", edition=2)
+
+
+@app.task
+def fail():
+    raise ValueError
+"""
 
 
 def pipe():
@@ -140,5 +153,28 @@ def test_frozen_file(c):
         w.cluster.stop()
 
 
+def test_python_worker(c):
+    """The main process logs each failure. The lines are so long that they overflow its buffer."""
+    def failed_all(count):
+        jobs = [w.cli("run", "--task", "blocked:fail").strip() for _ in range(count)]
+        return all(w.wait(job).state == rpc.FAILED for job in jobs)
+
+    read_fd, write_fd = pipe()
+    fill(write_fd)
+    w = Fixture(1, workers=False)
+    (w.dir / "blocked.py").write_text(PYTHON_APP)
+    worker = processes.start([sys.executable, "-B", "-m", "chronos_tasks", "blocked:app", "-p", "1"], cwd=w.dir,
+                             env={**os.environ, "PYTHONPATH": ROOT / "sdk/python", "CHRONOS_ADDRESS": w.node.address},
+                             stdout=write_fd, stderr=write_fd)
+    c.check("the worker runs jobs", failed_all(8))
+    reader = Reader(read_fd)
+    report = checks.wait_for(lambda: re.search("log lines were dropped", reader.text), 10)
+    c.check("the earlier lines were kept", " is ready" in reader.text[:report.start()])
+    worker.terminate()
+    c.equal("the worker stops", worker.wait(20), 0)
+    c.check("later lines are written", checks.poll_for(lambda: "draining" in reader.text[report.end():], 10))
+    w.cluster.stop()
+
+
 if __name__ == "__main__":
-    checks.run(test_lasting_block, test_exit, test_blocked_exit, test_frozen_file)
+    checks.run(test_lasting_block, test_exit, test_blocked_exit, test_frozen_file, test_python_worker)
