@@ -76,7 +76,8 @@ static int read_file(const char *path, bool allow_empty, struct calendar_file *f
     message = text_lines((const char *) file->notes.data);
     for (char *rest = message, *note; (note = strsep(&rest, "\n")) && note[0];)
         fprintf(stderr, "%s: %s\n", shown, note);
-    return file->has_days || allow_empty
+    /* A cancellation adds no day, but release 0.8.0 accepts it without --allow-empty. */
+    return file->has_days || file->is_cancellation || allow_empty
                ? 0
                : cli_usage("%s: has no days; if that is intended, use --allow-empty", shown);
 }

@@ -109,7 +109,7 @@ int calendar_file_read(struct calendar_file *c, struct slice content, struct err
     int r;
 
     buf_clear(&c->notes);
-    c->has_days = false;
+    c->has_days = c->is_cancellation = false;
     if (!text)
         return CALENDAR_FAIL(reterr, "is not a text file; save it as CSV or .ics, in UTF-8");
     r = strncasecmp(text + strspn(text, " \t\n"), "BEGIN:V", 7) == 0

@@ -20,6 +20,7 @@ struct calendar_file {
     const char **labels;   /* by day, up to CALENDAR_DAY_MAX; NULL if the day is not included */
     size_t days_count;
     bool has_days;            /* the last file has a date or a weekday */
+    bool is_cancellation;     /* the last file has an event under METHOD:CANCEL */
     struct buf notes;         /* lines of untrusted text for the user, about the last file */
     size_t files_count;       /* of those in iCalendar format */
     struct bytesmap versions; /* their events by identity; see calendar_ics.c */

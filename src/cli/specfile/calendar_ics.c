@@ -266,9 +266,11 @@ static int read_line(struct reader *r, char *line) {
     } else if (r->depth == 0) {
         return CALENDAR_FAIL(r->err, "is outside of BEGIN:VCALENDAR; export the file again");
     } else if (is(line, "END")) {
-        if (r->depth == r->event_depth && r->cancels)
+        if (r->depth == r->event_depth && r->cancels) {
             r->events[r->events_count - 1].values[STATUS] =
                 (char *) (uintptr_t) "CANCELLED"; /* only read */
+            r->file->is_cancellation = true;
+        }
         r->event_depth = r->depth-- == r->event_depth ? 0 : r->event_depth;
         r->cancels = r->cancels && r->depth > 0;
     } else if (r->depth == 1 && is(line, "METHOD")) {

@@ -172,6 +172,8 @@ def test_revisions_in_other_files(c: checks.Checks) -> None:
                           (first.replace("2027", "2028"), False)):
         err = read(second.encode(), str(path), "--allow-empty")[2]
         c.check(f"the warning for {second!r}", ("in an earlier file differs" in err) == warns, err)
+    c.equal("a cancellation among the files needs no --allow-empty", days(cancel.encode(), str(path)), "2027-03-01")
+    c.check("a cancellation does not excuse another empty file", "has no days" in days(cancel.encode(), "/dev/null"))
 
 
 def test_errors(c: checks.Checks) -> None:
