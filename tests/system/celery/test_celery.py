@@ -133,6 +133,13 @@ def test_eta_and_revoke(c, w):
         c.equal(f"{name} stops a running task", (result.state, w.job(result).state), ("REVOKED", "cancelled"))
 
 
+def purge(w, *queues):
+    """Purges queues as `celery purge -Q` does. After Celery 5.6, control.purge() omits the unconfigured queues."""
+    with w.app.connection_for_write() as connection:
+        for queue in queues:
+            connection.default_channel.queue_purge(queue)
+
+
 def test_queue_operations(c, w):
     w.cluster.must("queue", "pause", "celery", "--task", "add")
     paused = w.tasks.add.delay(1, 1)
@@ -149,7 +156,7 @@ def test_queue_operations(c, w):
     w.cluster.must("queue", "pause", "celery.pidbox")  # No worker must have the deferred job during the purge.
     deferred = (w.tasks.add.s(1, 1) | w.tasks.add.s(1).set(queue="small")).delay()
     w.job(deferred.parent)
-    w.app.control.purge()
+    purge(w, "small")
     c.equal("purge removes it and a deferred task", [w.jobs(r)[0].state for r in (waiting, deferred)],
             ["cancelled"] * 2)
     w.cluster.must("queue", "resume", "celery.pidbox")
@@ -202,7 +209,7 @@ def test_repeated_deferral(c, w):
         result = w.tasks.add.apply_async((1, 1), exchange=exchange, routing_key="both")
     c.equal("a message that is published again after its deferral has one job for each queue",
             ([job.queue for job in w.jobs(result)], errors), (["celery.pidbox", "both-2"], []))
-    w.app.control.purge()
+    purge(w, "both-1", "both-2")
     del w.app.amqp.queues["both-1"], w.app.amqp.queues["both-2"]
 
 
@@ -436,7 +443,7 @@ def test_unsupported_settings(c, w):
 
 
 def test_token(c, w):
-    w.app.control.purge()
+    purge(w, *w.app.amqp.queues)
     w.cluster.token = next(word for word in w.cluster.must("auth", "enable").split() if word.startswith("chr_"))
 
     def url(name, *flags):
