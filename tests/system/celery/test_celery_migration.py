@@ -77,10 +77,14 @@ class Brokers:
         c.require(f"`{commands.splitlines()[0]}` succeeds", code == 0, output + errors)
         return output
 
-    def remaining_keys(self, c):
+    def remaining_keys(self, c, app=None):
         """Returns the keys that the guide's check of Redis reports."""
-        words = self.shell(c, CHECK_REDIS, self.redis, self.chronos).split()
+        words = self.shell(c, CHECK_REDIS, app or self.redis, self.chronos).split()
         return {word for word in words if word != "0" and not word.endswith(".pidbox")}
+
+    def remaining_queues(self, c):
+        """Returns the queues that the guide's check of Chronos reports."""
+        return self.shell(c, CHECK_CHRONOS, self.chronos, self.redis).split()
 
     def take(self, queue):
         """Receives one job as a worker, and never reports its outcome."""
@@ -155,7 +159,7 @@ def follow_procedure(c, b, old, new):
         b.shell(c, REPEAT, old, new)
         c.equal("no task is found in Redis", b.remaining_keys(c), set())
     else:
-        c.check("no job is listed", "note" not in b.shell(c, CHECK_CHRONOS, old, new))
+        c.equal("no task is found in Chronos", b.remaining_queues(c), [])
     c.equal("the old broker is empty", b.messages(old), [])
 
     (b.directory / "stop").touch()
@@ -265,9 +269,39 @@ def test_transport_options(c, b):
     b.server.client.hset("prefix:unacked", "tag", "message")
     c.equal("the guide's check finds the tasks that the command has missed", b.remaining_keys(c),
             {"celery:1", "celery:2", "prefix:unacked"})
-    exec(MIGRATE_WITH_OPTIONS, {"app": app, "OLD": b.server.url, "NEW": b.chronos.conf.broker_url, "queue": "celery"})
+    exec(MIGRATE_WITH_OPTIONS, {"app": app, "OLD": b.server.url, "NEW": b.chronos.conf.broker_url})
     c.equal("its alternative moves them", (b.remaining_keys(c), len(b.unfinished(queue="celery"))),
             ({"prefix:unacked"}, 3))
+
+
+def test_omitted_queues(c, b):
+    b.reset()
+    app, queues = b.chronos, ["forgotten", "full", "mail", "mail:bulk", "old@test.dq2"]
+    b.cluster.must("queue", "set", "full", "--max-pending", "1")
+    b.client.submit(sdk.JobRequest.task("native", {"queue": "native"}, queue="full"))
+    with unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: app):
+        for queue in queues:
+            note(app, "x" * 20000, queue=queue, eta=DISTANT if queue == "mail" else None).delay()
+    c.equal("the guide's check names every queue with a task as Celery does, also for a deferred task",
+            b.remaining_queues(c), queues)
+    for old, new in (b.chronos, b.redis), (b.redis, b.chronos):
+        exec(MIGRATE_WITH_OPTIONS.replace('"bulk"', '"mail:bulk"'),
+             {"app": app, "OLD": old.conf.broker_url, "NEW": new.conf.broker_url})
+        c.equal("the Python call moves a queue whose name has a colon, and no other",
+                (b.remaining_keys(c), set(queues) - set(b.remaining_queues(c))),
+                ({"mail:bulk"}, {"mail:bulk"}) if new is b.redis else (set(), set()))
+
+
+def test_redis_password(c, b):
+    b.reset()
+    note(b.redis, "x").delay()
+    b.server.client.config_set("requirepass", "secret")
+    try:
+        for user in "", "default":
+            app = celery.Celery(broker=b.server.url.replace("//", f"//{user}:secret@"), set_as_current=False)
+            c.equal(f"the guide's check logs in as the user {user!r}", b.remaining_keys(c, app), {"celery"})
+    finally:
+        b.server.client.config_set("requirepass", "")
 
 
 def test_interrupted_source(c, b):
@@ -362,6 +396,7 @@ def test_huge_chord(c, b):
 if __name__ == "__main__":
     del AsyncResult.__del__  # At the exit, it would wait for the Redis server, which has been stopped.
     brokers = Brokers()
-    checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_destination,
-                            test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
-                            test_transport_options, test_scoped_token), on_failure=brokers.print_logs)
+    checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_omitted_queues,
+                            test_destination, test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
+                            test_transport_options, test_redis_password, test_scoped_token),
+               on_failure=brokers.print_logs)
