@@ -239,7 +239,7 @@ test-image test-kubernetes: export CONTAINERS_CONF ?= $(CURDIR)/tests/image/cont
 test-image:
 	@$(INSTALL) test test-all image test-image
 	@$(CONFIGURE)
-	@tools/run_tests.py release image.docker image.podman image.rootless image.jobs
+	@tools/run_tests.py release image.docker image.proxy image.podman image.rootless image.jobs
 
 test-kubernetes: image
 	@$(INSTALL) test test-all test-kubernetes

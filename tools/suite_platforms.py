@@ -80,6 +80,7 @@ def image_tests(steps: Steps) -> Iterator[Task]:
     yield Task("image.kubernetes", [*podman, "tests/image/test_kubelet.sh"], Load.TIMED, (loaded, kubernetes))
     yield Task("image.podman", [*podman, test_image], Load.TIMED, (loaded,))
     yield Task("image.docker", [test_image, "--docker"], Load.TIMED, (archive,))
+    yield Task("image.proxy", ["tests/image/engines.sh", "--docker", "tests/image/proxy_ca.sh"], Load.TIMED)
     yield Task("image.rootless", [test_image, "--rootless"], Load.TIMED, (archive,))
     yield Task("image.jobs", ["tests/image/engines.sh", "tests/system/jobs/test_containers.py", f"{BUILD}/chronos"],
                Load.TIMED, (steps.program,), ("chronos",))
