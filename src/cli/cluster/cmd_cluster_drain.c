@@ -16,6 +16,7 @@
 
 #define WAIT_POLL_MS 200
 #define HEARTBEAT_WAIT_MS 15000
+#define UNDRAINED_MS 2000 /* a new leader can take this long to show a drain */
 #define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
 #define RESTART_LEVEL 7   /* from this level and release on, a stopped @reboot entry starts again */
 #define RESTART_RELEASE "0.7.0"
@@ -206,6 +207,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
                         int64_t extra_ms) {
     /* An election hides the workers for a moment, so only an undrain reduces this value. */
     int64_t default_ms = 0;
+    int64_t undrained_since_ms = INT64_MAX;
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
 
@@ -221,6 +223,10 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         if (r != EXIT_CODE_OK)
             return r;
         lasts = what_lasts(req, s, jobs);
+        undrained_since_ms =
+            is_undrained(req, s) ? MIN(undrained_since_ms, cli_now_ms()) : INT64_MAX;
+        if (!lasts && undrained_since_ms < cli_now_ms() - UNDRAINED_MS)
+            return cli_error("drain: another client has ended the drain, so new jobs can start");
         if (!lasts)
             return EXIT_CODE_OK;
         r = drain_jobs_note_timeout(jobs, req);

@@ -174,6 +174,23 @@ def test_undrain_during_cleanup(c: checks.Checks) -> None:
     w.stop()
 
 
+def test_undrain_during_wait(c: checks.Checks) -> None:
+    w = Cluster(1)
+    path, worker = pathlib.Path(w.directory, "finish"), w.nodes[0].worker_id
+    # The job outlasts the time for which --wait attributes a missing drain to a new leader.
+    job = w.nodes[0].client.submit(rpc.shell(f"until test -e {path}; do sleep 0.2; done; sleep 5")).job_id
+    checks.wait_for(lambda: "is running" in w.must("why", job), 20, 0.2)
+    waiting = processes.start([BIN, "worker", "drain", worker, "--timeout=1h", "--wait", "-a", w.addresses],
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    checks.wait_for(lambda: "draining" in w.must("worker", "list"), 20, 0.2)
+    w.must("worker", "undrain", worker)
+    path.touch()
+    out = waiting.communicate(timeout=60)[0].decode()
+    c.check("--wait does not report an undrained worker as drained",
+            waiting.returncode == 1 and "has ended the drain" in out and "is drained" not in out, out)
+    w.stop()
+
+
 def test_cancel_during_cleanup(c: checks.Checks) -> None:
     w = Cluster(1, flags=["--edition=2"])
     path = start(w, 'until test -e $FILE; do sleep 0.2; done')
@@ -212,5 +229,5 @@ def test_complete_after_stop(c: checks.Checks) -> None:
 
 if __name__ == "__main__":
     checks.run(test_default, test_drain, test_shutdown, test_impatient, test_edition_drain, test_edition_shutdown,
-               test_overrides, test_why, test_undrain_during_cleanup, test_cancel_during_cleanup,
-               test_complete_after_stop)
+               test_overrides, test_why, test_undrain_during_cleanup, test_undrain_during_wait,
+               test_cancel_during_cleanup, test_complete_after_stop)
