@@ -188,9 +188,11 @@ static int set_one(const struct target *t, const struct schedule_field *f, const
         return field_options_pair(flag_name(f, t->in_schedule), f, t->message, text, t->arena);
     if (text[0] == '@' && strcmp(f->key, "http_body") == 0)
         r = read_text("body", text + 1, t->arena, &text);
-    if (r == 0 && schedule_field_set(f, t->message, text, t->arena, &why) != 0)
-        return cli_usage("--%s: %s", flag_name(f, t->in_schedule), why.s);
-    return r;
+    if (r != 0 || schedule_field_set(f, t->message, text, t->arena, &why) == 0)
+        return r;
+    if (f->choices && f->unset) /* the message ends with the list of choices */
+        return cli_usage("--%s: %s, %s", flag_name(f, t->in_schedule), why.s, f->unset);
+    return cli_usage("--%s: %s", flag_name(f, t->in_schedule), why.s);
 }
 
 static int set_list_item(const struct target *t, const struct schedule_field *f, const char *text) {

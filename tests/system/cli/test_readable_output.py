@@ -335,6 +335,7 @@ def test_errors(c, w):
             ("cluster retention --ended 1ms", 2, "--ended: must be 1 second to"),
             ("cluster retention --max-jobs 18446744073709551615", 2, "--max-jobs: "),
             ("token create t --role viewer --kind task", 2, "--kind: only a submitter"),
+            ("notify rule --queue-alarms no", 2, '--queue-alarms: "no" is not one of: on, off, inherit'),
             ("token create t --role viewer --allow shell,root", 2, '--allow: "root" is not one of: shell, user, env')):
         code, _, err = w.cli(*command.split())
         c.check(command, code == want and text in err and not API_TERMS.search(err), (code, err))
