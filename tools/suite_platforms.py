@@ -50,7 +50,8 @@ def package_tests(steps: Steps) -> Iterator[Task]:
                     (steps.program, downloads), ("chronos",))
 
     # These run many playbooks, one after the other, with Debian's ansible-core and with the newest one.
-    for task in service("ansible"), service("ansible_upgrade", previous), service("ansible_adoption"):
+    for task in (service("ansible"), service("ansible_upgrade", previous), service("ansible_adoption"),
+                 service("ansible_hosts")):
         yield dataclasses.replace(task, timeout_s=5400)
         yield dataclasses.replace(task, name=f"{task.name}.newest", timeout_s=5400,
                                   command=["tests/package/with_newest_ansible.py", *task.command])

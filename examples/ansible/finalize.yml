@@ -1,7 +1,7 @@
 ---
 # After this playbook, the only way back to the old release is to restore a backup.
 - name: Finalize an upgrade of Chronos
-  hosts: chronos_nodes
+  hosts: chronos_nodes:chronos_workers
   become: true
   gather_facts: false
   any_errors_fatal: true

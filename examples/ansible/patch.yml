@@ -14,14 +14,29 @@
 
     - name: Patch the host
       block:
-        - name: Upgrade the system's packages
-          ansible.builtin.apt:
-            update_cache: true
-            upgrade: safe
-          register: chronos_apt
-          until: not chronos_apt_is_locked | bool
-          retries: "{{ chronos_retries }}"
-          delay: 3
+        # A repository can offer a newer Chronos. Only upgrade.yml installs it with a backup and a way back.
+        - name: Upgrade all packages except Chronos
+          block:
+            - name: Exclude Chronos
+              ansible.builtin.copy:
+                content: "Package: chronos\nPin: version *\nPin-Priority: -1\n"
+                dest: /etc/apt/preferences.d/chronos-patch
+                mode: "0644"
+
+            - name: Upgrade the system's packages
+              ansible.builtin.apt:
+                update_cache: true
+                upgrade: safe
+              register: chronos_apt
+              until: not chronos_apt_is_locked | bool
+              retries: "{{ chronos_retries }}"
+              delay: 3
+
+          always:
+            - name: End the exclusion
+              ansible.builtin.file:
+                path: /etc/apt/preferences.d/chronos-patch
+                state: absent
 
         - name: Check that no node has failed in the meantime
           ansible.builtin.import_role:
@@ -41,3 +56,14 @@
       ansible.builtin.import_role:
         name: chronos
         tasks_from: undrain
+
+# Each host checks its predecessors, so only the last host is left.
+- name: Report if the last host has become unreachable
+  hosts: chronos_nodes:chronos_workers
+  gather_facts: false
+  tasks:
+    - name: Check the hosts  # noqa: run-once[task]
+      ansible.builtin.import_role:
+        name: chronos
+        tasks_from: check_patched
+      run_once: true

@@ -191,16 +191,24 @@ def commands(heading):
     return manual.blocks(manual.section(PAGE, heading), "sh")[0].splitlines()
 
 
+def build_update(name, version, script):
+    """Builds a package whose installation runs a script, and returns its entry for the repository's index."""
+    package = SHARED / f"updates/{name}_{version}.deb"
+    control = f"Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: none\nDescription: an update\n"
+    write(HOME / name / "DEBIAN/control", control)
+    write(HOME / name / "DEBIAN/postinst", f"#!/bin/sh -e\n{script}\n", 0o755)
+    must("dpkg-deb", "--build", HOME / name, package)
+    return (f"{control}Filename: ./{package.name}\nSize: {package.stat().st_size}\n"
+            f"SHA256: {must('sha256sum', package).split()[0]}\n\n")
+
+
 def publish_update(version):
-    """Offers a version of the package "patched". Its installation fails while the file /shared/broken exists."""
-    package = SHARED / f"updates/patched_{version}.deb"
-    control = f"Package: patched\nVersion: {version}\nArchitecture: all\nMaintainer: none\nDescription: an update\n"
-    write(HOME / "patched/DEBIAN/control", control)
-    write(HOME / "patched/DEBIAN/postinst", '#!/bin/sh -e\ntest ! -e /shared/broken\n'
-          '[ -z "$2" ] || echo "$(uname -n) patched" >>/shared/events\n', 0o755)
-    must("dpkg-deb", "--build", HOME / "patched", package)
-    write(SHARED / "updates/Packages", f"{control}Filename: ./{package.name}\nSize: {package.stat().st_size}\n"
-          f"SHA256: {must('sha256sum', package).split()[0]}\n")
+    """Offers a version of the package "patched". Its installation fails while the file /shared/broken exists.
+
+    The repository also offers a later package of Chronos. It lacks the program, and no playbook may install it.
+    """
+    script = 'test ! -e /shared/broken\n[ -z "$2" ] || echo "$(uname -n) patched" >>/shared/events'
+    write(SHARED / "updates/Packages", build_update("patched", version, script) + build_update("chronos", 99, "false"))
 
 
 def drained():

@@ -151,7 +151,12 @@ def test_old_patch_night(c, w):
 
 
 def test_new_patch_night(c, w):
-    play = w.play(UPGRADE)
+    play = w.play(f"{UPGRADE} --limit chronos_nodes")
+    c.require("the nodes are upgraded again", play.succeeded, play)
+    play = w.play(FINALIZE)
+    c.check("a worker host with the old release prevents the finalization",
+            play.fails_with(f"server4 has release {OLD}") and releases()[2] == OLD_LEVEL, play)
+    play = w.play(f"{UPGRADE} --limit server4")
     c.require("the second upgrade succeeds", play.succeeded, play)
     publish_update(3)
     write(SHARED / "broken", "")
@@ -176,9 +181,9 @@ def test_finalize(c, w):
     c.equal("the level has risen", releases(), everywhere(NEW, NEW_LEVEL))
     c.equal("no hold is left", [on(host, "systemctl show --value -p Environment chronos") for host in NODES],
             ["\n"] * 3)
-    for command, numbers in (FINALIZE, NODES), (UPGRADE, FLEET):
+    for command in FINALIZE, UPGRADE:
         play = w.play(command)
-        c.check(f"{command}: a repetition changes nothing", play.changed_nothing(*numbers), play)
+        c.check(f"{command}: a repetition changes nothing", play.changed_nothing(*FLEET), play)
     c.check("and reports why", play.reports(f"server4 is not changed, because it already has {NEW}"), play)
     c.equal("the last backup for the old release is kept", backup_level("before-finalize"), OLD_LEVEL)
     play = w.play(DOWNGRADE)

@@ -80,6 +80,7 @@ fleet() { # NAME SCRIPT [ARGUMENT]
 }
 ansible() { fleet "Ansible manages a fleet" tests/package/test_ansible.py; }
 ansible_adoption() { fleet "Ansible adopts single servers" tests/package/test_ansible_adoption.py; }
+ansible_hosts() { fleet "Ansible handles unusual hosts" tests/package/test_ansible_hosts.py; }
 ansible_upgrade() { fleet "Ansible upgrades a fleet" tests/package/test_ansible_upgrade.py "$old"/*.deb; }
 
 # 0.4.0 is the last release that cannot mirror crontabs, so a downgrade to it must return them to cron.

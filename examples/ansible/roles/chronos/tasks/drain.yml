@@ -4,14 +4,18 @@
   ansible.builtin.import_tasks: check_names.yml
 
 - name: Check the earlier hosts
-  ansible.builtin.import_tasks: check_earlier.yml
-  vars:
-    chronos_remedy: >-
-      It may still be drained. Repair it, and end the drain with the commands that were announced above. Then repeat the
-      run, with --limit for that host and the remaining ones.
+  ansible.builtin.import_tasks: check_patched.yml
 
 - name: Identify the worker
   ansible.builtin.import_tasks: identify.yml
+
+- name: Check that the crontab entries are not held
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_cron.problems | select('search', 'chronos cron release') | list | length == 0
+    fail_msg: >-
+      The entries of {{ inventory_hostname }} are held, and a reboot would start them. Run "chronos cron release" there, or
+      exclude the host with --limit.
 
 - name: Check that the cluster is healthy
   ansible.builtin.import_tasks: wait.yml

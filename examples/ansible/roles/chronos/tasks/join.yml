@@ -76,10 +76,12 @@
     that: chronos_token.rc == 0
     fail_msg: "{{ chronos_token.stderr }}"
 
+# A worker host that becomes a node needs --reset, which keeps its settings and its worker's data.
 - name: Set up the host
   ansible.builtin.command:
-    argv: [chronos, setup, "{{ 'node' if chronos_is_node else 'worker' }}", "-", --edition, "2",
-           --users, "{{ chronos_users | join(',') }}", --output, json]
+    cmd: >-
+      chronos setup {{ 'node' if chronos_is_node else 'worker' }} - --edition 2 --output json
+      {{ '--reset' if chronos_is_node and 'worker' in chronos_host.stdout_lines else '--users ' ~ chronos_users | join(',') | quote }}
     stdin: "{{ chronos_token.stdout }}"
   register: chronos_setup
   no_log: true

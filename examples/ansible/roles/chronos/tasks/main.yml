@@ -35,6 +35,11 @@
     if test -e /etc/chronos/chronos.yaml.started && { systemctl is-enabled --quiet chronos || systemctl is-active --quiet chronos; }
     then echo node; fi
     if test -e {{ chronos_restart_marker }}; then echo interrupted; fi
+    if test -e /etc/chronos/worker.env && ! grep -qe --beside /etc/chronos/worker.env; then echo worker; fi
+    if command -v cron >/dev/null || command -v crond >/dev/null; then echo cron; fi
+    {% if chronos_is_node %}
+    case $(getent ahosts {{ chronos_address | quote }}) in 127.*) echo loopback;; '::1 '*) echo loopback;; esac
+    {% endif %}
   register: chronos_host
   changed_when: false
   check_mode: false
@@ -49,6 +54,8 @@
       {{ 'unmanaged' if 'unmanaged' in chronos_host.stdout_lines
          else 'unfinished' if 'unfinished' in chronos_host.stdout_lines
          else 'node' if 'node' in chronos_host.stdout_lines and not chronos_is_node
+         else 'loopback' if 'loopback' in chronos_host.stdout_lines
+           and (groups.chronos_nodes + groups.chronos_workers | default([])) | length > 1
          else 'package' if 'installed' not in chronos_host.stdout_lines and chronos_package == '' else '' }}
     chronos_obstacles:
       unmanaged: >-
@@ -59,6 +66,9 @@
       node: >-
         This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
         {{ chronos_adoption_advice }}
+      loopback: >-
+        On {{ inventory_hostname }}, {{ chronos_address }} resolves to a loopback address, so no other host could reach the
+        node. Set chronos_address to an IP address of the host, or correct the name in /etc/hosts.
       package: Chronos is not installed. Set chronos_package to the path of the Debian package.
 
 - name: Examine the cluster
@@ -148,10 +158,7 @@
   when: inventory_hostname == ansible_play_batch[0]
 
 - name: Replace cron
-  ansible.builtin.command: chronos cron enable {{ '--dry-run' if ansible_check_mode else '--yes' }} --output json
-  register: chronos_handover
-  changed_when: chronos_handover.rc == 0 and (chronos_handover.stdout | from_json).changed
-  check_mode: false
+  ansible.builtin.include_tasks: replace_cron.yml
   when:
     - chronos_replace_cron | bool
     - "'joined' in chronos_host.stdout_lines or not ansible_check_mode"

@@ -39,9 +39,11 @@ chronos_own_settings:
   node: "{{ {'data_dir': '/var/lib/chronos'} | combine({'listen': chronos_listen} if chronos_is_node else {}) }}"
   worker:
     users: "{{ chronos_users | join(',') }}"
+# The conversion to JSON decrypts the values from Ansible Vault, and expands YAML aliases. Chronos accepts neither.
 chronos_settings_text: |
   {{ chronos_header }}
-  {{ chronos_settings | combine(chronos_own_settings, recursive=true) | to_nice_yaml(indent=2, width=1000) | trim }}
+  {{ chronos_settings | combine(chronos_own_settings, recursive=true) | to_json | from_json
+     | to_nice_yaml(indent=2, width=1000) | trim }}
 # This command starts nothing. With --bootstrap, it assumes the automatic certificates that a new node does not have yet.
 chronos_validation: chronos server --config %s --bootstrap --print-config
 
@@ -52,7 +54,8 @@ chronos_token: >-
      else hostvars[chronos_new_workers[chronos_place | int // 50 * 50]].chronos_worker_token }}
 
 # The following values use the results that the tasks register as chronos_local and chronos_status.
-chronos_worker_id: "{{ (chronos_local.stdout | from_json).worker }}"
+chronos_cron: "{{ chronos_local.stdout | from_json }}"
+chronos_worker_id: "{{ chronos_cron.worker }}"
 chronos_cluster: "{{ chronos_status.stdout | default('{}', true) | from_json }}"
 chronos_own_node: "{{ chronos_cluster.nodes | default([]) | selectattr('client_address', '==', chronos_listen) | first | default({}) }}"
 chronos_own_worker: "{{ chronos_cluster.workers | default([]) | selectattr('id', '==', chronos_worker_id) | first | default({}) }}"
