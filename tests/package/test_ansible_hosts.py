@@ -43,6 +43,19 @@ def test_stopped_cron(c, w):
     c.require("the advice works", play.succeeded and ask("cron status")["mode"] == "mirror", play)
 
 
+def test_existing_notifier(c, w):
+    command = f"{SITE} --limit server1"
+    w.variables["chronos_settings"] = {"notify": {"allow_addresses": "10.0.0.254"}}
+    w.receiver.answer("/new", 500)
+    play = w.play(command, chronos_notifiers={"new": {"webhook": f"{w.receiver.url}/new"}})
+    c.require("a new notifier is tested", play.succeeded and play.reports("new cannot deliver"), play)
+    on(1, f"chronos notify create old --webhook {w.receiver.url}/old")
+    play = w.play(command, chronos_notifiers={name: {"webhook": f"{w.receiver.url}/{name}"} for name in ("new", "old")})
+    c.check("a failing one is tested again", play.succeeded and play.reports("new cannot deliver"), play)
+    c.equal("an existing one gets no test", w.receiver.of("/old"), [])
+    on(1, "chronos notify delete new")
+
+
 def test_hold(c, w):
     on(2, "chronos cron hold")
     play = w.play(f"{PATCH} --limit server2")
@@ -81,5 +94,5 @@ def test_promotion(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_prepare, test_loopback, test_stopped_cron, test_hold,
-                            test_last_host_unreachable, test_promotion))
+    checks.run(*checks.bind(World(), test_prepare, test_loopback, test_stopped_cron, test_existing_notifier,
+                            test_hold, test_last_host_unreachable, test_promotion))

@@ -40,9 +40,14 @@
   changed_when: false
   when: not ansible_check_mode
 
-# The test is repeated in later runs until the notifier has delivered, so that a repetition cannot hide a failure.
+# A failed test is repeated in later runs, so that a repetition cannot hide the failure. A test can page someone, so an
+# existing notifier that has never been used is tested only on request.
 - name: Test a notifier that is new or failing
-  when: not ansible_check_mode and (chronos_state.delivered_at_ms == 0 or chronos_state.error != '')
+  when:
+    - not ansible_check_mode
+    - >-
+      chronos_created.changed or chronos_state.error != ''
+      or (chronos_state.delivered_at_ms == 0 and chronos_notifier_test_fatal | bool)
   vars:
     chronos_state: "{{ (chronos_found.stdout | from_json).notifier }}"
   block:
