@@ -57,7 +57,8 @@
         name: chronos
         tasks_from: undrain
 
-# Each host checks its predecessors, so only the last host is left.
+# Each host checks its predecessors, so only the last host is left. With ansible-core 2.14, an unreachable host
+# ends the run before this play.
 - name: Report if the last host has become unreachable
   hosts: chronos_nodes:chronos_workers
   gather_facts: false

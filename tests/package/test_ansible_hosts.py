@@ -67,8 +67,10 @@ def test_last_host_unreachable(c, w):
     play = w.start(PATCH)
     checks.wait_for(lambda: "server2 patched" in lines("events") or play.process.poll() is not None, 600, 0.1)
     hosts("kill", 2)
-    c.check("the playbook reports that the last host may be drained",
-            play.finish().fails_with("server2 has become unreachable") and play.reports("may still be drained"), play)
+    c.check("the playbook has announced the drain", play.finish().fails_with("server2 is being drained"), play)
+    if "[core 2.14." not in play.output:  # That release runs no further play.
+        c.check("and reports that the last host may be drained",
+                play.reports("server2 has become unreachable") and play.reports("may still be drained"), play)
     c.equal("it has patched the first host, but not upgraded Chronos",
             on(1, "dpkg-query --show patched chronos; ls /etc/apt/preferences.d").split(),
             ["chronos", ask("version", 1)["version"], "patched", "2"])
