@@ -35,7 +35,8 @@ def of_methods(schema: Schema) -> dict[str, list[str]]:
     """Returns the label of each method that writes. A method that turns something on or off has two."""
     labels = {method.name: method.tag("label", snake_case(method.name).replace("_", " ").capitalize()).split(" | ")
               for method in schema.methods if "write" in method.tags}
-    return labels | {"ExpireStep": ["Expire step"]}  # The audit trail records timeouts under this name.
+    # The audit trail has these names for events without a caller.
+    return labels | {"ExpireStep": ["Expire step"], "CancelStep": ["Cancel step"]}
 
 
 def method_function(schema: Schema) -> str:

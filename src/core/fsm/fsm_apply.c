@@ -124,7 +124,9 @@ static int apply_command(struct fsm *f, struct apply *a, struct slice command) {
         r = schedules_rules_changed(f, a);
     if (r == 0)
         r = settle(f, a);
-    if (r == 0 && a->first_ready)
+    if (r == 0 && a->cancelled.first)
+        r = audit_cancelled_steps(f, a);
+    if (r == 0 && a->ready.first)
         r = approvals_open_ready(f, a);
     if (r == 0 && f->apart_idle)
         r = workers_sweep(f);

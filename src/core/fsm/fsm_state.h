@@ -308,6 +308,16 @@ struct fsm {
     struct fsm_output output;
 };
 
+/* An element of a list of approval steps. It is in the arena. */
+struct listed_approval {
+    uint64_t seq;
+    struct listed_approval *next;
+};
+
+struct approval_list {
+    struct listed_approval *first, *last;
+};
+
 /* The context for applying one log entry. */
 struct apply {
     uint64_t index;
@@ -318,7 +328,8 @@ struct apply {
     uint32_t batch_slots;      /* slots that were filled or cancelled */
     bool may_hold_batch;       /* batch_hold() may defer its write to the next item */
     struct batch *held;        /* see batch_hold() */
-    struct ready_approval *first_ready, *last_ready; /* see approvals_note_ready() */
+    struct approval_list ready;     /* see approvals_note_ready() */
+    struct approval_list cancelled; /* see approvals_ended() */
     /* The client that requested the command. These fields are empty if a node proposed it, and
      * below feature level 3. */
     struct item_caller caller;

@@ -16,7 +16,7 @@ struct trail {
     uint64_t approved_index; /* of the last one if it is an approval, and otherwise 0 */
     uint64_t by;
     uint64_t revision; /* in the last record, or 0 */
-    unsigned timeouts; /* these records are not in the count */
+    unsigned timeouts, cancellations; /* these records are not in the count */
 };
 
 /* Returns false if the trail is unreadable, or has lost records because of their age. */
@@ -43,6 +43,10 @@ static bool read_trail(struct world *w, struct fsm *f, const struct jm_job *j, s
                 strtoull(strstr(rec->values, "\nrevision=") + strlen("\nrevision="), NULL, 10);
         if (strcmp(rec->method, "ExpireStep") == 0) {
             ret->timeouts++;
+            continue;
+        }
+        if (strcmp(rec->method, "CancelStep") == 0) {
+            ret->cancellations++;
             continue;
         }
         ret->count++;
@@ -133,5 +137,8 @@ void checker_approvals(struct world *w, struct sim_node *n, const struct jm_run 
         /* A run with is_manual is known to have been created at a level that audits timeouts. */
         if (t.timeouts > has_expired || (j->run->is_manual && t.timeouts != has_expired))
             sim_fail(w, "the timeout of step %" PRIu64 " has %u audit records", j->seq, t.timeouts);
+        if (t.cancellations > (j->state == JM_STATE(CANCELLED) && j->decision.index == 0))
+            sim_fail(w, "step %" PRIu64 " has %u audit records of a cancellation", j->seq,
+                     t.cancellations);
     }
 }

@@ -222,6 +222,32 @@ def test_audit(c: Checks, w: People) -> None:
     c.equal("and an index of its own", len({e["index"] for e in records}), 3)
 
 
+def test_audit_by_object(c: Checks, w: People) -> None:
+    def methods(name: str) -> list[str]:
+        return [json.loads(e)["method"] for e in w.must("audit", "--object", name, "--json").splitlines()]
+
+    w.define("traced", BUILD, STRICT, PUBLISH | {"job": {"shell": "sleep 600"}}, overlap="replace_waiting")
+    old, new = (w.start("traced", w.ann) for _ in range(2))
+    c.equal("a replaced run has its trigger and its replacement",
+            [e.get("values", []) for e in w.records(old, "TriggerSchedule")],
+            [[], ["cancelled.step=gate", f"cancelled.run={old}", "cancelled.workflow=traced"]])
+    w.must("workflow", "approve", new, token=w.ben)
+    w.must("workflow", "cancel", new, token=w.ben)
+    w.must("workflow", "cancel", w.opened(w.rerun(new, w.ann)))
+    c.equal("a run has its whole story", methods(new), ["TriggerSchedule", "ApproveStep", "CancelRun", "RerunWorkflow"])
+    w.define("decoy", BUILD, params=[{"name": "workflow"}])
+    w.must("schedule", "trigger", "decoy", "--param", "workflow=traced")
+    c.equal("so has a workflow", methods("traced"),
+            ["CreateSchedule", "TriggerSchedule", "TriggerSchedule", "ApproveStep", "CancelRun", "RerunWorkflow", "CancelRun"])
+    c.equal("a prefix of its name finds nothing", methods("trace"), [])
+    w.define("ticking", gate(""), PUBLISH, cron="@every 1s", overlap="replace_waiting")
+    record = wait_for(lambda: w.records("ticking", "CancelStep"), 20)[0]
+    c.equal("a replacement by a tick has no caller", (record.get("name", ""), record["detail"]), ("", "gate"))
+    w.must("schedule", "delete", "ticking", "--cancel-open-runs")
+    indexes = [json.loads(e)["index"] for e in w.must("audit", "--json").splitlines()]
+    c.equal("each record has its own index", len(set(indexes)), len(indexes))
+
+
 def test_failover(c: Checks, w: People) -> None:
     w.define("survivor", BUILD, STRICT, PUBLISH)
     run = w.start("survivor", w.ann)
@@ -299,7 +325,7 @@ def test_held_level(c: Checks) -> None:
 
 def main() -> None:
     checks.run(*checks.bind(People(3), test_definitions, test_removal, test_starters, test_ticks, test_reuse,
-                            test_superseded, test_ordinary_approval, test_audit, test_failover),
+                            test_superseded, test_ordinary_approval, test_audit, test_audit_by_object, test_failover),
                test_many_reruns, test_rejection_as_outcome, test_authentication_off, test_held_level)
 
 

@@ -69,6 +69,9 @@ int audit_begin(const struct fsm *f, struct apply *a, struct slice caller) _must
 /* Writes one audit record for the command @v, if it needs one. Call this after all of its items
  * have been applied. */
 int audit_command(struct fsm *f, const struct apply *a, const struct command_view *v) _must_check_;
+/* Writes an audit record for a->cancelled, which must not be empty, unless the command already has
+ * a record. Returns 0 or a negative error. */
+int audit_cancelled_steps(struct fsm *f, const struct apply *a) _must_check_;
 /* Removes a few records that exceed the age limit or the count limit. */
 int audit_purge(struct fsm *f, const struct apply *a) _must_check_;
 
@@ -83,6 +86,10 @@ int audit_values(struct fsm *f, Chronos__Internal__V1__LogCommand__BodyCase kind
  * That is valid until the store is used again. Returns 0 or a negative error. */
 int audit_run_values(struct fsm *f, uint64_t seq, struct buf *out,
                      struct record_job *ret) _must_check_;
+/* Appends the values that name the steps in a->cancelled to @out. If there are none, it names the
+ * job @seq instead, provided that this is a step. Returns 0 or a negative error. */
+int audit_cancelled_values(struct fsm *f, const struct apply *a, uint64_t seq,
+                           struct buf *out) _must_check_;
 /* Returns the first job that the successful item with the result @res has created, or 0. */
 uint64_t audit_created_job(const struct fsm *f, Chronos__Internal__V1__LogCommand__BodyCase kind,
                            const struct fsm_result *res);

@@ -511,6 +511,9 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
                                      FSM_AUDIT_OBJECT_BYTES_MAX);
         job_seq = why[0] ? 0 : audit_created_job(f, v->kind, &f->results[i]);
         r = audit_values(f, v->kind, &item, &f->results[i], &values);
+        if (r == 0 && !why[0])
+            r = audit_cancelled_values(f, a, v->kind == BODY(CANCEL_JOB) ? item.cancel.job_seq : 0,
+                                       &values);
         if (r < 0 || (r = buf_append_str(&values, stop_value(f))) < 0)
             return r;
     }
@@ -533,7 +536,8 @@ int audit_command(struct fsm *f, const struct apply *a, const struct command_vie
                    .refused = text_cut(slice_of(refused, strlen(refused)), REFUSED_BYTES_MAX)});
 }
 
-int audit_timeout(struct fsm *f, const struct apply *a, uint64_t seq) {
+/* Writes a record without a caller about the approval step @seq. */
+static int put_step(struct fsm *f, const struct apply *a, const char *method, uint64_t seq) {
     _cleanup_(buf_done) struct buf values = {.max = SIZE_MAX};
     struct object run;
     struct record_job step;
@@ -541,16 +545,30 @@ int audit_timeout(struct fsm *f, const struct apply *a, uint64_t seq) {
 
     if (r == 0)
         r = fsm_detach(f, &step.step);
+    if (r == 0)
+        r = audit_cancelled_values(f, a, /* seq= */ 0, &values);
     if (r < 0)
         return r;
     set_job(&run, step.run_first);
     return put(f, a, &f->audit,
-               &(struct record_audit){.method = slice_of_text("ExpireStep"),
+               &(struct record_audit){.method = slice_of_text(method),
                                       .kind = slice_of_text("run"),
                                       .object = run.name,
                                       .detail = step.step,
                                       .job_seq = seq,
                                       .values = slice_of(values.data, values.len)});
+}
+
+int audit_timeout(struct fsm *f, const struct apply *a, uint64_t seq) {
+    return put_step(f, a, "ExpireStep", seq);
+}
+
+int audit_cancelled_steps(struct fsm *f, const struct apply *a) {
+    struct record_audit last = {0};
+    const int r = f->audit.last > f->audit.removed ? read_record(f, f->audit.last, &last) : 0;
+
+    return r < 0 || last.index == a->index ? r
+                                           : put_step(f, a, "CancelStep", a->cancelled.first->seq);
 }
 
 int audit_config(struct fsm *f, const struct apply *a) {

@@ -25,6 +25,10 @@
 /* These lines of AuditRecord.values mark a pause or a drain that was already in force. */
 #define FSM_AUDIT_PAUSE_KEPT "longer_pause=kept\n"
 #define FSM_AUDIT_STOP_CONTINUES "already_stopped=true\n"
+/* The values with these names refer to objects. */
+#define FSM_AUDIT_WORKFLOW "workflow"
+#define FSM_AUDIT_CANCELLED_RUN "cancelled.run"
+#define FSM_AUDIT_CANCELLED_WORKFLOW "cancelled.workflow"
 
 struct fsm;
 

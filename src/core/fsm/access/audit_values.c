@@ -6,6 +6,7 @@
 #include "core/fsm/store.h"
 #include "core/fsm/workflows/approval.h"
 #include "core/fsm/workflows/workflows_shared.h"
+#include "lib/job/job_id.h"
 
 #include "chronos/v1/notify.pb-c.h"
 
@@ -154,12 +155,38 @@ int audit_run_values(struct fsm *f, uint64_t seq, struct buf *out, struct record
 
     if (r < 0)
         return r;
-    add(&l, "workflow", ret->schedule);
+    add(&l, FSM_AUDIT_WORKFLOW, ret->schedule);
     add_number(&l, "revision", (int64_t) ret->schedule_revision);
     add(&l, "started_by", ret->submitted_by);
     add(&l, "second_person", slice_of_text(fsm_approval_of(ret).second_person ? "true" : ""));
     l.prefix = "param.";
     add_params(&l, ret->params);
+    return l.error;
+}
+
+static void add_cancelled(struct list *l, struct fsm *f, uint64_t seq) {
+    uint8_t key[RECORD_JOB_KEY_BYTES];
+    char run[JOB_ID_BYTES_MAX];
+    struct record_job job;
+    const int r = store_read_flat(f, record_job_key(seq, key), &record_shape_job, &job);
+
+    l->error = MIN(r, 0);
+    if (r != 0 || job.run_first == 0)
+        return;
+    job_id_format(job.run_first, run);
+    add(l, "cancelled.step", job.step);
+    add(l, FSM_AUDIT_CANCELLED_RUN, slice_of_text(run));
+    add(l, FSM_AUDIT_CANCELLED_WORKFLOW, job.schedule);
+}
+
+int audit_cancelled_values(struct fsm *f, const struct apply *a, uint64_t seq, struct buf *out) {
+    const struct listed_approval *x = a->cancelled.first;
+    struct list l = {.out = out};
+
+    if (!x && seq > 0 && f->feature_level >= FSM_CONTROL_LEVEL)
+        add_cancelled(&l, f, seq);
+    for (; x && l.error == 0 && out->len <= LIST_BYTES_MAX; x = x->next)
+        add_cancelled(&l, f, x->seq);
     return l.error;
 }
 

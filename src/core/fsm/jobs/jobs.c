@@ -306,13 +306,13 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
         if (fsm_backlog_of(j)->resubmitted > 0 && record_job_resubmission(rec).failures > 0)
             fsm_backlog_of(j)->resubmitted--;
         if (rec->approval.len > 0)
-            (void) u64map_del(&f->approvals, seq);
+            r = approvals_ended(f, a, seq, rec);
         job_drop(f, j);
-        if (rec->member_of > 0)
+        if (r == 0 && rec->member_of > 0)
             r = batch_member_ended(f, a, seq, rec);
-        else if (rec->schedule_seq > 0)
+        else if (r == 0 && rec->schedule_seq > 0)
             r = schedules_run_ended(f, a, rec, seq);
-        else if (rec->again_schedule > 0)
+        else if (r == 0 && rec->again_schedule > 0)
             r = schedules_again_ended(f, a, rec, seq);
         if (r == 0 && rec->run_first > 0)
             r = steps_job_ended(f, a, rec->run_first, rec->run_jobs);

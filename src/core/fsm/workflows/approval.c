@@ -20,12 +20,6 @@
 
 #define REASON(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
 
-/* An element of the list in struct apply. It is in the arena. */
-struct ready_approval {
-    uint64_t seq;
-    struct ready_approval *next;
-};
-
 /* ---- the record ------------------------------------------------------------------------------ */
 
 struct record_approval fsm_approval_of(const struct record_job *rec) {
@@ -79,19 +73,28 @@ int approvals_define(struct fsm *f, struct slice spec, struct record_job *rec) {
 
 /* ---- opening and expiring -------------------------------------------------------------------- */
 
-int approvals_note_ready(struct fsm *f, struct apply *a, const struct fsm_job *j) {
-    struct ready_approval *x;
+static int append(struct fsm *f, struct approval_list *list, uint64_t seq) {
+    struct listed_approval *x = arena_alloc(&f->arena, sizeof(*x));
 
-    if (!fsm_approval_is_open(j))
-        return 0;
-    x = arena_alloc(&f->arena, sizeof(*x));
     if (!x)
         return -ENOMEM;
-    *x = (struct ready_approval){.seq = j->seq};
-    ASSERT(!a->first_ready == !a->last_ready);
-    *(a->last_ready ? &a->last_ready->next : &a->first_ready) = x;
-    a->last_ready = x;
+    *x = (struct listed_approval){.seq = seq};
+    ASSERT(!list->first == !list->last);
+    *(list->last ? &list->last->next : &list->first) = x;
+    list->last = x;
     return 0;
+}
+
+int approvals_note_ready(struct fsm *f, struct apply *a, const struct fsm_job *j) {
+    return fsm_approval_is_open(j) ? append(f, &a->ready, j->seq) : 0;
+}
+
+int approvals_ended(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
+    (void) u64map_del(&f->approvals, seq);
+    return f->feature_level >= FSM_CONTROL_LEVEL && rec->state == (int32_t) S_CANCELLED &&
+                   rec->began_ms != 0 && !record_job_is_rejected(rec)
+               ? append(f, &a->cancelled, seq)
+               : 0;
 }
 
 static int open_step(struct fsm *f, struct apply *a, struct fsm_job *j) {
@@ -116,7 +119,7 @@ static int open_step(struct fsm *f, struct apply *a, struct fsm_job *j) {
 int approvals_open_ready(struct fsm *f, struct apply *a) {
     int r = 0;
 
-    for (const struct ready_approval *x = a->first_ready; r == 0 && x; x = x->next) {
+    for (const struct listed_approval *x = a->ready.first; r == 0 && x; x = x->next) {
         struct fsm_job *j = u64map_get(&f->approvals, x->seq);
 
         if (j) /* otherwise the same command has cancelled it */

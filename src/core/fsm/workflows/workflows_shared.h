@@ -85,6 +85,10 @@ int approvals_define(struct fsm *f, struct slice spec, struct record_job *rec) _
 int approvals_note_ready(struct fsm *f, struct apply *a, const struct fsm_job *j) _must_check_;
 /* Opens those steps. Call it at the end of the command, when no schedule is loaded. */
 int approvals_open_ready(struct fsm *f, struct apply *a) _must_check_;
+/* Forgets the approval step @seq, which has just finished. If it was cancelled while it was open,
+ * lists it for the command's audit record. Returns 0 or -ENOMEM. */
+int approvals_ended(struct fsm *f, struct apply *a, uint64_t seq,
+                    const struct record_job *rec) _must_check_;
 /* Fails the approval step @j, whose timer has expired. */
 int approvals_expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct record_job *rec,
                      struct overlay_entry *e) _must_check_;

@@ -85,10 +85,36 @@ static bool is_by(const Chronos__Internal__V1__AuditRecord *rec, const char *nam
            (rec->address[len] == '\0' || strrchr(rec->address, ':') == rec->address + len);
 }
 
+/* Returns true if @rec has the value @name=@value. */
+static bool has_value(const Chronos__Internal__V1__AuditRecord *rec, const char *name,
+                      const char *value) {
+    const size_t name_len = strlen(name), len = name_len + 1 + strlen(value);
+    const char *end;
+
+    for (const char *line = rec->values; (end = strchr(line, '\n')); line = end + 1)
+        if ((size_t) (end - line) == len && memcmp(line, name, name_len) == 0 &&
+            line[name_len] == '=' && memcmp(line + name_len + 1, value, strlen(value)) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if @rec concerns @object. A record also concerns the run or job that it has started,
+ * the runs whose steps it has cancelled, and the workflows of its runs. */
+static bool concerns(const Chronos__Internal__V1__AuditRecord *rec, const char *object) {
+    uint64_t seq;
+
+    return strcmp(rec->object, object) == 0 ||
+           (rec->job_seq > 0 && job_id_parse(object, &seq) == 0 && seq == rec->job_seq) ||
+           /* In the record of a trigger, this can be the name of a parameter. */
+           (strcmp(rec->kind, "run") == 0 && has_value(rec, FSM_AUDIT_WORKFLOW, object)) ||
+           has_value(rec, FSM_AUDIT_CANCELLED_RUN, object) ||
+           has_value(rec, FSM_AUDIT_CANCELLED_WORKFLOW, object);
+}
+
 static bool is_wanted(const Chronos__V1__ListAuditRequest *req,
                       const Chronos__Internal__V1__AuditRecord *rec) {
     return (!req->name[0] || is_by(rec, req->name)) &&
-           (!req->object[0] || strcmp(rec->object, req->object) == 0);
+           (!req->object[0] || concerns(rec, req->object));
 }
 
 static Chronos__V1__AuditEntry *entry_of(struct arena *arena,
