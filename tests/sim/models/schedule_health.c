@@ -260,7 +260,9 @@ void model_health_job(struct schedule_model *m, struct model_schedule *s, const 
                                .tick_s = j->tick_s,
                                .own_values = job_model_find(m->job_model, j->seq)->own_values,
                                .stopped = job_model_find(m->job_model, j->seq)->host_stopped,
-                               .is_routine = is_routine_cancellation(m, j->seq),
+                               .is_routine = is_routine_cancellation(m, j->seq) ||
+                                             (first->not_completed > 0 && j->trigger != 0 &&
+                                              s->overlap == OVERLAP_IS(REPLACE_WAITING)),
                                .rejected = model_run_is_rejected(m, first),
                                .is_rerun = j->reason == TICK_REASON(RERUN),
                                .ended_ms = job_model_find(m->job_model, j->seq)->finished_ms,

@@ -175,7 +175,7 @@ struct model_run {
     int state;
     bool skipped, rejected, own_values, is_rerun;
     bool stopped;    /* it is a cancelled run of an @reboot entry that counts like a success */
-    bool is_routine; /* it is a cancelled run of such an entry that raises no warning */
+    bool is_routine; /* its cancellation raises no warning */
 };
 
 #define MODEL_TICK_TOOLS_LEVEL 9 /* SetCompletedTick, AcknowledgeFailure and REPLACE_WAITING */

@@ -70,6 +70,20 @@ def test_replacement(c: Checks, w: World) -> None:
     w.must("schedule", "delete", "release", "--cancel-open-runs")
 
 
+def test_repeated_replacement(c: Checks, w: World) -> None:
+    def reason(name: str) -> str:
+        return str(w.read("schedule", "get", name)["health"].get("reason", ""))
+
+    w.define("merged", overlap="replace_waiting", steps=[GATE, DEPLOY])
+    for _ in range(5):
+        w.trigger("merged")
+    c.check("triggers replace each other without a warning", "NO_SUCCESS" not in reason("merged"))
+    w.define("ignored", cron="@every 1s", overlap="replace_waiting", steps=[GATE, DEPLOY])
+    c.check("ticks that nobody approves cause one", wait_for(lambda: "NO_SUCCESS" in reason("ignored"), 30))
+    for name in "merged", "ignored":
+        w.must("schedule", "delete", name, "--cancel-open-runs")
+
+
 def test_acknowledgement(c: Checks, w: World) -> None:
     def events() -> list[str]:
         return [json.loads(r.body)["type"] for r in receiver.of("/ops") if b"schedule.approval" not in r.body]
@@ -176,7 +190,7 @@ def test_held_level(c: Checks) -> None:
 
 def main() -> None:
     w = World(1, flags=("--notify.allow_addresses", "127.0.0.1"))
-    checks.run(*checks.bind(w, test_replacement, test_acknowledgement, test_retry_after_acknowledgement, test_setting,
+    checks.run(*checks.bind(w, test_replacement, test_repeated_replacement, test_acknowledgement, test_retry_after_acknowledgement, test_setting,
                             test_repeats), test_held_level)
 
 

@@ -420,8 +420,12 @@ static struct health_change change_by(const struct fsm *f, const struct fsm_run 
 }
 
 /* Returns true if the cancelled job @rec belongs to an @reboot entry, unless a user has stopped it.
- * All earlier runs of a daemon are cancelled too, and no success would ever end the warning. */
+ * All earlier runs of a daemon are cancelled too, and no success would ever end the warning.
+ * Also returns true for a triggered run under REPLACE_WAITING, which the next trigger is meant to
+ * cancel. Ticks that replace each other still count, because their approvals never expire. */
 static bool is_routine_cancellation(const struct fsm *f, const struct record_job *rec) {
+    if (rec->trigger != 0 && f->work->rec.overlap == (int32_t) OVERLAP(REPLACE_WAITING))
+        return true;
     return f->feature_level >= FSM_LOST_BOOT_LEVEL && jobs_is_boot_run(f, rec) &&
            !(rec->cancel_requested && rec->attempt > 0);
 }
