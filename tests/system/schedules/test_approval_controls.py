@@ -159,6 +159,16 @@ def test_reuse(c: Checks, w: People) -> None:
     w.opened(w.rerun(run, w.ann, "--current", "--from", "gate"))
 
 
+def test_rerun_advice(c: Checks, w: People) -> None:
+    w.define("staged", BUILD, STRICT, PUBLISH, {"name": "verify", "after": "publish", "job": {"noop": True}},
+             {"name": "announce", "after": "verify", "job": {"shell": "exit 3"}})
+    w.must("workflow", "approve", run := w.start("staged", w.ann), token=w.ben)
+    w.outcome(run)
+    for text in "someone else can start the rerun", "completed work of step publish and of others":
+        w.rejects(c, text, "workflow", "rerun", run, token=w.ben)
+    c.check("that rerun repeats no completed work", w.step(w.rerun(run, w.ann), "publish")["reused"])
+
+
 def test_superseded(c: Checks, w: People) -> None:
     for decision in "approve", "reject":
         for name, step in ("newer", STRICT), ("lax", gate()):
@@ -325,7 +335,8 @@ def test_held_level(c: Checks) -> None:
 
 def main() -> None:
     checks.run(*checks.bind(People(3), test_definitions, test_removal, test_starters, test_ticks, test_reuse,
-                            test_superseded, test_ordinary_approval, test_audit, test_audit_by_object, test_failover),
+                            test_rerun_advice, test_superseded, test_ordinary_approval, test_audit,
+                            test_audit_by_object, test_failover),
                test_many_reruns, test_rejection_as_outcome, test_authentication_off, test_held_level)
 
 

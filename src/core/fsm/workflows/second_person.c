@@ -80,7 +80,7 @@ int second_person_check_reuse(struct fsm *f, struct apply *a, uint64_t seq, uint
     else if (a->maker_id == 0)
         *ret = "authentication is off";
     else if (is_same_person(x.decided_by, x.decider_id, a->maker, a->maker_id))
-        *ret = "you gave it yourself";
+        *ret = "you gave it yourself, but someone else can start the rerun";
     else
         *ret = NULL;
     return 0;

@@ -280,7 +280,8 @@ struct later_steps {
     bool run;            /* some get a new job */
     bool differ;         /* the old run lacks one of those, or has another job for it */
     bool cancelled;      /* one of those was cancelled in the old run */
-    struct slice reused; /* the name of one that is reused or may reuse items, or empty */
+    size_t reused;       /* the number of those that are reused or may reuse items */
+    struct slice first_reused; /* the name of the first of them */
 };
 
 static struct later_steps later_steps_of(const struct old_run *run, const struct workflow *w,
@@ -294,8 +295,8 @@ static struct later_steps later_steps_of(const struct old_run *run, const struct
 
         for (size_t k = 0; k < w->graph.count; k++)
             after[i] = after[i] || (w->graph.after[i][k] && (after[k] || k == approval));
-        if (after[i] && (w->steps[i].reused != 0 || w->steps[i].previous != 0))
-            x.reused = w->graph.names[i];
+        if (after[i] && (w->steps[i].reused != 0 || w->steps[i].previous != 0) && x.reused++ == 0)
+            x.first_reused = w->graph.names[i];
         if (after[i] && w->steps[i].reused == 0) {
             x.run = true;
             x.cancelled = x.cancelled || (was < old->graph.count && run->cancelled[was]);
@@ -336,19 +337,19 @@ static int ask_second_person(struct fsm *f, struct apply *a, const struct item_r
             why = "it was given for another definition";
         else if (is_superseded(&f->work->rec, old))
             why = "another run has been approved or rejected since";
-        else if (later.cancelled && later.reused.len == 0)
+        else if (later.cancelled && later.reused == 0)
             why = "the approved work was cancelled";
         else
             r = second_person_check_reuse(f, a, w->steps[i].reused, w->revision, old->params, &why);
         if (r < 0)
             return r;
-        if (why && later.reused.len > 0) {
+        if (why && later.reused > 0) {
             why = arena_printf(
                 &f->arena,
                 "the approval in step %.*s does not cover this rerun, because %s; to "
-                "ask again, pass --from %.*s, which also repeats the completed work of step %.*s",
+                "ask again, pass --from %.*s, which also repeats the completed work of step %.*s%s",
                 (int) name.len, (const char *) name.data, why, (int) name.len,
-                (const char *) name.data, (int) later.reused.len, (const char *) later.reused.data);
+                (const char *) name.data, (int) later.first_reused.len, (const char *) later.first_reused.data, later.reused > 1 ? " and of others" : "");
             return why ? refuse(res, why) : -ENOMEM;
         }
         if (!why)
