@@ -79,6 +79,18 @@ def test_removal(c: Checks, w: People) -> None:
     c.check("a rollback warns too", removed in err, err)
 
 
+def test_addition(c: Checks, w: People) -> None:
+    strict = file_of("tightened", BUILD, STRICT, PUBLISH)
+    w.define("tightened")
+    c.equal("without a run, nothing warns", w.attempt("schedule", "apply", "-", "--dry-run", stdin=strict)[2], "")
+    run = w.start("tightened", w.ann)
+    for mode in ("--dry-run",), ():
+        err = w.attempt("schedule", "apply", "-", *mode, stdin=strict)[2]
+        c.check(f"{mode} names the run that needs no second person", err.count(f"workflow cancel {run}") == 1, err)
+    edited = file_of("tightened", BUILD, STRICT, failing(3))
+    c.equal("another edit does not", w.attempt("schedule", "apply", "-", stdin=edited)[2], "")
+
+
 def test_many_reruns(c: Checks) -> None:
     w = People(1)
     w.define("repeated", gate("", second_person=True), {"name": "pay", "after": "gate", "job": {"noop": True}})
@@ -334,8 +346,8 @@ def test_held_level(c: Checks) -> None:
 
 
 def main() -> None:
-    checks.run(*checks.bind(People(3), test_definitions, test_removal, test_starters, test_ticks, test_reuse,
-                            test_rerun_advice, test_superseded, test_ordinary_approval, test_audit,
+    checks.run(*checks.bind(People(3), test_definitions, test_removal, test_addition, test_starters, test_ticks,
+                            test_reuse, test_rerun_advice, test_superseded, test_ordinary_approval, test_audit,
                             test_audit_by_object, test_failover),
                test_many_reruns, test_rejection_as_outcome, test_authentication_off, test_held_level)
 

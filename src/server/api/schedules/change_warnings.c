@@ -207,11 +207,12 @@ char *change_warnings_calendars(struct api *a, const Chronos__Internal__V1__Sche
                         at_s == CRON_NEVER ? "" : civil_print(at_s, "Z", until));
 }
 
-size_t change_warnings_of_put(struct api *a, const struct replica_proposed *res,
+size_t change_warnings_of_put(struct api_call *call, const struct replica_proposed *res,
                               const Chronos__Internal__V1__ScheduleRecord *rec,
                               const Chronos__V1__Schedule *s, char *ret[CHANGE_WARNINGS_MAX]) {
     Chronos__Internal__V1__ScheduleRecord *before;
     const Chronos__V1__ScheduleSpec *old = NULL;
+    struct api *a = call->api;
     size_t n = add_doubts(a, s->spec, ret);
 
     if (!res)
@@ -225,20 +226,23 @@ size_t change_warnings_of_put(struct api *a, const struct replica_proposed *res,
                           &before) == 0)
         old = validate_schedule_stored(before, &a->scratch);
     n = add(ret, n, zone_warning(a, old, s));
+    n = add(ret, n, approval_warnings_tightened(call, rec->seq, old, s->spec));
     return add(ret, n, approval_warnings_weakened(a, old, s->spec));
 }
 
-size_t change_warnings_of_plan(struct api *a, const Chronos__V1__ScheduleSpec *spec,
+size_t change_warnings_of_plan(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                                const Chronos__Internal__V1__ScheduleRecord *rec,
                                char *ret[CHANGE_WARNINGS_MAX]) {
+    const Chronos__V1__ScheduleSpec *old;
+    struct api *a = call->api;
     size_t n = add_doubts(a, spec, ret);
 
     if (!rec)
         return n;
     n = add(ret, n, end_warning(a, spec, rec));
     n = add(ret, n, change_warnings_calendars(a, rec, spec));
-    if (rec->workflow)
-        n = add(ret, n,
-                approval_warnings_weakened(a, validate_schedule_stored(rec, &a->scratch), spec));
+    old = rec->workflow ? validate_schedule_stored(rec, &a->scratch) : NULL;
+    n = add(ret, n, approval_warnings_tightened(call, rec->seq, old, spec));
+    n = add(ret, n, approval_warnings_weakened(a, old, spec));
     return add(ret, n, page_rule_warning(a, spec, rec->seq, rec->earlier_revisions + 1));
 }

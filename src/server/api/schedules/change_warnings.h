@@ -6,7 +6,7 @@
 #include "lib/cron/doubts.h"
 #include "server/api/schedules/schedule_rpc.h"
 
-#define CHANGE_WARNINGS_MAX (DOUBTS_MAX + 7)
+#define CHANGE_WARNINGS_MAX (DOUBTS_MAX + 8)
 
 /* Returns a text about the ticks of the schedule @seq that were waiting or due, and that the
  * command @res has dropped. Returns NULL if there are none. */
@@ -23,10 +23,10 @@ char *change_warnings_calendars(struct api *a, const Chronos__Internal__V1__Sche
                                 const Chronos__V1__ScheduleSpec *spec);
 /* Stores the warnings about the schedule @s in @ret, and returns their number. @res is the command
  * that has stored @rec, or NULL if an earlier request has done so. */
-size_t change_warnings_of_put(struct api *a, const struct replica_proposed *res,
+size_t change_warnings_of_put(struct api_call *call, const struct replica_proposed *res,
                               const Chronos__Internal__V1__ScheduleRecord *rec,
                               const Chronos__V1__Schedule *s, char *ret[CHANGE_WARNINGS_MAX]);
 /* Does the same for the definition @spec, which would replace @rec unless that is NULL. */
-size_t change_warnings_of_plan(struct api *a, const Chronos__V1__ScheduleSpec *spec,
+size_t change_warnings_of_plan(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
                                const Chronos__Internal__V1__ScheduleRecord *rec,
                                char *ret[CHANGE_WARNINGS_MAX]);

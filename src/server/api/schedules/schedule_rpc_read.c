@@ -298,7 +298,7 @@ static void preview_answer(struct api_call *call, const Chronos__V1__PreviewSche
     preview_begin(&p->preview, t, spec->name, (from_ms + 999) / 1000 - 1);
     preview_postponed(a, &p->preview, req->spec ? NULL : rec);
     p->resp.warnings = p->warnings;
-    p->resp.n_warnings = req->spec ? change_warnings_of_plan(a, spec, rec, p->warnings) : 0;
+    p->resp.n_warnings = req->spec ? change_warnings_of_plan(call, spec, rec, p->warnings) : 0;
     p->resp.instants = arena_alloc(&a->scratch, PREVIEW_ENTRIES_MAX * sizeof(*p->resp.instants));
     p->resp.description = schedule_rpc_in_words(spec, &a->scratch);
     if (p->resp.instants && p->resp.description)

@@ -415,7 +415,7 @@ void schedule_rpc_reply(struct api_call *call, uint64_t seq, const struct replic
     if (warning)
         warnings[resp.n_warnings++] = warning;
     resp.n_warnings +=
-        change_warnings_of_put(a, res, rec, resp.schedule, warnings + resp.n_warnings);
+        change_warnings_of_put(call, res, rec, resp.schedule, warnings + resp.n_warnings);
     resp.index = res ? res->index : call->index;
     api_answer(call, &resp.base);
 }

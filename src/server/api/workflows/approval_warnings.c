@@ -218,3 +218,26 @@ char *approval_warnings_undecided(struct api_call *call, const char *change, uin
         "run; to prevent that, use \"chronos workflow cancel RUN\" for each run",
         ids, count > NAMES_SHOWN ? " and more" : "", change);
 }
+
+char *approval_warnings_tightened(struct api_call *call, uint64_t seq,
+                                  const Chronos__V1__ScheduleSpec *old,
+                                  const Chronos__V1__ScheduleSpec *spec) {
+    bool was[STEP_GRAPH_MAX] = {0}, is[STEP_GRAPH_MAX] = {0}, is_stricter = false;
+    struct step_graph before = {0}, now = {0};
+    const char *runs;
+
+    if (!old || !mark_controlled(spec, &now, is))
+        return NULL;
+    (void) mark_controlled(old, &before, was);
+    for (size_t i = 0; i < now.count; i++) {
+        const size_t at = step_graph_find(&before, now.names[i]);
+
+        is_stricter = is_stricter || (is[i] && at < before.count && !was[at]);
+    }
+    runs = is_stricter ? approval_warnings_undecided(call, "change", seq, /* queue= */ NULL) : NULL;
+    return runs ? arena_printf(&call->api->scratch,
+                               "the new requirement of a second person applies only to later "
+                               "runs: %s",
+                               runs)
+                : NULL;
+}

@@ -15,6 +15,11 @@ char *approval_warnings_hidden(struct api *a, const Chronos__V1__ScheduleSpec *s
  * @old may be NULL. */
 char *approval_warnings_weakened(struct api *a, const Chronos__V1__ScheduleSpec *old,
                                  const Chronos__V1__ScheduleSpec *spec);
+/* Returns a warning if @spec makes a step need a second person that did not in @old, and the
+ * schedule @seq has undecided runs, which keep their steps. @old may be NULL. */
+char *approval_warnings_tightened(struct api_call *call, uint64_t seq,
+                                  const Chronos__V1__ScheduleSpec *old,
+                                  const Chronos__V1__ScheduleSpec *spec);
 
 /* Returns a warning that names the runs whose undecided approval steps are not stopped by @change,
  * such as "pause". It covers the steps in the caller's scope that belong to the schedule
