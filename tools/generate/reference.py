@@ -340,7 +340,8 @@ def routes_page(schema: Schema) -> str:
     for service, group in itertools.groupby(routes(schema), lambda route: route.method.service):
         paths: dict[tuple[object, ...], list[str]] = {}  # the routes of one method share a row
         for r in group:
-            cells = (code(r.method.name), role(r.method) + " or `run`" * ("or_run" in r.method.tags),
+            cells = (code(r.method.name), role(r.method) + " or `run`" * ("or_run" in r.method.tags) +
+                     " with `approve`" * (r.method.tag("scope") == "decision"),
                      "no" if r.method.tag("scope") == "cluster" else "yes", repeat[retry_class(r.method)],
                      r.method.level, prose(r.method.text.partition(". ")[0].removesuffix(".") + "."))
             paths.setdefault(cells, []).append(code(f"{r.verb} {documented_path(schema, r)}"))

@@ -300,7 +300,7 @@ const struct arg_command cmd_workflow = {
         "A workflow is a schedule with steps. Define it with \"chronos schedule apply\", and "
         "start\n"
         "it with \"chronos schedule trigger\". RUN is the id of a run or of one of its jobs. The\n"
-        "name of a workflow selects its newest run.",
+        "name of a workflow selects its newest run, except in review, approve and reject.",
     .examples =
         "  chronos workflow get nightly\n"
         "  chronos job logs nightly --step verify\n"
