@@ -165,6 +165,15 @@ def test_apply(c: Checks, w: World) -> None:
             [w.attempt("workflow", "approve", run, token=token)[0] == 0 for token in (team, finance)], [False, True])
 
 
+def test_pending_results(c: Checks, w: World) -> None:
+    run = w.ask("early", {"name": "probe", "job": {"shell": "exit 3"}}, {"name": "slow", "job": {"shell": "sleep 600"}},
+                gate() | {"after": ["probe", "slow"], "when": "any_failed"}, PUBLISH)
+    c.equal("an approver learns that results are missing", warnings(w, run, w.alice), [("results_pending", "")])
+    w.must("job", "cancel", w.step(run, "slow")["job_id"])
+    c.check("until the step has finished", wait_for(lambda: not warnings(w, run, w.alice), 30))
+    w.must("workflow", "cancel", run)
+
+
 def test_password(c: Checks, w: World) -> None:
     for env, queue, rule, warns in (({"DB_PASSWORD": "hunter2"}, "db", "all_done", True),
                                     ({"DB_PASSWORD": "hunter2"}, "db", "any_failed", True),
@@ -180,7 +189,7 @@ def test_password(c: Checks, w: World) -> None:
 
 def main() -> None:
     checks.run(*checks.bind(World(1), test_workflow, test_runs, test_notification, test_pause, test_apply,
-                            test_password))
+                            test_pending_results, test_password))
 
 
 if __name__ == "__main__":

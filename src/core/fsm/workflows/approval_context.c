@@ -3,6 +3,7 @@
 #include "core/fsm/workflows/approval_context.h"
 
 #include "core/fsm/fsm_state.h"
+#include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/workflows/approval.h"
 #include "lib/cron/civil.h"
 #include "lib/job/job_id.h"
@@ -17,7 +18,7 @@
 #define RUNS_MAX FSM_SCHEDULE_RUNS_MAX /* of each kind: open, finished and repeated */
 #define SCANNED_PER_READ 64 /* visiting this many steps in memory costs about as much as a read */
 #define STEPS_SHOWN 3
-#define WARNINGS_MAX (STEPS_SHOWN + 8)
+#define WARNINGS_MAX (STEPS_SHOWN + 9)
 #define REASON_BYTES_MAX 200
 #define NO_TEXT ((const uint8_t *) "")
 
@@ -194,6 +195,23 @@ static int add_steps(struct search *s, uint64_t seq, bool *ret_all) {
                                        job.step.data, clause));
     }
     return r;
+}
+
+/* Adds a warning if the step has opened before all of its upstream steps have finished, as it can
+ * under any_failed. The text names none of them, because they may be outside the reader's scope. */
+static int add_unfinished(struct search *s) {
+    struct wire_reader ids = wire_reader_of(s->step.after);
+    size_t count = 0;
+    uint64_t seq;
+    int r;
+
+    while ((r = after_next_upstream(&ids, &seq)) == 0)
+        count += seqmap_get(&s->fsm->jobs, seq) != NULL;
+    if (r < 0 || count == 0)
+        return MIN(r, 0);
+    return add(s, "results_pending", 0,
+               arena_printf(s->arena, "%zu upstream %s not finished, so the results are incomplete",
+                            count, count == 1 ? "step has" : "steps have"));
 }
 
 /* Returns true if the encoded RunParams @params contain the field @x. */
@@ -389,6 +407,8 @@ static int search_all(struct search *s, uint64_t seq, int64_t now_ms) {
     r = fsm_read_schedule(s->fsm, s->step.schedule_seq, &s->own, &rec);
     if (r >= 0)
         r = add_steps(s, seq, &sees_run);
+    if (r == 0)
+        r = add_unfinished(s);
     if (r == 0)
         r = add_workflow(s, rec, sees_run, now_ms);
     if (r == 0)
