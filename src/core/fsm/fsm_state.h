@@ -323,11 +323,11 @@ struct apply {
     uint64_t index;
     int64_t now_ms; /* the entry's timestamp, adjusted so that it does not decrease */
     struct errtext *err;
-    struct slice encoded_item; /* the item of the command that is being applied */
-    size_t created_bytes;      /* total size of the specs copied into new jobs */
-    uint32_t batch_slots;      /* slots that were filled or cancelled */
-    bool may_hold_batch;       /* batch_hold() may defer its write to the next item */
-    struct batch *held;        /* see batch_hold() */
+    struct slice encoded_item;      /* the item of the command that is being applied */
+    size_t created_bytes;           /* total size of the specs copied into new jobs */
+    uint32_t batch_slots;           /* slots that were filled or cancelled */
+    bool may_hold_batch;            /* batch_hold() may defer its write to the next item */
+    struct batch *held;             /* see batch_hold() */
     struct approval_list ready;     /* see approvals_note_ready() */
     struct approval_list cancelled; /* see approvals_ended() */
     /* The client that requested the command. These fields are empty if a node proposed it, and

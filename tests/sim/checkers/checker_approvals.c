@@ -15,7 +15,7 @@ struct trail {
     unsigned count;
     uint64_t approved_index; /* of the last one if it is an approval, and otherwise 0 */
     uint64_t by;
-    uint64_t revision; /* in the last record, or 0 */
+    uint64_t revision;                /* in the last record, or 0 */
     unsigned timeouts, cancellations; /* these records are not in the count */
 };
 

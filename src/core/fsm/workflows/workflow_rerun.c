@@ -277,10 +277,10 @@ static bool choose_steps(const struct old_run *old, struct workflow *w, const bo
 
 /* What a rerun does with the steps after an approval. */
 struct later_steps {
-    bool run;            /* some get a new job */
-    bool differ;         /* the old run lacks one of those, or has another job for it */
-    bool cancelled;      /* one of those was cancelled in the old run */
-    size_t reused;       /* the number of those that are reused or may reuse items */
+    bool run;                  /* some get a new job */
+    bool differ;               /* the old run lacks one of those, or has another job for it */
+    bool cancelled;            /* one of those was cancelled in the old run */
+    size_t reused;             /* the number of those that are reused or may reuse items */
     struct slice first_reused; /* the name of the first of them */
 };
 
@@ -349,7 +349,8 @@ static int ask_second_person(struct fsm *f, struct apply *a, const struct item_r
                 "the approval in step %.*s does not cover this rerun, because %s; to "
                 "ask again, pass --from %.*s, which also repeats the completed work of step %.*s%s",
                 (int) name.len, (const char *) name.data, why, (int) name.len,
-                (const char *) name.data, (int) later.first_reused.len, (const char *) later.first_reused.data, later.reused > 1 ? " and of others" : "");
+                (const char *) name.data, (int) later.first_reused.len,
+                (const char *) later.first_reused.data, later.reused > 1 ? " and of others" : "");
             return why ? refuse(res, why) : -ENOMEM;
         }
         if (!why)

@@ -124,7 +124,8 @@ char *approval_warnings_password(struct api *a, const Chronos__V1__ScheduleSpec 
     struct step_graph g = {0};
     size_t faulty, count;
 
-    if (spec->n_steps == 0 || step_graph_read(spec->steps, spec->n_steps, &g, &faulty, &(struct errtext){0}) != 0)
+    if (spec->n_steps == 0 ||
+        step_graph_read(spec->steps, spec->n_steps, &g, &faulty, &(struct errtext){0}) != 0)
         return NULL;
     count = step_graph_sort(&g, order);
     for (size_t n = 0; n < count; n++) {
