@@ -260,7 +260,8 @@ def test_audit_by_object(c: Checks, w: People) -> None:
     w.define("decoy", BUILD, params=[{"name": "workflow"}])
     w.must("schedule", "trigger", "decoy", "--param", "workflow=traced")
     c.equal("so has a workflow", methods("traced"),
-            ["CreateSchedule", "TriggerSchedule", "TriggerSchedule", "ApproveStep", "CancelRun", "RerunWorkflow", "CancelRun"])
+            ["CreateSchedule", "TriggerSchedule", "TriggerSchedule", "ApproveStep", "CancelRun", "RerunWorkflow",
+             "CancelRun"])
     c.equal("a prefix of its name finds nothing", methods("trace"), [])
     w.define("ticking", gate(""), PUBLISH, cron="@every 1s", overlap="replace_waiting")
     record = wait_for(lambda: w.records("ticking", "CancelStep"), 20)[0]

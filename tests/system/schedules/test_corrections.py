@@ -190,7 +190,8 @@ def test_held_level(c: Checks) -> None:
 
 def main() -> None:
     w = World(1, flags=("--notify.allow_addresses", "127.0.0.1"))
-    checks.run(*checks.bind(w, test_replacement, test_repeated_replacement, test_acknowledgement, test_retry_after_acknowledgement, test_setting,
+    checks.run(*checks.bind(w, test_replacement, test_repeated_replacement, test_acknowledgement,
+                            test_retry_after_acknowledgement, test_setting,
                             test_repeats), test_held_level)
 
 
