@@ -12,12 +12,14 @@ import os
 import signal
 import socket
 import threading
+from concurrent.futures import Future
 from typing import Any, NoReturn
 
 from . import _gevent
 from ._calls import log
 from ._channel import STOP, STOP_SIGNAL, Link, unframe
 from ._execute import call_success_hooks_async, execute_async
+from ._executor import DefaultExecutor, unawaited_calls
 from ._handler import Context, Ending, Phase, current
 from ._process import TOO_LATE, C, HandlerProcess, Program
 from ._resumable import is_being_cancelled
@@ -27,6 +29,12 @@ TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to cle
 EXECUTOR_WAIT = 2.0  # If the loop's default executor runs no new call for this many seconds, it counts as exhausted.
 FOREIGN_CANCELLATION = ("The worker has not stopped this job. If it has awaited a task or future that jobs share, the "
                         "stop of another job can have cancelled that; await it through asyncio.shield().\n")
+
+
+def _may_run_again(context: Context, ending: dict[str, Any]) -> bool:
+    if context.stop_reason in ("shutdown", "lost") or ending["outcome"] != "ATTEMPT_OUTCOME_FAILED":
+        return True
+    return not (context.stop_reason == "cancelled" or ending.get("final") or context.is_last_attempt)
 
 
 class AsyncProcess(HandlerProcess[C]):
@@ -168,11 +176,26 @@ class AsyncProcess(HandlerProcess[C]):
         self._read_timeout(context)
         del self._running[number]
         self._remove_attempt(number)
+        if isinstance(ending, dict) and not self._is_isolated:
+            if not self._is_executor_exhausted and threading.active_count() > 1:
+                self._probe_executor()
+            if (calls := unawaited_calls(context)) and _may_run_again(context, ending):
+                await self._await_threads(number, context, ending, calls)
         self._report(number, context, ending, out_of_memory)
         if self._is_exiting:
             self._closed.set()
-        elif isinstance(ending, dict) and not self._is_executor_exhausted and threading.active_count() > 1:
-            self._probe_executor()
+
+    async def _await_threads(self, number: int, context: C, ending: Ending, calls: list[Future[Any]]) -> None:
+        """Delays the report of an attempt until its calls have returned, or until the process has exited."""
+        self.send(number, "lingering", ("stopped" if context.stop_reason else "end", ending))
+        futures = [asyncio.wrap_future(call) for call in calls]
+        for future in futures:
+            future.add_done_callback(lambda done: done.cancelled() or done.exception())  # Nobody needs the error.
+        # After these stops, the worker's exit or another attempt is imminent.
+        seconds = 0 if context.stop_reason in ("shutdown", "lost") else context._assignment["kill_grace_ms"] / 2000
+        if (await asyncio.wait(futures, timeout=seconds))[1]:
+            self.send(0, "retire", f"still runs a call of asyncio.to_thread() for job {context.job_id}")
+            await asyncio.wait(futures)
 
     def _probe_executor(self) -> None:
         """Replaces the process if calls that never return have used up the threads on which later jobs depend."""
@@ -206,6 +229,8 @@ def run_async(link: Link, program: Program, is_isolated: bool) -> None:
 
     loop, pid = asyncio.new_event_loop(), os.getpid()
     asyncio.set_event_loop(loop)
+    if not is_isolated:
+        loop.set_default_executor(DefaultExecutor())
     main = loop.create_task(serve())
     while True:
         try:

@@ -21,7 +21,7 @@ class State(enum.IntEnum):
     SENT = enum.auto()  # A process has it, but is not known to have started it.
     RUNNING = enum.auto()  # Its time limit is running.
     STOPPING = enum.auto()  # Its process has been asked to stop it.
-    EXITING = enum.auto()  # Its handler has finished, and its report waits for the exit of its process.
+    EXITING = enum.auto()  # Its handler has finished, and its report waits for its threads or its process to end.
     ENDED = enum.auto()  # The pool has passed its ending to the session.
 
 
@@ -42,6 +42,7 @@ class Change(NamedTuple):
     stage: str
     data: bytes
     duration_ms: int  # It is 0 if unknown.
+    is_nested: bool
     done: Callable[[str], None]  # It passes the problem, or "", to the handler.
 
 
@@ -64,6 +65,7 @@ class Timings:
     def __init__(self) -> None:
         self._started: dict[str, float] = {}
         self.durations_ms: dict[str, int] = {}
+        self.nested: set[str] = set()  # These stages have run inside others.
 
     def record(self, stage: str, is_running: bool, time: float) -> None:
         if is_running:
@@ -105,7 +107,7 @@ class Attempt:
         self.is_final = False  # It is true if the attempt must not be retried after a timeout.
         self.result: bytes | None = None  # The result for the on_success functions, if the task has any.
         self.excused: Crash | None = None  # The cause for on_failure, in case the attempt's release is final.
-        self.deferred: tuple[str, Ending] | None = None  # The body of the message "exiting".
+        self.deferred: tuple[str, Ending] | None = None  # The body of the message "exiting" or "lingering".
 
     @property
     def is_success_call(self) -> bool:

@@ -323,14 +323,25 @@ class Calls:
                     self._log_warnings(requests[i], outcome["warnings"])
         return [results[i] for i in range(len(items))]
 
-    def _send_bulk(self, items: list[bytes], divisible: bool) -> Call[list[dict[str, Any] | ApiError] | None]:
+    def _send_jobs(self, items: list[bytes], keys_in_any_scope: bool) -> Call[dict[str, Any]]:
+        fields = b'"jobs":[%b]' % b",".join(items)
+        if keys_in_any_scope:
+            try:
+                return (yield from self._send("POST", "/v1/jobs/batch", b'{"keys_in_any_scope":true,%b}' % fields))
+            except ApiError as error:  # Release 0.8.0 rejects the field. Any other cause also fails the next try.
+                if error.code != "INVALID_ARGUMENT":
+                    raise
+        return (yield from self._send("POST", "/v1/jobs/batch", b"{%b}" % fields))
+
+    def _send_bulk(self, items: list[bytes], divisible: bool,
+                   keys_in_any_scope: bool = False) -> Call[list[dict[str, Any] | ApiError] | None]:
         """Returns the outcome of each job, or None if the list must be divided to find the job that was rejected.
 
         A node rejects a whole body that it cannot parse. In release 0.4.0, it also does so for one job with a wrong
         type or a forbidden queue. Raises ApiError for an error that no other request would avoid.
         """
         try:
-            response = yield from self._send("POST", "/v1/jobs/batch", b'{"jobs":[%b]}' % b",".join(items))
+            response = yield from self._send_jobs(items, keys_in_any_scope)
         except ApiError as error:
             if error.code not in ("INVALID_ARGUMENT", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED") or (
                     error.reason == "guessing" or not divisible):

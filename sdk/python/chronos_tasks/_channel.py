@@ -15,12 +15,14 @@ attempt, or 0 for a message about the process:
                        (number, "advice", text)             a line that the worker logs only once
                        (number, "save", (save, stage, json))  a stage's result, or the value if the name is empty
                        (number, "stage", (stage, runs, time))  its function has started or ended, at this lease_time()
+                       (number, "nested", stage)            the stage starts inside another one
                        (number, "waiting", 1 or -1)         the handler starts or stops waiting for a job
                        (number, "failed", ending)           the job fails, and its on_failure functions start
                        (number, "timed out", ending)        the same after a time limit
                        (number, "end", ending)
                        (number, "stopped", ending)          the end of an attempt that has received a request to stop
                        (number, "exiting", (kind, ending))  "end" or "stopped", to be reported after the child's exit
+                       (number, "lingering", (kind, ending))  the same, unless the attempt's threads end first
 
 Each side has one function that handles a message by its kind: Child._handle() and HandlerProcess._handle().
 _edition1/processes.py lists the further messages of a worker with track_leftovers.

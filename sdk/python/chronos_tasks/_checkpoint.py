@@ -9,7 +9,7 @@ from ._errors import CheckpointError, InvalidStage
 from ._jobs import to_json
 
 LEVEL = 8  # Checkpoints and live output need this feature level.
-TIMING_LEVEL = 9  # From this level on, a worker can report the running stage and the durations of stages.
+TIMING_LEVEL = 9  # From this level on, a worker can report the running stage, durations and nesting.
 MS_MAX = 2 ** 32 - 1
 BYTES_MAX = 64 << 10
 STAGES_MAX = 1000
@@ -66,18 +66,19 @@ class Draft(NamedTuple):
         stored = stored_in(assignment)
         draft = cls(NULL, 0, b"", 0)._with("", _reencode(stored.get("value")))
         for stage in stored.get("stages") or ():
-            draft = draft._with(stage["name"], _reencode(stage.get("result")), stage.get("duration_ms") or 0)
+            draft = draft._with(stage["name"], _reencode(stage.get("result")), stage.get("duration_ms") or 0,
+                                bool(stage.get("nested")))
         return draft
 
-    def _with(self, stage: str, data: bytes, duration_ms: int = 0) -> Draft:
+    def _with(self, stage: str, data: bytes, duration_ms: int = 0, is_nested: bool = False) -> Draft:
         if not stage:
             return Draft(data, self.stages, self.members, self.size - _size(self.value) + _size(data))
         timing = b',"duration_ms":%d' % duration_ms if duration_ms else b""
-        member = b'{"name":%b,"result":%b%b}' % (to_json(stage), data, timing)
+        member = b'{"name":%b,"result":%b%b%b}' % (to_json(stage), data, timing, b',"nested":true' * is_nested)
         return Draft(self.value, self.stages + 1, b",".join(filter(None, (self.members, member))),
                      self.size + len(stage.encode()) + _size(data))
 
-    def changed(self, stage: str, data: bytes, duration_ms: int = 0) -> Draft:
+    def changed(self, stage: str, data: bytes, duration_ms: int = 0, is_nested: bool = False) -> Draft:
         """Returns a copy with a further finished stage, or with a new value if `stage` is empty.
 
         Raises CheckpointError if the copy would exceed a limit.
@@ -85,7 +86,7 @@ class Draft(NamedTuple):
         if stage and self.stages >= STAGES_MAX:
             raise CheckpointError(f"cannot save {subject_of(stage)}: a job has at most {STAGES_MAX} stages; for a long "
                                   "loop, keep a cursor with save()")
-        if (draft := self._with(stage, data, duration_ms)).size > BYTES_MAX:
+        if (draft := self._with(stage, data, duration_ms, is_nested)).size > BYTES_MAX:
             raise CheckpointError(f"cannot save {subject_of(stage)}: the checkpoint would have {draft.size} bytes, and "
                                   f"the limit is {BYTES_MAX}; store large data elsewhere and save a reference to it")
         return draft

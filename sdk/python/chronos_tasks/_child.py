@@ -209,6 +209,10 @@ class Child:
     def usable(self) -> bool:
         return not (self.killed or self.retiring)
 
+    @property
+    def runs_handlers(self) -> bool:
+        return not all(attempt.deferred for attempt in self.attempts.values())
+
     def first(self) -> Attempt | None:
         return next(iter(self.attempts.values()), None)
 
@@ -286,13 +290,13 @@ class Child:
             os.kill(self.pid, STOP_SIGNAL)
 
     def retire(self, cause: str = "") -> None:
-        """Gives the process no more attempts. If it has none, this also asks it to exit."""
+        """Gives the process no more attempts. If it runs no handler, this also asks it to exit."""
         if cause and not self.retiring:
             log.log(logging.DEBUG if cause in (MAX_JOBS, ISOLATION) else logging.INFO,
                     "replacing handler process %d, which %s", self.pid, cause)
         self.retiring = True
         self.take_back()
-        if not self.attempts:
+        if not self.runs_handlers:
             self._ask_to_exit()
 
     def _ask_to_exit(self) -> None:
@@ -357,7 +361,8 @@ class Child:
     def _handle(self, number: int, kind: str, body: Any, now: float) -> bool:
         """Handles a message from the process. Returns True if it has ended an attempt."""
         if kind in ("end", "stopped"):
-            attempt = self.attempts.pop(number)
+            if not (attempt := self.attempts.pop(number, None)):  # The pool has stopped waiting for its threads.
+                return False
             attempt.started = attempt.started or now
             self.pool.conclude(attempt, kind, body)
             return True
@@ -385,7 +390,12 @@ class Child:
             attempt.progress = body
         elif kind == "save":
             duration_ms = attempt.timings.durations_ms.pop(body[1], 0) if attempt.timings else 0
-            self.pool.save(attempt, Change(body[1], body[2], duration_ms, functools.partial(self._reply, body[0])))
+            is_nested = attempt.timings is not None and body[1] in attempt.timings.nested
+            self.pool.save(attempt, Change(body[1], body[2], duration_ms, is_nested,
+                                           functools.partial(self._reply, body[0])))
+        elif kind == "nested":
+            attempt.timings = attempt.timings or Timings()
+            attempt.timings.nested.add(body)
         elif kind == "stage":
             attempt.timings = attempt.timings or Timings()
             attempt.timings.record(*body)
@@ -395,10 +405,11 @@ class Child:
             attempt.failure, attempt.assignment["has_called_hooks"] = body, True
         elif kind == "timed out":
             attempt.is_final, attempt.assignment["has_called_hooks"] = "final" in body, True
-        elif kind == "exiting":
+        elif kind in ("exiting", "lingering"):
             attempt.advance(State.EXITING)
             attempt.deferred, attempt.started = body, attempt.started or now
-            self._ask_to_exit()
+            if kind == "exiting":
+                self._ask_to_exit()
         else:
             assert kind == "waiting", f"a handler process has sent the unexpected message {kind!r}"
             attempt.waiting_since = attempt.waiting_since if attempt.waits else now

@@ -29,12 +29,13 @@ async def resolved(value: Any) -> Any:
     return await value if inspect.isawaitable(value) else value
 
 
-def _comes_from(value: object, package: str) -> bool:
-    return any(base.__module__.partition(".")[0] == package for base in value.__class__.__mro__)
+def packages_of(value: object) -> set[str]:
+    """Returns the packages that define the value's class and its bases."""
+    return {str(base.__module__).partition(".")[0] for base in value.__class__.__mro__}
 
 
 def is_engine(value: object) -> bool:
-    return _comes_from(value, "sqlalchemy") and hasattr(value, "dispose")
+    return "sqlalchemy" in packages_of(value) and hasattr(value, "dispose")
 
 
 class Driver:
@@ -42,8 +43,8 @@ class Driver:
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
-        self._is_sqlalchemy = _comes_from(connection, "sqlalchemy")
-        self._is_asyncpg = _comes_from(connection, "asyncpg")
+        self._is_sqlalchemy = "sqlalchemy" in packages_of(connection)
+        self._is_asyncpg = "asyncpg" in packages_of(connection)
         # A pool would run the statement on another connection, outside the caller's transaction.
         if is_engine(connection) or hasattr(connection, "acquire") or not (
                 hasattr(connection, "execute") or hasattr(connection, "cursor")):
@@ -66,7 +67,9 @@ class Driver:
             # A cursor of the caller keeps its result, because this one is new.
             cursor = (connection if hasattr(connection, "cursor") else connection.connection).cursor()
             try:
-                await resolved(cursor.execute(statement, values or None))
+                # A pooler such as PgBouncer can send a prepared statement to a session that does not have it.
+                options = {"prepare": False} if "psycopg" in packages_of(cursor) else {}
+                await resolved(cursor.execute(statement, values or None, **options))
                 rows = await resolved(cursor.fetchall()) if cursor.description else []
             finally:
                 await resolved(cursor.close())

@@ -16,6 +16,7 @@ from ._handler import (Context, Final, InvalidInput, Phase, RetryAfter, Snooze, 
                        raised)
 from ._hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
 from ._jobs import to_json
+from ._open_transactions import watching
 from ._types import TaskTypes, UnknownMember
 
 RESULT_BYTES = 64 << 10
@@ -280,9 +281,11 @@ def execute(task: Executable, context: Context) -> bytes:
     """Runs a synchronous handler and returns its JSON result. Raises Final for an invalid input or result."""
     _bind(task, context)
     try:
-        if not (chain := task._hooks.around_task):
+        if not ((chain := task._hooks.around_task) or task._is_resumable):
             return _call(task, context)
         with contextlib.ExitStack() as stack:
+            if task._is_resumable:
+                stack.enter_context(watching(is_stage=False))
             enter(stack, chain, context)
             result = _call(task, context)
         return result
@@ -298,9 +301,11 @@ async def execute_async(task: Executable, context: Context) -> bytes:
     _bind(task, context)
     try:
         await task._find_input_tasks(context)
-        if not (chain := task._hooks.around_task):
+        if not ((chain := task._hooks.around_task) or task._is_resumable):
             return await _call_async(task, context)
         async with contextlib.AsyncExitStack() as stack:
+            if task._is_resumable:
+                stack.enter_context(watching(is_stage=False))
             await enter_async(stack, chain, context)
             result = await _call_async(task, context)
         return result

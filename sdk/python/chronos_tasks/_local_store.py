@@ -15,6 +15,8 @@ from ._stages import Done
 class LocalStore:
     """It passes each new version to `stored`, as a Checkpoint of the API."""
 
+    allows_transactions = True  # A test can run inside a transaction that it rolls back.
+
     def __init__(self, stored: Callable[[dict[str, Any]], None], interrupts_after: Callable[[str], bool],
                  is_draining: bool = False) -> None:
         self._stored = stored
@@ -22,6 +24,7 @@ class LocalStore:
         self._is_draining = is_draining
         self._lock = threading.Lock()
         self._draft: Draft | None = None
+        self._nested: set[str] = set()
 
     def is_draining(self) -> bool:
         return self._is_draining
@@ -41,6 +44,9 @@ class LocalStore:
     def time_stage(self, context: Context, stage: str, is_running: bool) -> None:
         pass
 
+    def mark_nested(self, context: Context, stage: str) -> None:
+        self._nested.add(stage)
+
     def check(self) -> None:
         pass
 
@@ -55,7 +61,8 @@ class LocalStore:
             try:
                 if context._has_ended:
                     raise CheckpointError(ENDED)
-                self._draft = (self._draft or Draft.of(context._assignment)).changed(stage, data)
+                draft = self._draft or Draft.of(context._assignment)
+                self._draft = draft.changed(stage, data, is_nested=stage in self._nested)
             except CheckpointError as error:
                 done(str(error))
             else:

@@ -148,7 +148,7 @@ class Table:
 class ScopeLock:
     """Keeps a relay with a scoped token and one with an unscoped token from using a table at the same time.
 
-    The cluster stores their idempotency keys separately, so a row that both submit would become two jobs.
+    Below feature level 9, their idempotency keys are separate, so a row that both submit would become two jobs.
     """
 
     def __init__(self, table: Table, is_scoped: Callable[[], bool]) -> None:

@@ -2,7 +2,8 @@
 
 A relay deletes a row only after the cluster has stored its job. Each row has an idempotency key, so a row that is
 submitted again, after a crash or by a concurrent relay, creates no second job. A relay therefore locks no rows,
-and has no open transaction while it waits for the cluster.
+and has no open transaction while it waits for the cluster. The relays of a table can have different kinds of token,
+so they ask the cluster to find their keys in any scope.
 
 A row is submitted only when no earlier row has its unique key. The earlier job is then stored, so a relay that repeats
 it late cannot replace the newer job. A rejected row is never dropped in favor of a newer one, because a concurrent
@@ -93,7 +94,7 @@ def _send(calls: Calls, submits: list[Submit]) -> Call[list[dict[str, Any] | Api
     while parts:
         part = parts.pop()
         try:
-            results = yield from calls._send_bulk(bodies[part.start:part.stop], True)
+            results = yield from calls._send_bulk(bodies[part.start:part.stop], True, keys_in_any_scope=True)
         except ApiError as error:
             return outcomes + [error] * (len(bodies) - part.start)
         if results is None:

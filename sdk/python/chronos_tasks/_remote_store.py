@@ -19,6 +19,8 @@ from ._system import lease_time
 class RemoteStore:
     """An async process passes the replies to finish(). In a synchronous one, a thread reads them."""
 
+    allows_transactions = False
+
     def __init__(self, link: Link, hooks: Hooks, stop_later: Callable[[float], None]) -> None:
         self._stop_later = stop_later
         self._link = link
@@ -47,6 +49,10 @@ class RemoteStore:
     def time_stage(self, context: Context, stage: str, is_running: bool) -> None:
         if self._link.status[TIMES_STAGES] and os.getpid() == self._pid:
             context._notify("stage", (stage, is_running, lease_time()))
+
+    def mark_nested(self, context: Context, stage: str) -> None:
+        if self._link.status[TIMES_STAGES]:
+            context._notify("nested", stage)
 
     def check(self) -> None:
         if os.getpid() != self._pid:

@@ -16,8 +16,10 @@ import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
-from ._open_transactions import has_open_transaction
-from ._stages import StagedContext, Stages, Store, running_loop, wait_for_callback_async
+from ._checkpoint import stored_in, subject_of
+from ._errors import CheckpointError, InvalidStage
+from ._open_transactions import has_uncommitted_changes, watching
+from ._stages import StagedContext, Stages, Store, enclosing, running_loop, wait_for_callback_async
 
 POLL = 0.01  # Waits that a request to stop must end are checked at this interval.
 CANCEL_DELAY = 1.0  # Before Python 3.11, a task that may have been cancelled already has this long to clean up.
@@ -36,6 +38,8 @@ class _Held(BaseException):
 class ResumableStages(Stages):
     def __init__(self, context: StagedContext) -> None:
         super().__init__(context)
+        stored = stored_in(context._assignment).get("stages") or ()
+        self._nested = {stage["name"] for stage in stored if stage.get("nested")}
         self._imitates_drain = False
         self._is_holding = False
         self._has_reported_transaction = False
@@ -57,21 +61,27 @@ class ResumableStages(Stages):
 
     @contextlib.contextmanager
     def _calling(self, store: Store, name: str) -> Iterator[None]:
-        with super()._calling(store, name):
+        with super()._calling(store, name), watching(is_stage=True):
             try:
                 store.time_stage(self._context, name, True)
                 yield
             finally:
                 store.time_stage(self._context, name, False)
 
-    def _check_function(self, name: str, call: Callable[[], Any]) -> None:
-        # It is not an error, because the transaction may have only read, or may only hold a lock.
-        if not self._has_reported_transaction and has_open_transaction(call):
-            self._has_reported_transaction = True
-            self._context._notify("warning", (
-                f"stage {name!r} of job {self._context.job_id} has finished with an open database transaction; a "
-                "deployment or failure would roll back its changes, and the stage would not run again; commit inside "
-                "each stage"))
+    async def _check_changes(self, store: Store, stage: str, call: Callable[[], Any] | None, may_suspend: bool) -> None:
+        if self._has_reported_transaction or not await has_uncommitted_changes(call, may_suspend):
+            return
+        remedy = "commit inside the stage, and open no transaction around it" if stage else "save after the commit"
+        message = (f"cannot save {subject_of(stage)}: a database transaction has uncommitted changes, which a "
+                   f"deployment or failure would roll back; {remedy}")
+        if not store.allows_transactions:
+            raise (InvalidStage if stage else CheckpointError)(message)
+        self._has_reported_transaction = True
+        self._context._notify("warning", f"unless the test has opened the transaction, a worker {message}")
+
+    def _before_stage(self, store: Store, name: str) -> None:
+        if enclosing.get() is self:
+            store.mark_nested(self._context, name)
 
     def _after_stage(self, store: Store, name: str) -> None:
         self._imitates_drain |= store.interrupts_after(name)
@@ -204,11 +214,13 @@ class ResumableStages(Stages):
                 return
 
     def report_unused(self) -> None:
-        if names := [name for name in self._earlier if name not in self._used]:
+        # A stage is saved after those that are nested in it, and skipping it skips them too.
+        last_skipped = max((i for i, name in enumerate(self._earlier) if name in self._used), default=0)
+        if names := [name for i, name in enumerate(self._earlier)
+                     if name not in self._used and not (i < last_skipped and name in self._nested)]:
             self._context._notify("warning", (
                 f"job {self._context.job_id} has completed without using the saved {_listed(names)}; if a stage was "
-                "renamed, its work has run twice; this is expected for a stage that is nested in a finished one, or "
-                "whose item is no longer in its loop"))
+                "renamed, its work has run twice; this is expected for a stage whose item is no longer in its loop"))
 
 
 def _listed(names: list[str]) -> str:

@@ -27,7 +27,7 @@ def _prepare(attempt: Attempt, saves: Saves) -> None:
     while saves.waiting and not (saves.suspects and saves.sent):
         change = saves.waiting.popleft()
         try:
-            draft = draft.changed(change.stage, change.data, change.duration_ms)
+            draft = draft.changed(change.stage, change.data, change.duration_ms, change.is_nested)
             saves.sent.append(change)
         except CheckpointError as error:
             change.done(str(error))

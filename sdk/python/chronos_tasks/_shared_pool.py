@@ -33,6 +33,7 @@ GROUPS = 4  # The attempts of a process that died are divided into this many gro
 # An attempt waits this many seconds for a process that the bound does not allow. It cannot wait indefinitely, because
 # the cluster counts that time toward its time limit, and a running handler may be waiting for it.
 PROCESS_WAIT = 2.0
+LINGER_MAX = 2.0  # After its kill_grace, the threads of an attempt have this long to end with their process.
 SUSPECTS_MAX = 10_000
 BLOCKED_CHECKS_MAX = 60  # An overdue call of on_success may block the event loop for this many grace periods in a row.
 
@@ -89,7 +90,7 @@ class SharedPool(Pool):
 
     def _must_stay(self, child: Child) -> bool:
         """Returns True if a replacement of this regular process could wait for a long job."""
-        return bool(child.attempts) and sum(bool(c.attempts) and not c.group for c in self.children) >= REGULAR_MAX
+        return child.runs_handlers and sum(bool(c.attempts) and not c.group for c in self.children) >= REGULAR_MAX
 
     def replace(self, child: Child, cause: str) -> None:
         if child.group or not (child.usable and self._must_stay(child)):
@@ -198,7 +199,9 @@ class SharedPool(Pool):
         the call blocks the event loop. Each signal makes the process record the attempt that occupies the loop.
         """
         child = self._child_of(attempt)
-        if not attempt.is_success_call or all(other.is_success_call for other in child.attempts.values()):
+        if attempt.deferred:
+            self._end_lingering(child, attempt, attempt.deferred, now)
+        elif not attempt.is_success_call or all(other.is_success_call for other in child.attempts.values()):
             self._kill_for(child, attempt)
         elif (checks := attempt.assignment.get("blocked_checks", 0)) >= BLOCKED_CHECKS_MAX:
             if not child.killed:
@@ -215,6 +218,22 @@ class SharedPool(Pool):
                             "process %d is replaced when its running jobs have ended", attempt.key[0], child.pid)
             self.replace(child, "")
         return True
+
+    def _end_lingering(self, child: Child, attempt: Attempt, report: tuple[str, Ending], now: float) -> None:
+        """Ends the wait for an attempt's threads, because the cluster will soon end the attempt itself.
+
+        A kill would make the other jobs of the process run twice.
+        """
+        self.replace(child, "")
+        if now < attempt.kill_at + LINGER_MAX or child.killed:
+            return
+        if not child.runs_handlers:
+            child.kill()
+            return
+        log.warning("a call of asyncio.to_thread() has outlasted the kill_grace of job %s, and can overlap its next "
+                    "attempt; give the call its own timeout, or give the task the option isolate", attempt.key[0])
+        del child.attempts[attempt.number]
+        self.conclude(attempt, *report)
 
     def _kill_for(self, child: Child, attempt: Attempt) -> None:
         if not (child.killed or attempt.is_success_call):

@@ -19,6 +19,7 @@ from contextvars import ContextVar
 from typing import Any, Protocol
 
 from ._checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
+from ._drivers import finish
 from ._errors import CheckpointError, InvalidStage
 from ._jobs import parse_checkpoint, snapshot, to_json
 
@@ -29,6 +30,8 @@ enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", default
 
 class Store(Protocol):
     """The connection between the attempts of a process and their checkpoints. `context` is the handler's Context."""
+
+    allows_transactions: bool  # If true, uncommitted changes only cause a warning.
 
     def is_draining(self) -> bool:
         ...
@@ -56,6 +59,9 @@ class Store(Protocol):
 
     def time_stage(self, context: Any, stage: str, is_running: bool) -> None:
         """Reports that the function of a stage has started or ended."""
+
+    def mark_nested(self, context: Any, stage: str) -> None:
+        """Records in the next save of a stage that it has run inside another one."""
 
     def interrupts_after(self, stage: str) -> bool:
         """Returns True if a test interrupts the handler after this stage."""
@@ -228,6 +234,9 @@ class Stages(abc.ABC):
     def _check_drain(self, store: Store) -> None:
         """Raises an exception if a drain keeps a stage from starting. The caller holds the lock."""
 
+    def _before_stage(self, store: Store, name: str) -> None:
+        """Is called in the caller's context when a stage has been claimed."""
+
     @abc.abstractmethod
     def _after_stage(self, store: Store, name: str) -> None:
         """Applies the interruption that a test has requested after a saved stage. The caller holds the lock."""
@@ -275,6 +284,9 @@ class Stages(abc.ABC):
     def _check_save(self) -> None:
         """Raises an exception if the handler must not save its value now."""
 
+    async def _check_changes(self, store: Store, stage: str, call: Callable[[], Any] | None, may_suspend: bool) -> None:
+        """Is called before the save of a stage, whose function is `call`, or of the value if `stage` is empty."""
+
     def _send(self, store: Store, stage: str, data: bytes, wake: Done) -> None:
         def done(problem: str) -> None:  # This runs even if the caller has stopped waiting.
             if problem:
@@ -319,6 +331,7 @@ class Stages(abc.ABC):
     def _save(self, value: object) -> None:
         store = self._store(is_blocking=True)
         self._check_save()
+        finish(self._check_changes(store, "", None, False))
         self._commit(store, "", _encode_value(value))
 
     async def save_async(self, value: object) -> None:
@@ -327,7 +340,9 @@ class Stages(abc.ABC):
     async def _save_async(self, value: object) -> None:
         store = await self._store_async()
         self._check_save()
-        await self._commit_async(store, "", _encode_value(value))
+        data = _encode_value(value)
+        await self._check_changes(store, "", None, True)
+        await self._commit_async(store, "", data)
 
     # Stages
 
@@ -376,6 +391,7 @@ class Stages(abc.ABC):
     @contextlib.contextmanager
     def _running_stage(self, store: Store, name: str) -> Iterator[None]:
         """Surrounds the call of a claimed stage and its save."""
+        self._before_stage(store, name)
         token = enclosing.set(self)
         try:
             yield
@@ -405,9 +421,6 @@ class Stages(abc.ABC):
             self._used.discard(name)  # The handler may repeat the stage.
             raise
 
-    def _check_function(self, name: str, call: Callable[[], Any]) -> None:
-        """Is called when the function of a stage has returned, before its result is saved."""
-
     def run(self, name: str, call: Callable[[], Any], conversion: Conversion) -> Any:
         self._reject_on_loop("stage")
         return self._guard(lambda: self._run(name, call, conversion))
@@ -425,7 +438,7 @@ class Stages(abc.ABC):
                     raise InvalidStage(f"the function of stage {name!r} is async; use `await stage_async()`")
                 data = conversion.to_stored(result)
                 store.check_caller()
-                self._check_function(name, call)
+                finish(self._check_changes(store, name, call, False))
             self._commit(store, name, data)
         return conversion.from_stored(json.loads(data))
 
@@ -437,7 +450,7 @@ class Stages(abc.ABC):
                 result = call()
                 data = conversion.to_stored(await result if inspect.isawaitable(result) else result)
                 await store.check_caller_async()
-                self._check_function(name, call)
+                await self._check_changes(store, name, call, True)
             await self._commit_async(store, name, data)
         return conversion.from_stored(json.loads(data))
 

@@ -9,6 +9,7 @@ import { abortError, CheckpointError, type StopCause, Stopped } from './errors';
 import { camelCase, decode, toJSON } from './json';
 import { encodeProgress, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
+import { watchHandler } from './open-transactions';
 import { ResumableCheckpoint, type ResumableOwner } from './resumable';
 import { DEFAULTS } from './schema';
 import { type Assignment, type AttemptEvent, monotonicMs, type SaveReply, stageMs, TIMER_MS_MAX } from './shared';
@@ -262,6 +263,7 @@ export class Attempt implements ResumableOwner {
     const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
     this.codec = registry.codec;
     this.isResumable = registry.tasks.get(context.task)?.isResumable === true;
+    if (this.isResumable) watchHandler(context);
     this.abortsOnFailure = registry.rules.abortOnFailure;
     // The time limit includes the delay with which a new handler process receives its first attempt.
     const { sent_at_ms: sentAtMs } = this.assignment;
@@ -385,6 +387,10 @@ export class Attempt implements ResumableOwner {
       this.link.post({ type: 'stage', serial: this.serial, name, isRunning: false });
       return stageMs(performance.now() - startedAt);
     };
+  }
+
+  get recordsNesting(): boolean {
+    return this.isResumable && this.assignment.times_stages === true;
   }
 
   isShuttingDown(): boolean {

@@ -10,6 +10,7 @@ import { checkSchema, type Schema } from './conversion';
 import { current } from './current';
 import { CheckpointError, hasCode, InvalidStage, Stopped } from './errors';
 import { encode, lostCollection, reencode } from './json';
+import type { User } from './open-transactions';
 import type { Checkpoint } from './schema';
 import { checkOptions } from './settings';
 import { checkExact, received, sendable } from './values';
@@ -37,6 +38,8 @@ export interface CheckpointOwner {
   wantsReturn(throws: boolean): boolean;
   /** Reports that the function of a stage starts, unless its duration is not recorded. The result must be called at its end, and returns that duration. */
   timeStage?(name: string): (() => number) | undefined;
+  /** If true, the checkpoint records which stages are nested. */
+  readonly recordsNesting: boolean;
   /** Returns true if a test interrupts the handler now that this stage has been saved. */
   interruptsAfter(name: string): boolean;
   /** Ends the attempt so that the job runs again. If `aborts` is true, it aborts the signal and gives the handler its grace period. */
@@ -55,10 +58,15 @@ interface State {
 }
 
 /** A stage as an assignment has it, with the names of the API. */
-interface StoredStage {
+interface StoredStage extends Details {
   name?: string;
   result?: unknown;
-  duration_ms?: number;
+}
+
+/** These fields of a stage need feature level 9. */
+interface Details {
+  duration_ms?: number | undefined;
+  nested?: boolean | undefined;
 }
 
 interface Pending {
@@ -81,8 +89,9 @@ function withValue({ stages, stageBytes }: State, json: string): State {
   return { value: json, valueBytes: sizeOf(json), stages, stageBytes };
 }
 
-function withStage({ value, valueBytes, stages, stageBytes }: State, name: string, json: string, durationMs?: number): State {
-  const stage = `{"name":${JSON.stringify(name)}${json === 'null' ? '' : `,"result":${json}`}${durationMs ? `,"duration_ms":${durationMs}` : ''}}`;
+function withStage({ value, valueBytes, stages, stageBytes }: State, name: string, json: string, { duration_ms: durationMs, nested }: Details): State {
+  const details = `${durationMs ? `,"duration_ms":${durationMs}` : ''}${nested ? ',"nested":true' : ''}`;
+  const stage = `{"name":${JSON.stringify(name)}${json === 'null' ? '' : `,"result":${json}`}${details}}`;
   return { value, valueBytes, stages: stages ? `${stages},${stage}` : stage, stageBytes: stageBytes + Buffer.byteLength(name) + sizeOf(json) };
 }
 
@@ -114,6 +123,8 @@ export abstract class AttemptCheckpoint {
   protected readonly pending: Pending[] = [];
   /** The JSON results of the stages that earlier attempts have finished. */
   protected readonly inherited = new Map<string, string>();
+  /** These inherited stages ran inside other stages. */
+  protected readonly nested = new Set<string>();
   /** The names of the stages that this attempt is running, has finished or has skipped. */
   protected readonly used = new Set<string>();
   /** The last call of each of these stages has thrown. */
@@ -137,10 +148,11 @@ export abstract class AttemptCheckpoint {
     protected readonly owner: CheckpointOwner,
   ) {
     let state = withValue(EMPTY, reencode(checkpoint?.value ?? null));
-    for (const { name = '', result, duration_ms: durationMs } of (checkpoint?.stages ?? []) as StoredStage[]) {
+    for (const { name = '', result, ...details } of (checkpoint?.stages ?? []) as StoredStage[]) {
       const json = reencode(result ?? null);
       this.inherited.set(name, json);
-      state = withStage(state, name, json, durationMs);
+      if (details.nested) this.nested.add(name);
+      state = withStage(state, name, json, details);
     }
     this.stored = this.latest = state;
     this.stageCount = this.inherited.size;
@@ -155,7 +167,9 @@ export abstract class AttemptCheckpoint {
   save(value: unknown): Promise<void> {
     const what = 'the saved value';
     try {
-      return this.commit(withValue(this.latest, this.encode(value, what, this.codec.isStrict)), what, this.isNested);
+      const json = this.encode(value, what, this.codec.isStrict);
+      const commit = (): Promise<void> => this.commit(withValue(this.latest, json), what, this.isNested);
+      return this.beforeSave?.()?.then(commit) ?? commit();
     } catch (error) {
       return Promise.reject(asCheckpointError(error) as Error);
     }
@@ -175,6 +189,15 @@ export abstract class AttemptCheckpoint {
 
   /** Applies the interruption that a test has requested after a saved stage. */
   protected abstract afterStage(name: string, options: StageOptions<unknown>): void;
+
+  /** Throws if the value must not be saved now, or returns a promise that delays the save. */
+  protected beforeSave?(): Promise<void> | undefined;
+
+  /** Returns the user that records the database statements of a stage. */
+  protected watchStage?(): User;
+
+  /** Throws or rejects if the result of a stage with this user must not be saved. */
+  protected checkStage?(name: string, user: User): Promise<void> | undefined;
 
   /** It is called for each valid call of `stage`. */
   protected onCall?(options: StageOptions<unknown>): void;
@@ -213,6 +236,7 @@ export abstract class AttemptCheckpoint {
     if (this.stageCount >= STAGES_MAX) {
       throw new InvalidStage(`the stage "${name}" exceeds the limit of ${STAGES_MAX} stages; use save() with a cursor instead`);
     }
+    const nested = this.isNested && this.owner.recordsNesting;
     this.used.add(name);
     this.stageCount++;
     this.running.add(name);
@@ -222,13 +246,17 @@ export abstract class AttemptCheckpoint {
       // Another attempt may already have run the stage. A save finds that out.
       if (this.owner.mayBeLost()) await this.commit(this.latest, what, true);
       const stopTiming = this.owner.timeStage?.(name);
+      const user = this.watchStage?.();
+      const stages = user && { stages: [...(store?.stages ?? []), user] };
       let given: unknown, durationMs: number | undefined;
       try {
-        given = await current.run(store && { ...store, isInStage: true }, body as () => unknown);
+        given = await current.run(store && { ...store, isInStage: true, ...stages }, body as () => unknown);
       } finally {
         durationMs = stopTiming?.();
       }
-      result = await this.finishStage(name, given, options.result, what, durationMs);
+      const check = user && this.checkStage?.(name, user);
+      if (check) await check;
+      result = await this.finishStage(name, given, options.result, what, { duration_ms: durationMs, nested });
       this.failed.delete(name);
     } catch (error) {
       this.failed.add(name);
@@ -313,7 +341,7 @@ export abstract class AttemptCheckpoint {
   }
 
   /** Saves the result of a stage's function, and returns it as a later attempt would receive it. */
-  private async finishStage(name: string, given: unknown, schema: Schema | undefined, what: string, durationMs?: number): Promise<unknown> {
+  private async finishStage(name: string, given: unknown, schema: Schema | undefined, what: string, details: Details): Promise<unknown> {
     // Like a handler, a function that was asked to stop may have returned a partial result.
     this.owner.throwIfStopped();
     const { isStrict } = this.codec;
@@ -321,7 +349,7 @@ export abstract class AttemptCheckpoint {
       const json = this.encode(schema ? await sendable(schema, given, { what, task: this.task, isStrict }) : given, what, isStrict && !schema);
       const result = schema ? await this.read(json, schema, what) : this.codec.decode(json);
       if (schema) this.owner.throwIfStopped(); // A handler that has seen a stop meanwhile may be undoing this stage.
-      await this.commit(withStage(this.latest, name, json, durationMs), what, true);
+      await this.commit(withStage(this.latest, name, json, details), what, true);
       return result;
     } catch (error) {
       throw asCheckpointError(error, InvalidStage);

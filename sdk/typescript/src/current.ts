@@ -16,11 +16,11 @@ export interface CurrentAttempt {
 
 /**
  * @internal `attempt` is absent in the test helpers, which leave the process's output and errors alone.
- * The store is null inside `shared`.
+ * `stages` has the User of each enclosing stage (open-transactions.ts). The store is null inside `shared`.
  */
 export const current = sharedByCopies(
   'current',
-  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt; isInStage?: boolean } | null | undefined>(),
+  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt; isInStage?: boolean; stages?: readonly object[] } | null | undefined>(),
 );
 
 /** Returns the context of the handler that is calling, for example to add the job's id to log records. */

@@ -64,7 +64,7 @@ function retryDelay(row: Row, error: ChronosError): number | null {
 }
 
 function send({ connection }: Client, submits: string[], signal: AbortSignal | undefined): Promise<Submitted[]> {
-  const submitter = new Submitter((path, body, deadline) => connection.send('POST', path, body, deadline, signal));
+  const submitter = new Submitter((path, body, deadline) => connection.send('POST', path, body, deadline, signal), true);
   const diverted = connection.intercept?.submit(submits.map((submit) => submitter.request(submit)));
   return diverted ?? submitter.many(submits, [], () => connection.deadline(), false);
 }

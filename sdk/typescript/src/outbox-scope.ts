@@ -1,5 +1,5 @@
-// Keeps a relay with a scoped token and one with an unscoped token from using a table at the same time. The cluster stores
-// their idempotency keys separately, so a row that both submit would become two jobs.
+// Keeps a relay with a scoped token and one with an unscoped token from using a table at the same time. Below feature level
+// 9, their idempotency keys are separate, so a row that both submit would become two jobs.
 import type { Client } from './client';
 import { kindOf, type Row, type Table } from './outbox-table';
 

@@ -8,7 +8,8 @@ import { AttemptCheckpoint, type CheckpointOwner } from './checkpoint';
 import { Cleanup } from './cleanup';
 import type { Context, StageOptions } from './context';
 import { current } from './current';
-import { Stopped } from './errors';
+import { CheckpointError, InvalidStage, Stopped } from './errors';
+import { hasUncommittedChanges, type User, watchDrivers } from './open-transactions';
 import { SHORT_GRACE_MS, TIMER_MS_MAX } from './shared';
 
 const NAMES_SHOWN = 10;
@@ -18,6 +19,8 @@ export interface ResumableOwner extends CheckpointOwner {
   isShuttingDown(): boolean;
   /** Writes a line to the worker's log and to the job's output. */
   warn(message: string): void;
+  /** If true, uncommitted changes only cause a warning, because a test may have opened their transaction. */
+  readonly allowsTransactions?: boolean;
 }
 
 function listed(names: readonly string[]): string {
@@ -40,6 +43,9 @@ export class ResumableCheckpoint extends AttemptCheckpoint {
   /** This is true once the handler has had several pending calls at a time. */
   private hasBranches = false;
   private cleanup: Cleanup | undefined;
+  /** It is set while a save waits for the check of its transactions. Later saves must not overtake that one. */
+  private lastCheck: Promise<void> | undefined;
+  private hasReportedTransaction = false;
 
   override close(error: Error): void {
     super.close(error);
@@ -81,9 +87,12 @@ export class ResumableCheckpoint extends AttemptCheckpoint {
 
   /** Warns of the saved stages that the completed handler has not called. */
   reportUnused(jobId: string): void {
-    const names = [...this.inherited.keys()].filter((name) => !this.used.has(name));
+    const saved = [...this.inherited.keys()];
+    // A stage is saved after those that are nested in it, and skipping it skips them too.
+    const lastSkipped = saved.map((name) => this.used.has(name)).lastIndexOf(true);
+    const names = saved.filter((name, i) => !this.used.has(name) && !(i < lastSkipped && this.nested.has(name)));
     if (names.length === 0) return;
-    const exceptions = 'this is expected for a stage that is nested in a finished one, or whose item is no longer in its loop';
+    const exceptions = 'this is expected for a stage whose item is no longer in its loop';
     this.owner.warn(`job ${jobId} has completed without using the saved ${listed(names)}; if a stage was renamed, its work has run twice; ${exceptions}`);
   }
 
@@ -119,6 +128,40 @@ export class ResumableCheckpoint extends AttemptCheckpoint {
 
   protected afterStage(name: string): void {
     this.imitatesDrain ||= this.owner.interruptsAfter(name);
+  }
+
+  protected override watchStage(): User {
+    watchDrivers();
+    return new Set();
+  }
+
+  protected override checkStage(name: string, user: User): Promise<void> | undefined {
+    return this.rejectChanges(user, InvalidStage, `the stage "${name}"`, 'commit inside the stage, and open no transaction around it');
+  }
+
+  protected override beforeSave(): Promise<void> | undefined {
+    watchDrivers();
+    const own = this.rejectChanges(undefined, CheckpointError, 'the value', 'save after the commit');
+    if (!own && !this.lastCheck) return undefined;
+    const all = Promise.allSettled([this.lastCheck, own]).then(() => own);
+    const check: Promise<void> = all.finally(() => {
+      // The save is sent a few microtasks later.
+      setImmediate(() => this.lastCheck === check && (this.lastCheck = undefined));
+    });
+    return (this.lastCheck = check);
+  }
+
+  private rejectChanges(user: User | undefined, Type: typeof CheckpointError, what: string, remedy: string): Promise<void> | undefined {
+    const decide = (hasChanges: boolean): undefined => {
+      if (!hasChanges || this.hasReportedTransaction) return;
+      this.owner.throwIfStopped();
+      const message = `cannot save ${what}: a database transaction has uncommitted changes, which a deployment or failure would roll back; ${remedy}`;
+      if (!this.owner.allowsTransactions) throw new Type(message);
+      this.hasReportedTransaction = true;
+      this.owner.warn(`unless the test has opened the transaction, a worker ${message}`);
+    };
+    const found = hasUncommittedChanges(user);
+    return typeof found === 'boolean' ? decide(found) : found.then(decide);
   }
 
   private afterStages(): Promise<void> | undefined {

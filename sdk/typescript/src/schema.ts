@@ -377,6 +377,8 @@ export interface Stage {
   result?: unknown;
   /** If set, the stage took this long. Older nodes reject the field, so send it only if a response had a level of at least 9. */
   durationMs?: number;
+  /** If true, the stage ran inside another stage. Send it under the same condition as durationMs. */
+  nested?: boolean;
 }
 
 /** Checkpoint is the state that a task has saved, from which its later attempts resume. The value and the names and results of the stages may total 64 KiB. */

@@ -110,7 +110,11 @@ export class Submitter {
   /** These single submits share the last turn, which has not started. */
   private nextGroup: { submits: string[]; callers: Caller[] } | undefined;
 
-  constructor(private readonly post: Post) {}
+  /** If `keysInAnyScope` is true, the keys of the jobs also match those that the other kind of token has stored. */
+  constructor(
+    private readonly post: Post,
+    private readonly keysInAnyScope = false,
+  ) {}
 
   newKey(): string {
     return `${this.keyPrefix}${(this.keys++).toString(36)}`;
@@ -249,11 +253,21 @@ export class Submitter {
   }
 
   private async exchange(requests: readonly string[], deadline: number): Promise<Submitted[]> {
-    if (requests.length === 1) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
-    const text = await this.post('/v1/jobs/batch', `{"jobs":[${requests.join()}]}`, deadline);
+    if (requests.length === 1 && !this.keysInAnyScope) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
+    const text = await this.postBulk(`"jobs":[${requests.join()}]`, deadline);
     const { results } = JSON.parse(text) as { results: BulkResult[] };
     if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
     return results.map(submittedOf);
+  }
+
+  private postBulk(fields: string, deadline: number): Promise<string> {
+    const post = (option: string): Promise<string> => this.post('/v1/jobs/batch', `{${option}${fields}}`, deadline);
+    if (!this.keysInAnyScope) return post('');
+    return post('"keys_in_any_scope":true,').catch((error: unknown) => {
+      // Release 0.8.0 rejects the field. Any other cause also fails the next try.
+      if (error instanceof ChronosError && error.code === 'INVALID_ARGUMENT') return post('');
+      throw error;
+    });
   }
 
   private async sendWaiting(): Promise<void> {

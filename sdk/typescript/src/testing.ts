@@ -15,6 +15,7 @@ import { runExitHooks } from './middleware';
 import { wireForm } from './options';
 import { encodeProgress } from './outcome';
 import { type JobRequest, replacedKey, retriesOf } from './request';
+import { watchHandler } from './open-transactions';
 import { ResumableCheckpoint, type ResumableOwner } from './resumable';
 import { type Checkpoint, DEFAULTS, type Job as JobInfo, type Member } from './schema';
 import { checkOptions } from './settings';
@@ -111,7 +112,10 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   let interrupt: (error: Stopped) => void;
   const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
   const wantsReturn = (): boolean => isDue && job.maxAttempts !== 1;
+  const isResumable = app.registry.tasks.get(task)?.isResumable === true;
   const owner: ResumableOwner = {
+    recordsNesting: isResumable,
+    allowsTransactions: true,
     sendSave(number, text) {
       stored = text;
       queueMicrotask(state.acknowledge.bind(state, number));
@@ -138,7 +142,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     isShuttingDown: () => isDue,
     warn: process.emitWarning.bind(process),
   };
-  const Type = app.registry.tasks.get(task)?.isResumable ? ResumableCheckpoint : loadAbandonment().AbandoningCheckpoint;
+  const Type = isResumable ? ResumableCheckpoint : loadAbandonment().AbandoningCheckpoint;
   const state: AttemptCheckpoint = new Type(task, decode(stored) as Checkpoint, app.registry.codec, owner);
   const resumable = state instanceof ResumableCheckpoint ? state : undefined;
   const context: TaskContext = {
@@ -186,6 +190,7 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     },
   };
   addToJSON(context);
+  if (resumable) watchHandler(context);
   if (members) localMembers.set(context, members);
   // Like a worker, it lets the running stages of a resumable handler end.
   const complete = async (handler: () => unknown, stages: ResumableCheckpoint): Promise<unknown> => {

@@ -131,7 +131,9 @@ static int encode_submit(const struct world *w, const struct sim_op *op, bool cl
     item.request_hash.data = hash;
     item.request_hash.len = sizeof(hash);
     caller.scoped = true;
-    cmd.caller = op->scoped ? &caller : NULL;
+    /* Like a relay of an outbox, a client with an unscoped token may repeat a scoped submit. */
+    item.key_in_any_scope = op->changes_token && op->tries % 2 == 1;
+    cmd.caller = op->scoped && !item.key_in_any_scope ? &caller : NULL;
     body.items = items;
     body.n_items = 1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_SUBMIT_JOB;
@@ -295,6 +297,7 @@ static struct sim_op *op_new(struct world *w, struct sim_node *n, bool keyed) {
     op->keyed = keyed;
     op->scoped =
         sim_has(w, SIM_BATCHES) && sim_level(n) >= FSM_AUDIT_LEVEL && rng_chance(&w->rng, 400);
+    op->changes_token = op->scoped && sim_level(n) >= FSM_ANY_SCOPE_LEVEL && op->number % 2 == 1;
     return op;
 }
 

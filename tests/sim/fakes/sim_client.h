@@ -16,6 +16,7 @@ struct sim_op { /* one submit, including all its retries */
     bool keyed;
     bool aged;                                 /* the key is older than the key lifetime */
     bool scoped;                               /* the client's token is limited to some queues */
+    bool changes_token;                        /* every second try has an unscoped token */
     Chronos__Internal__V1__SubmitJobItem item; /* without the key */
     enum sim_op_state state;
     unsigned tries;

@@ -547,6 +547,8 @@ static Chronos__V1__AttemptReport *save_of(struct sim_poller *p, struct sim_task
     if (t->seq % 2 == 1) {
         c->stages[0]->timing_case = CHRONOS__V1__STAGE__TIMING_DURATION_MS;
         c->stages[0]->duration_ms = (uint32_t) t->saves;
+        c->stages[0]->nesting_case = CHRONOS__V1__STAGE__NESTING_NESTED;
+        c->stages[0]->nested = true;
     }
     c->n_stages = t->saves % 2;
     return r;

@@ -47,6 +47,7 @@
 #define JM_BACKSTOP_LEVEL 5    /* a breaker excuses a limited number of failures */
 #define JM_UNDELIVERED_LEVEL 9 /* assignments that do not arrive are requeued */
 #define JM_HISTORY_LEVEL 9     /* the lines of a history have no age limit */
+#define JM_ANY_SCOPE_LEVEL 9   /* an unscoped submit can ask to match a scoped key */
 #define JM_HOSTS_LEVEL 5       /* interruptions, goodbyes and retired schedules */
 
 struct schedule_model;
@@ -431,6 +432,7 @@ struct jm_key_use {
     const char *key;   /* "" if there is none */
     const char *scope; /* the name of the queue or schedule */
     bool of_schedule;
+    bool in_any_scope; /* an unscoped caller also finds the same request of a scoped one */
     ProtobufCBinaryData request;
 };
 

@@ -159,8 +159,11 @@ static struct jm_result submit_new(struct job_model *m,
 }
 
 static struct jm_result submit(struct job_model *m, const Chronos__Internal__V1__SubmitJobItem *x) {
-    const struct jm_key_use use = {
-        .key = x->idempotency_key, .scope = x->queue, .request = x->request_hash};
+    const struct jm_key_use use = {.key = x->idempotency_key,
+                                   .scope = x->queue,
+                                   .in_any_scope =
+                                       x->key_in_any_scope && m->level >= JM_ANY_SCOPE_LEVEL,
+                                   .request = x->request_hash};
     struct jm_result r;
 
     if (!is_well_formed(x))

@@ -84,9 +84,11 @@ static struct jm_key *get(struct job_model *m, uint64_t name) {
 static const struct jm_key *find_single(struct job_model *m, const struct jm_key_use *use) {
     const struct jm_key *global = get(m, name_of(use, false, false)), *own;
 
-    if (!jm_caller_is_scoped(m))
+    if (!jm_caller_is_scoped(m) && (global || !use->in_any_scope))
         return global;
     own = get(m, name_of(use, true, false));
+    if (!jm_caller_is_scoped(m))
+        return own && own->request_hash == request_of(use) ? own : NULL;
     /* A request that is repeated across the upgrade must find its first result (ADR-0049). */
     return !own && global && global->request_hash == request_of(use) ? global : own;
 }

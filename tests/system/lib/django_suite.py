@@ -320,8 +320,9 @@ def outbox(c, p):
     store(0, 10)
     with psycopg.connect(p.postgres.dsn("shop")) as blocker:
         blocker.execute("LOCK chronos_tasks_outbox IN SHARE MODE")  # This blocks only the relay's DELETE.
-        relay = p.relay()
-        c.require("the relay submits them", poll_for(lambda: len(submitted()) == 10, WAIT_S))
+        p.append("scoped.token", p.cluster.must("token", "create", "scoped", "--role", "submitter", "--queue", "relay"))
+        relay = p.start("manage.py", "chronos_outbox", CHRONOS_TOKEN_FILE="scoped.token")
+        c.require("a relay with a scoped token submits them", poll_for(lambda: len(submitted()) == 10, WAIT_S))
         relay.kill()
         relay.wait()
         p.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event_type = 'Lock'")

@@ -7,6 +7,7 @@ import concurrent.futures.process
 import concurrent.futures.thread
 import contextlib
 import contextvars
+import fcntl
 import functools
 import io
 import logging
@@ -231,6 +232,27 @@ app.task("orphan_isolated", isolate=True)(orphan_async)
 @app.task
 async def hang_threads():
     await asyncio.gather(*(asyncio.to_thread(time.sleep, FOREVER_S) for _ in range(32)))
+
+
+@app.task
+async def outlast_attempt(limit=None):
+    """The thread of the first attempt runs until the file "thread" exists. The second returns whether it is running."""
+    def work(job_id):
+        with open(f"{job_id}.lock", "w", encoding="ascii") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            note("waiting", job_id)
+            while not os.path.exists("thread"):
+                time.sleep(0.01)
+
+    if context().attempt == 1:
+        try:
+            await asyncio.wait_for(asyncio.to_thread(work, context().job_id), limit)
+        finally:
+            note("left", context().job_id)
+    with open(f"{context().job_id}.lock", "w", encoding="ascii") as lock, contextlib.suppress(BlockingIOError):
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        return "alone"
+    return "overlap"
 
 
 @app.task

@@ -275,6 +275,29 @@ def test_exhausted_executor(c):
     worker.stop()
 
 
+def test_thread_and_retry(c):
+    worker = Worker()
+    for value, options in (({"limit": 0.5}, {}), (None, {"timeout": 1})):
+        c.equal(f"{value or options}: a thread that never returns ends with its process before the retry",
+                worker.call("outlast_attempt", value, kill_grace=0.4, retry=RETRY, **options).result, "alone")
+    neighbour = worker.started("hold")
+    c.equal("at the end of kill_grace, a stopped attempt does not make its neighbour run again",
+            (worker.call("outlast_attempt", timeout=1, kill_grace=0.1, retry=RETRY).result, neighbour.info().attempt,
+             "can overlap its next attempt" in worker.log()), ("overlap", 1, True))
+    neighbour.cancel()
+    finished(neighbour)
+    neighbour, process = worker.started("hold"), worker.call("use_thread").result
+    job = worker.started("outlast_attempt", timeout=1, kill_grace=600, retry=RETRY)
+    wait_for(lambda: job.id in worker.noted("left"), WAIT_S)
+    c.equal("the process takes other jobs while an attempt waits for its thread",
+            (worker.call("use_thread").result, job.info().attempt, job.info().state), (process, 1, "running"))
+    worker.touch("thread")
+    c.equal("the retry follows the thread", (finished(job).result, neighbour.info().attempt), ("alone", 1))
+    (worker.directory / "thread").unlink()
+    job = worker.started("outlast_attempt", kill_grace=600)
+    c.equal("a shutdown ends the thread, and returns its job", (worker.stop(), job.info().state), (0, "pending"))
+
+
 def test_background_work(c):
     worker = Worker("--no-kill-leftovers", BACKGROUND="1")
     completed, failed = (worker.call("background", {"fails": fails}) for fails in (False, True))
@@ -371,6 +394,7 @@ if __name__ == "__main__":
     client = sdk.Client(cluster.addresses, token="")
     workers: list[Worker] = []
     checks.run(test_runtime, test_shared_failures, test_shared_stops, test_blocked_loop, test_isolation,
-               test_isolate_options, test_process_bound, test_zombies, test_exhausted_executor, test_background_work,
+               test_isolate_options, test_process_bound, test_zombies, test_exhausted_executor,
+               test_thread_and_retry, test_background_work,
                test_known_culprit, test_log, test_terminal, test_debug, test_without_proc,
                on_failure=lambda: print(workers[-1].log()[-3000:]))

@@ -7,11 +7,12 @@ import contextlib
 import importlib
 import inspect
 import os
+import sqlite3
 import sys
 import unittest
 import uuid
 
-from chronos_tasks import ApiError, App, JobRequest, context, testing
+from chronos_tasks import ApiError, App, JobRequest, Snooze, context, testing
 from chronos_tasks.outbox import Outbox
 
 DRIVER, NAME, COMMAND = sys.argv[1:4]
@@ -34,6 +35,11 @@ else:
         if DRIVER == "psycopg_async":
             return library.AsyncConnection.connect(autocommit=True, row_factory=library.rows.dict_row)
         return library.connect("")
+
+if "sqlalchemy" in DRIVER:
+    class Write(importlib.import_module("sqlalchemy.orm").declarative_base()):
+        __tablename__ = f"{NAME}_writes"
+        value = library.Column(library.Text, primary_key=True)
 
 
 @app.task
@@ -110,36 +116,95 @@ async def store():
         await rejects(TypeError, "a new connection", outbox.relay_in_worker, connection)
         if DRIVER == "asyncpg":
             await rejects(TypeError, "one connection", submit, library.create_pool(), echo.request(0))
-        await submit(connection)
+        for _ in range(10):
+            await submit(connection)
+        if DRIVER == "psycopg":  # They would fail behind PgBouncer.
+            assert not connection.execute("SELECT FROM pg_prepared_statements").fetchall()
         await submit(connection, echo.request("a"), echo.options(idempotency_key=NAME).request("b"))
         await submit(connection, echo.options(idempotency_key=NAME).request("b"))
         await submit(connection, echo.request(["\0 é😀 \\u0000 ' %s :data $1 $data", 2 ** 70]))
     await resolved(connection.close())
 
 
+async def execute(connection, statement):
+    if DRIVER == "psycopg2":
+        connection = connection.cursor()
+    await resolved(connection.execute(getattr(library, "text", str)(statement)))
+
+
+class Repository:
+    """It keeps the connection out of a stage's arguments."""
+
+    def __init__(self, connection):
+        self.connection = connection
+
+    async def write(self, value):
+        await execute(self.connection, f"INSERT INTO {NAME}_writes VALUES ('{value}')")
+
+    async def commit(self, value):
+        async with transaction(self.connection):
+            await self.write(value)
+
+
+@app.task(resumable=True, retry=1)
+async def staged(case):
+    """test_outbox.py describes the cases."""
+    job, connection, other = context(), await connect(), await connect()
+    repository = Repository(connection)
+    try:
+        if case == "inside":
+            await job.stage_async("write", repository.commit, case)
+        elif case == "concurrent":
+            has_written, has_saved = asyncio.Event(), asyncio.Event()
+
+            async def slow():
+                async with transaction(other):
+                    await Repository(other).write(case)
+                    has_written.set()
+                    await has_saved.wait()
+
+            running = asyncio.ensure_future(job.stage_async("slow", slow))
+            await has_written.wait()
+            # The variables of the handler decide for psycopg2, so its stage runs in a task of its own.
+            await asyncio.ensure_future(job.stage_async("fast", repository.commit, case))
+            has_saved.set()
+            await running
+        else:
+            async with transaction(connection):
+                if case == "reading":
+                    await job.stage_async("read", execute, connection, "SELECT pg_advisory_xact_lock(1)")
+                    await job.save_async(1)
+                elif case == "around":
+                    await job.stage_async("write", lambda: repository.write(case))
+                elif case == "unflushed":
+                    await job.stage_async("write", lambda: connection.add(Write(value=case)))
+                else:
+                    await repository.write(case)
+                    await job.save_async(1)
+                if job.attempt == 1:
+                    raise Snooze(0)  # Like a deployment, this rolls the transaction back.
+    finally:
+        for each in (connection, other):
+            await resolved(each.close())
+
+
+@app.task(resumable=True)
+def staged_blocking(case):
+    connection = sqlite3.connect(":memory:") if case == "sqlite" else asyncio.run(connect())
+    with contextlib.closing(connection):
+        if case == "sqlite":
+            connection.execute("CREATE TABLE writes (value)")
+            context().stage("write", lambda: connection.execute("INSERT INTO writes VALUES (1)").rowcount)
+        else:
+            context().stage("read", lambda: asyncio.run(execute(connection, "SELECT 1")))
+            context().stage("write", lambda: asyncio.run(Repository(connection).write(case)))
+
+
 async def stages():
-    """Checks the warning for a transaction around a stage, which reaches its connection in one of two ways."""
-    connection = await connect()
-
-    async def own_transaction(given):
-        async with transaction(given):
-            await submit(given, echo.request("rolled back"))
-            raise Rollback
-
-    @app.task(resumable=True)
-    async def staged(is_argument):
-        await context().stage_async("closed", own_transaction, connection)
-        async with transaction(connection):
-            call = (submit, connection) if is_argument else (lambda request: submit(connection, request),)
-            for name in ("open", "still open"):
-                await context().stage_async(name, *call, echo.request("rolled back"))
-            raise Rollback
-
-    for is_argument in (True, False):
-        with unittest.TestCase().assertLogs("chronos_tasks", "WARNING") as logs:
-            await testing.run_async(app, staged.request(is_argument))
-        assert ["stage 'open'" in line for line in logs.output] == [True], logs.output
-    await resolved(connection.close())
+    """Checks that a test, which may have its own transaction, only gets a warning."""
+    with unittest.TestCase().assertLogs("chronos_tasks", "WARNING") as logs:
+        await testing.run_async(app, staged.request("around"), attempt=2)
+    assert ["cannot save the result of stage 'write'" in line for line in logs.output] == [True], logs.output
 
 
 async def produce():
@@ -156,6 +221,8 @@ async def produce():
 
 if COMMAND == "relay":
     outbox.run_relay(database)
+elif COMMAND == "stage_worker":
+    app.run(processes=1, queues=[f"{NAME}_stages"])
 elif COMMAND == "worker":
     if DRIVER == "sqlalchemy":  # The relay must not take this connection from the pool that it inherits.
         with database.begin() as inherited:

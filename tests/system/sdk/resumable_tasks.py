@@ -58,7 +58,7 @@ async def gated_async():
 
 
 async def renamed():
-    await context().stage_async("kept", int)
+    await context().stage_async("kept", context().stage_async, "kept inside", int)
     await context().stage_async("charge-card" if context().attempt > 1 else "take-money", int)
     if context().attempt == 1:
         raise Snooze(0)

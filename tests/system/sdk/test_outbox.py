@@ -3,6 +3,7 @@
 
 test_outbox_ledger.py kills the programs at random.
 """
+import itertools
 import json
 import os
 import signal
@@ -12,7 +13,7 @@ from tests.system.lib import checks, processes
 from tests.system.lib.checks import poll_for, wait_for
 from tests.system.lib.outbox import PYTHON_DRIVERS, WAIT_S, World, current_python, guide, spec, stop
 
-from chronos_tasks import Client, JobRequest
+from chronos_tasks import Client, JobRequest, Retry
 
 RELAYS = ("psycopg", "pg")  # One relay in each language.
 STORED = ["a", "b", ["\0 é😀 \\u0000 ' %s :data $1 $data", 2 ** 70]]
@@ -30,14 +31,40 @@ def eventually(c, title, read, expected):
     c.check(title, poll_for(lambda: read() == expected, WAIT_S, 0.1), f"{read()!r} instead of {expected!r}"[:600])
 
 
+def check_stages(c, w, driver, name, python):
+    """No job completes after the rollback of changes that its checkpoint records as done."""
+    def call(case, task="staged"):
+        request = JobRequest.task(f"shop:{task}", {"case": case}, queue=f"{name}_stages", retry=Retry(1, delay=0.001))
+        info = w.client.submit(request).wait(WAIT_S * checks.patience())
+        return (info.state, "uncommitted changes" in info.raw["failure_message"], info.raw["failures"],
+                w.postgres.query(f"SELECT count(*) FROM {name}_writes WHERE value = '{case}'")[0])
+
+    w.postgres.query(f"CREATE TABLE {name}_writes (value text)")
+    worker = w.start(driver, name, "stage_worker", python=python)
+    refused = ("failed", True, 1, 0)
+    cases = [("a transaction around a stage", ["around"], refused),
+             ("a transaction around save()", ["cursor"], ("failed", True, 2, 0)),
+             ("a transaction inside a stage", ["inside"], ("completed", False, 0, 1)),
+             ("the transaction of a concurrent stage", ["concurrent"], ("completed", False, 0, 2)),
+             ("a transaction that only reads and holds a lock", ["reading"], ("completed", False, 0, 0))]
+    if driver == "pg":
+        cases.append(("a change in a SELECT", ["hidden"], refused))
+    elif "async" not in driver:
+        cases += [(f"a synchronous handler, {case}", [case, "staged_blocking"], refused) for case in ("open", "sqlite")]
+    if "sqlalchemy" in driver:
+        cases.append(("an object that the session has not flushed", ["unflushed"], refused))
+    for title, arguments, expected in cases:
+        c.equal(f"{name}: {title}", call(*arguments), expected)
+    stop(worker)
+    code, _, errors = processes.run(w.command(driver, name, "stages", python=python), WAIT_S, env=w.env)
+    c.check(f"{name}: the testing helpers only warn", code == 0, errors)
+
+
 def check_driver(c, w, driver, name, python=sys.executable, schema=None):
     w.create_table(name, schema)
     code, _, errors = processes.run(w.command(driver, name, "store", python=python), WAIT_S, env=w.env)
     c.require(f"{name}: wrong calls are rejected, and a transaction commits", code == 0, errors)
     c.equal(f"{name}: nothing is submitted without a relay", (w.values(name), w.errors(name)), ([], [None] * 4))
-    if driver != "pg":
-        code, _, errors = processes.run(w.command(driver, name, "stages", python=python), WAIT_S, env=w.env)
-        c.check(f"{name}: only a stage that leaves its transaction open causes a warning", code == 0, errors)
     worker = w.start(driver, name, "worker", python=python)
     eventually(c, f"{name}: a worker relays and runs the committed jobs",
                lambda: [job.result for job in w.client.jobs(queue=name)][::-1], STORED)
@@ -47,6 +74,8 @@ def check_driver(c, w, driver, name, python=sys.executable, schema=None):
     c.equal(f"{name}: the worker stops, and leaves no row", (stop(worker), w.errors(name)), (0, []))
     c.check(f"{name}: no process remains, and no error was logged",
             poll_for(lambda: not any(map(processes.alive, children)), WAIT_S) and "outbox" not in w.log(name))
+    if not schema:
+        check_stages(c, w, driver, name, python)
 
 
 def example_table(c, w):
@@ -71,6 +100,7 @@ def example_rows(c, w):
 
 def drivers(c, w):
     check_driver(c, w, "pg", "example_pg", schema=EXAMPLE_SCHEMA)
+    check_stages(c, w, "pg", "system_pg", None)
     for driver in (*PYTHON_DRIVERS, "psycopg2"):
         check_driver(c, w, driver, f"system_{driver}")
 
@@ -326,7 +356,34 @@ def mixed_tokens(c, w):
         stop(new)
 
 
+def mixed_takeover(c, w):
+    """A relay is killed between its submit and its DELETE, and one with another kind of token continues."""
+    enable_authentication(w)
+    for (first, second), kinds in itertools.product((RELAYS, RELAYS[::-1]), ("su", "us", "sb")):
+        w.create_table(name := f"change_{first}_{kinds}")
+        tokens = [w.cluster.token if kind == "u" else w.cluster.must(
+            "token", "create", name + kind, "--role", "submitter", "--queue", name,
+            *(["--queue", "other"] if kind == "b" else [])).strip() for kind in kinds]
+        w.insert(name, spec(name, 0))
+        w.insert(name, (spec(name, 1), json.dumps({"idempotency_key": name})))
+        for count in (1, 2):  # The first page of a relay has one row.
+            with w.connect() as blocker:
+                blocker.execute(f"SELECT FROM {name} WHERE id = {count} FOR UPDATE")
+                relay = w.start(first, name, "relay", CHRONOS_TOKEN=tokens[0])
+                wait_for(lambda: len(w.values(name)) >= count, WAIT_S)
+                relay.kill()
+                w.postgres.query("SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity "
+                                 f"WHERE application_name = '{name}'")
+            w.postgres.query(f"UPDATE {name} SET due = CASE id WHEN {count} THEN now() ELSE 'infinity' END")
+            relay = w.start(second, name, "relay", CHRONOS_TOKEN=tokens[1])
+            wait_for(lambda: len(w.errors(name)) == 2 - count, WAIT_S)
+            c.equal(f"{name}: row {count} has one job", w.values(name), list(range(count)))
+            stop(relay)
+            w.postgres.query(f"UPDATE {name} SET due = now()")
+
+
 world = World(1, ["--limits.jobs_per_call", "50"])  # A page of the relay is larger.
 checks.run(*checks.bind(world, example_table, example_rows, drivers, current_drivers, examples, invalid_rows, keys,
-                        limits, takeover, killed_process, privileges, outages, scoped_token, mixed_tokens),
+                        limits, takeover, killed_process, privileges, outages, scoped_token, mixed_tokens,
+                        mixed_takeover),
            on_failure=world.print_logs)

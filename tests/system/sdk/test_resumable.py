@@ -151,7 +151,7 @@ def test_deployment(c):
 def test_reports(c):
     for w in (Worker(*kind).start(0.1, "mixed") for kind in KINDS):
         output = finished(w.client.submit(w.request("renamed"))).output
-        c.equal(f"{w.name}: the job's output and the worker's log name only the renamed stage",
+        c.equal(f"{w.name}: the job's output and the worker's log name the renamed stage, and not a nested one",
                 [(text.count("take-money"), "kept" in text) for text in (output, w.log())], [(1, False)] * 2)
         infos = list(map(finished, w.client.submit_many(w.request(task) for task in ["undeclared", "raising"] * 4)))
         c.equal(f"{w.name}: only a task that would be abandoned causes a warning, once and only in the worker's log",

@@ -22,6 +22,7 @@ from django.db.backends.signals import connection_created
 from django.utils import timezone, translation
 
 from .. import App, CheckpointError, Context
+from .._executor import DefaultExecutor
 from .._handler import current, is_out_of_memory
 from .._hooks import middleware
 from . import _statements
@@ -64,7 +65,7 @@ class _StrayThread(Executor):
                 thread.shutdown(wait=False)
 
 
-class _DefaultExecutor(ThreadPoolExecutor):
+class _DefaultExecutor(DefaultExecutor):
     """The executor of asyncio.to_thread(). It treats the connections of each call like those of a job."""
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
@@ -75,11 +76,12 @@ class _DefaultExecutor(ThreadPoolExecutor):
             finally:
                 _close_expired()
 
+        setattr(call, "__wrapped__", function)
         return super().submit(call)
 
 
 async def _set_default_executor() -> None:
-    asyncio.get_running_loop().set_default_executor(_DefaultExecutor(thread_name_prefix="asyncio"))
+    asyncio.get_running_loop().set_default_executor(_DefaultExecutor())
 
 
 def install(app: App) -> None:

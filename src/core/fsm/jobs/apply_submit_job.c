@@ -70,7 +70,10 @@ static int submit(struct fsm *f, struct apply *a, const struct item_submit *s,
 
 int apply_submit_job(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_submit *s = item;
-    const struct key_name name = {.key = s->idempotency_key, .scope = s->queue};
+    const struct key_name name = {.key = s->idempotency_key,
+                                  .scope = s->queue,
+                                  .in_any_scope = s->key_in_any_scope &&
+                                                  f->feature_level >= FSM_ANY_SCOPE_LEVEL};
     struct record_key key;
     int r;
 

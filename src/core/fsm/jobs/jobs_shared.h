@@ -214,6 +214,7 @@ struct key_name {
     struct slice key; /* empty if the request has none */
     struct slice scope;
     bool is_schedule;
+    bool in_any_scope; /* an unscoped caller also finds the same request of a scoped one */
 };
 /* Returns the name under which the key is stored: with its scope if @scoped and the feature level
  * allows it, otherwise as the client sent it. */

@@ -279,9 +279,10 @@ int keys_check(struct fsm *f, struct apply *a, const struct key_name *k, struct 
     if (k->key.len == 0)
         return 0;
     r = keys_find(f, a, keys_stored_name(f, k, a->caller.scoped, name), ret);
-    if (r == KEYS_NOT_FOUND && keys_are_scoped(f, a)) {
-        /* The first try of this request may have been applied before keys were scoped. */
-        r = keys_find(f, a, k->key, ret);
+    if (r == KEYS_NOT_FOUND && (keys_are_scoped(f, a) || k->in_any_scope)) {
+        /* The first try of this request may have had the other kind of token, or may have been
+         * applied before keys were scoped. */
+        r = keys_find(f, a, keys_stored_name(f, k, !a->caller.scoped, name), ret);
         if (r == 0 && !slice_equal(ret->request_hash, request_hash))
             r = KEYS_NOT_FOUND;
     }

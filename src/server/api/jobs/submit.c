@@ -258,6 +258,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     ret->spec = req->spec;
     ret->packed = NULL;
     ret->key = key;
+    ret->key_in_any_scope = false;
     ret->trace = (struct trace_context){0};
     if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_TRACE_LEVEL)
         ret->trace = trace_context_accept(req->traceparent, req->tracestate);
@@ -557,6 +558,9 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
         return refuse_item(b, i, RPC_INVALID_ARGUMENT, e.s);
     if (r != 0)
         return r;
+    item->key_in_any_scope =
+        req->keys_in_any_scope && req->jobs[i]->idempotency_key[0] != '\0' &&
+        fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ANY_SCOPE_LEVEL;
     b->submitted++;
     b->jobs[i].note = unique_note_of(item->spec);
     b->jobs[i].unused = unused_option_of_job(item->spec);

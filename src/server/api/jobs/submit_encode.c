@@ -43,6 +43,8 @@ static size_t item_bytes(const struct submit_item *it) {
         n += 1 + wire_varint_bytes(it->spec->max_attempts);
     if (is_for_each(it))
         n += 2;
+    if (it->key_in_any_scope)
+        n += 2;
     return n + field_bytes(it->trace.parent.len) + field_bytes(it->trace.state.len);
 }
 
@@ -95,6 +97,10 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
         p = wire_put_bytes(p, FIELD_SUBMIT_JOB_ITEM_TRACEPARENT, it->trace.parent);
     if (it->trace.state.len > 0)
         p = wire_put_bytes(p, FIELD_SUBMIT_JOB_ITEM_TRACESTATE, it->trace.state);
+    if (it->key_in_any_scope) {
+        *p++ = TAG(FIELD_SUBMIT_JOB_ITEM_KEY_IN_ANY_SCOPE, WIRE_VARINT);
+        *p++ = 1;
+    }
     return p;
 }
 

@@ -25,7 +25,7 @@ app.task('gated', { onFailure: (_, job) => note(job, 'on_failure') }, async (_, 
 });
 
 app.task('renamed', async (_, { stage, attempt }) => {
-  await stage('kept', () => 0);
+  await stage('kept', () => stage('kept inside', () => 0));
   await stage(attempt > 1 ? 'charge-card' : 'take-money', () => 0);
   if (attempt === 1) throw new Snooze(0);
 });

@@ -1,8 +1,9 @@
 // An application with an outbox: outbox.mjs NAME COMMAND. It is the counterpart of tests/system/sdk/outbox_app.py.
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { App, Outbox } from 'chronos-tasks';
-import { capture } from 'chronos-tasks/testing';
+import { once } from 'node:events';
+import { App, Outbox, Snooze } from 'chronos-tasks';
+import { capture, run } from 'chronos-tasks/testing';
 import pg from 'pg';
 import { z } from 'zod';
 
@@ -19,7 +20,6 @@ app.aroundSubmit((requests, next) => {
 });
 
 async function store() {
-  const pool = new pg.Pool();
   const client = await pool.connect();
   const request = (value, options) => echo.request({ value }, options);
   await client.query('BEGIN');
@@ -55,6 +55,48 @@ async function store() {
   await pool.end();
 }
 
+const pool = new pg.Pool({ allowExitOnIdle: true });
+const write = (client, value) => client.query(`INSERT INTO ${name}_writes VALUES ($1)`, [value]).then(() => null);
+
+async function transaction(body) {
+  const client = await pool.connect();
+  try {
+    await client.query('BEGIN');
+    await body(client);
+    await client.query('COMMIT');
+  } catch (error) {
+    await client.query('ROLLBACK');
+    throw error;
+  } finally {
+    client.release();
+  }
+}
+
+// test_outbox.py describes the cases.
+const staged = app.task('staged', { resumable: true, retry: 1 }, async ({ case: kind }, { stage, save, attempt }) => {
+  const commit = () => transaction((client) => write(client, kind));
+  if (kind === 'inside') return stage('write', commit);
+  if (kind === 'concurrent') {
+    let fast;
+    const hasWritten = new Promise((resolve) => (fast = resolve));
+    const saved = hasWritten.then(() => stage('fast', commit));
+    return stage('slow', () => transaction((client) => write(client, kind).then(fast).then(() => saved)));
+  }
+  return transaction(async (client) => {
+    if (kind === 'reading') await stage('read', () => client.query('SELECT pg_advisory_xact_lock(1)').then(() => null));
+    if (kind === 'around') await stage('write', () => write(client, kind));
+    else if (kind === 'hidden') await stage('write', () => client.query(`WITH w AS (INSERT INTO ${name}_writes VALUES ('hidden')) SELECT`).then(() => null));
+    else await (kind === 'cursor' ? write(client, kind) : Promise.resolve()).then(() => save(1));
+    if (attempt === 1) throw new Snooze(0); // Like a deployment, this rolls the transaction back.
+  });
+});
+
+async function stages() {
+  const warning = once(process, 'warning');
+  await run(app, staged.request({ case: 'around' }), { attempt: 2 });
+  assert.match((await warning)[0].message, /cannot save the stage "write"/);
+}
+
 async function produce() {
   const client = create();
   await client.connect();
@@ -77,4 +119,6 @@ function worker() {
   return app.run({ queues: [name], isolate: true });
 }
 
-await { store, produce, relay, worker }[command]();
+const stageWorker = () => app.run({ queues: [`${name}_stages`], isolate: false });
+
+await { store, produce, relay, worker, stages, stage_worker: stageWorker }[command]();

@@ -41,6 +41,7 @@ static struct submit_item random_item(struct arena *arena, struct rng *rng) {
     item.spec = spec;
     item.key =
         rng_chance(rng, 500) ? arena_printf(arena, "key-%d", (int) rng_below(rng, 1000)) : "";
+    item.key_in_any_scope = rng_chance(rng, 300);
     return item;
 }
 
@@ -60,6 +61,7 @@ static struct bytes *general(struct arena *arena, const struct submit_item *item
         raw[i].idempotency_key = (char *) (uintptr_t) items[i].key;
         raw[i].max_attempts = items[i].spec->max_attempts;
         raw[i].queue = items[i].spec->queue;
+        raw[i].key_in_any_scope = items[i].key_in_any_scope;
         if (items[i].key[0] != '\0') {
             XXH128_canonical_t h;
 
