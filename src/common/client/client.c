@@ -579,8 +579,10 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
     bool repeatable = call_rule_repeatable(rule, request);
     _cleanup_(bytes_unrefp) struct bytes *b = pack_bytes(request);
     struct outcome o = {.descriptor = reply, .error = reterr};
-    const bool is_surveyed = b && c->nodes_count > 1 && rule->kind == CALL_READS &&
-                             (c->surveys_reads || asks_for_status(request));
+    /* If one try can use up the timeout, a node that is cut off would keep the others unasked. */
+    const bool is_surveyed =
+        b && c->nodes_count > 1 && rule->kind == CALL_READS &&
+        (c->surveys_reads || c->timeout_ms <= CLIENT_TRY_MS || asks_for_status(request));
 
     start(c, &c->call);
     if (!is_surveyed || !survey(c, path, b, &o))
@@ -769,6 +771,10 @@ bool client_stream_retry(struct client *c, struct client_error *e, bool progress
     }
     if (e->reason == RPC_REASON_UNREACHABLE && c->nodes_count > 1)
         c->stream.policy.deadline.ns = MAX(c->stream.policy.deadline.ns, c->worker_moved_by.ns);
+    /* A node that is cut off can need more than the timeout to report that. */
+    if (e->reason == RPC_REASON_NO_LEADER && c->nodes_count > 1 && c->stream.policy.attempts == 0 &&
+        c->timeout_ms <= CLIENT_TRY_MS)
+        c->stream.policy.deadline = mono_add_ms(now_mono(), c->timeout_ms);
     if (h->on_tick)
         h->on_tick(h->arg);
     return c->stream_has_moved || repeat(c, &c->stream, &o, /* repeatable= */ true);

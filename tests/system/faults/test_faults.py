@@ -170,6 +170,12 @@ def test_mute_follower(c, w):
     c.equal("check reports the majority's view", {cli("check", address=addresses)[0] for _ in range(8)}, {1})
     output = w.command("status", node=node)[1]
     c.check("status at the node does not say OK", "cannot reach the leader" in output, output)
+    job = w.cluster.must("run", "--", "true").strip()
+    w.cluster.must("job", "wait", job)
+    commands = [("job", "wait"), ("job", "get"), ("logs", "-f")] * 5
+    with concurrent.futures.ThreadPoolExecutor(len(commands)) as pool:
+        results = list(pool.map(lambda words: cli(*words, job, "--timeout", "3s", address=addresses), commands))
+    c.equal("the errors of commands with a short timeout", {x[2] for x in results if x[0] != 0}, set())
     w.expect_recovery()
 
 
