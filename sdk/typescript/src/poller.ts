@@ -394,8 +394,9 @@ class Poller {
       void this.poll(state, slots);
     }
     if (this.waitingState !== undefined) {
+      // After a failure, the next poll carries the reports. Polls without them would hide that they cannot be sent.
       if (this.waitingState !== state || this.leaving) this.interrupt.abort();
-      else if (attempts.reports.length > 0 && !this.reporting) void this.report();
+      else if (attempts.reports.length > 0 && !this.reporting && this.failures === 0) void this.report();
     }
   }
 

@@ -14,4 +14,6 @@ app.task('work', async ({ key }) => {
   record('end');
 });
 
+app.task('large', () => sleep(500, 'x'.repeat(10_000)));
+
 app.start();

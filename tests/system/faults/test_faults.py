@@ -233,6 +233,21 @@ def test_large_packets_to_worker(c, w, flags=(), expect_resumed=lambda w: w.expe
     w.expect_recovery(75)
 
 
+@case()
+def test_large_result_of_polling_worker(c, w):
+    """The worker's polls are small enough to pass, but its report is not."""
+    leader, _, _ = w.start()
+    w.ledger.start_workers(["typescript"], leader, "far", group=GROUP_BASE + FAR)
+    w.ledger.run_each()
+    far, = (x["id"] for x in w.status()["workers"])
+    w.begin()
+    w.drop(FAR, only_large=True)
+    job = w.cluster.must("run", "--task", "typescript:large").strip()
+    w.expect_alarm("worker_lost", far)
+    w.expect_recovery()
+    c.equal("the result arrives after the fault", w.command("job", "wait", job)[0], 0)
+
+
 # ---- disks that hang ----
 
 @case("A follower's disk hangs")
