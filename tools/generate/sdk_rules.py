@@ -55,6 +55,7 @@ def excludes(field: str, others: list[str], problem: str = "") -> Conflict:
 CONFLICTS: list[Conflict] = [
     ([["set", "approval"]], "approval: can be set only in a step of a workflow"),
     excludes("task", [*PROCESS, "host", "run_on"], "cannot be set for a task, which runs inside an application"),
+    ([["unset", "task"], ["set", "quiet", "resubmission"]], "{}: can be set only for a task"),
     excludes("http", PROCESS, "cannot be set for an HTTP job, which starts no process"),
     excludes("container", ["like_cron", "leave_running", "mail_to", "noop", "task", "http", "batch"]),
     excludes("leave_running", LIMITS),

@@ -135,6 +135,7 @@ CONFLICTS: list[dict[str, Any]] = [
     {'when': [['set', 'batch'], ['is_not', 'max_attempts', 3], ['set', 'max_attempts']], 'error': '{}: cannot be set for a batch; set it on the members'},
     {'when': [['set', 'approval']], 'error': 'approval: can be set only in a step of a workflow'},
     {'when': [['set', 'task'], ['set', 'secrets', 'secret_files', 'env', 'env_file', 'user', 'working_dir', 'like_cron', 'leave_running', 'ok_exit_codes', 'mail_to', 'memory_bytes', 'cpu_milli', 'tasks', 'host', 'run_on']], 'error': '{}: cannot be set for a task, which runs inside an application'},
+    {'when': [['unset', 'task'], ['set', 'quiet', 'resubmission']], 'error': '{}: can be set only for a task'},
     {'when': [['set', 'http'], ['set', 'secrets', 'secret_files', 'env', 'env_file', 'user', 'working_dir', 'like_cron', 'leave_running', 'ok_exit_codes', 'mail_to', 'memory_bytes', 'cpu_milli', 'tasks']], 'error': '{}: cannot be set for an HTTP job, which starts no process'},
     {'when': [['set', 'container'], ['set', 'like_cron', 'leave_running', 'mail_to', 'noop', 'task', 'http', 'batch']], 'error': '{}: cannot be combined with container'},
     {'when': [['set', 'leave_running'], ['set', 'memory_bytes', 'cpu_milli', 'tasks']], 'error': '{}: cannot be combined with leave_running'},

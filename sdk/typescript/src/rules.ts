@@ -159,6 +159,7 @@ export const CONFLICTS: readonly { when: readonly Condition[]; error: string }[]
     {"when": [["set", "batch"], ["is_not", "maxAttempts", 3], ["set", "maxAttempts"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "approval"]], "error": "approval: can be set only in a step of a workflow"},
     {"when": [["set", "task"], ["set", "secrets", "secretFiles", "env", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "memoryBytes", "cpuMilli", "tasks", "host", "runOn"]], "error": "{}: cannot be set for a task, which runs inside an application"},
+    {"when": [["unset", "task"], ["set", "quiet", "resubmission"]], "error": "{}: can be set only for a task"},
     {"when": [["set", "http"], ["set", "secrets", "secretFiles", "env", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "memoryBytes", "cpuMilli", "tasks"]], "error": "{}: cannot be set for an HTTP job, which starts no process"},
     {"when": [["set", "container"], ["set", "likeCron", "leaveRunning", "mailTo", "noop", "task", "http", "batch"]], "error": "{}: cannot be combined with container"},
     {"when": [["set", "leaveRunning"], ["set", "memoryBytes", "cpuMilli", "tasks"]], "error": "{}: cannot be combined with leaveRunning"},
