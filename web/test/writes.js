@@ -165,6 +165,12 @@ async function ofSchedules() {
   await finished((await api('TriggerSchedule', { name: 'manual' })).outcome.job_id);
   await visit('schedules/manual');
   await twice('schedule AcknowledgeFailure', press('Acknowledge failure', 'Acknowledge'), 'was acknowledged');
+  // A run with its own values is an open failure, which the acknowledgement dismisses in a second request.
+  await create('valued', { cron: ['@manual'], params: [{ name: 'N', default_value: '1' }], job: { shell: 'false' } });
+  await finished((await api('TriggerSchedule', { name: 'valued', env: { N: '2' } })).outcome.job_id);
+  await visit('schedules/valued');
+  await twice('schedule DismissJobs', press('Acknowledge failure', 'Acknowledge'), '', null);
+  assert.equal((await api('GetSchedule', { name: 'valued' })).schedule.open_failures, 0);
 }
 
 async function ofJobs() {
