@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import functools
+import inspect
 import sys
 import threading
 import types
@@ -24,11 +25,12 @@ HAS_WRITTEN = "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL"
 UNWRAPPED = ("psycopg2", "sqlite3")
 ATTRIBUTE_DEPTH = 2
 # Each statement of these drivers passes through one of the methods, which are listed by module and class.
-WRAPPED = {
-    "psycopg": [("Connection", "wait"), ("AsyncConnection", "wait")],
-    "asyncpg.connection": [("Connection", "_check_open")],
-    "asyncpg.connresource": [("ConnectionResource", "_check_conn_validity")],
-}
+WRAPPED = (
+    ("psycopg", "Connection", "wait"),
+    ("psycopg", "AsyncConnection", "wait"),
+    ("asyncpg.connection", "Connection", "_check_open"),
+    ("asyncpg.connresource", "ConnectionResource", "_check_conn_validity"),
+)
 
 
 class _Transaction:
@@ -51,7 +53,7 @@ _transactions: weakref.WeakKeyDictionary[Any, _Transaction] = weakref.WeakKeyDic
 _users: ContextVar[tuple[_User, ...]] = ContextVar("chronos_tasks.users", default=())
 # This task or thread, or the code that has started it, has used these sessions of SQLAlchemy.
 _sessions: ContextVar[tuple[weakref.ref[Any], ...]] = ContextVar("chronos_tasks.sessions", default=())
-_watched: set[str] = set()
+_watched: set[tuple[str, str]] = set()
 _watching = threading.Lock()
 
 
@@ -109,24 +111,26 @@ def _wrap(owner: Any, name: str) -> None:
     setattr(owner, name, noting)
 
 
-def _newly_imported(name: str) -> Any:
-    """Returns a module the first time that it is found completely imported, and otherwise None."""
-    if name in _watched or not (module := sys.modules.get(name)) or getattr(module.__spec__, "_initializing", False):
+def _new_class(module: str, name: str) -> Any:
+    """Returns a class the first time that it is found, and otherwise None. Another thread may still be importing it."""
+    if (module, name) in _watched or not (found := getattr(sys.modules.get(module), name, None)):
         return None
-    _watched.add(name)
-    return module
+    _watched.add((module, name))
+    return found
 
 
 def _watch_drivers() -> None:
     with _watching:
-        for name, methods in WRAPPED.items():
-            for owner, method in methods if (module := _newly_imported(name)) else ():
-                _wrap(getattr(module, owner), method)
-        if module := _newly_imported("sqlalchemy"):
-            module.event.listen(module.engine.Engine, "before_cursor_execute", _note_engine_statement)
-        if module := _newly_imported("sqlalchemy.orm"):
+        for module, name, method in WRAPPED:
+            if owner := _new_class(module, name):
+                _wrap(owner, method)
+        if hasattr(sys.modules.get("sqlalchemy.engine.events"), "ConnectionEvents") and (
+                engine := _new_class("sqlalchemy.engine", "Engine")):
+            sys.modules["sqlalchemy.event"].listen(engine, "before_cursor_execute", _note_engine_statement)
+        if hasattr(sys.modules.get("sqlalchemy.orm.events"), "SessionEvents") and (
+                session := _new_class("sqlalchemy.orm", "Session")):
             for event in ("after_transaction_create", "before_attach"):
-                sys.modules["sqlalchemy"].event.listen(module.Session, event, _note_session)
+                sys.modules["sqlalchemy.event"].listen(session, event, _note_session)
 
 
 @contextlib.contextmanager
@@ -171,7 +175,7 @@ def _values_of(function: object) -> Iterator[object]:
 
 def _values_of_callers() -> Iterator[object]:
     """Yields the variables of the functions through which the handler, task or thread has made this call."""
-    frame: types.FrameType | None = sys._getframe()
+    frame = inspect.currentframe()
     while frame and frame.f_globals.get("__name__") not in (f"{__package__}._execute", "asyncio.events"):
         if frame.f_globals.get("__package__") != __package__:
             for value in (*frame.f_locals.values(), *map(frame.f_globals.get, frame.f_code.co_names)):

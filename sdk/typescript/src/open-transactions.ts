@@ -2,7 +2,6 @@
 //
 // The clients of the package pg report each statement here, so a transaction is attributed to the stages that have run a
 // statement in it, and not to another job or a concurrent stage.
-import type { EventEmitter } from 'node:events';
 import Module from 'node:module';
 import { sharedByCopies } from './copies';
 import { current } from './current';
@@ -13,12 +12,12 @@ const WRITING_COMMAND = /^(INSERT|UPDATE|DELETE|MERGE) .*\b[1-9]\d*$/;
 const CLIENT_FILE = /[\\/]pg[\\/]lib[\\/]client\.js$/;
 
 interface PgClient {
-  readonly connection?: EventEmitter;
+  readonly connection?: Record<'once' | 'prependListener', (event: string, listener: (message: never) => unknown) => unknown>;
   readonly readyForQuery?: boolean;
   query(this: PgClient, ...args: unknown[]): Promise<{ rows: unknown[] }>;
 }
 
-/** @internal A stage, or the code of a handler outside its stages. It has the sessions in whose current transaction it has taken part. */
+/** A stage, or the code of a handler outside its stages. It has the sessions in whose current transaction it has taken part. */
 export type User = Set<Session>;
 
 /** Follows the transactions of one client. */
