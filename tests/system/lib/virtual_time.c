@@ -3,7 +3,7 @@
  * The file CLOCK_FILE, which virtual_time.py writes, holds the time. A thread that sleeps or polls
  * stores its deadline there and then waits without a timeout. The test sends it SIGURG when that
  * deadline has passed. The times of files are converted to the virtual clock. Only waits for a
- * condition variable take real time. */
+ * condition variable or a relative timerfd take real time. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -160,7 +160,9 @@ __asm__(
 int timerfd_settime(int fd, int flags, const struct itimerspec *at, struct itimerspec *old) {
     const struct itimerspec disarmed = {0};
 
-    if (fd < 0 || fd >= TIMER_FDS || !(flags & TFD_TIMER_ABSTIME))
+    if (!(flags & TFD_TIMER_ABSTIME))
+        return (int) syscall(SYS_timerfd_settime, fd, flags, at, old);
+    if (fd < 0 || fd >= TIMER_FDS)
         abort();
     timers[fd].at_ns = instant_ns(&at->it_value);
     timers[fd].wall_gap_ns = flags & TFD_TIMER_CANCEL_ON_SET ? shared()->wall_gap_ns : 0;
