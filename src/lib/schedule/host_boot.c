@@ -9,7 +9,8 @@
  *     AWAITED --- assignment ----> ASSIGNED -- stopped by the worker ---> AWAITED
  *
  * A manual run makes an item ASSIGNED unless its run is in progress, and adds one for a line that
- * is newer than the boot. A waiting item whose line is removed becomes DROPPED. */
+ * is newer than the boot. An item becomes DROPPED if its line is removed while it waits, or if a
+ * restarted worker kills its run. */
 #include "lib/schedule/host_cron_internal.h"
 
 #include "base/array.h"
@@ -25,8 +26,8 @@ static void set_state(struct host_boot_item *b, enum host_boot_state to) {
     static const unsigned next[] = {
         [BOOT_OWED] = 1U << BOOT_STARTED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
         [BOOT_AWAITED] = 1U << BOOT_OWED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
-        [BOOT_STARTED] = 1U << BOOT_OWED | 1U << BOOT_ASSIGNED,
-        [BOOT_ASSIGNED] = 1U << BOOT_AWAITED | 1U << BOOT_ASSIGNED,
+        [BOOT_STARTED] = 1U << BOOT_OWED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
+        [BOOT_ASSIGNED] = 1U << BOOT_AWAITED | 1U << BOOT_ASSIGNED | 1U << BOOT_DROPPED,
         [BOOT_DROPPED] = 0,
     };
 
@@ -204,14 +205,14 @@ void host_cron_end_boot_run(struct host_cron *h, const char *job_id, uint64_t to
     host_cron_save(h, /* sync= */ false);
 }
 
-void host_cron_repeat_boot_run(struct host_cron *h, const char *job_id, uint64_t token) {
+bool host_cron_drop_boot_run(struct host_cron *h, const char *job_id, uint64_t token) {
     struct host_boot_item *b = find_run(h, job_id, token);
 
     if (!b)
-        return;
-    set_state(b, b->state == BOOT_STARTED ? BOOT_OWED : BOOT_AWAITED);
-    b->tick_s = 0; /* see follow_cluster() */
+        return false;
+    set_state(b, BOOT_DROPPED);
     host_cron_save(h, /* sync= */ false);
+    return true;
 }
 
 /* A node of release 0.6.0 accepts a worker's cancellation only for a job that has not started. */

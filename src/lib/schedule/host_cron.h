@@ -166,9 +166,9 @@ const char *host_cron_stopped_boot(const struct host_cron *h);
 bool host_cron_is_boot_run(const struct host_cron *h, const char *job_id, uint64_t token);
 /* Notes that an attempt has ended. If it was such a run, a manual run can take its place. */
 void host_cron_end_boot_run(struct host_cron *h, const char *job_id, uint64_t token);
-/* Notes that an attempt was killed, and that the cluster will not repeat it. If it was such a run,
- * its entry waits as after a boot. */
-void host_cron_repeat_boot_run(struct host_cron *h, const char *job_id, uint64_t token);
+/* Notes that an attempt was killed, and that the cluster will not repeat it. Returns true if it was
+ * such a run. Only a manual run then starts its entry in this boot. */
+bool host_cron_drop_boot_run(struct host_cron *h, const char *job_id, uint64_t token);
 /* Makes @io the report of an @reboot run that has ended without a result of its own. */
 void host_boot_cancel(Chronos__V1__AttemptReport *io);
 /* Notes that the worker has stopped an attempt, whose report is @io. If it belongs to an @reboot

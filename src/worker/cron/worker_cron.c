@@ -49,8 +49,8 @@ static void review_hold(struct worker_cron *c) {
         session_tell(c->w->session);
 }
 
-/* Returns the name of an @reboot entry that was stopped after `cron disable`, or NULL once it runs
- * again or the user has acknowledged it. */
+/* Returns the name of an @reboot entry that was stopped and that nothing will start, or NULL once
+ * it runs again or the user has acknowledged it. */
 static const char *find_stranded(struct worker_cron *c) {
     const char *name = c->has_stranded ? host_cron_stopped_boot(c->host) : NULL;
 
@@ -76,6 +76,11 @@ static const char *describe_starts(struct worker_cron *c) {
             why != HOST_PERMITTED
                 ? host_permit_because(why)
                 : "the cluster has not started it; run \"chronos cron status\" on that host");
+    else if (stranded && worker_dir_cron_mode(c->w->data_path) == CRON_MODE_MIRROR)
+        (void) snprintf(
+            c->start_problem, sizeof(c->start_problem),
+            "the @reboot entry %s was stopped; start it with \"chronos schedule trigger %s\"",
+            stranded, stranded);
     else if (stranded)
         (void) snprintf(c->start_problem, sizeof(c->start_problem),
                         "the @reboot entry %s was stopped, and cron will not start it in this "
@@ -179,17 +184,22 @@ static bool cron_has_run(void) {
     return false;
 }
 
+/* Raises the alarm of find_stranded(), which outlasts a restart of the worker. */
+static void note_stranded(struct worker_cron *c) {
+    const int r = files_replace(CRON_STRANDED_FILE, "");
+
+    c->has_stranded = true;
+    if (r < 0)
+        log_warn(c->w->log, "cannot write to /run", "error=\"%s\"", err_name(r));
+}
+
 /* Notes that the worker has killed the attempt @ref of its predecessor. If that is the run of an
- * @reboot entry, someone must start the entry again. Without a restore, the cluster fails the run
+ * @reboot entry, the user must start the entry again. Without a restore, the cluster fails the run
  * of a mirrored entry, and may retry it. */
 static void note_killed(struct worker_cron *c, const struct ref *ref, bool is_restored) {
-    if (worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR)
-        worker_cron_interrupt(
-            c, ref,
-            &(Chronos__V1__AttemptReport){
-                .outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED});
-    else if (is_restored)
-        host_cron_repeat_boot_run(c->host, ref->job_id, ref->token);
+    if ((is_restored || worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR) &&
+        host_cron_drop_boot_run(c->host, ref->job_id, ref->token))
+        note_stranded(c);
 }
 
 int worker_cron_new(struct worker *w, struct worker_cron **ret) {
@@ -404,13 +414,8 @@ void worker_cron_interrupt(struct worker_cron *c, const struct ref *ref,
         return;
     /* The process could not be left running, and after `cron disable` nothing starts it again. */
     if (worker_cron_is_boot_run(c, ref) && !c->w->host_stops &&
-        worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR) {
-        const int r = files_replace(CRON_STRANDED_FILE, "");
-
-        c->has_stranded = true;
-        if (r < 0)
-            log_warn(c->w->log, "cannot write to /run", "error=\"%s\"", err_name(r));
-    }
+        worker_dir_cron_mode(c->w->data_path) != CRON_MODE_MIRROR)
+        note_stranded(c);
     host_cron_interrupt(c->host, ref->job_id, ref->token, c->w->host_stops, io);
 }
 

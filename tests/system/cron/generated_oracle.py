@@ -197,7 +197,7 @@ class Oracle(Timeline):
         return s.ended and s.exit_code is None and {"worker drain", "node drain"} & self.suspected[stopped]
 
     def was_killed(self, s: Start) -> bool:
-        """If a copy of the worker's directory lists a run, "the worker kills the process, and the entry waits"."""
+        """If a copy of the worker's directory lists a run, "the worker kills the process"."""
         return s.ended is not None and s.exit_code is None and self.moments[s.ended].event == "start worker" and \
             self.happened("rolled back", s.moment, s.ended)
 
@@ -234,7 +234,7 @@ class Oracle(Timeline):
         # "An @reboot entry that Chronos itself has stopped starts again."
         # If "the cluster started the run, but no longer knows it", "the worker kills the process".
         if s.entry in AT_BOOT:
-            return self.was_drained(earlier) or self.was_killed(earlier) or (
+            return self.was_drained(earlier) or (
                 id(earlier) in self.manual and earlier.exit_code is None and self.is_forgotten(earlier, s) and
                 earlier.ended is not None and earlier.ended <= s.moment)
         # "The clock goes back by less than 3 hours: Only entries with * in the minute or hour run again."

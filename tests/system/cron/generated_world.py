@@ -357,6 +357,8 @@ class World:
             self.follow_lost_trigger(output)
             if "was stopped, and cron will not start it" in output:
                 self.cron("acknowledge")
+            if advice := re.search(r'was stopped; start it with "chronos schedule trigger (\w+)"', output):
+                self.perform(f"trigger {advice[1]}")
         self.perform("inspect")
         self.record.inspections[-1].is_final = True
 

@@ -226,16 +226,19 @@ def test_ignore_daemons(c: checks.Checks, machine: Machine) -> None:
 
 def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
     """The copy lists a job of the cluster as running, so the worker kills the daemon."""
-    w = World(machine, 2)
-    w.set_up([])
-    perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6; snapshot; rollback; wait 40")
-    c.equal("the host starts the daemon again", (daemons(w), alarms(w)), ((2, 1), ""))
-    w = daemon_host(machine, "schedule update daemon --overlap skip")
-    perform(w, "snapshot; rollback; wait 220")
-    c.check("if it needs the cluster, check reports it",
-            (result := w.try_command("check"))[0] != 0 and "entry daemon waits to start" in result[1], result)
-    perform(w, "trigger daemon; wait 10")
-    c.equal("until it is triggered", (daemons(w), alarms(w)), ((2, 1), ""))
+    for kind in "triggered", "started by the cluster":
+        if kind == "triggered":
+            w = World(machine, 2)
+            w.set_up([])
+            perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6")
+        else:
+            w = daemon_host(machine, "schedule update daemon --overlap skip")
+        perform(w, "snapshot; rollback; wait 220")
+        c.equal(f"a daemon that was {kind} does not start a second time", daemons(w), (1, 0))
+        c.check("and check reports it",
+                (result := w.try_command("check"))[0] != 0 and "schedule trigger daemon" in result[1], result)
+        perform(w, "trigger daemon; wait 10")
+        c.equal("until it is triggered", (daemons(w), alarms(w)), ((2, 1), ""))
     for remedy in "acknowledge", "enable":
         w = World(machine, 2)
         w.set_up([])
@@ -245,9 +248,11 @@ def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
         if remedy == "acknowledge":
             w.cron(remedy)
         else:
-            perform(w, remedy)
+            perform(w, "enable; wait 15")
+            c.check("after cron enable, it advises a trigger", "schedule trigger daemon" in alarms(w), alarms(w))
+            perform(w, "trigger daemon")
         perform(w, "wait 15")
-        c.equal(f"{remedy} ends the alarm", (alarms(w), daemons(w)[1]), ("", int(remedy == "enable")))
+        c.equal(f"the advice after {remedy} ends the alarm", (alarms(w), daemons(w)[1]), ("", int(remedy == "enable")))
 
 
 def test_disable_during_cleanup(c: checks.Checks, machine: Machine) -> None:
