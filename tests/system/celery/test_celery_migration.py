@@ -19,17 +19,15 @@ from celery.contrib.migrate import migrate_tasks
 from celery.result import AsyncResult
 
 from tests.system.lib import checks, manual, processes
-from tests.system.lib.cluster import BIN, ROOT, Cluster, free_base_port
+from tests.system.lib.cluster import ROOT, Cluster, free_base_port
 from tests.system.celery.celery_world import PATIENT, PREFIX, PYTHON, SECONDS, raised, sdk, stop
 
-if not (all(map(shutil.which, ("redis-check-rdb", "redis-cli", "jq"))) and importlib.util.find_spec("redis")):
+if not (all(map(shutil.which, ("redis-check-rdb", "jq"))) and importlib.util.find_spec("redis")):
     checks.skip_script("Redis, its clients or jq is not installed")
 
 Redis = importlib.import_module("celery_generated.brokers").Redis
 transport = importlib.import_module("chronos_tasks.celery")
-CANCEL, COPY, MIGRATE, REPEAT, CHECK_REDIS, CHECK_CHRONOS = manual.blocks(
-    manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")
-MIGRATE_WITH_OPTIONS, = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "python")
+CANCEL, COPY, MOVE, REPEAT = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")
 DISTANT = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=400)
 
 
@@ -46,12 +44,13 @@ class Brokers:
         self.client = sdk.Client(f"http://{self.cluster.addresses}", timeout=SECONDS)
         self.broker = self.chronos.connection_for_write().transport.broker
         (programs := self.directory / "bin").mkdir()
-        (programs / "chronos").symlink_to(os.path.abspath(BIN))
         (programs / "celery").write_text(f'#!/bin/sh\nexec {PYTHON} -B -m celery "$@"\n')
-        (programs / "celery").chmod(0o755)
+        (programs / "python3").write_text(f'#!/bin/sh\nexec {PYTHON} -B "$@"\n')
+        for name in "celery", "python3":
+            (programs / name).chmod(0o755)
         self.env = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}", "C_FORCE_ROOT": "1",
                     "PYTHONPATH": f"{ROOT}/sdk/python:{ROOT}/tests/system/celery/celery_moving",
-                    "APP_BACKEND": f"{self.server.url}/1", "CHRONOS_ADDRESS": self.cluster.addresses}
+                    "APP_BACKEND": f"{self.server.url}/1"}
 
     def reset(self):
         (self.directory / "ledger").write_text("")
@@ -76,15 +75,6 @@ class Brokers:
                                              cwd=self.directory)
         c.require(f"`{commands.splitlines()[0]}` succeeds", code == 0, output + errors)
         return output
-
-    def remaining_keys(self, c, app=None):
-        """Returns the keys that the guide's check of Redis reports."""
-        words = self.shell(c, CHECK_REDIS, app or self.redis, self.chronos).split()
-        return {word for word in words if word != "0" and not word.endswith(".pidbox")}
-
-    def remaining_queues(self, c):
-        """Returns the queues that the guide's check of Chronos reports."""
-        return self.shell(c, CHECK_CHRONOS, self.chronos, self.redis).split()
 
     def take(self, queue):
         """Receives one job as a worker, and never reports its outcome."""
@@ -123,6 +113,16 @@ def migrate(old, new, queues, **options):
                              **{"ack_messages": True, **options}).count
 
 
+def move(app, old, new, served):
+    """Calls move_tasks() as if the new workers read the queues `served`. Returns its result or its error's text."""
+    replies = [{}, {"new@test": [{"name": name} for name in served]}]
+    with unittest.mock.patch.object(transport._move, "_workers", side_effect=replies):
+        try:
+            return transport.move_tasks(app, old.conf.broker_url, new.conf.broker_url)
+        except sdk.ChronosError as error:
+            return str(error)
+
+
 def note(app, key, **options):
     return app.signature("note", (key,), immutable=True, **options)
 
@@ -153,13 +153,12 @@ def follow_procedure(c, b, old, new):
     new.control.revoke(revoked_later.id, reply=True, limit=1, timeout=SECONDS)
     b.shell(c, CANCEL, old, new)
     b.shell(c, COPY, old, new)
+    error = raised(lambda: transport.move_tasks(new, old.conf.broker_url, new.conf.broker_url))
+    c.check("nothing moves while an old worker is alive", "has the workers old@test" in str(error), error)
     stop(old_worker)
-    b.shell(c, MIGRATE, old, new)
+    b.shell(c, MOVE, old, new)
     if new is b.chronos:
         b.shell(c, REPEAT, old, new)
-        c.equal("no task is found in Redis", b.remaining_keys(c), set())
-    else:
-        c.equal("no task is found in Chronos", b.remaining_queues(c), [])
     c.equal("the old broker is empty", b.messages(old), [])
 
     (b.directory / "stop").touch()
@@ -261,45 +260,76 @@ def test_destination(c, b):
 
 def test_transport_options(c, b):
     b.reset()
-    app = celery.Celery(broker=b.server.url, set_as_current=False)
-    app.conf.broker_transport_options = {"priority_steps": list(range(10)), "sep": ":"}
-    for priority in range(3):
-        note(app, "x", priority=priority).delay()
-    migrate(b.redis, b.chronos, "celery")
-    b.server.client.hset("prefix:unacked", "tag", "message")
-    c.equal("the guide's check finds the tasks that the command has missed", b.remaining_keys(c),
-            {"celery:1", "celery:2", "prefix:unacked"})
-    exec(MIGRATE_WITH_OPTIONS, {"app": app, "OLD": b.server.url, "NEW": b.chronos.conf.broker_url})
-    c.equal("its alternative moves them", (b.remaining_keys(c), len(b.unfinished(queue="celery"))),
-            ({"prefix:unacked"}, 3))
+    app = celery.Celery(broker=f"{b.server.url}/3", set_as_current=False)
+    app.conf.broker_transport_options = {"priority_steps": list(range(10)), "sep": ":", "global_keyprefix": "p:"}
+    sent = [note(app, "x", priority=priority, expires=86400).delay().id for priority in range(3)]
+    c.check("a wrong database is reported", "database's number" in move(app, b.redis, b.chronos, ["celery"]))
+    error = move(b.redis, app, b.chronos, ["celery"])
+    c.check("the tasks are reported if the options are missing",
+            all(f"'p:celery{suffix}' has waiting" in error for suffix in ("", ":1", ":2")), error)
+    c.equal("with the options, they move in both directions",
+            [move(app, app, b.chronos, ["celery"]), move(app, b.chronos, app, ["celery"])], [3, 3])
+    with app.connection_for_read() as connection:
+        received = [connection.default_channel.basic_get("celery") for _ in sent]
+        c.equal("a consumer with the options receives them", [(m.headers["id"], m.decode()[0]) for m in received],
+                [(task_id, ["x"]) for task_id in sent])
+        error = move(app, app, b.chronos, ["celery"])
+        c.check("unacknowledged tasks are reported", "has not returned: 3" in error, error)
 
 
 def test_omitted_queues(c, b):
     b.reset()
     app, queues = b.chronos, ["forgotten", "full", "mail", "mail:bulk", "old@test.dq2"]
     b.cluster.must("queue", "set", "full", "--max-pending", "1")
-    b.client.submit(sdk.JobRequest.task("native", {"queue": "native"}, queue="full"))
+    native = b.client.submit(sdk.JobRequest.task("native", {"queue": "native"}, queue="full"))
     with unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: app):
         for queue in queues:
-            note(app, "x" * 20000, queue=queue, eta=DISTANT if queue == "mail" else None).delay()
-    c.equal("the guide's check names every queue with a task as Celery does, also for a deferred task",
-            b.remaining_queues(c), queues)
+            note(app, "x" * 20000, queue=queue, countdown=600 if queue == "mail" else None).delay()
+    b.cluster.must("queue", "pause", "mail")
+    with b.redis.connection_for_write() as connection:
+        b.redis.amqp.queues["celery"](connection).declare()
+    b.server.client.rpush("other-program", "1", "text")
     for old, new in (b.chronos, b.redis), (b.redis, b.chronos):
-        exec(MIGRATE_WITH_OPTIONS.replace('"bulk"', '"mail:bulk"'),
-             {"app": app, "OLD": old.conf.broker_url, "NEW": new.conf.broker_url})
-        c.equal("the Python call moves a queue whose name has a colon, and no other",
-                (b.remaining_keys(c), set(queues) - set(b.remaining_queues(c))),
-                ({"mail:bulk"}, {"mail:bulk"}) if new is b.redis else (set(), set()))
+        error = move(app, old, new, ["mail:bulk"])
+        c.equal("only a queue with a new worker moves, and each other one is reported by its name in Celery",
+                [queue for queue in queues if f"{queue!r} has waiting" not in error], ["mail:bulk"])
+        c.equal("the others move when they have workers", move(app, old, new, queues), 4)
+        if new is b.redis:
+            c.equal("the job of another program stays", [job.id for job in b.unfinished()], [native.id])
+            b.cluster.must("job", "cancel", native.id)
+    for old, new in (b.redis, b.chronos), (b.chronos, b.redis):
+        move(app, old, new, queues)
+        error = move(app, old, new, queues[1:])
+        c.check("a task of the new broker is reported if its queue has no worker", "old broker" not in error
+                and error.count("new broker") == 1 and "'forgotten' has waiting" in error, error)
+
+
+def test_tasks_that_stay(c, b):
+    b.reset()
+    note(b.chronos, "x", queue="distant", eta=DISTANT).delay()
+    note(b.chronos, "x", queue="held").delay()
+    b.take("held")
+    error = move(b.redis, b.chronos, b.redis, ["distant", "held"])
+    c.check("a task that Redis could run twice stays, and a running one is reported", "visibility_timeout" in error
+            and "'held' has running" in error and not b.messages(b.redis, ["distant", "held"]), error)
+
+    exchange, names = kombu.Exchange("shared", "topic"), ["left", "right"]
+    b.redis.send_task("note", ("z",), exchange=exchange, routing_key="order.paid",
+                      declare=[kombu.Queue(name, exchange, "order.#") for name in names])
+    b.cluster.must("queue", "set", "right", "--max-pending", "1")
+    note(b.chronos, "x", queue="right").delay()
+    move(b.redis, b.redis, b.chronos, names)
+    c.equal("a rejected task stays in its own queue, and is not routed again",
+            [len(b.messages(app, [name])) for app in (b.redis, b.chronos) for name in names], [0, 1, 1, 1])
 
 
 def test_redis_password(c, b):
     b.reset()
-    note(b.redis, "x").delay()
     b.server.client.config_set("requirepass", "secret")
     try:
-        for user in "", "default":
-            app = celery.Celery(broker=b.server.url.replace("//", f"//{user}:secret@"), set_as_current=False)
-            c.equal(f"the guide's check logs in as the user {user!r}", b.remaining_keys(c, app), {"celery"})
+        app = celery.Celery(broker=b.server.url.replace("//", "//:secret@"), set_as_current=False)
+        note(app, "x").delay()
+        c.equal("a URL can have a password without a user", move(app, app, b.chronos, ["celery"]), 1)
     finally:
         b.server.client.config_set("requirepass", "")
 
@@ -335,6 +365,7 @@ def test_scoped_token(c, b):
     note(wide, "x", queue="hidden").delay()
     error = raised(lambda: migrate(scoped, b.redis, "hidden"))
     c.equal("a queue outside the scope does not count as empty", getattr(error, "code", error), "PERMISSION_DENIED")
+    c.check("move_tasks() does not trust a scoped search", "scope can hide" in move(scoped, scoped, b.redis, []))
     worker = b.start("wide", wide, "scoped,other")
     call = wide.connection_for_write().transport.broker.call
     checks.wait_for(lambda: any("scoped" in w["queues"] for w in call("GetClusterStatus")["workers"]), SECONDS)
@@ -396,7 +427,8 @@ def test_huge_chord(c, b):
 if __name__ == "__main__":
     del AsyncResult.__del__  # At the exit, it would wait for the Redis server, which has been stopped.
     brokers = Brokers()
+    # The parts from test_source on leave running jobs, which move_tasks() reports.
     checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_omitted_queues,
-                            test_destination, test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
-                            test_transport_options, test_redis_password, test_scoped_token),
+                            test_transport_options, test_redis_password, test_destination, test_huge_chord, test_source,
+                            test_interrupted_source, test_revoking_many, test_tasks_that_stay, test_scoped_token),
                on_failure=brokers.print_logs)

@@ -28,9 +28,10 @@ from .._errors import ChronosError
 from . import _backlog, _control, _deferred, _events, _migration, _options, _outage, _routing, _worker
 from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, describe, safe_name,
                       task_spec)
+from ._move import move_tasks
 from ._session import Inbox
 
-__all__ = ["Transport"]
+__all__ = ["Transport", "move_tasks"]
 KEYS = "chronos_keys"  # This property holds the idempotency keys and the start of a send that Kombu may repeat.
 ANY_TOKEN = re.compile(r"chr_[\w-]{20,}")
 

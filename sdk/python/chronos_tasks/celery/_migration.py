@@ -1,4 +1,4 @@
-"""Makes Chronos a source and a destination of `celery migrate`.
+"""Makes Chronos a source and a destination of `celery migrate` and move_tasks().
 
 A worker cannot receive a job before its ETA, so a migration lists the waiting jobs instead, and cancels each one that
 it acknowledges. A list reserves nothing, so the queue must have no worker.

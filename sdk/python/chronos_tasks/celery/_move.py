@@ -1,0 +1,160 @@
+"""Moves an application's tasks between Redis and Chronos, and reports every task that remains.
+
+The caller names no queues. A task moves only into a queue that a worker of the new broker reads, and the final check
+reads both brokers completely. Each task therefore either has a worker or is reported.
+"""
+from __future__ import annotations
+
+import collections
+import importlib
+import time
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from kombu.utils import json
+
+from .._errors import ChronosError
+from . import _migration
+from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name
+
+
+def move_tasks(app: Any, old: str, new: str, *, timeout: float = 5) -> int:
+    """Moves the tasks of `app` from the broker with the URL `old` to `new`, and returns their number.
+
+    The workers have `timeout` seconds to reply. Raises ChronosError if a task may remain in the old broker, or waits
+    in a queue of the new one that has no worker. The call can then be repeated.
+    """
+    with app.connection_for_read(old) as source, app.connection_for_write(new) as destination:
+        drivers = source.transport.driver_type, destination.transport.driver_type
+        if sorted(drivers) != ["chronos", "redis"]:
+            raise ChronosError(f"one broker must be Redis and the other Chronos, but they are {' and '.join(drivers)}")
+        if workers := _workers(app, source, timeout):
+            raise ChronosError(f"the old broker has the workers {', '.join(sorted(workers))}; stop them first")
+        served = sorted({queue["name"] for queues in _workers(app, destination, timeout).values() for queue in queues})
+        if drivers[0] == "redis":
+            redis, broker = Redis(source.default_channel), destination.transport.broker
+            count = sum(redis.move(queue, broker) for queue in served)
+            remaining, stranded = list(redis.remaining(served)), list(_stranded_jobs(broker, served))
+        else:
+            broker, channel = source.transport.broker, destination.default_channel
+            remaining = []
+            count = sum(_move_jobs(broker, queue, channel, remaining) for queue in served)
+            remaining += _remaining_jobs(broker)
+            stranded = list(Redis(channel).stranded(served))
+    if remaining or stranded:
+        raise ChronosError("\n  ".join([
+            f"the move is incomplete (tasks moved: {count}):", *(f"old broker: {text}" for text in remaining),
+            *(f"new broker: {text}" for text in stranded),
+            f"start a new worker for each other queue; the new workers now read {', '.join(served) or 'no queue'}"]))
+    return count
+
+
+def _workers(app: Any, connection: Any, timeout: float) -> dict[str, Any]:
+    """Returns the queues of each worker of a broker."""
+    mailbox = app.control.mailbox(connection)
+    mailbox.producer_pool = None  # The pool would send the command to the application's own broker.
+    return {name: queues for reply in mailbox.multi_call("active_queues", timeout=timeout)
+            for name, queues in reply.items()}
+
+
+def _move_jobs(broker: Broker, queue: str, channel: Any, problems: list[str]) -> int:
+    """Moves a queue to Redis, except the tasks that Redis could run twice. Returns the number of moved tasks."""
+    source, count, longest = _migration.Source(broker, queue), 0, 0.0
+    while message := source.next():
+        delay = eta_of(message) - time.time()
+        if delay >= channel.visibility_timeout and not message["headers"].get(REVOKED_HEADER):
+            longest = max(longest, delay)
+            continue
+        channel._put(queue, message)
+        source.acknowledge(message["properties"]["delivery_tag"])
+        count += 1
+    if longest:
+        problems.append(f"a task of the queue {queue!r} is due in {longest:.0f} seconds, so Redis could run it twice; "
+                        "raise visibility_timeout above that, also in the new workers")
+    return count
+
+
+def _count_jobs(broker: Broker, *states: str) -> list[tuple[tuple[str, str], int]]:
+    """Returns the number of tasks for each pair of a queue and a state. A deferred task counts for its own queue."""
+    return sorted(collections.Counter((job["spec"]["task"]["input"]["queue"], job["state"])
+                                      for job in broker.jobs(states=list(states))
+                                      if ID_LABEL in job["spec"]["labels"]).items())
+
+
+def _stranded_jobs(broker: Broker, served: list[str]) -> Iterator[str]:
+    """Yields a description of each queue that has tasks, but no worker of any application."""
+    read = {queue for worker in broker.call("GetClusterStatus")["workers"] if worker["is_alive"]
+            for queue in worker["queues"]}
+    for (queue, _), count in _count_jobs(broker, "JOB_STATE_PENDING"):
+        if queue not in served and safe_name(queue) not in read:
+            yield f"the queue {queue!r} has waiting tasks: {count}"
+
+
+def _remaining_jobs(broker: Broker) -> Iterator[str]:
+    """Yields a description of each place in which the cluster may still have a task."""
+    for (queue, state), count in _count_jobs(broker, "JOB_STATE_PENDING", "JOB_STATE_RUNNING"):
+        yield f"the queue {queue!r} has {'waiting' if state == 'JOB_STATE_PENDING' else 'running'} tasks: {count}"
+    token = broker.call("GetCaller").get("token") or {}
+    if token.get("queues") or token.get("schedules"):
+        yield "the token's scope can hide tasks; repeat the call with a token that is not limited to queues"
+
+
+def _task(text: bytes | None) -> Message | None:
+    """Returns the task message that an element of a Redis list holds, if any."""
+    try:
+        message: Message = json.loads(text)
+        return message if message["headers"]["task"] and message["properties"]["delivery_info"] else None
+    except (KeyError, TypeError, ValueError):
+        return None
+
+
+class Redis:
+    """The database of a Redis channel. Consuming from the channel would route a rejected message a second time."""
+
+    def __init__(self, channel: Any) -> None:
+        self._channel, self._prefix = channel, channel.global_keyprefix
+        # The channel's own client adds the prefix to only some commands.
+        self._client = importlib.import_module("redis").Redis(connection_pool=channel.client.connection_pool)
+
+    def _keys(self, queues: Iterable[str]) -> list[bytes]:
+        return [(self._prefix + self._channel._q_for_pri(queue, priority)).encode()
+                for queue in queues for priority in self._channel.priority_steps]
+
+    def move(self, queue: str, broker: Broker) -> int:
+        """Moves a queue to Chronos, and returns the number of tasks. Each task stays until Chronos has accepted it."""
+        count = 0
+        for key in self._keys([queue]):
+            while message := _task(text := self._client.lindex(key, -1)):
+                # A retry uses this route, and the original exchange can also have other queues.
+                message["properties"]["delivery_info"] = {"exchange": "", "routing_key": queue}
+                _migration.submit(broker, [queue], message)
+                if not self._client.lrem(key, -1, text):
+                    raise ChronosError(f"a worker has received task {message['headers']['id']} during its move, so it "
+                                       "may run on both brokers; stop the old workers")
+                count += 1
+        return count
+
+    def _lists(self, suspects: list[bytes], ignored: list[bytes]) -> Iterator[str]:
+        """Yields a description of each list that has tasks. Any element of one of `suspects` counts as a task."""
+        for key in sorted(set(self._client.scan_iter(count=1000, _type="list")) - set(ignored)):
+            if key in suspects or any(_task(self._client.lindex(key, end)) for end in (0, -1)):
+                yield f"the key {_shown(key)} has waiting messages: {self._client.llen(key)}"
+
+    def stranded(self, served: list[str]) -> Iterator[str]:
+        """Yields a description of each key that has tasks, except those of the queues `served`."""
+        return self._lists([], self._keys(served))
+
+    def remaining(self, served: list[str]) -> Iterator[str]:
+        """Yields a description of each key that may still have a task, whatever options have named it."""
+        # Workers return tasks from the hashes to the lists, so this order misses none.
+        for key in sorted({*self._client.scan_iter("*unacked", 1000),
+                           (self._prefix + self._channel.unacked_key).encode()}):
+            if self._client.type(key) == b"hash":
+                yield f"the key {_shown(key)} has tasks that a worker has not returned: {self._client.hlen(key)}"
+        yield from self._lists(self._keys(served), [])
+        if not any(self._client.scan_iter("*_kombu.binding.*", 1000)):
+            yield "no Celery worker has used this Redis database; check the URL, including the database's number"
+
+
+def _shown(key: bytes) -> str:
+    return repr(key.decode(errors="replace"))
