@@ -227,8 +227,12 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
             is_undrained(req, s) ? MIN(undrained_since_ms, cli_now_ms()) : INT64_MAX;
         if (!lasts && undrained_since_ms < cli_now_ms() - UNDRAINED_MS)
             return cli_error("drain: another client has ended the drain, so new jobs can start");
-        if (!lasts)
+        if (!lasts && undrained_since_ms == INT64_MAX)
             return EXIT_CODE_OK;
+        if (!lasts) {
+            (void) nanosleep(&pause, NULL);
+            continue;
+        }
         r = drain_jobs_note_timeout(jobs, req);
         if (r == EXIT_CODE_OK)
             r = last_word(jobs, req, &warned);

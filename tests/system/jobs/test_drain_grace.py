@@ -177,8 +177,7 @@ def test_undrain_during_cleanup(c: checks.Checks) -> None:
 def test_undrain_during_wait(c: checks.Checks) -> None:
     w = Cluster(1)
     path, worker = pathlib.Path(w.directory, "finish"), w.nodes[0].worker_id
-    # The job outlasts the time for which --wait attributes a missing drain to a new leader.
-    job = w.nodes[0].client.submit(rpc.shell(f"until test -e {path}; do sleep 0.2; done; sleep 5")).job_id
+    job = w.nodes[0].client.submit(rpc.shell(f"until test -e {path}; do sleep 0.2; done")).job_id
     checks.wait_for(lambda: "is running" in w.must("why", job), 20, 0.2)
     waiting = processes.start([BIN, "worker", "drain", worker, "--timeout=1h", "--wait", "-a", w.addresses],
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
