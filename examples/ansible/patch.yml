@@ -15,13 +15,14 @@
     - name: Patch the host
       block:
         # A repository can offer a newer Chronos. Only upgrade.yml installs it with a backup and a way back.
-        - name: Upgrade all packages except Chronos
+        - name: Install the updates
           block:
             - name: Exclude Chronos
               ansible.builtin.copy:
                 content: "Package: chronos\nPin: version *\nPin-Priority: -1\n"
                 dest: /etc/apt/preferences.d/chronos-patch
                 mode: "0644"
+              when: chronos_patch_keeps_release | bool
 
             - name: Upgrade the system's packages
               ansible.builtin.apt:

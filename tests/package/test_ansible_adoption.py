@@ -67,10 +67,9 @@ def test_adoption(c, w):
     on(1, "\n".join(command for command in growth if "join-token" not in command))
     join("Joining a cluster as a node", 2)
     join("Joining a cluster as a worker", 4)
-    before = settings()
-    play = w.play(INSTALL)
-    c.check("the role writes no edition while a release without editions can return",
-            play.fails_with('would write "edition: 2" on server1') and settings() == before, play)
+    play = w.play(f"{INSTALL} --limit server1")
+    c.check("the role reports that a release without editions could not return",
+            play.succeeded and play.reports('writes "edition: 2" on server1'), play)
 
     hold(FEATURE_LEVEL - 1)
     checks.wait_for(lambda: ask("status").get("feature_level") == FEATURE_LEVEL - 1, 60, 1)
@@ -113,7 +112,7 @@ def test_certificate(c, w):
     for run in "the run that installs it", "a repetition":
         play = w.play(command, chronos_settings=expired)
         c.check(f"an expired certificate fails {run}",
-                play.fails_with("A certificate of server2") and play.reports("public.crt has expired"), play)
+                play.fails_with("server2 is invalid") and play.reports("public.crt has expired"), play)
     play = w.play(command)
     c.check("the role can remove it", play.succeeded, play)
 

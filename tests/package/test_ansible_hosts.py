@@ -1,9 +1,11 @@
 #!/usr/bin/env tools/python
-"""Goal: the playbooks start no entry that the operator has stopped, and handle unusual hosts and variables.
+"""Goal: the playbooks start no stopped entry silently, and handle unusual hosts and variables.
 
-Method: of the hosts of fleet.py, 1 is the only node, and 2 is a worker host that later becomes a node.
+Method: of the hosts of fleet.py, 1 is the only node, and 2 is a worker host that later becomes a node. The inventory
+has only variables of release 0.8.0, and a play adds later ones where it needs them.
 """
 import pathlib
+import re
 
 from tests.package.fleet import (ANSIBLE, HOME, PLAYS, World, ask, drained, hosts, lines, must, on,
                                  prepare_control_machine, write)
@@ -25,22 +27,42 @@ def test_prepare(c, w):
 def test_loopback(c, w):
     """As on most Debian hosts, /etc/hosts maps the host's own name to a loopback address."""
     play = w.play(f"{SITE} --limit server1 -e chronos_address=server1")
-    c.check("a node's name must not resolve to a loopback address",
+    c.check("a new node's name must not resolve to a loopback address",
             play.fails_with("resolves to a loopback address") and play.changed == {1: 0}, play)
+    play = w.play(f"{SITE} --limit server1 -e chronos_address=127.0.0.1 --check")
+    c.check("a literal loopback address is only reported", play.succeeded and play.reports("a loopback address"), play)
 
 
 def test_stopped_cron(c, w):
     on(1, "echo '0 0 1 1 * root mysqldump -pSECRET' >/etc/cron.d/dump")
     on(2, "systemctl disable --now cron")
-    play = w.play(SITE)
-    c.check("the role does not replace a stopped cron", play.fails_with("Cron is stopped on server2"), play)
+    play = w.play(SITE, chronos_stopped_entries_fatal=True)
+    c.check("a variable keeps the role from replacing a stopped cron",
+            play.fails_with("Cron is stopped on server2"), play)
     c.equal("but it replaces a running one", [ask("cron status", host)["mode"] == "mirror" for host in (1, 2)],
             [True, False])
     shown = play.output.partition("Show the notes and warnings of the handover]")[2]
     c.check("and shows the warnings", "seems to contain a password" in shown, shown)
-    on(2, "systemctl start cron")
     play = w.play(f"{SITE} --limit server2")
-    c.require("the advice works", play.succeeded and ask("cron status")["mode"] == "mirror", play)
+    c.require("by default, it replaces a stopped cron, and reports that",
+              play.succeeded and play.reports("Cron is stopped") and ask("cron status")["mode"] == "mirror", play)
+    on(2, re.search('"(chronos cron disable.*?)"', "".join(play.messages()))[1])
+    c.equal("the advised commands stop the entries again",
+            [ask("cron status")[key] for key in ("mode", "cron_runs")], ["off", False])
+    on(2, "systemctl start cron")
+    play = w.play(f"{SITE} --limit server2", chronos_stopped_entries_fatal=True)
+    c.require("with the variable, it replaces cron once cron is running",
+              play.succeeded and ask("cron status")["mode"] == "mirror", play)
+
+
+def test_expiring_certificate(c, w):
+    on(1, "cd /shared; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout public.key "
+          "-subj /CN=chronos.test -addext subjectAltName=DNS:chronos.test -days 3 -out public.crt && "
+          "chown chronos public.key")
+    play = w.play(f"{SITE} --limit server1",
+                  chronos_settings={"tls": {"public_cert": "/shared/public.crt", "public_key": "/shared/public.key"}})
+    c.check("a certificate that expires soon is only reported",
+            play.succeeded and play.reports("server1 expires soon") and play.reports("public.crt expires in"), play)
 
 
 def test_existing_notifier(c, w):
@@ -58,13 +80,17 @@ def test_existing_notifier(c, w):
 
 def test_hold(c, w):
     on(2, "chronos cron hold")
-    play = w.play(f"{PATCH} --limit server2")
-    c.check("a patch night does not end a hold", play.fails_with("are held") and play.changed == {2: 0}, play)
+    play = w.play(f"{PATCH} --limit server2", chronos_stopped_entries_fatal=True)
+    c.check("a variable keeps a patch night from ending a hold",
+            play.fails_with("are held") and play.changed == {2: 0}, play)
+    play = w.play(f"{PATCH} --limit server2 --check")
+    c.check("by default, the hold is only reported", play.succeeded and play.reports("are held"), play)
+    c.check("and apt may upgrade Chronos", "Inst chronos " in play.output, play)
     on(2, "chronos cron release")
 
 
 def test_last_host_unreachable(c, w):
-    play = w.start(PATCH)
+    play = w.start(PATCH, chronos_patch_keeps_release=True)
     checks.wait_for(lambda: "server2 patched" in lines("events") or play.process.poll() is not None, 600, 0.1)
     hosts("kill", 2)
     c.check("the playbook has announced the drain", play.finish().fails_with("server2 is being drained"), play)
@@ -96,5 +122,5 @@ def test_promotion(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_prepare, test_loopback, test_stopped_cron, test_existing_notifier,
-                            test_hold, test_last_host_unreachable, test_promotion))
+    checks.run(*checks.bind(World(), test_prepare, test_loopback, test_stopped_cron, test_expiring_certificate,
+                            test_existing_notifier, test_hold, test_last_host_unreachable, test_promotion))

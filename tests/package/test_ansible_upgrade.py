@@ -100,9 +100,11 @@ def test_failed_upgrade(c, w):
 
 
 def test_upgrade_and_return(c, w):
+    on(4, "apt-mark hold chronos")
     play = play_with_lock(w, UPGRADE)
     c.require("the upgrade waits for dpkg's lock, and succeeds", play.succeeded, play)
     c.equal("all hosts have the new release, and the level is held", releases(), everywhere(NEW, OLD_LEVEL))
+    c.equal("apt's hold is kept", [on(host, "apt-mark showhold") for host in (3, 4)], ["", "chronos\n"])
     c.equal("there is a backup for the old release", backup_level("before-upgrade"), OLD_LEVEL)
     times = [on(host, "systemctl show --value --property=Active{Exit,Enter}TimestampMonotonic chronos-worker chronos")
              for host in NODES]

@@ -21,11 +21,18 @@ chronos_notifier_test_fatal: false
 # If true, Chronos runs the host's crontabs in place of cron. If false, the role does not change who runs them.
 chronos_replace_cron: false
 
+# If true, a host fails before a playbook starts its stopped entries, by replacing a stopped cron or by rebooting during
+# "chronos cron hold". If false, the start is only reported.
+chronos_stopped_entries_fatal: false
+
 # The id of the lost node that a new node replaces.
 chronos_replaces: 0
 
 # How long a drain lets jobs run before it stops them.
 chronos_drain_timeout: 10m
+
+# If true, a patch night does not upgrade Chronos, even if an apt repository has a newer package.
+chronos_patch_keeps_release: false
 
 # The alarms that do not stop a playbook, such as [task_failing].
 chronos_ignored_alarms: []

@@ -2,8 +2,22 @@
 # The package restarts the services, and running jobs continue. The caller sets chronos_remedy.
 - name: Change the release
   block:
-    - name: Install the package
-      ansible.builtin.import_tasks: install_package.yml
+    - name: Replace the package
+      block:
+        - name: Install the package
+          ansible.builtin.import_tasks: install_package.yml
+
+      always:
+        # The installation of a package file clears "apt-mark hold".
+        - name: Restore apt's hold on the package
+          ansible.builtin.dpkg_selections:
+            name: chronos
+            selection: hold
+          register: chronos_apt
+          until: not chronos_apt_is_locked | bool
+          retries: "{{ chronos_retries }}"
+          delay: 3
+          when: chronos_release.selection == 'hold'
 
     # The package restarts only active services, and the previous release may have failed to start.
     - name: Start the services

@@ -54,8 +54,6 @@
       {{ 'unmanaged' if 'unmanaged' in chronos_host.stdout_lines
          else 'unfinished' if 'unfinished' in chronos_host.stdout_lines
          else 'node' if 'node' in chronos_host.stdout_lines and not chronos_is_node
-         else 'loopback' if 'loopback' in chronos_host.stdout_lines
-           and (groups.chronos_nodes + groups.chronos_workers | default([])) | length > 1
          else 'package' if 'installed' not in chronos_host.stdout_lines and chronos_package == '' else '' }}
     chronos_obstacles:
       unmanaged: >-
@@ -66,25 +64,35 @@
       node: >-
         This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
         {{ chronos_adoption_advice }}
-      loopback: >-
-        On {{ inventory_hostname }}, {{ chronos_address }} resolves to a loopback address, so no other host could reach the
-        node. Set chronos_address to an IP address of the host, or correct the name in /etc/hosts.
       package: Chronos is not installed. Set chronos_package to the path of the Debian package.
+
+# A node that has joined may have resolved the name before it changed. Hosts that share a network stack can specify a
+# loopback address on purpose.
+- name: Check that the other hosts can reach the node  # noqa: ignore-errors
+  ansible.builtin.assert:
+    quiet: true
+    that: "'loopback' not in chronos_host.stdout_lines"
+    fail_msg: >-
+      On {{ inventory_hostname }}, {{ chronos_address }} resolves to a loopback address. If the node starts with that address,
+      no other machine can reach it. Set chronos_address to an IP address of the host, or correct the name in /etc/hosts.
+  when: (groups.chronos_nodes + groups.chronos_workers | default([])) | length > 1
+  ignore_errors: "{{ 'joined' in chronos_host.stdout_lines or chronos_address is match('127[.]|::1$|localhost$') }}"
 
 - name: Examine the cluster
   ansible.builtin.import_tasks: survey.yml
 
 # Release 0.8.0, whose feature level is 8, has added the setting.
-- name: Check that the edition does not prevent a downgrade
+- name: Check that the edition does not prevent a downgrade  # noqa: ignore-errors
   ansible.builtin.assert:
     quiet: true
     that: >-
       'edition' in chronos_host.stdout_lines or chronos_members | length == 0
       or chronos_surveyed.level | int >= 8 or chronos_surveyed.is_rising | bool
     fail_msg: >-
-      The role would write "edition: 2" on {{ inventory_hostname }}, but the cluster has feature level
-      {{ chronos_surveyed.level }}, and the release of that level does not start with this setting. First complete the
-      upgrade with upgrade.yml and finalize.yml.
+      The role writes "edition: 2" on {{ inventory_hostname }}, but the cluster has feature level
+      {{ chronos_surveyed.level }}, and the release of that level does not start with this setting. Before you go back to
+      that release, remove the line from /etc/chronos/chronos.yaml.
+  ignore_errors: true  # The installed release works with the setting.
 
 - name: Install the package
   when: "'installed' not in chronos_host.stdout_lines"

@@ -33,7 +33,8 @@
     elif dpkg --compare-versions "$wanted" lt "$installed"; then change=downgrade
     elif {{ chronos_is_unfinished }}; then change=unfinished
     else change=none; fi
-    printf '{"installed": "%s", "wanted": "%s", "change": "%s"}' "$installed" "$wanted" "$change"
+    selection=$(dpkg-query --show --showformat='${db:Status-Want}' chronos)
+    printf '{"installed": "%s", "wanted": "%s", "change": "%s", "selection": "%s"}' "$installed" "$wanted" "$change" "$selection"
   register: chronos_versions
   changed_when: false
   check_mode: false

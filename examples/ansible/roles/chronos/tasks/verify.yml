@@ -28,14 +28,28 @@
     that: chronos_surveyed.id in ['', chronos_cluster.cluster_id]
     fail_msg: "{{ inventory_hostname }} and {{ chronos_seed }} belong to different clusters. {{ chronos_adoption_advice }}"
 
+# Only the cause of an alarm shows whether the certificate is still valid.
 - name: Check the certificates
-  ansible.builtin.assert:
-    quiet: true
-    that: chronos_alarm_problems == ''
-    fail_msg: "A certificate of {{ inventory_hostname }} is invalid, or expires soon. {{ chronos_alarm_problems }}"
   vars:
-    chronos_listed_alarms: >-
+    chronos_certificate_alarms: >-
       {{ chronos_own_alarms | selectattr('name', 'in', ['certificate', 'ca_certificate', 'worker_certificate']) | list }}
+    chronos_still_valid: ' expires (in|at) [0-9]'
+  block:
+    - name: Report a certificate that expires soon  # noqa: ignore-errors
+      ansible.builtin.fail:
+        msg: "A certificate of {{ inventory_hostname }} expires soon. {{ chronos_alarm_problems }}"
+      vars:
+        chronos_listed_alarms: "{{ chronos_certificate_alarms | selectattr('cause', 'search', chronos_still_valid) | list }}"
+      when: chronos_alarm_problems != ''
+      ignore_errors: true
+
+    - name: Check that the certificates are valid
+      ansible.builtin.assert:
+        quiet: true
+        that: chronos_alarm_problems == ''
+        fail_msg: "A certificate of {{ inventory_hostname }} is invalid. {{ chronos_alarm_problems }}"
+      vars:
+        chronos_listed_alarms: "{{ chronos_certificate_alarms | rejectattr('cause', 'search', chronos_still_valid) | list }}"
 
 - name: List the drains
   ansible.builtin.import_tasks: list_drains.yml
