@@ -25,6 +25,8 @@ Chronos__Internal__V1__UpdateJobStatus write_start(struct writer *w, uint64_t se
                                                    const char *worker);
 /* Ends the attempt with the JSON @result, or with a failure if @result is NULL. */
 void write_end(struct writer *w, Chronos__Internal__V1__UpdateJobStatus end, const char *result);
+/* Returns @command as a scoped token has requested it at the time @t, and releases @command. */
+struct bytes *from_scoped_token(struct bytes *command, int64_t t);
 /* Returns the specification of a job that runs "true" in a shell. */
 Chronos__V1__JobSpec shell_spec(void);
 
@@ -38,3 +40,4 @@ void write_level_8(struct writer *w);
 void write_level_9(struct writer *w);
 void write_level_9_corrections(struct writer *w);
 void write_level_9_controls(struct writer *w);
+void write_level_9_tasks(struct writer *w);

@@ -439,7 +439,7 @@ uint64_t put_job(struct writer *w, const char *name, struct bytes *b) {
     return seq;
 }
 
-static struct bytes *from_scoped_token(struct bytes *command, int64_t t) {
+struct bytes *from_scoped_token(struct bytes *command, int64_t t) {
     Chronos__Internal__V1__Caller caller = CHRONOS__INTERNAL__V1__CALLER__INIT;
     Chronos__Internal__V1__LogCommand *c =
         chronos__internal__v1__log_command__unpack(NULL, command->len, command->data);

@@ -110,6 +110,7 @@ void write_level_9(struct writer *w) {
     write_clock_steps(w);
     write_level_9_corrections(w);
     write_level_9_controls(w);
+    write_level_9_tasks(w);
     write_short_lived(w);
     write_overtaken_alarms(w);
     write_alarms_off(w);
