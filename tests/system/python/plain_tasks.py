@@ -235,6 +235,18 @@ async def hang_threads():
 
 
 @app.task
+async def finish_late():
+    """The thread writes its note when the file "late" exists."""
+    def work(job_id):
+        while not os.path.exists("late"):
+            time.sleep(0.01)
+        note("finished", job_id)
+
+    if context().attempt == 1:
+        await asyncio.wait_for(asyncio.to_thread(work, context().job_id), 0.5)
+
+
+@app.task(resumable=True)
 async def outlast_attempt(limit=None):
     """The thread of the first attempt runs until the file "thread" exists. The second returns whether it is running."""
     def work(job_id):

@@ -277,6 +277,10 @@ def test_exhausted_executor(c):
 
 def test_thread_and_retry(c):
     worker = Worker()
+    plain = worker.call("finish_late", kill_grace=0.1, retry=RETRY)
+    worker.touch("late")
+    c.check("the thread of a task that is not resumable continues after the retry",
+            plain.attempt == 2 and checks.poll_for(lambda: plain.id in worker.noted("finished"), WAIT_S))
     for value, options in (({"limit": 0.5}, {}), (None, {"timeout": 1})):
         c.equal(f"{value or options}: a thread that never returns ends with its process before the retry",
                 worker.call("outlast_attempt", value, kill_grace=0.4, retry=RETRY, **options).result, "alone")
