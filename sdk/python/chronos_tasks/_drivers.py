@@ -70,7 +70,9 @@ class Driver:
                 # A pooler such as PgBouncer can send a prepared statement to a session that does not have it.
                 options = {"prepare": False} if "psycopg" in packages_of(cursor) else {}
                 await resolved(cursor.execute(statement, values or None, **options))
-                rows = await resolved(cursor.fetchall()) if cursor.description else []
+                # In a pipeline, a cursor has no description before the fetch.
+                has_rows = cursor.description or statement.startswith("SELECT")
+                rows = await resolved(cursor.fetchall()) if has_rows else []
             finally:
                 await resolved(cursor.close())
         return [tuple(row.values() if isinstance(row, dict) else row) for row in rows]

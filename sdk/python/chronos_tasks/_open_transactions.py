@@ -6,6 +6,7 @@ reports their connections, they are found through the variables of the stage's f
 """
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
 import inspect
@@ -20,8 +21,11 @@ from typing import Any
 from ._drivers import Driver, packages_of
 
 IDLE, ACTIVE, IN_TRANSACTION, FAILED = range(4)  # These are the values of PGTransactionStatusType in libpq.
-# PostgreSQL assigns the id when a transaction first changes or locks a row.
-HAS_WRITTEN = "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL"
+# PostgreSQL assigns the id when a transaction first changes or locks a row. A row lock takes only RowShareLock on its
+# table, and a change a stronger lock.
+HAS_WRITTEN = (
+    "SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL AND (SELECT bool_and(mode = 'RowShareLock') FROM pg_locks "
+    "WHERE pid = pg_backend_pid() AND locktype IN ('relation', 'object') AND mode <> 'AccessShareLock') IS NOT TRUE")
 UNWRAPPED = ("psycopg2", "sqlite3")
 ATTRIBUTE_DEPTH = 2
 # Each statement of these drivers passes through one of the methods, which are listed by module and class.
@@ -39,6 +43,14 @@ class _Transaction:
     def __init__(self) -> None:
         self.users: weakref.WeakSet[_User] = weakref.WeakSet()
         self.is_confirmed = False  # It stays false during a single statement in autocommit mode.
+        self.opener: weakref.ref[asyncio.Task[Any]] | None = None  # This task has run the first statement.
+        with contextlib.suppress(RuntimeError, TypeError):  # The caller is not a task.
+            self.opener = weakref.ref(asyncio.current_task())  # type: ignore[arg-type]
+
+    def is_concurrent(self) -> bool:
+        """Returns True if it belongs to another running task, and the caller has taken no part in it."""
+        task = self.opener() if self.opener else None
+        return task is not None and not task.done() and weakref.ref(self) not in _joined.get()
 
 
 class _User:
@@ -53,6 +65,8 @@ _transactions: weakref.WeakKeyDictionary[Any, _Transaction] = weakref.WeakKeyDic
 _users: ContextVar[tuple[_User, ...]] = ContextVar("chronos_tasks.users", default=())
 # This task or thread, or the code that has started it, has used these sessions of SQLAlchemy.
 _sessions: ContextVar[tuple[weakref.ref[Any], ...]] = ContextVar("chronos_tasks.sessions", default=())
+# In the same way, it has run statements in these transactions.
+_joined: ContextVar[tuple[weakref.ref[_Transaction], ...]] = ContextVar("chronos_tasks.joined", default=())
 _watched: set[tuple[str, str]] = set()
 _watching = threading.Lock()
 
@@ -76,13 +90,20 @@ def _status(connection: Any) -> int:
     return IDLE
 
 
+def _is_in_pipeline(connection: Any) -> bool:
+    return bool(getattr(getattr(connection, "pgconn", None), "pipeline_status", False))
+
+
 def _note_statement(connection: Any) -> None:
     users = _users.get()
     if (status := _status(connection)) == IDLE:
         _transactions.pop(connection, None)
     if users:
-        transaction = _transactions.setdefault(connection, _Transaction())
-        transaction.is_confirmed |= status in (IN_TRANSACTION, FAILED)
+        transaction = _transactions.get(connection) or _transactions.setdefault(connection, _Transaction())
+        if weakref.ref(transaction) not in (joined := _joined.get()):
+            _joined.set((*(ref for ref in joined if ref()), weakref.ref(transaction)))
+        # In a pipeline of psycopg, a statement is uncommitted until the next synchronization, even in autocommit mode.
+        transaction.is_confirmed |= status in (IN_TRANSACTION, FAILED) or _is_in_pipeline(connection)
         for user in users[1:] or users:
             transaction.users.add(user)
             user.connections[connection] = None
@@ -199,7 +220,7 @@ def _has_unflushed_objects(session: Any) -> bool:
 
 
 async def _has_written(connection: Any, status: int, may_suspend: bool) -> bool:
-    """Returns True unless PostgreSQL confirms that the open transaction has only read."""
+    """Returns True unless PostgreSQL confirms that the open transaction has only read and locked."""
     with contextlib.suppress(Exception):  # The connection is lost, or busy with another call.
         if status == IN_TRANSACTION and "sqlite3" not in packages_of(connection := _driver_connection(connection)):
             driver = Driver(connection)
@@ -219,7 +240,8 @@ async def has_uncommitted_changes(function: Callable[[], Any] | None, may_suspen
         for connection in (ref() for ref in user.connections.keyrefs()):
             status = _status(connection)  # It is read first, because another thread can start the next transaction.
             transaction = _transactions.get(connection) if status != IDLE else None
-            if transaction and user in transaction.users and (status != ACTIVE or transaction.is_confirmed) and (
-                    await _has_written(connection, status, may_suspend)):
+            if not transaction or user not in transaction.users or (not function and transaction.is_concurrent()):
+                continue
+            if (status != ACTIVE or transaction.is_confirmed) and await _has_written(connection, status, may_suspend):
                 return True
     return False

@@ -6,8 +6,11 @@ import Module from 'node:module';
 import { sharedByCopies } from './copies';
 import { current } from './current';
 
-/** PostgreSQL assigns the id when a transaction first changes or locks a row. */
-const HAS_WRITTEN = 'SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL';
+/** PostgreSQL assigns the id when a transaction first changes or locks a row. A row lock takes only RowShareLock on its table, and a change a stronger lock. */
+const HAS_WRITTEN = `SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL AND (SELECT bool_and(mode = 'RowShareLock') FROM pg_locks
+  WHERE pid = pg_backend_pid() AND locktype IN ('relation', 'object') AND mode <> 'AccessShareLock') IS NOT TRUE`;
+/** A save waits this long for the commit of a transaction, which may belong to a concurrent branch of the handler. */
+const COMMIT_WAIT_MS = 5000;
 const WRITING_COMMAND = /^(INSERT|UPDATE|DELETE|MERGE) .*\b[1-9]\d*$/;
 const CLIENT_FILE = /[\\/]pg[\\/]lib[\\/]client\.js$/;
 
@@ -26,11 +29,18 @@ class Session {
   private status: string | undefined;
   private hasWritten = false;
   private readonly users = new Set<User>();
+  /** These functions are called when the transaction ends. */
+  private readonly waiters = new Set<(isLost: boolean) => void>();
 
   constructor(private readonly client: PgClient) {
     // These listeners precede those of the client, which can start the next statement.
     client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => this.update(status));
-    client.connection?.prependListener('commandComplete', ({ text }: { text: string }) => (this.hasWritten ||= WRITING_COMMAND.test(text)));
+    client.connection?.prependListener('commandComplete', ({ text }: { text: string }) => {
+      this.hasWritten ||= WRITING_COMMAND.test(text);
+      if (text !== 'COMMIT') return;
+      this.hasWritten = false; // ReadyForQuery can arrive later.
+      for (const waiter of this.waiters) waiter(false);
+    });
     client.connection?.once('end', () => this.update('I'));
   }
 
@@ -40,15 +50,32 @@ class Session {
   }
 
   /** Returns true if the transaction has changes. A busy client cannot be asked, because its statement may be a stream that waits for the caller. */
-  hasChanges(user: User): boolean | Promise<boolean> {
-    if (this.status !== 'T' || this.hasWritten || !this.client.readyForQuery) return this.status === 'E' || (this.status === 'T' && this.hasWritten);
-    return this.client.query(HAS_WRITTEN).then(({ rows }) => rows.length > 0 && this.users.has(user), () => true);
+  hasChanges(user: User, awaitsCommit: boolean): boolean | Promise<boolean> {
+    const found = (): boolean | Promise<boolean> => !awaitsCommit || this.staysUncommitted();
+    if (this.status !== 'T') return this.status === 'E';
+    if (this.hasWritten) return found();
+    if (!this.client.readyForQuery) return false;
+    return this.client.query(HAS_WRITTEN).then(({ rows }) => rows.length > 0 && this.users.has(user) && found(), () => true);
+  }
+
+  /** Returns false if the transaction commits within COMMIT_WAIT_MS. */
+  private staysUncommitted(): Promise<boolean> {
+    return new Promise((resolve) => {
+      const waiter = (isLost: boolean): void => {
+        clearTimeout(timer);
+        this.waiters.delete(waiter);
+        resolve(isLost);
+      };
+      const timer = setTimeout(waiter, COMMIT_WAIT_MS, true);
+      this.waiters.add(waiter);
+    });
   }
 
   private update(status: string): void {
     this.status = status;
     if (status !== 'I') return;
     this.hasWritten = false;
+    for (const waiter of this.waiters) waiter(true);
     for (const user of this.users) user.delete(this);
     this.users.clear();
   }
@@ -99,9 +126,9 @@ export function watchHandler(context: object): void {
   state.handlers.set(context, new Set());
 }
 
-/** @internal Checks a user, by default that of the calling code. The result is a promise only if PostgreSQL must be asked. */
-export function hasUncommittedChanges(user = callers().at(-1)): boolean | Promise<boolean> {
-  const results = user ? Array.from(user, (session) => session.hasChanges(user)) : [];
+/** @internal Checks a user, by default that of the calling code. The result is a promise only if PostgreSQL must be asked or awaited. */
+export function hasUncommittedChanges(awaitsCommit: boolean, user = callers().at(-1)): boolean | Promise<boolean> {
+  const results = user ? Array.from(user, (session) => session.hasChanges(user, awaitsCommit)) : [];
   if (results.includes(true)) return true;
   return results.some(Boolean) && Promise.all(results.map((result) => Promise.resolve(result))).then((all) => all.includes(true));
 }

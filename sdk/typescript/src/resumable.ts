@@ -160,7 +160,7 @@ export class ResumableCheckpoint extends AttemptCheckpoint {
       this.hasReportedTransaction = true;
       this.owner.warn(`unless the test has opened the transaction, a worker ${message}`);
     };
-    const found = hasUncommittedChanges(user);
+    const found = hasUncommittedChanges(!user && !this.owner.allowsTransactions, user);
     return typeof found === 'boolean' ? decide(found) : found.then(decide);
   }
 

@@ -154,7 +154,7 @@ async def staged(case):
     try:
         if case == "inside":
             await job.stage_async("write", repository.commit, case)
-        elif case == "concurrent":
+        elif case in ("concurrent", "branch"):
             has_written, has_saved = asyncio.Event(), asyncio.Event()
 
             async def slow():
@@ -163,18 +163,23 @@ async def staged(case):
                     has_written.set()
                     await has_saved.wait()
 
-            running = asyncio.ensure_future(job.stage_async("slow", slow))
+            running = asyncio.ensure_future(slow() if case == "branch" else job.stage_async("slow", slow))
             await has_written.wait()
-            # The variables of the handler decide for psycopg2, so its stage runs in a task of its own.
-            await asyncio.ensure_future(job.stage_async("fast", repository.commit, case))
+            if case == "branch":
+                await repository.commit(case)
+                await job.save_async(1)
+            else:  # The variables of the handler decide for psycopg2, so its stage runs in a task of its own.
+                await asyncio.ensure_future(job.stage_async("fast", repository.commit, case))
             has_saved.set()
             await running
         else:
             async with transaction(connection):
-                if case == "reading":
+                if case in ("locking", "locked_change"):
+                    await execute(connection, f"SELECT 1 FROM {NAME}_writes FOR UPDATE")
+                if case in ("reading", "locking"):
                     await job.stage_async("read", execute, connection, "SELECT pg_advisory_xact_lock(1)")
                     await job.save_async(1)
-                elif case == "around":
+                elif case in ("around", "locked_change"):
                     await job.stage_async("write", lambda: repository.write(case))
                 elif case == "unflushed":
                     await job.stage_async("write", lambda: connection.add(Write(value=case)))
@@ -195,6 +200,14 @@ def staged_blocking(case):
         if case == "sqlite":
             connection.execute("CREATE TABLE writes (value)")
             context().stage("write", lambda: connection.execute("INSERT INTO writes VALUES (1)").rowcount)
+        elif case.startswith("pipeline"):
+            with connection.pipeline():
+                cursor = connection.cursor()
+                read = (lambda: None) if case == "pipeline" else cursor.fetchone
+                context().stage("read", lambda: cursor.execute("SELECT 1").fetchone()[0])
+                statement = f"INSERT INTO {NAME}_writes VALUES ('{case}') RETURNING 1"
+                connection.commit()
+                context().stage("write", lambda: bool(cursor.execute(statement) and read()))
         else:
             context().stage("read", lambda: asyncio.run(execute(connection, "SELECT 1")))
             context().stage("write", lambda: asyncio.run(Repository(connection).write(case)))

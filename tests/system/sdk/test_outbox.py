@@ -39,18 +39,24 @@ def check_stages(c, w, driver, name, python):
         return (info.state, "uncommitted changes" in info.raw["failure_message"], info.raw["failures"],
                 w.postgres.query(f"SELECT count(*) FROM {name}_writes WHERE value = '{case}'")[0])
 
-    w.postgres.query(f"CREATE TABLE {name}_writes (value text)")
+    w.postgres.query(f"CREATE TABLE {name}_writes (value text); INSERT INTO {name}_writes VALUES ('locking')")
     worker = w.start(driver, name, "stage_worker", python=python)
     refused = ("failed", True, 1, 0)
     cases = [("a transaction around a stage", ["around"], refused),
              ("a transaction around save()", ["cursor"], ("failed", True, 2, 0)),
              ("a transaction inside a stage", ["inside"], ("completed", False, 0, 1)),
              ("the transaction of a concurrent stage", ["concurrent"], ("completed", False, 0, 2)),
-             ("a transaction that only reads and holds a lock", ["reading"], ("completed", False, 0, 0))]
+             ("a transaction that only reads and holds a lock", ["reading"], ("completed", False, 0, 0)),
+             ("a row lock around a stage and save()", ["locking"], ("completed", False, 0, 1)),
+             ("a row lock and a change around a stage", ["locked_change"], refused)]
+    if driver != "psycopg2":  # Its connections are found through the handler's variables.
+        cases.append(("save() during the transaction of another branch", ["branch"], ("completed", False, 0, 2)))
     if driver == "pg":
         cases.append(("a change in a SELECT", ["hidden"], refused))
     elif "async" not in driver:
         cases += [(f"a synchronous handler, {case}", [case, "staged_blocking"], refused) for case in ("open", "sqlite")]
+    if driver == "psycopg":
+        cases += [(f"a {case}", [case, "staged_blocking"], refused) for case in ("pipeline", "pipeline with a fetch")]
     if "sqlalchemy" in driver:
         cases.append(("an object that the session has not flushed", ["unflushed"], refused))
     for title, arguments, expected in cases:

@@ -82,10 +82,17 @@ const staged = app.task('staged', { resumable: true, retry: 1 }, async ({ case: 
     const saved = hasWritten.then(() => stage('fast', commit));
     return stage('slow', () => transaction((client) => write(client, kind).then(fast).then(() => saved)));
   }
+  if (kind === 'branch') {
+    await commit();
+    let saved;
+    await transaction((client) => write(client, kind).then(() => void (saved = save(1))));
+    return saved;
+  }
   return transaction(async (client) => {
-    if (kind === 'reading') await stage('read', () => client.query('SELECT pg_advisory_xact_lock(1)').then(() => null));
+    if (kind.startsWith('lock')) await client.query(`SELECT FROM ${name}_writes FOR UPDATE`);
+    if (kind === 'reading' || kind === 'locking') await stage('read', () => client.query('SELECT pg_advisory_xact_lock(1)').then(() => null));
     if (kind === 'around') await stage('write', () => write(client, kind));
-    else if (kind === 'hidden') await stage('write', () => client.query(`WITH w AS (INSERT INTO ${name}_writes VALUES ('hidden')) SELECT`).then(() => null));
+    else if (kind === 'hidden' || kind === 'locked_change') await stage('write', () => client.query(`WITH w AS (INSERT INTO ${name}_writes VALUES ('${kind}')) SELECT`).then(() => null));
     else await (kind === 'cursor' ? write(client, kind) : Promise.resolve()).then(() => save(1));
     if (attempt === 1) throw new Snooze(0); // Like a deployment, this rolls the transaction back.
   });
