@@ -4,6 +4,7 @@
 Method: each process gets a signal while it waits. CHRONOS_SYMBOLS can name the unpacked symbols of `make dist`.
 By default, they are taken from the build directory.
 """
+import ctypes
 import json
 import os
 import pathlib
@@ -19,6 +20,12 @@ VERSION = json.loads(cli("version", "-o", "json")[1])
 REPORT = re.compile(
     r"^chronos: fatal signal: version=(\S+) build_id=(\w{40}) signal=(\d+)\nchronos: stack: (.*)\n", re.M)
 PREVIOUS = "the previous process crashed"
+
+
+def signal_main_thread(pid, number):
+    """kill() would select another thread while the main thread blocks all signals, as it does to start a keeper."""
+    if ctypes.CDLL(None, use_errno=True).tgkill(pid, pid, number) < 0:
+        raise OSError(ctypes.get_errno(), "tgkill")
 
 
 def check_report(c, text, number, program, source):
@@ -42,7 +49,8 @@ def test_version(c):
 def test_node(c):
     cluster = Cluster(1, workers=False)
     node = cluster.nodes[0]
-    c.equal("the exit status shows the signal", node.kill(signal.SIGSEGV), -signal.SIGSEGV)
+    signal_main_thread(node.process.pid, signal.SIGSEGV)
+    c.equal("the exit status shows the signal", node.wait(12), -signal.SIGSEGV)
     check_report(c, node.log(), signal.SIGSEGV, "chronos", "cmd_server.c")
     for _ in range(2):
         cluster.start()
@@ -58,12 +66,12 @@ def test_worker_and_keeper(c):
                  f"echo $PPID >{directory}/new; mv {directory}/new {directory}/keeper; exec sleep 600")
     wait_for((directory / "keeper").exists, 20)
     keeper = int((directory / "keeper").read_text("ascii"))
-    os.kill(keeper, signal.SIGBUS)
+    signal_main_thread(keeper, signal.SIGBUS)
     wait_for(lambda: "keeper-crashes" in log.read_text("utf-8"), 20)
     check_report(c, (directory / "w/keeper-crashes").read_text("ascii"), signal.SIGBUS,
                  "chronos-keeper", "life.c")
     cluster.must("job", "cancel", "--queue", "default")
-    worker.send_signal(signal.SIGABRT)
+    signal_main_thread(worker.pid, signal.SIGABRT)
     c.equal("the worker's exit status shows the signal", worker.wait(60), -signal.SIGABRT)
     check_report(c, log.read_text("utf-8"), signal.SIGABRT, "chronos", "worker_main.c")
     cluster.start_worker("w")
