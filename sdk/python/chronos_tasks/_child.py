@@ -315,6 +315,13 @@ class Child:
             kill_descendants(self.pid, self._kept)
         self._kill_group()
 
+    def kill_unrecorded(self) -> None:
+        """Kills like kill(), but neither logs nor changes this object, so another thread can call it."""
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self.pid, signal.SIGSTOP)
+            kill_descendants(self.pid, self._kept)
+            os.killpg(self.pid, signal.SIGKILL)
+
     def _kill_group(self) -> None:
         self.killed = True
         with contextlib.suppress(ProcessLookupError, PermissionError):

@@ -16,13 +16,14 @@ import itertools
 import math
 import signal
 import time
+import weakref
 from typing import Any
 
 from ._attempt import RELEASED, Attempt, Key, State, key_of
 from ._calls import backoff, log
 from ._channel import CAN_SAVE, CONFIRMED, DRAINING, SHUTTING_DOWN, TIMES_STAGES
 from ._checkpoint import LEVEL, TIMING_LEVEL
-from ._child import OwnDescriptors
+from ._child import Child, OwnDescriptors
 from ._console import nonblocking_logs
 from ._errors import ApiError, ChronosError
 from ._execute import success_hooks
@@ -32,6 +33,7 @@ from ._isolated_pools import IsolatedAsyncPool, SyncPool
 from ._jobs import declared_retry_delay, to_json
 from ._lifeline import Lifelines
 from ._live_output import LiveOutput
+from ._log_watchdog import watching_logs
 from ._pool import Pool
 from ._process import LOST, Program
 from ._saver import Saver
@@ -157,6 +159,7 @@ class Session:
         self._reporter: asyncio.Task[None] | None = None
         self._wakeup: asyncio.Future[None] | None = None
         self._timer: asyncio.TimerHandle | None = None
+        self._killed_overdue: weakref.WeakSet[Child] = weakref.WeakSet()  # Only kill_overdue() uses it.
         self._drain_at: float | None = None  # While draining, handlers are asked to stop at this time.
         self._pausing = False  # The worker is leaving until it has a process again. A drain cannot be undone.
         self._give_up_at = math.inf
@@ -586,6 +589,8 @@ class Session:
             self._timer = self._loop.call_later(TICK, self._tick)
 
     def _tick(self) -> None:
+        if self._timer:
+            self._timer.cancel()  # kill_overdue() can cause an early call.
         self._timer = None
         now = time.monotonic()
         for child in self.pool.children:
@@ -616,11 +621,33 @@ class Session:
                 log.warning("%s", message)
                 attempt.add_log(f"{message}\n".encode())
 
+    def _limits(self, attempt: Attempt) -> tuple[float, float]:
+        """Returns an attempt's time limit and its lost_after in seconds. A limit that does not apply is 0."""
+        if self.pool.program.debug:
+            return 0, 0
+        return attempt.assignment.get("run_timeout_ms", 0) / 1000, attempt.assignment.get("lost_after_ms", 0) / 1000
+
+    def _is_overdue(self, attempt: Attempt) -> bool:
+        """Returns True if the handler of an attempt must no longer be running."""
+        (limit, lost_after), kill_at = self._limits(attempt), attempt.kill_at
+        if limit and attempt.started:
+            kill_at = min(kill_at, attempt.started + limit + attempt.assignment.get("kill_grace_ms", 0) / 1000)
+        return not attempt.is_success_call and (0 < LOST_KILL * lost_after < lease_time() - self._confirmed
+                                                or time.monotonic() >= kill_at and not attempt.deferred)
+
+    def kill_overdue(self) -> None:
+        """Kills the processes of overdue attempts. It runs in another thread, while the loop is blocked."""
+        for child in list(self.pool.children):
+            if not (child.killed or child in self._killed_overdue) and any(
+                    map(self._is_overdue, list(child.attempts.values()))):
+                self._killed_overdue.add(child)
+                self._loop.call_soon_threadsafe(self._tick)  # It records the cause, so that the exit is no crash.
+                child.kill_unrecorded()
+
     def _check_limits(self, attempt: Attempt, now: float) -> None:
         if now >= attempt.kill_at and self.pool.end_overdue(attempt, now):
             return
-        limit, lost_after = (0 if self.pool.program.debug else attempt.assignment.get(name, 0) / 1000
-                             for name in ("run_timeout_ms", "lost_after_ms"))
+        limit, lost_after = self._limits(attempt)
         silence = lease_time() - self._confirmed
         if 0 < LOST_STOP * lost_after < silence:
             # If the whole time passed during a suspend, the handler is already stale.
@@ -667,12 +694,17 @@ async def _serve(endpoints: Endpoints, pools: list[tuple[Pool, Settings]], exit_
             for other in sessions:
                 other.drain(drain_timeout)
 
+    def kill_overdue() -> None:
+        for session in sessions:
+            session.kill_overdue()
+
     loop.add_signal_handler(signal.SIGTERM, on_stop_signal)
     loop.add_signal_handler(signal.SIGINT, on_stop_signal)
     loop.add_signal_handler(signal.SIGCHLD, on_child_exit)
     loop.call_soon(on_child_exit)  # This starts the first processes.
     watch = exit_when_idle and loop.create_task(_retire_when_idle(sessions, exit_when_idle))
-    await asyncio.gather(*map(serve, sessions))
+    with watching_logs(lambda: any(child.attempts for pool, _ in pools for child in pool.children), kill_overdue):
+        await asyncio.gather(*map(serve, sessions))
     if watch:
         watch.cancel()
         await asyncio.wait([watch])

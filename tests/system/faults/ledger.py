@@ -26,7 +26,7 @@ class Ledger:
     def __init__(self, w):
         self.w, self.path = w, w.directory / "ledger"
         self.path.touch()
-        self.kinds, self.padding = [], ""
+        self.kinds, self.padding, self.broker_options = [], "", ""
         self.leases_end = {}  # by kind, the time at which a worker without contact gives up its held job
         self.submitted = {}  # the time at which each acknowledged job was sent, by its key
         self.numbers, self.stopping, self.feeders, self.producer = itertools.count(), threading.Event(), [], None
@@ -76,7 +76,7 @@ class Ledger:
             sys.dont_write_bytecode = True
             sys.path.append(str(ROOT / "sdk/python"))
             from celery import Celery  # The import takes a second, which most cases can save.
-            self.producer = Celery(broker=self.broker([self.w.healthy]))
+            self.producer = Celery(broker=self.broker([self.w.healthy]) + self.broker_options)
         self.producer.send_task("work", [key, self.padding])
 
     def run_each(self, prefix="job", seconds=30):

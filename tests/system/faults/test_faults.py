@@ -438,6 +438,42 @@ def test_start_behind_hung_directory(c, w):
     c.equal("the attempts that have started", set(late.read_text().split()), {"2"})
 
 
+@case()
+def test_hung_log_of_application_workers(c, w):
+    """The workers block when they log that they have lost contact. A handler that survives records its end."""
+    def keys(event):
+        return sorted(x.key for x in w.ledger.entries() if x.event == event)
+
+    def submit_held(key, *options):
+        w.cluster.must("run", "--task", "python:work", "--input", json.dumps({"key": key, "padding": ""}), *options)
+
+    kinds, repeated = ["python", "celery"], ["held-celery", "held-python"]
+    leader, _, _ = w.start()
+    disk = w.new_disk("logs")
+    for kind in kinds:
+        (w.directory / f"far-{kind}.log").symlink_to(disk.path / kind)
+    w.ledger.broker_options = "&lost_after=15"
+    w.ledger.start_workers(kinds, leader, "far", group=GROUP_BASE + FAR)
+    w.ledger.run_each()
+    w.begin()
+    w.ledger.send_to_celery("held-celery")
+    submit_held("held-python", "--lost-after", "15s")
+    submit_held("held-limited", "--timeout", "12s", "--kill-grace", "1s", "--max-attempts", "1")
+    checks.wait_for(lambda: {*repeated, "held-limited"} <= set(keys("start")), 20, 0.2)
+    w.freeze("logs")
+    w.drop(FAR)
+    w.ledger.start_workers(kinds, leader)
+    checks.wait_for(lambda: all(keys("start").count(key) == 2 for key in repeated), 2 * LIMIT_S, 0.5)
+    w.ledger.path.with_suffix(".release").touch()
+    checks.wait_for(lambda: set(repeated) <= set(keys("end")), 20, 0.2)
+    time.sleep(2)
+    c.equal("the handlers that have reached their end", [key for key in keys("end") if "held" in key], repeated)
+    w.end_faults()
+    for kind in kinds:
+        c.check(f"the {kind} worker's line is written later",
+                checks.poll_for(lambda k=kind: "cannot reach the cluster" in (disk.path / k).read_text(), 10))
+
+
 def expect_avoided(c, w, worker):
     """Checks that new jobs run elsewhere, and that the worker does not come back while the fault lasts."""
     held = w.worker(worker)["running"]

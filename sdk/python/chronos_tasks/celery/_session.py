@@ -10,7 +10,6 @@ the cluster regards as separate workers. Their slots can total more than the wor
 from __future__ import annotations
 
 import _socket
-import _thread
 import asyncio
 import atexit
 import collections
@@ -38,6 +37,7 @@ from .._lifeline import Lifelines
 from .._system import lease_time
 from .._worker import FATAL, LOST_STOP, RETURN_LEVEL
 from ._broker import TOO_NEW, Broker
+from ._log_thread import LogThread, native
 from ._options import warn_once
 
 TICK = 0.1  # The interval in seconds at which the deadlines of attempts are checked.
@@ -111,12 +111,6 @@ def _interleave(assignments: list[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(assignments, key=lambda assignment: next(counters[assignment["queue"]]))
 
 
-def _native(name: str) -> Any:
-    """Returns a function of the module _thread, even if gevent has replaced it."""
-    monkey = sys.modules.get("gevent.monkey")
-    return monkey.get_original("_thread", name) if monkey else getattr(_thread, name)
-
-
 async def _resolve(host: str, port: int, *, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0) -> Any:
     """Replaces a loop's getaddrinfo(). Its executor fails during the exit, and with gevent it prevents the exit."""
     loop = asyncio.get_running_loop()
@@ -130,7 +124,7 @@ async def _resolve(host: str, port: int, *, family: int = 0, type: int = 0, prot
         with contextlib.suppress(RuntimeError):  # The loop has been closed.
             loop.call_soon_threadsafe(results.put_nowait, result)
 
-    _native("start_new_thread")(look_up, ())
+    native("start_new_thread")(look_up, ())
     if isinstance(result := await results.get(), Exception):
         raise result
     return result
@@ -191,7 +185,7 @@ class Session:
         self._failures = 0
         self._leaving = False
         self._pid = os.getpid()
-        self._ended = _native("allocate_lock")()  # It is held while the thread runs.
+        self._ended = native("allocate_lock")()  # It is held while the thread runs.
 
     @property
     def worker_id(self) -> str:
@@ -229,7 +223,7 @@ class Session:
         self._registrations += map(Registration, works[len(self._registrations):])
         if is_first and works:
             self._ended.acquire()
-            _native("start_new_thread")(self._run_thread, ())
+            native("start_new_thread")(self._run_thread, ())
             atexit.register(self.leave)  # Celery may exit without stopping its worker.
 
     def balance(self, waiting: Container[Attempt]) -> list[Attempt]:
@@ -299,11 +293,12 @@ class Session:
 
     def _run_thread(self) -> None:
         try:
-            asyncio.run(self._serve())
+            with contextlib.closing(LogThread()):
+                asyncio.run(self._serve())
         finally:
             self._ended.release()
         if "gevent.monkey" in sys.modules:  # greenlet crashes if a thread ends while the interpreter exits.
-            lock = _native("allocate_lock")()
+            lock = native("allocate_lock")()
             lock.acquire()
             lock.acquire()
 
