@@ -77,7 +77,8 @@ class LoggingNode(Fixture):
     def log_errors(self):
         self.config.write_text("log: [\n")
         self.node.process.send_signal(signal.SIGHUP)
-        self.client.status(timeout=30)
+        for _ in range(2):  # An iteration of the event loop handles its requests before its signals.
+            self.client.status(timeout=30)
 
     def dropped(self):
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
