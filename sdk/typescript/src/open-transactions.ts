@@ -13,11 +13,16 @@ const HAS_WRITTEN = `SELECT 1 WHERE txid_current_if_assigned() IS NOT NULL AND (
 const COMMIT_WAIT_MS = 5000;
 const WRITING_COMMAND = /^(INSERT|UPDATE|DELETE|MERGE) .*\b[1-9]\d*$/;
 const CLIENT_FILE = /[\\/]pg[\\/]lib[\\/]client\.js$/;
+const POOL_FILE = /[\\/]pg-pool[\\/]index\.js$/;
 
 interface PgClient {
   readonly connection?: Record<'once' | 'prependListener', (event: string, listener: (message: never) => unknown) => unknown>;
   readonly readyForQuery?: boolean;
   query(this: PgClient, ...args: unknown[]): Promise<{ rows: unknown[] }>;
+}
+
+interface PgPool {
+  connect(this: PgPool, ...args: unknown[]): unknown;
 }
 
 /** A stage, or the code of a handler outside its stages. It has the sessions in whose current transaction it has taken part. */
@@ -96,7 +101,24 @@ function callers(): readonly User[] {
   return handler ? ((store.stages as User[] | undefined) ?? [handler]) : [];
 }
 
-function wrap(prototype: PgClient): void {
+/** Makes a callback run for its caller. The driver would run it for the stage that has opened or released the client. */
+function bound(argument: unknown): unknown {
+  if (typeof argument !== 'function') return argument;
+  const store = current.getStore();
+  return function (this: unknown, ...args: unknown[]) {
+    return current.run(store, () => argument.apply(this, args) as unknown);
+  };
+}
+
+function wrapPool(prototype: PgPool): void {
+  const { connect } = prototype; // eslint-disable-line @typescript-eslint/unbound-method -- It is called with its receiver.
+  state.prototypes.add(prototype);
+  prototype.connect = function (...args) {
+    return connect.apply(this, args.map(bound));
+  };
+}
+
+function wrapClient(prototype: PgClient): void {
   const { query } = prototype; // eslint-disable-line @typescript-eslint/unbound-method -- It is called with its receiver.
   state.prototypes.add(prototype);
   prototype.query = function (...args) {
@@ -105,7 +127,7 @@ function wrap(prototype: PgClient): void {
       state.sessions.set(this, session);
       session.add(user);
     }
-    return query.apply(this, args);
+    return query.apply(this, args.map(bound));
   };
 }
 
@@ -115,7 +137,9 @@ export function watchDrivers(): void {
   const cache = (Module as { _cache?: NodeJS.Dict<{ exports: unknown }> })._cache ?? {};
   state.hasSearched = true;
   for (const file in cache) {
-    const prototype = file.endsWith('client.js') && CLIENT_FILE.test(file) && (cache[file]?.exports as { prototype?: PgClient } | undefined)?.prototype;
+    const wrap = file.endsWith('client.js') ? CLIENT_FILE.test(file) && wrapClient : file.endsWith('index.js') && POOL_FILE.test(file) && wrapPool;
+    if (!wrap) continue;
+    const prototype = (cache[file]?.exports as { prototype?: PgClient & PgPool } | undefined)?.prototype;
     if (prototype && !state.prototypes.has(prototype)) wrap(prototype);
   }
 }

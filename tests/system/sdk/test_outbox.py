@@ -53,6 +53,7 @@ def check_stages(c, w, driver, name, python):
         cases.append(("save() during the transaction of another branch", ["branch"], ("completed", False, 0, 2)))
     if driver == "pg":
         cases.append(("a change in a SELECT", ["hidden"], refused))
+        cases.append(("another caller's transaction in callbacks", ["callbacks"], ("completed", False, 0, 1)))
     elif "async" not in driver:
         cases += [(f"a synchronous handler, {case}", [case, "staged_blocking"], refused) for case in ("open", "sqlite")]
     if driver == "psycopg":

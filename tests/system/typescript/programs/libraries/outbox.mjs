@@ -82,6 +82,24 @@ const staged = app.task('staged', { resumable: true, retry: 1 }, async ({ case: 
     const saved = hasWritten.then(() => stage('fast', commit));
     return stage('slow', () => transaction((client) => write(client, kind).then(fast).then(() => saved)));
   }
+  if (kind === 'callbacks') {
+    // One stage opens and releases the only client, whose callbacks then run a transaction of the handler.
+    const single = new pg.Pool({ max: 1, allowExitOnIdle: true });
+    let acquired;
+    const hasClient = new Promise((resolve) => (acquired = resolve));
+    const insert = `INSERT INTO ${name}_writes VALUES ('${kind}')`;
+    const written = hasClient.then(() => new Promise((resolve) => {
+      single.connect((_, client) => client.query('BEGIN', () => client.query(insert, () => resolve(client))));
+    }));
+    await stage('release', async () => {
+      const client = await single.connect();
+      acquired();
+      await new Promise(setImmediate);
+      client.release();
+      await written;
+    });
+    return written.then((client) => client.query('COMMIT').then(() => client.release()));
+  }
   if (kind === 'branch') {
     await commit();
     let saved;
