@@ -115,8 +115,9 @@ def migrate(old, new, queues, **options):
 
 def move(app, old, new, served):
     """Calls move_tasks() as if the new workers read the queues `served`. Returns its result or its error's text."""
-    replies = [{}, {"new@test": [{"name": name} for name in served]}]
-    with unittest.mock.patch.object(transport._move, "_workers", side_effect=replies):
+    replies = [[], [("new@test", [{"name": name} for name in served])],
+               [("new@test", {"broker": {"transport_options": app.conf.broker_transport_options}})]]
+    with unittest.mock.patch.object(transport._move, "_ask", side_effect=replies):
         try:
             return transport.move_tasks(app, old.conf.broker_url, new.conf.broker_url)
         except sdk.ChronosError as error:
@@ -277,6 +278,26 @@ def test_transport_options(c, b):
         c.check("unacknowledged tasks are reported", "has not returned: 3" in error, error)
 
 
+def test_options_of_new_workers(c, b):
+    b.reset()
+    workers = [b.start("new", b.redis, queue) for queue in ("celery", "bulk")]
+
+    def move_with(**options):
+        app = celery.Celery(set_as_current=False, broker_transport_options=options)
+        return str(raised(lambda: transport.move_tasks(app, b.chronos.conf.broker_url, b.redis.conf.broker_url)))
+
+    note(b.chronos, "x", priority=5, countdown=600 * 86400).delay()
+    error = move_with(priority_steps=list(range(10)), visibility_timeout=700 * 86400)
+    c.check("no task moves to a key that a worker does not read",
+            "new@test has the priority_steps" in error and not b.messages(b.redis), error)
+    error = move_with(visibility_timeout=700 * 86400)
+    c.check("the worker's visibility timeout applies if it is below the caller's",
+            "raise visibility_timeout" in error and not b.messages(b.redis), error)
+    c.check("workers with the same name all count", "the new workers read bulk, celery;" in error, error)
+    for worker in workers:
+        stop(worker)
+
+
 def test_omitted_queues(c, b):
     b.reset()
     app, queues = b.chronos, ["forgotten", "full", "mail", "mail:bulk", "old@test.dq2"]
@@ -321,6 +342,10 @@ def test_tasks_that_stay(c, b):
     move(b.redis, b.redis, b.chronos, names)
     c.equal("a rejected task stays in its own queue, and is not routed again",
             [len(b.messages(app, [name])) for app in (b.redis, b.chronos) for name in names], [0, 1, 1, 1])
+
+    celery.Celery(broker=b.server.url, set_as_current=False, task_protocol=1).send_task("note", queue="legacy")
+    error = move(b.redis, b.redis, b.chronos, ["legacy"])
+    c.check("a message that cannot move is reported with the cause", "not a task of task_protocol 2" in error, error)
 
 
 def test_redis_password(c, b):
@@ -428,7 +453,8 @@ if __name__ == "__main__":
     del AsyncResult.__del__  # At the exit, it would wait for the Redis server, which has been stopped.
     brokers = Brokers()
     # The parts from test_source on leave running jobs, which move_tasks() reports.
-    checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_omitted_queues,
-                            test_transport_options, test_redis_password, test_destination, test_huge_chord, test_source,
-                            test_interrupted_source, test_revoking_many, test_tasks_that_stay, test_scoped_token),
+    checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_options_of_new_workers,
+                            test_omitted_queues, test_transport_options, test_redis_password, test_destination,
+                            test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
+                            test_tasks_that_stay, test_scoped_token),
                on_failure=brokers.print_logs)

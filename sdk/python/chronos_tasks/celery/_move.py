@@ -28,41 +28,60 @@ def move_tasks(app: Any, old: str, new: str, *, timeout: float = 5) -> int:
         drivers = source.transport.driver_type, destination.transport.driver_type
         if sorted(drivers) != ["chronos", "redis"]:
             raise ChronosError(f"one broker must be Redis and the other Chronos, but they are {' and '.join(drivers)}")
-        if workers := _workers(app, source, timeout):
-            raise ChronosError(f"the old broker has the workers {', '.join(sorted(workers))}; stop them first")
-        served = sorted({queue["name"] for queues in _workers(app, destination, timeout).values() for queue in queues})
+        if workers := _ask(app, source, "active_queues", timeout):
+            raise ChronosError(f"the old broker has the workers {', '.join(sorted(dict(workers)))}; stop them first")
+        workers = _ask(app, destination, "active_queues", timeout)
+        served = sorted({queue["name"] for _, queues in workers for queue in queues})
         if drivers[0] == "redis":
             redis, broker = Redis(source.default_channel), destination.transport.broker
             count = sum(redis.move(queue, broker) for queue in served)
             remaining, stranded = list(redis.remaining(served)), list(_stranded_jobs(broker, served))
         else:
             broker, channel = source.transport.broker, destination.default_channel
+            visibility_timeout = _check_options(channel, dict(workers), _ask(app, destination, "stats", timeout))
             remaining = []
-            count = sum(_move_jobs(broker, queue, channel, remaining) for queue in served)
+            count = sum(_move_jobs(broker, queue, channel, visibility_timeout, remaining) for queue in served)
             remaining += _remaining_jobs(broker)
             stranded = list(Redis(channel).stranded(served))
     if remaining or stranded:
         raise ChronosError("\n  ".join([
             f"the move is incomplete (tasks moved: {count}):", *(f"old broker: {text}" for text in remaining),
             *(f"new broker: {text}" for text in stranded),
-            f"start a new worker for each other queue; the new workers now read {', '.join(served) or 'no queue'}"]))
+            f"the new workers read {', '.join(served) or 'no queue'}; if a queue is missing, start a worker for it"]))
     return count
 
 
-def _workers(app: Any, connection: Any, timeout: float) -> dict[str, Any]:
-    """Returns the queues of each worker of a broker."""
+def _ask(app: Any, connection: Any, command: str, timeout: float) -> list[tuple[str, Any]]:
+    """Sends a control command, and returns each worker's name and reply. Several workers can have the same name."""
     mailbox = app.control.mailbox(connection)
     mailbox.producer_pool = None  # The pool would send the command to the application's own broker.
-    return {name: queues for reply in mailbox.multi_call("active_queues", timeout=timeout)
-            for name, queues in reply.items()}
+    return [item for reply in mailbox.multi_call(command, timeout=timeout) for item in reply.items()]
 
 
-def _move_jobs(broker: Broker, queue: str, channel: Any, problems: list[str]) -> int:
+def _check_options(channel: Any, workers: Iterable[str], stats: list[tuple[str, Any]]) -> float:
+    """Returns the lowest visibility timeout of `channel` and the workers. Each applies its own to all tasks in Redis.
+
+    Raises ChronosError if a worker may not read every key that `channel` writes.
+    """
+    reported = [(name, reply["broker"]["transport_options"]) for name, reply in stats if "broker" in reply]
+    if missing := sorted(set(workers) - set(dict(reported))):
+        raise ChronosError(f"the new workers {', '.join(missing)} have not replied to `inspect stats`; repeat the call")
+    lowest: float = channel.visibility_timeout
+    for name, options in reported:
+        steps = options.get("priority_steps") or type(channel).priority_steps
+        if not set(channel.priority_steps) <= set(steps):
+            raise ChronosError(f"the new worker {name} has the priority_steps {steps}, but this application has "
+                               f"{channel.priority_steps}; give both the same broker_transport_options")
+        lowest = min(lowest, options.get("visibility_timeout") or type(channel).visibility_timeout)
+    return lowest
+
+
+def _move_jobs(broker: Broker, queue: str, channel: Any, visibility_timeout: float, problems: list[str]) -> int:
     """Moves a queue to Redis, except the tasks that Redis could run twice. Returns the number of moved tasks."""
     source, count, longest = _migration.Source(broker, queue), 0, 0.0
     while message := source.next():
         delay = eta_of(message) - time.time()
-        if delay >= channel.visibility_timeout and not message["headers"].get(REVOKED_HEADER):
+        if delay >= visibility_timeout and not message["headers"].get(REVOKED_HEADER):
             longest = max(longest, delay)
             continue
         channel._put(queue, message)
@@ -70,7 +89,7 @@ def _move_jobs(broker: Broker, queue: str, channel: Any, problems: list[str]) ->
         count += 1
     if longest:
         problems.append(f"a task of the queue {queue!r} is due in {longest:.0f} seconds, so Redis could run it twice; "
-                        "raise visibility_timeout above that, also in the new workers")
+                        "raise visibility_timeout above that, and restart all new workers")
     return count
 
 
@@ -138,7 +157,8 @@ class Redis:
         """Yields a description of each list that has tasks. Any element of one of `suspects` counts as a task."""
         for key in sorted(set(self._client.scan_iter(count=1000, _type="list")) - set(ignored)):
             if key in suspects or any(_task(self._client.lindex(key, end)) for end in (0, -1)):
-                yield f"the key {_shown(key)} has waiting messages: {self._client.llen(key)}"
+                cause = "" if _task(self._client.lindex(key, -1)) else "; the oldest is not a task of task_protocol 2"
+                yield f"the key {_shown(key)} has waiting messages: {self._client.llen(key)}{cause}"
 
     def stranded(self, served: list[str]) -> Iterator[str]:
         """Yields a description of each key that has tasks, except those of the queues `served`."""
