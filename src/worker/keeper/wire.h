@@ -68,7 +68,7 @@ struct keeper_order {
 
 enum keeper_news {
     KEEPER_RUNS = 1,    /* the program started; omitted if it exits at once */
-    KEEPER_TROUBLE = 2, /* output cannot be stored; see `error` */
+    KEEPER_TROUBLE = 2, /* output cannot be stored, or with -EAGAIN, there is no watchdog */
     KEEPER_ENDED = 3,   /* no process remains; the result and the output's tail follow */
     KEEPER_SPARE = 4    /* the idle keeper's reply to STAY; consists only of the type */
 };

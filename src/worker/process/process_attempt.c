@@ -304,6 +304,11 @@ static void take_news(struct process_attempt *a, const uint8_t *message, size_t 
         a->env->on_runs(a->env->arg, &a->base, s.pid, s.start_ticks);
         break;
     case KEEPER_TROUBLE:
+        if (s.error == -EAGAIN) {
+            a->env->on_trouble(
+                a->env->arg, "cannot create a thread to supervise a job; raise the limit on tasks");
+            break;
+        }
         log_warn(a->env->log, "cannot store job output", "job=%s error=\"%s\"", a->base.ref.job_id,
                  err_name(s.error));
         (void) snprintf(why, sizeof(why), "cannot store job output: %s", err_name(s.error));
