@@ -27,7 +27,7 @@ if not (all(map(shutil.which, ("redis-check-rdb", "jq"))) and importlib.util.fin
 
 Redis = importlib.import_module("celery_generated.brokers").Redis
 transport = importlib.import_module("chronos_tasks.celery")
-CANCEL, COPY, MOVE, REPEAT = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")
+CANCEL, COPY, MOVE = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")
 DISTANT = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=400)
 
 
@@ -68,13 +68,13 @@ class Brokers:
         checks.wait_for(lambda: " ready." in path.read_text(), SECONDS, 0.1)
         return worker
 
-    def shell(self, c, commands, old, new):
-        """Runs commands of the guide, and returns their output."""
+    def shell(self, c, commands, old, new, status=0):
+        """Runs commands of the guide, requires the exit status `status`, and returns their output."""
         env = {**self.env, "OLD": old.conf.broker_url, "NEW": new.conf.broker_url}
         code, output, errors = processes.run(["bash", "-eo", "pipefail", "-c", commands], 3 * SECONDS, env=env,
                                              cwd=self.directory)
-        c.require(f"`{commands.splitlines()[0]}` succeeds", code == 0, output + errors)
-        return output
+        c.require(f"`{commands.splitlines()[0]}` exits with {status}", code == status, output + errors)
+        return output + errors
 
     def take(self, queue):
         """Receives one job as a worker, and never reports its outcome."""
@@ -129,7 +129,10 @@ def note(app, key, **options):
 
 
 def follow_procedure(c, b, old, new):
-    """Moves a running application. No old worker reads the queue `bulk`, so its backlog is certain to remain."""
+    """Moves a running application. No old worker reads the queue `bulk`, so its backlog is certain to remain.
+
+    The new worker starts with a wrong queue, and forgets the revoked ids when it is restarted with the right ones.
+    """
     b.reset()
     if old is b.chronos:  # Only the cluster knows of this revocation.
         note(old, "revoked-early", queue="bulk").delay().revoke()
@@ -149,7 +152,7 @@ def follow_procedure(c, b, old, new):
     old.control.revoke([result.id for result in revoked], reply=True, limit=1, timeout=SECONDS)
     checks.wait_for(lambda: {"a-3", "b-3", "retry-2", "link-0", "member-0"} <= set(b.ledger()), SECONDS, 0.1)
 
-    new_worker = b.start("new", new, "celery,bulk")
+    new_worker = b.start("new", new, "wrong")
     note(new, "switched").delay()
     new.control.revoke(revoked_later.id, reply=True, limit=1, timeout=SECONDS)
     b.shell(c, CANCEL, old, new)
@@ -157,9 +160,13 @@ def follow_procedure(c, b, old, new):
     error = raised(lambda: transport.move_tasks(new, old.conf.broker_url, new.conf.broker_url))
     c.check("nothing moves while an old worker is alive", "has the workers old@test" in str(error), error)
     stop(old_worker)
+    output = b.shell(c, MOVE, old, new, status=1)
+    c.check("a queue without a new worker is reported", "'bulk' has waiting" in output, output)
+    stop(new_worker)
+    new_worker = b.start("new", new, "celery,bulk")
     b.shell(c, MOVE, old, new)
     if new is b.chronos:
-        b.shell(c, REPEAT, old, new)
+        b.shell(c, MOVE, old, new)
     c.equal("the old broker is empty", b.messages(old), [])
 
     (b.directory / "stop").touch()

@@ -89,7 +89,7 @@ def _move_jobs(broker: Broker, queue: str, channel: Any, visibility_timeout: flo
         count += 1
     if longest:
         problems.append(f"a task of the queue {queue!r} is due in {longest:.0f} seconds, so Redis could run it twice; "
-                        "raise visibility_timeout above that, and restart all new workers")
+                        "raise visibility_timeout above that, and restart the new workers one at a time")
     return count
 
 
