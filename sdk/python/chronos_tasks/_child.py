@@ -28,6 +28,7 @@ from ._calls import log
 from ._channel import ISOLATION, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, frame, unframe
 from ._checkpoint import ENDED
 from ._handler import Ending
+from ._log_watchdog import watched
 from ._process import Program
 from ._programs import TAG_VARIABLE, find_tagged, kill_descendants, kill_tagged, log_detached, repeat_kill
 from ._stages import KILL_SOON
@@ -168,7 +169,8 @@ class Child:
         self._stop = mmap.mmap(-1, STOP.size)
         pool.descriptors.remember(
             self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), own_replies.fileno(), self._tie)
-        sys.stdout.flush()
+        with watched():
+            sys.stdout.flush()
         parent = os.getpid()
         try:
             self.pid = os.fork()

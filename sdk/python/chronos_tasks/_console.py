@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import Any, TextIO, cast
 
 from ._calls import log
+from ._log_watchdog import watched
 
 BUFFER_BYTES = 2 ** 20
 RETRY_INTERVAL = 0.1
@@ -70,7 +71,8 @@ class _BufferedPipe:
             self._is_retrying = False
         if dropped:
             log.warning("%d log lines were dropped, because the output was blocked", dropped)
-        self.flush()
+        with watched():  # A handler process can fill the pipe between the check and the write.
+            self.flush()
 
 
 def _is_pipe(stream: TextIO | None) -> bool:

@@ -17,6 +17,7 @@ from typing import NoReturn
 
 from ._calls import log
 from ._child import OwnDescriptors
+from ._log_watchdog import watched
 from ._relay import DATABASE_TIMEOUT, RETRY_MIN
 from ._system import detach, leave
 
@@ -71,7 +72,8 @@ class Supervisor:
         return os.waitstatus_to_exitcode(status)
 
     def _start(self) -> None:
-        sys.stdout.flush()
+        with watched():
+            sys.stdout.flush()
         parent = os.getpid()
         tie, self._tie = os.pipe()
         try:

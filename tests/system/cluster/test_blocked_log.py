@@ -35,6 +35,35 @@ app = App("blocked", edition=2)
 def fail():
     raise ValueError
 """
+HANGING_APP = """
+import os
+import time
+from chronos_tasks import App
+
+app = App("blocked", edition=2)
+
+
+@app.task
+def fail():
+    raise ValueError
+
+
+@app.task
+def hang():
+    os.symlink(str(os.getpid()), "pid")
+    time.sleep(600)
+"""
+# A printed line stays in the buffer of standard output, which the worker flushes before it forks.
+PRINTING_HANDLER = """
+import logging
+
+class Printer(logging.Handler):
+    def emit(self, record):
+        print(self.format(record))
+
+logging.basicConfig(level=logging.INFO, handlers=[Printer()])
+"""
+GEVENT = "from gevent import monkey; monkey.patch_all()"
 
 
 def pipe():
@@ -177,5 +206,41 @@ def test_python_worker(c):
     w.cluster.stop()
 
 
+def check_time_limit(c, setup):
+    """The worker logs a failure to a frozen file while another handler runs."""
+    def has_exited(pid):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/stat") as file:
+            return file.read().rpartition(")")[2].split()[0] == "Z"
+        return True
+
+    w = Fixture(1, workers=False)
+    (w.dir / "blocked.py").write_text(HANGING_APP)
+    env = {"PATH": os.environ["PATH"], "PYTHONPATH": ROOT / "sdk/python", "CHRONOS_ADDRESS": w.node.address}
+    program = f"{setup}\nfrom chronos_tasks.__main__ import main; main()"
+    with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
+        worker = processes.start([sys.executable, "-B", "-c", program, "blocked:app", "-p", "2"], cwd=w.dir, env=env,
+                                 stdout=log, stderr=log)
+        job = w.cli("run", "--task", "blocked:hang", "--timeout", "4s", "--kill-grace", "1s").strip()
+        checks.wait_for((w.dir / "pid").is_symlink, 20)
+        disk.freeze()
+        w.cli("run", "--task", "blocked:fail")
+        c.check("the handler is killed while the log hangs",
+                checks.poll_for(lambda: has_exited(os.readlink(w.dir / "pid")), 20))
+        disk.thaw()
+        c.equal("its job fails", w.wait(job).state, rpc.FAILED)
+        worker.terminate()
+        c.equal("the worker stops", worker.wait(20), 0)
+    w.cluster.stop()
+
+
+def test_time_limit_with_gevent(c):
+    check_time_limit(c, GEVENT)
+
+
+def test_time_limit_with_printed_log(c):
+    check_time_limit(c, PRINTING_HANDLER)
+
+
 if __name__ == "__main__":
-    checks.run(test_lasting_block, test_exit, test_blocked_exit, test_frozen_file, test_python_worker)
+    checks.run(test_lasting_block, test_exit, test_blocked_exit, test_frozen_file, test_python_worker,
+               test_time_limit_with_gevent, test_time_limit_with_printed_log)
