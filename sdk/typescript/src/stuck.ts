@@ -1,15 +1,31 @@
 // Examines and ends a worker's process whose main thread is blocked. Thread: the poller.
-import { writeSync } from 'node:fs';
 import type * as inspector from 'node:inspector';
+import { Worker as Thread } from 'node:worker_threads';
 import { kill, killDescendants } from './kill';
 
-/** Writes a warning to standard error. Unlike the console of a thread, it does not need the main thread. */
+const WRITER_START_MS = 2000;
+const WRITE_MS = 500;
+const WRITER_SOURCE = `
+  const { line, step } = require('node:worker_threads').workerData;
+  const advance = () => (Atomics.add(step, 0, 1), Atomics.notify(step, 0));
+  advance();
+  try { require('node:fs').writeSync(2, line); } finally { advance(); }`;
+
+/**
+ * Writes a warning to standard error. Unlike the console of a thread, it does not need the main thread.
+ * The write has a thread of its own, so that a blocked log cannot prevent the kill that follows.
+ */
 export function warnDirectly(message: string): void {
+  const step = new Int32Array(new SharedArrayBuffer(4));
+  const workerData = { line: `chronos: ${message}\n`, step };
   try {
-    writeSync(2, `chronos: ${message}\n`);
+    // The thread fails if standard error is closed or full. Without `env`, it would load the modules of NODE_OPTIONS.
+    new Thread(WRITER_SOURCE, { eval: true, workerData, execArgv: [], env: {} }).on('error', () => undefined).unref();
   } catch {
-    // Standard error is closed or full.
+    return; // A process limit has been reached.
   }
+  Atomics.wait(step, 0, 0, WRITER_START_MS);
+  Atomics.wait(step, 0, 1, WRITE_MS);
 }
 
 /** Opens a session of the inspector, which can interrupt the main thread while it runs JavaScript. */

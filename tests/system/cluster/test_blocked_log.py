@@ -18,7 +18,7 @@ from tests.system.lib import mounts
 
 mounts.own_namespace()
 
-from tests.system.lib import checks, processes, rpc  # noqa: E402
+from tests.system.lib import checks, node_sdk, processes, rpc  # noqa: E402
 from tests.system.lib.cluster import BIN, ROOT  # noqa: E402
 from tests.system.lib.fixture import Fixture  # noqa: E402
 
@@ -64,6 +64,15 @@ class Printer(logging.Handler):
 logging.basicConfig(level=logging.INFO, handlers=[Printer()])
 """
 GEVENT = "from gevent import monkey; monkey.patch_all()"
+TYPESCRIPT_APP = """
+const { App } = require(process.argv[1]);
+const app = new App({ name: 'blocked', edition: 2 });
+app.task('hang', () => {
+  require('node:fs').writeFileSync('started', '');
+  for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
+});
+app.run();
+"""
 
 
 def pipe():
@@ -206,13 +215,15 @@ def test_python_worker(c):
     w.cluster.stop()
 
 
+def has_exited(pid):
+    """Returns True if the main thread of a process has ended. Another thread can still wait for a frozen disk."""
+    with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/stat") as file:
+        return file.read().rpartition(")")[2].split()[0] == "Z"
+    return True
+
+
 def check_time_limit(c, setup):
     """The worker logs a failure to a frozen file while another handler runs."""
-    def has_exited(pid):
-        with contextlib.suppress(FileNotFoundError, ProcessLookupError), open(f"/proc/{pid}/stat") as file:
-            return file.read().rpartition(")")[2].split()[0] == "Z"
-        return True
-
     w = Fixture(1, workers=False)
     (w.dir / "blocked.py").write_text(HANGING_APP)
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": ROOT / "sdk/python", "CHRONOS_ADDRESS": w.node.address}
@@ -241,6 +252,26 @@ def test_time_limit_with_printed_log(c):
     check_time_limit(c, PRINTING_HANDLER)
 
 
+def test_blocked_typescript_worker(c):
+    """The worker logs a warning before it kills itself."""
+    try:
+        node_sdk.build()
+    except SystemExit:  # It would skip the other parts too.
+        raise checks.Skip("the TypeScript SDK cannot be built") from None
+    w = Fixture(1, workers=False)
+    with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
+        worker = processes.start(["node", "-e", TYPESCRIPT_APP, node_sdk.SDK / "dist/index.cjs"], cwd=w.dir,
+                                 env={"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": w.node.address},
+                                 stdout=log, stderr=log)
+        w.cli("run", "--task", "blocked:hang", "--timeout", "1s", "--kill-grace", "1s")
+        checks.wait_for((w.dir / "started").exists, 20)
+        disk.freeze()
+        c.check("the worker is killed while the log hangs", checks.poll_for(lambda: has_exited(worker.pid), 20))
+        disk.thaw()
+        c.equal("its exit status", worker.wait(20), -signal.SIGKILL)
+    w.cluster.stop()
+
+
 if __name__ == "__main__":
     checks.run(test_lasting_block, test_exit, test_blocked_exit, test_frozen_file, test_python_worker,
-               test_time_limit_with_gevent, test_time_limit_with_printed_log)
+               test_time_limit_with_gevent, test_time_limit_with_printed_log, test_blocked_typescript_worker)
