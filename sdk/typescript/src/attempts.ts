@@ -29,6 +29,10 @@ interface Held {
   startedAt: number;
   /** The handler's process in isolated mode, or 0. */
   pid: number;
+  /** The tag of that process's programs. It is empty once the poller has killed them. */
+  processTag: string;
+  /** The poller kills the process at this time, unless the main thread has confirmed its own kill. */
+  killAt: number;
   /** The tag of an isolated handler's programs, once it has ended. It is empty if the handler has started none. */
   tag: string;
   progress: Progress | undefined;
@@ -58,6 +62,8 @@ interface Held {
 const ENDED_FRACTION = 0.9;
 /** It is asked to stop one grace period before that, but not before this fraction. */
 export const STOP_FRACTION = 0.775;
+/** The main thread has this long to kill the process of an abandoned attempt. */
+const MAIN_KILL_MS = 1000;
 const STOP_FIELDS: Record<StopCause, string> = {
   cancelled: '"outcome":"ATTEMPT_OUTCOME_CANCELLED"',
   timeout: '"outcome":"ATTEMPT_OUTCOME_FAILED","reason":"FAILURE_REASON_TIMEOUT"',
@@ -143,6 +149,8 @@ export class Attempts {
         receivedAt: now,
         startedAt: 0,
         pid: 0,
+        processTag: '',
+        killAt: Infinity,
         tag: '',
         progress: undefined,
         stages: undefined,
@@ -220,7 +228,7 @@ export class Attempts {
     else if (event.type === 'returning') this.startReturn(held, now);
     else if (event.type === 'failed') held.failure = event.outcome;
     else if (event.type === 'timedOut') held.timedOut = event;
-    else if (event.type === 'process') held.pid = event.pid;
+    else if (event.type === 'process') [held.pid, held.processTag] = [event.pid, event.tag];
     else if (event.type === 'tagged') held.tag = event.tag;
     else if (event.type === 'kept') this.exemptFromTimeout(held);
     else if (event.type === 'deferred') held.isDeferred = true;
@@ -313,6 +321,7 @@ export class Attempts {
    * handlers are asked to stop. The main thread is known to have been responsive at `respondedAt`.
    */
   tick(now: number, silentMs: number, shutdown: boolean, respondedAt: number): void {
+    const killed: Held[] = [];
     for (const held of this.started()) {
       const limits = assignmentOf(held);
       const { run_timeout_ms: timeoutMs = 0, kill_grace_ms: graceMs = 0, lost_after_ms: lostAfterMs = 0 } = limits;
@@ -320,13 +329,21 @@ export class Attempts {
       if (timeoutMs > 0 && now - held.startedAt >= timeoutMs) this.stop(held, 'timeout', now + graceMs);
       const leftMs = lostAfterMs > 0 ? lostAfterMs * ENDED_FRACTION - silentMs : Infinity;
       if (leftMs <= graceMs && silentMs >= lostAfterMs * STOP_FRACTION) this.stop(held, 'lost', now + leftMs);
-      // The main thread kills the process too, but it may be blocked.
-      if (leftMs <= 0 && held.pid) killGroup(held.pid);
+      // The main thread kills the process too, but it may be blocked, for example in a write to its log.
+      if ((leftMs <= 0 || now >= held.killAt) && held.pid && held.processTag) {
+        killGroup(held.pid);
+        killed.push(held);
+      }
       if (shutdown) this.stop(held, 'shutdown', now + Math.min(graceMs, SHORT_GRACE_MS));
       // If the event loop is blocked, any of the running handlers can be the cause, so none is charged with a timeout.
       const isShared = this.running > 1 || this.options.hasSiblings;
       const mayBeInnocent = held.stop === 'timeout' && isShared && respondedAt < held.abandonAt;
       if (held.stop && now >= held.abandonAt && !mayBeInnocent && !held.isAbandoned) this.abandon(held, held.stop);
+    }
+    // The search for orphaned programs is slow, so it follows the other kills.
+    for (const held of killed) {
+      killIsolated(held.pid, held.processTag);
+      held.processTag = '';
     }
   }
 
@@ -369,6 +386,7 @@ export class Attempts {
     this.toMain({ type: 'abandon', serial: held.serial, cause });
     if (!held.isDeferred) this.toMain({ type: 'log', message: `${problem}; ${action}. Make it observe ctx.signal.` });
     held.isAbandoned = true;
+    held.killAt = performance.now() + MAIN_KILL_MS;
   }
 
   private release(held: Held, message: string): void {

@@ -116,7 +116,7 @@ export class Pool implements Runner {
     if (!member) throw new Error('no handler process is idle');
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
-    this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0 });
+    this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0, tag: this.tagOf(member, serial) });
     this.sendDrain(member);
     this.send(member, { type: 'run', serial, assignment: { ...assignment, sent_at_ms: monotonicMs() } });
   }
@@ -277,6 +277,9 @@ export class Pool implements Runner {
     if (isRunning) killTree(member.child);
     this.retire(member);
   }
+
+  /** Returns the tag of the programs that must end if an attempt is stopped. */
+  protected readonly tagOf: (member: Member, serial: number) => string = ({ tag }) => tag;
 
   /** Kills all programs that the process has started, including those that have left its process group. */
   protected killPrograms({ child, tag }: Member): void {

@@ -174,8 +174,8 @@ export type AttemptEvent =
   | { type: 'failed'; serial: number; outcome: Outcome<never> }
   /** The failure hooks start after a timeout. `isFinal` is true if the handler has thrown Final. */
   | { type: 'timedOut'; serial: number; isFinal: boolean }
-  /** The attempt runs in this process. */
-  | { type: 'process'; serial: number; pid: number }
+  /** The attempt runs in this process, and its programs inherit the tag. */
+  | { type: 'process'; serial: number; pid: number; tag: string }
   /** The isolated handler has ended. If the attempt counts as stopped, the programs with this tag must end too. */
   | { type: 'tagged'; serial: number; tag: string }
   /** The handler has ended before any request to stop, so its programs continue. */

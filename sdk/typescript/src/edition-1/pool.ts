@@ -13,6 +13,8 @@ export function endLeftovers(attempt: Attempt): Pick<Finished, 'isClean' | 'hasP
 }
 
 export class TrackingPool extends Pool {
+  protected override readonly tagOf = ({ tag }: Member, serial: number): string => attemptTag(tag, serial);
+
   protected override finished(member: Member, serial: number, { outcome, isRunning, isClean, hasPrograms, rssBytes }: Finished): void {
     if (hasPrograms) this.host.post({ type: 'tagged', serial, tag: attemptTag(member.tag, serial) });
     // The handler has outlasted its grace period, and must not overlap with a retry.
