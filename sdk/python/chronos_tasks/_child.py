@@ -14,7 +14,6 @@ import os
 import selectors
 import signal
 import socket
-import sys
 import time
 import traceback
 from collections import deque
@@ -28,9 +27,9 @@ from ._calls import log
 from ._channel import ISOLATION, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, frame, unframe
 from ._checkpoint import ENDED
 from ._handler import Ending
-from ._log_watchdog import watched
+from ._log_watchdog import fork, watched
 from ._process import Program
-from ._programs import TAG_VARIABLE, find_tagged, kill_descendants, kill_tagged, log_detached, repeat_kill
+from ._programs import TAG_VARIABLE, find_tagged, kill, kill_descendants, kill_tagged, log_detached, repeat_kill
 from ._stages import KILL_SOON
 from ._system import close_terminal_input, detach, leave
 
@@ -169,11 +168,9 @@ class Child:
         self._stop = mmap.mmap(-1, STOP.size)
         pool.descriptors.remember(
             self._channel.fileno(), self._tickets_in.fileno(), self._alerts.fileno(), own_replies.fileno(), self._tie)
-        with watched():
-            sys.stdout.flush()
         parent = os.getpid()
         try:
-            self.pid = os.fork()
+            self.pid = fork()
             if self.pid == 0:
                 link = Link(channel, self._tickets_out, alerts, replies, self._stop, pool.status)
                 self._main(main, link, parent, tie)
@@ -324,6 +321,13 @@ class Child:
             kill_descendants(self.pid, self._kept)
             os.killpg(self.pid, signal.SIGKILL)
 
+    def kill_orphans(self) -> None:
+        """Kills the detached programs of a process that has died, without waiting. Another thread can call it."""
+        killed: set[int] = set()
+        while found := set(find_tagged(self._tag)) - killed:
+            kill(found)
+            killed |= found
+
     def _kill_group(self) -> None:
         self.killed = True
         with contextlib.suppress(ProcessLookupError, PermissionError):
@@ -450,4 +454,5 @@ class Child:
         if any(code or attempt.state is not State.EXITING for attempt in self.attempts.values()) and (
                 found := find_tagged(self._tag)):
             log_detached(self.pid, found)
-            repeat_kill(functools.partial(kill_tagged, self._tag))
+            with watched():  # A program that waits for a hung disk does not exit.
+                repeat_kill(functools.partial(kill_tagged, self._tag))

@@ -6,19 +6,33 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import dataclasses
 import logging
 import os
+import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 
 from . import _gevent
 from ._calls import log
 
-DELAY = 0.5  # A call counts as blocked after this many seconds.
+DELAY = 0.5  # The loop counts as blocked this many seconds after the first watched call of an iteration.
 INTERVAL = 0.02
 EXIT_CHECKS_MAX = 100
 
-_supervisors: dict[asyncio.AbstractEventLoop, tuple[Callable[[], bool], Callable[[], None]]] = {}
+
+@dataclasses.dataclass
+class _Supervisor:
+    is_needed: Callable[[], bool]
+    supervise: Callable[[], None]
+    blocked_at: float | None = None  # It is None until the loop's current iteration makes a watched call.
+
+    def reset(self) -> None:
+        self.blocked_at = None
+
+
+_supervisors: dict[asyncio.AbstractEventLoop, _Supervisor] = {}
 
 
 @contextlib.contextmanager
@@ -43,12 +57,12 @@ def _in_thread(function: Callable[[], None]) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _watchdog(supervise: Callable[[], None]) -> Iterator[None]:
-    """Calls the function periodically in another thread, if the block takes long. No call outlasts the block."""
+def _watchdog(supervise: Callable[[], None], delay: float) -> Iterator[None]:
+    """Calls the function periodically in another thread, starting after the delay. No call outlasts the block."""
     in_block = _gevent.native_lock()
 
     def watch() -> None:
-        timeout = DELAY
+        timeout = delay
         while not in_block.acquire(timeout=timeout):
             supervise()
             timeout = INTERVAL
@@ -62,12 +76,32 @@ def _watchdog(supervise: Callable[[], None]) -> Iterator[None]:
 
 
 def watched() -> contextlib.AbstractContextManager[None]:
-    """Returns a context for a write that may block. It has an effect only on a loop that is in watching_logs()."""
+    """Returns a context for a call that may block. It has an effect only on a loop that is in watching_logs()."""
     try:
-        is_needed, supervise = _supervisors[asyncio.get_running_loop()]
+        loop = asyncio.get_running_loop()
+        supervisor = _supervisors[loop]
     except (RuntimeError, KeyError):  # The caller can be another thread, or a forked process.
         return contextlib.nullcontext()
-    return _watchdog(supervise) if is_needed() else contextlib.nullcontext()
+    if not supervisor.is_needed():
+        return contextlib.nullcontext()
+    now = time.monotonic()
+    if supervisor.blocked_at is None:  # Many slow calls in a row block the loop like a single long one.
+        supervisor.blocked_at = now + DELAY
+        loop.call_soon(supervisor.reset)
+    return _watchdog(supervisor.supervise, max(supervisor.blocked_at - now, 0))
+
+
+def fork() -> int:
+    """Flushes standard output, and calls os.fork().
+
+    A library's hook for forks, such as that of loguru, can wait for a thread that is blocked in a write to the log.
+    Without another thread there is no such wait, and the watchdog would make Python warn of the fork.
+    """
+    with watched():
+        sys.stdout.flush()
+    has_threads = threading.active_count() > 1 and not _gevent.has_patched_threads()
+    with watched() if has_threads else contextlib.nullcontext():
+        return os.fork()
 
 
 @contextlib.contextmanager
@@ -81,7 +115,7 @@ def watching_logs(is_needed: Callable[[], bool], supervise: Callable[[], None]) 
             type(log).handle(log, record)
 
     loop = asyncio.get_running_loop()
-    _supervisors[loop] = is_needed, supervise
+    _supervisors[loop] = _Supervisor(is_needed, supervise)
     vars(log)["handle"] = handle
     try:
         yield

@@ -25,6 +25,7 @@ from ._child import Child, OwnDescriptors
 from ._errors import ChronosError
 from ._execute import failure_hooks
 from ._handler import Ending, failure
+from ._log_watchdog import watched
 from ._process import Crash, Program, crash_context, needs_failure_hooks, report_crashes
 
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
@@ -252,5 +253,6 @@ class Pool(abc.ABC):
                 child.kill()
                 with contextlib.suppress(ProcessLookupError):  # gevent reaps a child as soon as it exits.
                     os.kill(child.pid, signal.SIGKILL)  # It may not have its own process group yet.
-                child.reap(block=True)
+                with watched():  # The process can wait for a hung disk, while other pools still run handlers.
+                    child.reap(block=True)
             self.children.clear()

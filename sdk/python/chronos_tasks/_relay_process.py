@@ -10,14 +10,13 @@ import contextlib
 import os
 import select
 import signal
-import sys
 import time
 from collections.abc import Callable, Iterator
 from typing import NoReturn
 
 from ._calls import log
 from ._child import OwnDescriptors
-from ._log_watchdog import watched
+from ._log_watchdog import fork
 from ._relay import DATABASE_TIMEOUT, RETRY_MIN
 from ._system import detach, leave
 
@@ -72,13 +71,11 @@ class Supervisor:
         return os.waitstatus_to_exitcode(status)
 
     def _start(self) -> None:
-        with watched():
-            sys.stdout.flush()
         parent = os.getpid()
         tie, self._tie = os.pipe()
         try:
             self._descriptors.remember(self._tie)
-            self._pid = os.fork()
+            self._pid = fork()
             if self._pid == 0:
                 self._main(parent, tie)
         except OSError:

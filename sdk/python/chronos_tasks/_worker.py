@@ -637,12 +637,15 @@ class Session:
 
     def kill_overdue(self) -> None:
         """Kills the processes of overdue attempts. It runs in another thread, while the loop is blocked."""
-        for child in list(self.pool.children):
-            if not (child.killed or child in self._killed_overdue) and any(
-                    map(self._is_overdue, list(child.attempts.values()))):
-                self._killed_overdue.add(child)
+        overdue = [child for child in list(self.pool.children)
+                   if child not in self._killed_overdue and any(map(self._is_overdue, list(child.attempts.values())))]
+        self._killed_overdue.update(overdue)
+        for child in overdue:
+            if not child.killed:
                 self._loop.call_soon_threadsafe(self._tick)  # It records the cause, so that the exit is no crash.
                 child.kill_unrecorded()
+        for child in overdue:  # The process may have crashed. This search is slow, so it follows the other kills.
+            child.kill_orphans()
 
     def _check_limits(self, attempt: Attempt, now: float) -> None:
         if now >= attempt.kill_at and self.pool.end_overdue(attempt, now):

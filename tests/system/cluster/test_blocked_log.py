@@ -37,6 +37,7 @@ def fail():
 """
 HANGING_APP = """
 import os
+import subprocess
 import time
 from chronos_tasks import App
 
@@ -52,6 +53,49 @@ def fail():
 def hang():
     os.symlink(str(os.getpid()), "pid")
     time.sleep(600)
+
+
+@app.task
+def crash():
+    program = subprocess.Popen(["sleep", "600"], start_new_session=True)
+    os.symlink(str(program.pid), "pid")
+    while not os.path.exists("frozen"):
+        time.sleep(0.01)
+    os._exit(1)
+"""
+# Like loguru with enqueue=True, it writes in a thread, and a fork waits for the write.
+THREADED_HANDLER = """
+import logging, os, threading
+
+lock = threading.Lock()
+os.register_at_fork(before=lock.acquire, after_in_parent=lock.release, after_in_child=lock.release)
+
+def write(line):
+    os.write(2, line.encode())
+    lock.release()
+
+class Threaded(logging.Handler):
+    def emit(self, record):
+        lock.acquire()
+        threading.Thread(target=write, args=[self.format(record)]).start()
+
+logging.basicConfig(level=logging.INFO, handlers=[Threaded()])
+"""
+# After a failure, the worker's loop makes an endless series of calls, none of which takes long.
+SLOW_HANDLER = """
+import logging, os, time
+
+class Slow(logging.Handler):
+    def emit(self, record):
+        time.sleep(0.1)
+
+class Logger(logging.Logger):
+    def warning(self, *args):
+        while not os.path.exists("thawed"):
+            super().warning(*args)
+
+logging.basicConfig(level=logging.INFO, handlers=[Slow()])
+logging.getLogger("chronos_tasks").__class__ = Logger
 """
 # A printed line stays in the buffer of standard output, which the worker flushes before it forks.
 PRINTING_HANDLER = """
@@ -72,6 +116,19 @@ app.task('hang', () => {
   for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
 });
 app.run();
+"""
+# The main process blocks in its own log, while a handler and its orphaned program ignore the time limit.
+ISOLATED_APP = """
+const fs = require('node:fs');
+const app = new (require(process.argv[2]).App)({ name: 'blocked', edition: Number(process.argv[3]) });
+process.on('SIGUSR2', () => console.error('a line'));
+app.task('hang', () => {
+  const command = 'setsid sleep 600 >/dev/null 2>&1 & echo $!';
+  fs.symlinkSync(require('node:child_process').execSync(command, { encoding: 'utf8' }).trim(), 'program');
+  fs.symlinkSync(String(process.pid), 'pid');
+  return new Promise(() => undefined);
+});
+app.run({ isolate: true, concurrency: 1 });
 """
 
 
@@ -222,7 +279,7 @@ def has_exited(pid):
     return True
 
 
-def check_time_limit(c, setup):
+def check_time_limit(c, setup, task="hang"):
     """The worker logs a failure to a frozen file while another handler runs."""
     w = Fixture(1, workers=False)
     (w.dir / "blocked.py").write_text(HANGING_APP)
@@ -231,13 +288,15 @@ def check_time_limit(c, setup):
     with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
         worker = processes.start([sys.executable, "-B", "-c", program, "blocked:app", "-p", "2"], cwd=w.dir, env=env,
                                  stdout=log, stderr=log)
-        job = w.cli("run", "--task", "blocked:hang", "--timeout", "4s", "--kill-grace", "1s").strip()
+        job = w.cli("run", "--task", f"blocked:{task}", "--timeout", "4s", "--kill-grace", "1s").strip()
         checks.wait_for((w.dir / "pid").is_symlink, 20)
         disk.freeze()
+        (w.dir / "frozen").touch()
         w.cli("run", "--task", "blocked:fail")
-        c.check("the handler is killed while the log hangs",
+        c.check("the handler or its program is killed while the log hangs",
                 checks.poll_for(lambda: has_exited(os.readlink(w.dir / "pid")), 20))
         disk.thaw()
+        (w.dir / "thawed").touch()
         c.equal("its job fails", w.wait(job).state, rpc.FAILED)
         worker.terminate()
         c.equal("the worker stops", worker.wait(20), 0)
@@ -252,12 +311,51 @@ def test_time_limit_with_printed_log(c):
     check_time_limit(c, PRINTING_HANDLER)
 
 
-def test_blocked_typescript_worker(c):
-    """The worker logs a warning before it kills itself."""
+def test_time_limit_with_threaded_log(c):
+    check_time_limit(c, THREADED_HANDLER)
+
+
+def test_time_limit_with_slow_log(c):
+    check_time_limit(c, SLOW_HANDLER)
+
+
+def test_program_of_crashed_handler(c):
+    check_time_limit(c, "", "crash")
+
+
+def build_typescript_sdk():
     try:
         node_sdk.build()
     except SystemExit:  # It would skip the other parts too.
         raise checks.Skip("the TypeScript SDK cannot be built") from None
+
+
+def test_isolated_typescript_handler(c):
+    build_typescript_sdk()
+    for edition, task in ("1", "hang"), ("2", "blocked:hang"):
+        w = Fixture(1, workers=False)
+        (w.dir / "worker.cjs").write_text(ISOLATED_APP)
+        with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
+            worker = processes.start(["node", "worker.cjs", node_sdk.SDK / "dist/index.cjs", edition], cwd=w.dir,
+                                     env={"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": w.node.address},
+                                     stdout=log, stderr=log)
+            job = w.cli("run", "--task", task, "--timeout", "3s", "--kill-grace", "1s").strip()
+            checks.wait_for((w.dir / "pid").is_symlink, 20)
+            disk.freeze()
+            worker.send_signal(signal.SIGUSR2)
+            pids = [os.readlink(w.dir / name) for name in ("pid", "program")]
+            c.check(f"in edition {edition}, the handler and its program are killed while the log hangs",
+                    checks.poll_for(lambda pids=pids: all(map(has_exited, pids)), 20))
+            disk.thaw()
+            c.equal("its job fails", w.wait(job).state, rpc.FAILED)
+            worker.terminate()
+            c.equal("the worker stops", worker.wait(20), 0)
+        w.cluster.stop()
+
+
+def test_blocked_typescript_worker(c):
+    """The worker logs a warning before it kills itself."""
+    build_typescript_sdk()
     w = Fixture(1, workers=False)
     with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
         worker = processes.start(["node", "-e", TYPESCRIPT_APP, node_sdk.SDK / "dist/index.cjs"], cwd=w.dir,
@@ -274,4 +372,6 @@ def test_blocked_typescript_worker(c):
 
 if __name__ == "__main__":
     checks.run(test_lasting_block, test_exit, test_blocked_exit, test_frozen_file, test_python_worker,
-               test_time_limit_with_gevent, test_time_limit_with_printed_log, test_blocked_typescript_worker)
+               test_time_limit_with_gevent, test_time_limit_with_printed_log, test_time_limit_with_threaded_log,
+               test_time_limit_with_slow_log, test_program_of_crashed_handler, test_isolated_typescript_handler,
+               test_blocked_typescript_worker)
