@@ -27,7 +27,10 @@ if not (all(map(shutil.which, ("redis-check-rdb", "jq"))) and importlib.util.fin
 
 Redis = importlib.import_module("celery_generated.brokers").Redis
 transport = importlib.import_module("chronos_tasks.celery")
-CANCEL, COPY, MOVE = manual.blocks(manual.section("docs/guide/celery.md", "Moving the tasks"), "sh")
+PROCEDURE = manual.section("docs/guide/celery.md", "Moving the tasks")
+FUNCTION, CANCEL, MOVE = manual.blocks(PROCEDURE, "sh")
+COPY = PROCEDURE.split("4. Run `")[1].split("`")[0]
+RESUME, = manual.blocks(manual.section("docs/guide/celery.md", "Going back"), "sh")
 DISTANT = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=400)
 
 
@@ -54,7 +57,8 @@ class Brokers:
 
     def reset(self):
         (self.directory / "ledger").write_text("")
-        (self.directory / "stop").unlink(missing_ok=True)
+        for name in "stop", "revoked.json":
+            (self.directory / name).unlink(missing_ok=True)
         self.server.client.flushall()
         self.broker.pending("CancelJobs", "pending_job_ids")
 
@@ -71,8 +75,8 @@ class Brokers:
     def shell(self, c, commands, old, new, status=0):
         """Runs commands of the guide, requires the exit status `status`, and returns their output."""
         env = {**self.env, "OLD": old.conf.broker_url, "NEW": new.conf.broker_url}
-        code, output, errors = processes.run(["bash", "-eo", "pipefail", "-c", commands], 3 * SECONDS, env=env,
-                                             cwd=self.directory)
+        code, output, errors = processes.run(["bash", "-eo", "pipefail", "-c", FUNCTION + commands], 3 * SECONDS,
+                                             env=env, cwd=self.directory)
         c.require(f"`{commands.splitlines()[0]}` exits with {status}", code == status, output + errors)
         return output + errors
 
@@ -202,6 +206,37 @@ def test_returning_to_redis(c, b):
     follow_procedure(c, b, b.chronos, b.redis)
 
 
+def test_going_back(c, b):
+    for old, new in (b.redis, b.chronos), (b.chronos, b.redis):
+        b.reset()
+        old_worker, new_worker = b.start("old", old, "celery"), b.start("new", new, "celery")
+        revoked = [(note(old, f"first-{n}", queue="bulk") | note(old, "revoked", queue="bulk")).delay() for n in (0, 1)]
+        old.control.revoke(revoked[0].id, reply=True, limit=1, timeout=SECONDS)
+        b.shell(c, COPY, old, new)
+        stop(old_worker)
+        new.control.revoke(revoked[1].id, reply=True, limit=1, timeout=SECONDS)
+        old_worker = b.start("again", old, "unused")
+        b.shell(c, RESUME.replace("QUEUE", "bulk").replace("WORKER", "again@test"), old, new)
+        checks.wait_for(lambda results=revoked: all(result.ready() for result in results), SECONDS, 0.1)
+        c.equal("a resumed worker knows the revocations from before and after its stop",
+                b.ledger(), {"first-0": ["again"], "first-1": ["again"]})
+        stop(old_worker)
+        stop(new_worker)
+
+
+def test_pauses(c, b):
+    for pause in ("queue", "pause", "mail"), ("queue", "pause", "mail", "--task", "note"), ("cluster", "pause"):
+        b.reset()
+        note(b.chronos, "x", queue="mail").delay()
+        b.chronos.send_task("other", queue="mail")
+        b.cluster.must(*pause)
+        error = move(b.redis, b.chronos, b.redis, ["mail"])
+        moved = [message["headers"]["task"] for message in b.messages(b.redis, ["mail"])]
+        c.equal(f"`{' '.join(pause)}` keeps its tasks in the cluster", moved, ["other"] if "--task" in pause else [])
+        b.cluster.must(*error.split("`")[1].split()[1:])
+        c.equal("they move after the command in the error", move(b.redis, b.chronos, b.redis, ["mail"]), 2 - len(moved))
+
+
 def test_source(c, b):
     b.reset()
     app = b.chronos
@@ -313,7 +348,6 @@ def test_omitted_queues(c, b):
     with unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: app):
         for queue in queues:
             note(app, "x" * 20000, queue=queue, countdown=600 if queue == "mail" else None).delay()
-    b.cluster.must("queue", "pause", "mail")
     with b.redis.connection_for_write() as connection:
         b.redis.amqp.queues["celery"](connection).declare()
     b.server.client.rpush("other-program", "1", "text")
@@ -460,7 +494,8 @@ if __name__ == "__main__":
     del AsyncResult.__del__  # At the exit, it would wait for the Redis server, which has been stopped.
     brokers = Brokers()
     # The parts from test_source on leave running jobs, which move_tasks() reports.
-    checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_options_of_new_workers,
+    checks.run(*checks.bind(brokers, test_leaving_redis, test_returning_to_redis, test_going_back,
+                            test_options_of_new_workers, test_pauses,
                             test_omitted_queues, test_transport_options, test_redis_password, test_destination,
                             test_huge_chord, test_source, test_interrupted_source, test_revoking_many,
                             test_tasks_that_stay, test_scoped_token),

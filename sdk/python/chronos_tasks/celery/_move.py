@@ -15,7 +15,7 @@ from kombu.utils import json
 
 from .._errors import ChronosError
 from . import _migration
-from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name
+from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name, task_name
 
 
 def move_tasks(app: Any, old: str, new: str, *, timeout: float = 5) -> int:
@@ -76,10 +76,28 @@ def _check_options(channel: Any, workers: Iterable[str], stats: list[tuple[str, 
     return lowest
 
 
+def _pauses(broker: Broker, queue: str) -> dict[str | None, str]:
+    """Returns the command that ends the pause of each paused task of a queue. The key None stands for all its tasks."""
+    name = safe_name(queue)
+    state = broker.call("GetQueue", name=name, period="ACTIVITY_PERIOD_HOUR")["queue"]
+    pauses: dict[str | None, str] = {task["task"]: f"chronos queue resume {name} --task {task['task']}"
+                                     for task in state.get("tasks", ()) if task.get("paused")}
+    if state["paused"]:
+        pauses[None] = f"chronos queue resume {name}"
+    elif broker.call("GetClusterStatus")["work_paused"]:
+        pauses[None] = "chronos cluster resume"
+    return pauses
+
+
 def _move_jobs(broker: Broker, queue: str, channel: Any, visibility_timeout: float, problems: list[str]) -> int:
-    """Moves a queue to Redis, except the tasks that Redis could run twice. Returns the number of moved tasks."""
+    """Moves a queue to Redis, except paused tasks and those that Redis could run twice. Returns the number moved."""
     source, count, longest = _migration.Source(broker, queue), 0, 0.0
+    pauses = _pauses(broker, queue)
+    blocking: set[str] = set()
     while message := source.next():
+        if resume := pauses.get(None) or pauses.get(task_name(message["headers"]["task"])):
+            blocking.add(resume)
+            continue
         delay = eta_of(message) - time.time()
         if delay >= visibility_timeout and not message["headers"].get(REVOKED_HEADER):
             longest = max(longest, delay)
@@ -87,6 +105,8 @@ def _move_jobs(broker: Broker, queue: str, channel: Any, visibility_timeout: flo
         channel._put(queue, message)
         source.acknowledge(message["properties"]["delivery_tag"])
         count += 1
+    problems += (f"the queue {queue!r} has paused tasks, which Redis would run; when they may run, use `{resume}`"
+                 for resume in sorted(blocking))
     if longest:
         problems.append(f"a task of the queue {queue!r} is due in {longest:.0f} seconds, so Redis could run it twice; "
                         "raise visibility_timeout above that, and restart the new workers one at a time")
