@@ -368,8 +368,9 @@ def lying_disk(directory, path):
     image = below + "/image"
     with open(image, "wb") as f:
         f.truncate(512 << 20)
-    subprocess.run(["mkfs.ext4", "-q", "-F", "-E", "nodiscard,lazy_itable_init=1,"
-                    "lazy_journal_init=1", "-J", "size=4", image], check=True)
+    # The journal gets its space now, because ext4 becomes read-only if a write to it fails.
+    subprocess.run(["env", "UNIX_IO_NOZEROOUT=1", "mkfs.ext4", "-q", "-F", "-E", "nodiscard,lazy_itable_init=1,"
+                    "lazy_journal_init=0", "-J", "size=4", image], check=True)
     mounts.loop(image, path, "loop,errors=continue")
     return below
 
