@@ -191,7 +191,7 @@ static const struct alarm_type {
                                              "the CA' in the manual describes")}},
     [ALARM_CLIENT_CERTIFICATE] = {"client_certificate", "node", "certificate", .per_object = true,
                                   .advice = {MANUAL("Give that client a new certificate")}},
-    [ALARM_WORKER_CERTIFICATE] = {"worker_certificate", "worker"},
+    [ALARM_WORKER_CERTIFICATE] = {.name = "worker_certificate", .subject = "worker"},
     [ALARM_WORKER_LOCKED_OUT] = {"worker_locked_out", "node", "worker", .per_object = true,
                                  .advice = {MANUAL("Restart it with --join and a new token from "
                                                    "\"chronos cluster join-token --for worker\"")}},
