@@ -260,12 +260,22 @@ static struct fsm_job *next_job(struct sched *s, struct fsm *f, int64_t now_ms) 
     return j;
 }
 
+static bool is_among(const struct fsm_queue *const *queues, size_t count,
+                     const struct fsm_queue *q) {
+    for (size_t i = 0; i < count; i++)
+        if (queues[i] == q)
+            return true;
+    return false;
+}
+
 /* Replaces *@job, which is next and would go to the round-robin worker @t, with the next job of the
- * queue that @t has served longest ago. A job never yields to one with less head start. Returns 0
- * or -ENOMEM. */
+ * queue that @t has served longest ago. A job never yields to one with less head start, and none
+ * overtakes a job of its own queue. Returns 0 or -ENOMEM. */
 static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *live,
                   struct worker_load *t, struct fsm_job **job) {
     uint64_t turn = worker_loads_turn(t, (*job)->lane->queue);
+    const struct fsm_queue *declined[ROTATION_GROUPS]; /* their next job could not be chosen */
+    size_t declined_count = 0;
     const struct fsm_job *passed;
     struct fsm_job *j;
     int r = 0;
@@ -277,7 +287,8 @@ static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *l
         struct worker_loads_choice c;
 
         s->loads.work += MOVE_WORK;
-        if (own_turn < turn && j->losses == 0 && j->seq > live->jobs_above) {
+        if (own_turn < turn && j->losses == 0 && j->seq > live->jobs_above &&
+            !is_among(declined, declined_count, j->lane->queue)) {
             r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &c);
             if (r == 0 && !c.entry) { /* otherwise such groups could use up every search */
                 r = set_aside(s, f, j, &c);
@@ -287,6 +298,8 @@ static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *l
                 fsm_job_head_start_ms(f, j) >= fsm_job_head_start_ms(f, *job)) {
                 *job = j;
                 turn = own_turn;
+            } else {
+                declined[declined_count++] = j->lane->queue;
             }
         }
         fsm_waitlist_park(f, FSM_WAITLIST_PASSED, j);

@@ -313,6 +313,22 @@ static void test_round_robin_with_priorities(void **state) {
     assert_order("0001010101");
 }
 
+/* Goal: if the next job of a queue cannot take a turn, a later job of that queue does not. */
+static void test_round_robin_keeps_the_order_of_a_queue(void **state) {
+    (void) state;
+    abilities = FSM_ROUND_ROBIN_WORD;
+    add_worker(0, 0, 1);
+    head_start_ms = 1000;
+    for (int i = 0; i < 3; i++)
+        (void) submit(0, 0, "");
+    head_start_ms = 0;
+    (void) submit(0, 1, "");
+    x.now_ms += 2000;
+    head_start_ms = 1000;
+    (void) submit(1, 1, "");
+    assert_order("00011");
+}
+
 /* Goal: while workers, limits and leaders change, a round-robin worker starts a job whenever one
  * can start, and the state machine accepts each assignment. */
 static void test_round_robin_leaves_no_slot_idle(void **state) {
@@ -337,6 +353,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_matches_plain_search, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_round_robin, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_round_robin_with_priorities, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_round_robin_keeps_the_order_of_a_queue, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(test_round_robin_leaves_no_slot_idle, set_up, tear_down),
     };
 
