@@ -266,6 +266,7 @@ enum sim_stat {
     SIM_STAT_PLAYED_STALL,
     SIM_STAT_PLAYED_STEADY,
     SIM_STAT_PLAYED_LATE_FORWARDS,
+    SIM_STAT_PLAYED_APPROVALS,
     SIM_STAT_PLAYED_LASTING,
     SIM_STAT_LASTING_HUNG, /* these six are in the order of enum lasting_kind */
     SIM_STAT_LASTING_SLOW,

@@ -579,7 +579,7 @@ static const struct entry entries[] = {
      {1, 3},
      topology_approvals,
      topology_approvals_draw,
-     SIM_STAT_PLAYED_WORKLOAD},
+     SIM_STAT_PLAYED_APPROVALS},
 };
 
 /* The scenarios from here on are drawn by numbers of their own: one more of them, or one less, is
