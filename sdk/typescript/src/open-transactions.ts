@@ -39,14 +39,14 @@ class Session {
 
   constructor(private readonly client: PgClient) {
     // These listeners precede those of the client, which can start the next statement.
-    client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => this.update(status));
+    client.connection?.prependListener('readyForQuery', ({ status }: { status: string }) => { this.update(status); });
     client.connection?.prependListener('commandComplete', ({ text }: { text: string }) => {
       this.hasWritten ||= WRITING_COMMAND.test(text);
       if (text !== 'COMMIT') return;
       this.hasWritten = false; // ReadyForQuery can arrive later.
       for (const waiter of this.waiters) waiter(false);
     });
-    client.connection?.once('end', () => this.update('I'));
+    client.connection?.once('end', () => { this.update('I'); });
   }
 
   add(user: User): void {
@@ -87,7 +87,7 @@ class Session {
 }
 
 const state = sharedByCopies('transactions', () => ({
-  prototypes: new WeakSet<object>(),
+  prototypes: new WeakSet(),
   sessions: new WeakMap<PgClient, Session>(),
   /** These are the users of the handlers, by their context. */
   handlers: new WeakMap<object, User>(),

@@ -161,7 +161,9 @@ export class ResumableCheckpoint extends AttemptCheckpoint {
       this.owner.warn(`unless the test has opened the transaction, a worker ${message}`);
     };
     const found = hasUncommittedChanges(!user && !this.owner.allowsTransactions, user);
-    return typeof found === 'boolean' ? decide(found) : found.then(decide);
+    if (typeof found !== 'boolean') return found.then(decide);
+    decide(found);
+    return undefined;
   }
 
   private afterStages(): Promise<void> | undefined {
