@@ -6,7 +6,6 @@ never become one; a disk that was lost is refused by name and comes back by `clu
 Method: real processes; directories are emptied while their node is stopped.
 """
 import os
-import shutil
 import signal
 import subprocess
 
@@ -129,8 +128,7 @@ def test_wiped_disk(c):
     # The binding of id and disk is a replicated fact; until then the first disk seen counts.
     c.require("all are members", checks.poll_for(
         lambda: all(m.is_alive for m in w.leader().status(local=False).nodes), 10))
-    victim.kill(signal.SIGKILL)
-    shutil.rmtree(victim.data_dir)
+    victim.lose_disk()
     os.makedirs(victim.data_dir, mode=0o700)
     before = len(victim.log())
     victim.start()

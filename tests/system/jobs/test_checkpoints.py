@@ -9,7 +9,6 @@ import concurrent.futures
 import json
 import pathlib
 import re
-import shutil
 import subprocess
 from typing import Any
 
@@ -421,8 +420,7 @@ def test_restore(c: Checks) -> None:
         save(worker, a, 1, "before")
         w.must("backup", "create", backup)
         save(worker, a, 2, "after")
-    node.kill()
-    shutil.rmtree(node.data_dir)
+    node.lose_disk()
     cli("restore", backup, "--data-dir", node.data_dir, "--node-id", "1", "--peer-address", node.peer_address)
     w.start()
     c.equal("a restore rewinds the checkpoint", stored(w, job_id), "before")

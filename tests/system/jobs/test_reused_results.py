@@ -3,7 +3,6 @@
 import fcntl
 import json
 import os
-import shutil
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import BIN, Cluster
@@ -21,8 +20,7 @@ def test_output_of_earlier_cluster(c: checks.Checks) -> None:
         c.equal("only the job that has run has output", "first" in w.cli("job", "logs", ids[-1])[1], not options)
         worker.terminate()
         worker.wait(30)
-        w.nodes[0].kill()
-        shutil.rmtree(w.nodes[0].data_dir)
+        w.nodes[0].lose_disk()
         w.start()
     c.equal("the id was reused", ids[0], ids[1])
     w.stop()

@@ -236,12 +236,17 @@ class Node:
 
     def lose_host(self):
         """All of it at once, as when the machine is lost."""
-        for pid in (self.pid, self.worker_pid):
+        for pid in filter(None, (self.pid, self.worker_pid)):
             processes.signal_pid(pid, signal.SIGKILL)
         while left := [pid for pid in self.keepers() if processes.alive(pid)]:  # none begins now
             for pid in left:
                 processes.signal_pid(pid, signal.SIGKILL)
         self.wait(12)
+
+    def lose_disk(self):
+        """Removes the data directory, after ending the processes that could still write to it."""
+        self.lose_host()
+        shutil.rmtree(self.data_dir)
 
     def freeze(self):
         self.process.send_signal(signal.SIGSTOP)

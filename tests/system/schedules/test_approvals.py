@@ -7,7 +7,6 @@ Method: three nodes with authentication and real workers, driven through the CLI
 """
 import concurrent.futures
 import json
-import shutil
 from typing import Any
 
 from tests.system.lib import checks
@@ -440,8 +439,7 @@ def test_retention_and_restore(c: Checks) -> None:
     c.equal("the audit record outlives a removed run", w.decisions(others[0]), [("ApproveStep", "admin")])
     w.must("backup", "create", backup)
     w.must("workflow", "approve", run, token=w.alice)
-    w.node.kill()
-    shutil.rmtree(w.node.data_dir)
+    w.node.lose_disk()
     report = cli("restore", backup, "--data-dir", w.node.data_dir, "--node-id", "1",
                  "--peer-address", w.node.peer_address)[2]
     c.check("a restore names the step", "approval steps are undecided again (1)" in report, report)

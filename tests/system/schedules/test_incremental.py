@@ -6,7 +6,6 @@ Method: each successful run appends its period to a ledger outside the cluster, 
 """
 import datetime
 import json
-import shutil
 from typing import Any
 
 from tests.system.lib import checks
@@ -202,8 +201,7 @@ def test_level_and_restore(c: Checks) -> None:
     c.equal("its runs do not count later", [w.run_day("old", n) for n in (3, 4)], [0, 3])
     w.cli("backup", "create", f"{w.dir}/backup")
     w.run_day("old", 5)
-    w.node.lose_host()
-    shutil.rmtree(w.node.data_dir)
+    w.node.lose_disk()
     cli("restore", f"{w.dir}/backup", "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address",
         w.node.peer_address)
     w.cluster.start()

@@ -7,7 +7,6 @@ directory in use, and is a stranger to what remains of the old cluster.
 """
 import os
 import pathlib
-import shutil
 import signal
 
 from tests.system.lib import checks, rpc
@@ -34,8 +33,7 @@ def test_recover(c):
     c.check("a directory in use is refused", code == 1 and "in use" in err, err)
     w.await_agreement()
     for n in w.nodes[:2]:
-        n.kill(signal.SIGKILL)
-        shutil.rmtree(n.data_dir)
+        n.lose_disk()
     last.kill(signal.SIGKILL)
     before = tree(last.data_dir)
     code, out, err = recover(last)

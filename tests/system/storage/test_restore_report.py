@@ -10,7 +10,6 @@ import ctypes
 import os
 import pathlib
 import re
-import shutil
 import struct
 import time
 from unittest import mock
@@ -60,8 +59,7 @@ def with_level(backup: bytes, old: int, new: int) -> bytes:
 
 
 def replace_node(w: Fixture, *restore: str) -> None:
-    w.node.kill()
-    shutil.rmtree(w.node.data_dir)
+    w.node.lose_disk()
     if restore:
         w.cli("restore", *restore, "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address",
               w.node.peer_address)
