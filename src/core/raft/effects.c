@@ -143,8 +143,9 @@ void raft_effects_persisted(struct raft *r, uint64_t seq) {
     if (seq <= r->durable_seq)
         return;
     note_write_time(r);
+    /* A candidate sends its requests now. A voter received its request when the others did. */
     if (r->hard_state_seq > r->durable_seq && r->hard_state_seq <= seq)
-        raft_election_await_votes(r);
+        raft_election_await_votes(r, r->role == RAFT_CANDIDATE ? r->now : r->hard_state_at, 0);
     r->durable_seq = seq;
     while (r->batches_count > 0 && r->batches[r->batches_head].seq <= seq) {
         struct raft_batch *b = &r->batches[r->batches_head];
@@ -184,8 +185,10 @@ static void finish_persist(struct raft *r) {
                                           .installed = r->effects.install_index,
                                           .at = r->now};
     r->batches_count++;
-    if (r->hard_state_dirty)
+    if (r->hard_state_dirty) {
         r->hard_state_seq = r->persist_seq;
+        r->hard_state_at = r->now;
+    }
 
     r->effects.persist_seq = r->persist_seq;
     r->effects.hard_state_changed = r->hard_state_dirty;

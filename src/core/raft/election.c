@@ -124,9 +124,10 @@ bool raft_election_is_voting(const struct raft *r) {
     return raft_election_is_writing(r) || !mono_reached(r->now, r->voting_until);
 }
 
-void raft_election_await_votes(struct raft *r) {
+void raft_election_await_votes(struct raft *r, struct mono since, uint64_t candidate) {
+    r->awaited_node = candidate;
     if (VOTE_WRITES * r->steady_ns >= r->options.election_timeout_min_ns)
-        r->voting_until = mono_add_ns(r->now, VOTE_WRITES * r->steady_ns);
+        r->voting_until = mono_add_ns(since, VOTE_WRITES * r->steady_ns);
 }
 
 void raft_election_ballot(struct raft *r, uint64_t from, bool granted) {

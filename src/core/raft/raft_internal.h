@@ -144,9 +144,10 @@ struct raft {
     size_t configs_cap;
 
     /* Durability. */
-    uint64_t persist_seq;    /* newest emitted */
-    uint64_t durable_seq;    /* newest reported */
-    uint64_t hard_state_seq; /* batch that carries the current term and vote */
+    uint64_t persist_seq;      /* newest emitted */
+    uint64_t durable_seq;      /* newest reported */
+    uint64_t hard_state_seq;   /* batch that carries the current term and vote */
+    struct mono hard_state_at; /* when that batch was emitted */
     uint64_t durable_index;
     struct raft_batch *batches; /* owned; [batches_head, batches_head + batches_count) */
     size_t batches_head;
@@ -158,6 +159,7 @@ struct raft {
     uint64_t steady_ns; /* the lesser of the last two service_ns, so one stall does not count */
     struct mono voting_until; /* see raft_election_is_voting() */
     uint64_t awaited_term;    /* the last term for whose candidate voting_until was set */
+    uint64_t awaited_node;    /* that candidate, or 0 if a write has set voting_until since */
 
     /* Candidates: parallel to the members of the configuration in force. */
     enum raft_ballot ballots[RAFT_NODES_MAX], pre_ballots[RAFT_NODES_MAX];
@@ -277,8 +279,9 @@ void raft_election_pre_ballot(struct raft *r, uint64_t from, bool granted);
 bool raft_election_is_writing(const struct raft *r);
 /* Returns true if that is so, or if other nodes are probably still writing theirs. */
 bool raft_election_is_voting(const struct raft *r);
-/* Notes that other nodes are about to write their votes. */
-void raft_election_await_votes(struct raft *r);
+/* Notes that other nodes start to write their votes at @since. @candidate is the node that has just
+ * been granted a pre-vote, or 0. */
+void raft_election_await_votes(struct raft *r, struct mono since, uint64_t candidate);
 /* The candidate's own vote counts when its batch is durable. */
 void raft_election_persisted(struct raft *r);
 void raft_election_timeout(struct raft *r);

@@ -12,6 +12,9 @@ void raft_recv_pre_vote_req(struct raft *r, const struct raft_message *m) {
     ASSERT(m->type == RAFT_MSG_PRE_VOTE_REQ);
     ASSERT(m->term >= r->term);
 
+    /* A candidate does not ask while it writes its vote, so the awaited one has not started. */
+    if (m->from == r->awaited_node && m->term == r->awaited_term)
+        r->voting_until = r->now;
     if (raft_election_in_lease(r) || raft_election_vote_blocked(r) || raft_election_is_voting(r))
         return;
     /* For a newer term our vote in this one does not matter. */
@@ -24,7 +27,7 @@ void raft_recv_pre_vote_req(struct raft *r, const struct raft_message *m) {
      * so that a node that can never win does not block the others. */
     if (grant && m->term > r->awaited_term) {
         r->awaited_term = m->term;
-        raft_election_await_votes(r);
+        raft_election_await_votes(r, r->now, m->from);
     }
     raft_effects_send(r, (struct raft_message){.type = RAFT_MSG_PRE_VOTE_RESP,
                                                .to = m->from,
