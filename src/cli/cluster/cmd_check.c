@@ -308,21 +308,18 @@ static bool ask_cluster(struct check *c) {
 
 /* ---- output --------------------------------------------------------------------------------- */
 
-static int rank_of(const struct problem *p, bool stalls_first) {
-    const int bonus = stalls_first ? 2 * STATUSES : 1;
-
-    return 2 * weights[p->status] + (p->is_stall ? bonus : 0);
+static int rank_of(const struct problem *p) {
+    return 2 * weights[p->status] + p->is_stall;
 }
 
-/* Moves the most severe problems to the start. A stall precedes the equally severe problems, or all
- * others if @stalls_first is true. Problems of equal rank keep their order. */
-static void sort_problems(struct check *c, bool stalls_first) {
+/* Moves the most severe problems to the start. A stall precedes the equally severe problems.
+ * Problems of equal rank keep their order. */
+static void sort_problems(struct check *c) {
     for (size_t i = 1; i < c->count; i++) {
         const struct problem p = c->problems[i];
         size_t at = i;
 
-        for (; at > 0 && rank_of(&c->problems[at - 1], stalls_first) < rank_of(&p, stalls_first);
-             at--)
+        for (; at > 0 && rank_of(&c->problems[at - 1]) < rank_of(&p); at--)
             c->problems[at] = c->problems[at - 1];
         c->problems[at] = p;
     }
@@ -338,11 +335,15 @@ static void print_numbers(const struct check *c) {
     putchar('\n');
 }
 
-/* Returns the problem for the summary line, or NULL. It is the first one, unless that concerns a
- * schedule and a lost worker has made schedules critical. */
+/* Returns the problem for the summary line, or NULL. That is a stall, because it causes other
+ * problems. Otherwise it is the first problem, unless that concerns a schedule and a lost worker
+ * has made schedules critical. */
 static const struct problem *main_problem(const struct check *c) {
     const struct problem *found = c->count > 0 ? c->problems : NULL;
 
+    for (size_t i = 0; i < c->count; i++)
+        if (c->problems[i].is_stall)
+            return &c->problems[i];
     if (!found || strncmp(found->about, "schedule ", strlen("schedule ")) != 0)
         return found;
     for (size_t i = 1; i < c->count; i++)
@@ -400,8 +401,7 @@ static int run(void *values, char **rest, size_t rest_count) {
         look_at_name(&c, rest[i]);
     for (size_t i = 0; i < c.count; i++)
         status = weights[c.problems[i].status] > weights[status] ? c.problems[i].status : status;
-    /* Programs that read the JSON output may rely on the order of severity. */
-    sort_problems(&c, /* stalls_first= */ common->output != CLI_JSON);
+    sort_problems(&c);
     if (common->output == CLI_JSON)
         print_json(&c, status);
     else
