@@ -246,14 +246,14 @@ def test_source(c, b):
     b.cluster.must("job", "run-now", b.unfinished(labels={"celery.id": results[2].id})[0].id)
     b.cluster.must("queue", "set", "source", "--max-pending", "1")
     with unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: app):
-        results.append(note(app, "deferred", queue="source").delay())
+        results.append(note(app, "deferred", queue="source", eta=DISTANT).delay())
     c.equal("without acknowledgements, each task is copied once, and stays",
             (migrate(app, b.redis, "source:copy", ack_messages=False), len(b.unfinished())), (4, 5))
     migrate(app, b.redis, "source")
-    c.equal("the tasks move in order, including a deferred one, and a job that was started early has no ETA",
+    c.equal("the tasks move in order, a deferred one keeps its ETA, and a job that was started early has none",
             [(m["headers"]["id"], m["headers"]["eta"], bool(m["headers"]["expires"]))
              for m in b.messages(b.redis, ["source"])],
-            list(zip((r.id for r in results), [None, DISTANT.isoformat(), None, None], [True, False, False, False])))
+            list(zip((r.id for r in results), [None, DISTANT.isoformat()] * 2, [True, False, False, False])))
     c.equal("the job of another program stays", [job.id for job in b.unfinished()], [native.id])
     note(app, "x", queue="served", eta=DISTANT).delay()
     worker = b.start("serving", app, "served")

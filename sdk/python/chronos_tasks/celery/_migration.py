@@ -105,7 +105,8 @@ class Source:
         headers, properties = message["headers"], message["properties"]
         if headers.get(REVOKED_HEADER):  # With any broker, a worker records an expired task as revoked.
             headers["expires"] = PAST
-        if job["wait_reason"] == "WAIT_REASON_QUEUED" and eta_of(message) > time.time():
+        is_deferred = job["spec"]["task"]["name"] == _deferred.TASK  # Such a job is ready before its message is due.
+        if job["wait_reason"] == "WAIT_REASON_QUEUED" and not is_deferred and eta_of(message) > time.time():
             headers["eta"] = None  # An operator has started the job early.
         properties.pop("expiration", None)  # Celery 5.2 cannot republish it, and the header `expires` remains.
         # The original exchange could route the message to other queues, which have their own copies.
