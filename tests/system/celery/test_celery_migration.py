@@ -376,11 +376,12 @@ def test_tasks_that_stay(c, b):
             and "'held' has running" in error and not b.messages(b.redis, ["distant", "held"]), error)
 
     exchange, names = kombu.Exchange("shared", "topic"), ["left", "right"]
-    b.redis.send_task("note", ("z",), exchange=exchange, routing_key="order.paid",
-                      declare=[kombu.Queue(name, exchange, "order.#") for name in names])
+    sent = b.redis.send_task("note", ("z",), exchange=exchange, routing_key="order.paid",
+                             declare=[kombu.Queue(name, exchange, "order.#") for name in names])
     b.cluster.must("queue", "set", "right", "--max-pending", "1")
     note(b.chronos, "x", queue="right").delay()
-    move(b.redis, b.redis, b.chronos, names)
+    error = move(b.redis, b.redis, b.chronos, names)
+    c.check("the error names a rejected task and its queue", f"task {sent.id} to the queue right:" in error, error)
     c.equal("a rejected task stays in its own queue, and is not routed again",
             [len(b.messages(app, [name])) for app in (b.redis, b.chronos) for name in names], [0, 1, 1, 1])
 

@@ -38,7 +38,8 @@ def submit(broker: Broker, queues: list[str], message: Message) -> None:
                       f"celery-migrate-{hashlib.sha256(identity.encode()).hexdigest()}")
     except ApiError as error:
         if error.code != "ALREADY_EXISTS":  # Otherwise the source has marked it as redelivered.
-            raise
+            raise type(error)(error.code, f"cannot move task {headers['id']} to the queue {safe_name(queues[0])}: "
+                              f"{error.message}", error.reason) from None
 
 
 class Source:
