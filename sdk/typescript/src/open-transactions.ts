@@ -2,7 +2,7 @@
 //
 // The clients of the package pg report each statement here, so a transaction is attributed to the stages that have run a
 // statement in it, and not to another job or a concurrent stage.
-import { createRequire } from 'node:module';
+import Module from 'node:module';
 import { sharedByCopies } from './copies';
 import { current } from './current';
 
@@ -133,8 +133,9 @@ function wrapClient(prototype: PgClient): void {
 
 /** @internal Wraps each copy of pg that has been loaded. It is a CommonJS package, so the cache of `require` has it even after an import. */
 export function watchDrivers(): void {
-  // A bundler would replace require.cache. Every require function has the same cache, so the path does not matter.
-  const cache: NodeJS.Dict<{ exports: unknown }> = createRequire(process.execPath).cache;
+  // A bundler would replace require.cache, and webpack also replaces a named import of createRequire(). Every require function has
+  // the same cache, so the path does not matter.
+  const cache: NodeJS.Dict<{ exports: unknown }> = Module.createRequire(process.execPath).cache;
   state.hasSearched = true;
   for (const file in cache) {
     const wrap = file.endsWith('client.js') ? CLIENT_FILE.test(file) && wrapClient : file.endsWith('index.js') && POOL_FILE.test(file) && wrapPool;

@@ -16,7 +16,7 @@ from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 BODY = """
 (async () => {
   const app = new App();
-  const add = app.task('add', ({ a, b }) => a + b);
+  const add = app.task('add', { resumable: true }, ({ a, b }) => a + b);
   if (isHandlerProcess) await app.run();
   for (const isolate of [false, process.argv[1]]) {
     const worker = app.start({ isolate, concurrency: 1 });
@@ -32,6 +32,11 @@ PROGRAMS = {
                "const { run } = require('chronos-tasks/testing');" + BODY,
 }
 OUTPUT = "3 7\n" * 2
+WEBPACK = """const [, entry, path] = process.argv;
+require('webpack')({ entry, output: { path }, mode: 'production', target: 'node' }, (error, stats) => {
+  process.stdout.write(String(error ?? stats.toString('errors-warnings')));
+});
+"""
 TWO_COPIES = """import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import whole, * as esm from 'chronos-tasks';
@@ -84,14 +89,23 @@ def test_tarball(c: checks.Checks, w: World) -> None:
 
 
 def test_bundles(c: checks.Checks, w: World) -> None:
-    c.equal("the package does not use createRequire(), whose calls webpack replaces with undefined",
-            [path.name for path in (w.project / "node_modules/chronos-tasks/dist").glob("*js")
-             if "createRequire" in path.read_text(encoding="utf-8")], [])
     for source, form in itertools.product(PROGRAMS, ("esm", "cjs")):
         bundle = pathlib.Path(temporary_directory()) / ("bundle.mjs" if form == "esm" else "bundle.cjs")
         subprocess.run([node_sdk.SDK / "node_modules/.bin/esbuild", source, "--bundle", "--minify", "--platform=node",
                         f"--format={form}", f"--outfile={bundle}", "--log-level=warning"], cwd=w.project, check=True)
         c.equal(f"{source}, bundled as {form}, runs without node_modules", w.node(bundle), (0, OUTPUT))
+
+
+def test_webpack(c: checks.Checks, w: World) -> None:
+    """Unlike esbuild, webpack replaces some calls of the modules of Node.js."""
+    libraries = node_sdk.add_libraries(w.project)
+    for source in PROGRAMS:
+        folder = pathlib.Path(temporary_directory())
+        code, output, errors = processes.run(["node", "-e", WEBPACK, w.project / source, folder], seconds=120,
+                                             env=w.env, cwd=libraries)
+        c.equal(f"webpack bundles {source} without a warning", (code, output + errors),
+                (0, "webpack compiled successfully"))
+        c.equal("the bundle runs without node_modules", w.node(folder / "main.js"), (0, OUTPUT))
 
 
 def test_git_url(c: checks.Checks, w: World) -> None:
@@ -110,4 +124,4 @@ def test_git_url(c: checks.Checks, w: World) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_tarball, test_bundles, test_git_url))
+    checks.run(*checks.bind(World(), test_tarball, test_bundles, test_webpack, test_git_url))
