@@ -287,14 +287,17 @@ static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *l
         struct worker_loads_choice c;
 
         s->loads.work += MOVE_WORK;
-        if (own_turn < turn && j->losses == 0 && j->seq > live->jobs_above &&
-            !is_among(declined, declined_count, j->lane->queue)) {
-            r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &c);
-            if (r == 0 && !c.entry) { /* otherwise such groups could use up every search */
-                r = set_aside(s, f, j, &c);
-                continue;
+        if (own_turn < turn && !is_among(declined, declined_count, j->lane->queue)) {
+            const bool may_rotate = j->losses == 0 && j->seq > live->jobs_above;
+
+            if (may_rotate) {
+                r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &c);
+                if (r == 0 && !c.entry) { /* otherwise such groups could use up every search */
+                    r = set_aside(s, f, j, &c);
+                    continue;
+                }
             }
-            if (r == 0 && worker_loads_is_equal(&s->loads, &c, t, j) &&
+            if (may_rotate && r == 0 && worker_loads_is_equal(&s->loads, &c, t, j) &&
                 fsm_job_head_start_ms(f, j) >= fsm_job_head_start_ms(f, *job)) {
                 *job = j;
                 turn = own_turn;
