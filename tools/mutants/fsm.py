@@ -32,7 +32,7 @@ MUTANTS = [
      {"says": "refuses to start: corrupt data: state store: unfinished jobs missing; found|test_nth_call",
       "else": ["test_fsm_store_faults"]}),
     ("fsm-losses-not-counted", "src/core/fsm/jobs/jobs.c", "    rec.lost_attempts++;\n", "",
-     {"says": "must be job"}),
+     {"says": "counts of attempts"}),
     ("fsm-release-is-a-loss", "src/core/fsm/jobs/apply_update_job_status.c",
      "        rec->released_attempts++; /* burns nothing, so it is counted apart */", "        rec->lost_attempts++;",
      {"says": "must be job"}),

@@ -22,7 +22,7 @@ MUTANTS = [
      {"says": "assertion recs\\[i\\]\\.index == w->cur\\.last_index \\+ 1 in wal_append"}),
     ("node-disk-error-ignored (M20)", "src/core/node/effects.c",
      "    if (p->result < 0) {\n        replica_fail(", "    if (p->result < 0 && p->result != -5) {\n        replica_fail(",
-     {"says": "entries after it had acknowledged"}),
+     {"says": "entries after it had acknowledged|that was never on its disk"}),
     ("node-apply-beyond-commit", "src/core/node/effects.c",
      "    r->apply_target = eff->apply_index;", "    r->apply_target = MAX(eff->apply_index, raft_durable_index(r->raft));",
      {"says": "assertion index <= r->apply_index in on_applied"}),

@@ -102,6 +102,7 @@ MUTANTS = [
      {"says": "which is not what it has \\(term"}),
     ("raft-commit-goes-back (M2)", "src/core/raft/replication.c",
      "    if (commit <= r->commit)\n        return; /* never backwards */\n", "    if (commit == r->commit)\n        return;\n",
+     "src/core/raft/effects.c", "    ASSERT(r->apply_index <= r->commit);\n", "",
      {"says": "no step of the model makes its commit index"}),
     ("raft-next-not-above-match (M4)", "src/core/raft/recv_append_resp.c",
      "    return MAX(hint, p->match) + 1;", "    return hint + 1;",

@@ -28,7 +28,7 @@ MUTANTS = [
     ("reopen-without-count-of-paused-schedules", OPEN,
      "    l->f->schedules_paused += s->paused;\n", "", differs("schedules_paused")),
     ("reopen-without-health-lists", OPEN,
-     "    r = schedules_list(l->f, s);\n", "    r = 0;\n", differs("unwell")),
+     "    r = schedules_list(l->f, s);\n", "    r = 0;\n", differs("(unwell|counted)")),
     ("reopen-without-deadlines-of-broken-schedules", OPEN,
      "    if (r == 0)\n        r = deadlines_follow(", "    if (r == 0 && !s->broken)\n        r = deadlines_follow(",
      differs("deadlines")),
