@@ -26,5 +26,5 @@ MUTANTS = [
      unit("test_workers")),
     ("verdict-without-a-leader-has-stale-alarms", VERDICT,
      "return s->leader_id != 0 || alarm_kind_named", "return true || alarm_kind_named",
-     unit("test_no_leader_is_the_only_cause")),
+     unit("test_no_leader_")),
 ]
