@@ -19,7 +19,7 @@
 #   make image      the container image chronos:VERSION, without a registry (ENGINE=docker)
 #
 # Before a release:
-#   make release-check  everything that a release needs, within 150 minutes. It resumes after an
+#   make release-check  everything that a release needs, within 240 minutes. It resumes after an
 #                   interruption (PARTS='ci faults': only these parts of tests/parts.toml)
 #   make release-status  the parts of the release check that have passed on the current commit
 #   make test-released  the tests of earlier releases against today's program and SDKs (ONLY=0.4.0.http)
