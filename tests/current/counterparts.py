@@ -10,9 +10,11 @@ import shutil
 import subprocess
 
 from tests.system.lib import checks, processes
-from tests.system.lib.cluster import BIN, temporary_directory
+from tests.system.lib.cluster import BIN, ROOT, temporary_directory
 
 CONDA_FORGE = ("--override-channels", "--channel", "conda-forge")
+# micromamba fails if another process replaces its cached index while it is reading that file.
+MICROMAMBA = ("flock", ROOT / "tests/current", "micromamba")
 SECONDS = 600
 
 
@@ -45,13 +47,13 @@ class Counterparts:
         The subject gets its newest matching version. The others get the newest versions that are compatible with it."""
         if not shutil.which("micromamba"):
             checks.skip_script("micromamba is not installed")
-        offered = json.loads(self.output("micromamba", "search", "--json", *CONDA_FORGE, subject))["result"]["pkgs"]
+        offered = json.loads(self.output(*MICROMAMBA, "search", "--json", *CONDA_FORGE, subject))["result"]["pkgs"]
         releases = [package["version"] for package in offered if package["version"].replace(".", "").isdigit()]
         if not releases:
             raise checks.Abort(f"conda-forge has no release of {subject}")
         newest = max(releases, key=lambda version: [int(number) for number in version.split(".")])
         names = [specification.partition("=")[0] for specification in (subject, *others)]
-        self.output("micromamba", "create", "--yes", "--quiet", "--no-pyc", "--prefix", self.prefix, *CONDA_FORGE,
+        self.output(*MICROMAMBA, "create", "--yes", "--quiet", "--no-pyc", "--prefix", self.prefix, *CONDA_FORGE,
                     f"{names[0]}=={newest}", *others)
         records = [json.loads(path.read_bytes()) for path in self.prefix.glob("conda-meta/*.json")]
         versions = {record["name"]: record["version"] for record in records}
