@@ -288,7 +288,7 @@ static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *l
 
         s->loads.work += MOVE_WORK;
         if (own_turn < turn && !is_among(declined, declined_count, j->lane->queue)) {
-            const bool may_rotate = j->losses == 0 && j->seq > live->jobs_above;
+            const bool may_rotate = j->seq > live->jobs_above;
 
             if (may_rotate) {
                 r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &c);

@@ -19,6 +19,8 @@
 static struct fixture x;
 static struct sched *s;
 static struct arena arena;
+/* These apply to the next workers and jobs. */
+static const char *abilities, *queue;
 
 static void ok(struct bytes *command) {
     assert_int_equal(fixture_do(&x, command), FSM_OK);
@@ -26,6 +28,8 @@ static void ok(struct bytes *command) {
 
 static int at_level_4(void **state) {
     (void) state;
+    abilities = "";
+    queue = "default";
     arena_init(&arena, 1 << 26);
     fixture_init(&x, NULL);
     x.now_ms = 1000000;
@@ -58,6 +62,7 @@ static void start_worker(const char *id, uint32_t slots) {
     item.tells_gone = true;
     item.slots = slots;
     item.tasks = pb_text("t");
+    item.abilities = pb_text(abilities);
     item.applied_index = fsm_applied_index(x.f);
     ok(COMMAND_OF(REGISTER_WORKER, RegisterWorker, item, x.now_ms));
 }
@@ -69,11 +74,17 @@ static void crash(const char *id) {
 static uint64_t submit(uint32_t max_attempts) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
+    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    uint8_t packed[64];
 
     task.name = pb_text("t");
     spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
     spec.task = &task;
-    ok(cmd_submit_spec(&spec, max_attempts, x.now_ms));
+    spec.queue = pb_text(queue);
+    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
+    item.queue = spec.queue;
+    item.max_attempts = max_attempts;
+    ok(COMMAND_OF(SUBMIT_JOB, SubmitJob, item, x.now_ms));
     return x.out->results[0].job_seq;
 }
 
@@ -243,6 +254,38 @@ static void test_paused_queue(void **state) {
     assert_int_equal(sched_wake_ms(s), INT64_MAX);
 }
 
+/* Goal: a round-robin worker starts a lost task at the turn of its queue, and then the jobs behind
+ * it, although another queue has an older backlog. */
+static void test_round_robin(void **state) {
+    (void) state;
+    abilities = FSM_ROUND_ROBIN_WORD;
+    for (unsigned i = 0; i < 4; i++) {
+        const uint32_t slots = 1 + i / 2;
+        const uint64_t first = fsm_next_seq(x.f), lost = first + 20, end = lost + 3;
+
+        for (uint64_t seq = first; seq < end; seq++) {
+            queue = seq < lost ? "bulk" : "mail";
+            (void) submit(5);
+        }
+        for (unsigned losses = 0; losses <= i % 2; losses++) {
+            start_worker("old", 1);
+            assert_int_equal(fixture_assign(&x, lost, "old", 1), FSM_OK);
+            crash("old");
+        }
+        start_worker("a", slots);
+        while (plan() + fsm_jobs_count(x.f, STATE(RUNNING)) > 0) {
+            assert_true(!runs(lost + 1) || runs(lost) || !fsm_job_find(x.f, lost));
+            assert_true(!runs(first + 8) || !fsm_job_find(x.f, end - 1));
+            assert_true(i % 2 == 0 || !runs(lost) || fsm_jobs_count(x.f, STATE(RUNNING)) == 1);
+            for (uint64_t seq = first; seq < end; seq++)
+                if (runs(seq))
+                    complete(seq);
+        }
+        assert_int_equal(record(end - 1)->state, STATE(COMPLETED));
+        crash("a");
+    }
+}
+
 /* Goal: under a steady load with random durations, only the job that kills its workers fails. */
 static void test_random(void **state) {
     static const char *const ids[] = {"a", "b", "c"};
@@ -292,6 +335,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_reservation_expires, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_cancel_ends_reservation, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_paused_queue, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_round_robin, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_random, at_level_5, tear_down),
     };
 
