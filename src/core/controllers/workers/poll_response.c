@@ -360,6 +360,7 @@ int poll_collect(struct poll *p, const struct fsm_worker *w) {
 
     if (r < 0 || p->cursor.return_before != 0)
         return r;
+    p->response.index = applied; /* later entries can be applied while a proposal is pending */
     if (applied >= next.token) { /* otherwise this node lags behind the worker */
         next.token = applied + 1;
         next.seq = 0;

@@ -150,7 +150,8 @@ static void respond(struct poll *p) {
     p->response.lease_ms =
         (uint32_t) ((o->worker_lease_ns - poll_slack_ns(p->replica)) / NS_PER_MS);
     p->response.level = fsm_feature_level(replica_fsm(p->replica));
-    p->response.index = fsm_applied_index(replica_fsm(p->replica));
+    if (!p->collected)
+        p->response.index = fsm_applied_index(replica_fsm(p->replica));
     p->o.done(p->o.arg, REPLICA_OK, NULL, &p->response);
     end(p);
 }
