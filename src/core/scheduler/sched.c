@@ -270,7 +270,8 @@ static bool is_among(const struct fsm_queue *const *queues, size_t count,
 
 /* Replaces *@job, which is next and would go to the round-robin worker @t, with the next job of the
  * queue that @t has served longest ago. A job never yields to one with less head start, and none
- * overtakes a job of its own queue. Returns 0 or -ENOMEM. */
+ * overtakes a job of its own queue. A lost task may use its turn to reserve @t, which is left to
+ * the caller. Returns 0 or -ENOMEM. */
 static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *live,
                   struct worker_load *t, struct fsm_job **job) {
     uint64_t turn = worker_loads_turn(t, (*job)->lane->queue);
@@ -292,7 +293,8 @@ static int rotate(struct sched *s, struct fsm *f, const struct sched_liveness *l
 
             if (may_rotate) {
                 r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &c);
-                if (r == 0 && !c.entry) { /* otherwise such groups could use up every search */
+                /* Otherwise the groups that cannot start could use up every search. */
+                if (r == 0 && !c.entry && !c.reserve) {
                     r = set_aside(s, f, j, &c);
                     continue;
                 }
@@ -337,6 +339,8 @@ static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *liv
         if (r == 0 && best.entry && j->losses == 0 && worker_loads_is_round_robin(best.entry)) {
             r = rotate(s, f, live, best.entry, &j);
             has_rotated = true;
+            if (r == 0 && j->losses > 0)
+                r = worker_loads_choose(&s->loads, j, /* with_limits= */ true, &best);
         }
         if (r == 0)
             r = best.entry ? fsm_slot_use_add(&best.entry->scheduled, j->schedule_seq)

@@ -472,7 +472,7 @@ int worker_loads_choose_for_spec(struct worker_loads *s, struct slice spec,
 bool worker_loads_is_equal(struct worker_loads *s, const struct worker_loads_choice *c,
                            const struct worker_load *t, const struct fsm_job *j) {
     if (c->entry == t || j->losses > 0) /* separation has chosen the worker of a lost task */
-        return c->entry == t;
+        return c->entry == t || c->reserve == t;
     s->work += c->pool->count / 16;
     for (size_t i = 0; i < c->pool->count; i++)
         if (c->pool->members[i].entry == t)

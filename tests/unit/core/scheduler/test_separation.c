@@ -21,6 +21,7 @@ static struct sched *s;
 static struct arena arena;
 /* These apply to the next workers and jobs. */
 static const char *abilities, *queue;
+static int64_t head_start_ms;
 
 static void ok(struct bytes *command) {
     assert_int_equal(fixture_do(&x, command), FSM_OK);
@@ -30,6 +31,7 @@ static int at_level_4(void **state) {
     (void) state;
     abilities = "";
     queue = "default";
+    head_start_ms = 0;
     arena_init(&arena, 1 << 26);
     fixture_init(&x, NULL);
     x.now_ms = 1000000;
@@ -81,6 +83,7 @@ static uint64_t submit(uint32_t max_attempts) {
     spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
     spec.task = &task;
     spec.queue = pb_text(queue);
+    spec.head_start_ms = head_start_ms;
     item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
     item.queue = spec.queue;
     item.max_attempts = max_attempts;
@@ -131,6 +134,14 @@ static void lose_jobs(uint32_t jobs, unsigned times) {
         start_worker("old", jobs);
         for (uint64_t seq = 1; seq <= jobs; seq++)
             assert_int_equal(fixture_assign(&x, seq, "old", 1), FSM_OK);
+        crash("old");
+    }
+}
+
+static void lose_job(uint64_t seq, unsigned times) {
+    while (times-- > 0) {
+        start_worker("old", 1);
+        assert_int_equal(fixture_assign(&x, seq, "old", 1), FSM_OK);
         crash("old");
     }
 }
@@ -267,11 +278,7 @@ static void test_round_robin(void **state) {
             queue = seq < lost ? "bulk" : "mail";
             (void) submit(5);
         }
-        for (unsigned losses = 0; losses <= i % 2; losses++) {
-            start_worker("old", 1);
-            assert_int_equal(fixture_assign(&x, lost, "old", 1), FSM_OK);
-            crash("old");
-        }
+        lose_job(lost, 1 + i % 2);
         start_worker("a", slots);
         while (plan() + fsm_jobs_count(x.f, STATE(RUNNING)) > 0) {
             assert_true(!runs(lost + 1) || runs(lost) || !fsm_job_find(x.f, lost));
@@ -284,6 +291,56 @@ static void test_round_robin(void **state) {
         assert_int_equal(record(end - 1)->state, STATE(COMPLETED));
         crash("a");
     }
+}
+
+/* Goal: the turn of a lost task does not reserve a worker that more urgent jobs are waiting for. */
+static void test_round_robin_head_start(void **state) {
+    (void) state;
+    abilities = FSM_ROUND_ROBIN_WORD;
+    lose_jobs(1, 2);
+    x.now_ms += 60000;
+    queue = "urgent";
+    head_start_ms = 120000;
+    for (unsigned i = 0; i < 8; i++)
+        (void) submit(5);
+    start_worker("a", 2);
+    assert_int_equal(plan(), 2);
+    for (uint64_t seq = 2; seq < 8; seq++) {
+        complete(seq);
+        assert_int_equal(plan(), 1);
+        assert_true(runs(seq + 2));
+    }
+    complete(8);
+    complete(9);
+    assert_int_equal(plan(), 1);
+    assert_true(runs(1));
+}
+
+/* Goal: a lost task reserves only one of several busy round-robin workers. */
+static void test_round_robin_reserves_once(void **state) {
+    static const char *const ids[] = {"a", "b", "c"};
+    uint64_t lost;
+
+    (void) state;
+    abilities = FSM_ROUND_ROBIN_WORD;
+    for (unsigned i = 0; i < 20; i++)
+        (void) submit(5);
+    for (size_t i = 0; i < ARRAY_LEN(ids); i++) {
+        start_worker(ids[i], 2);
+        assert_int_equal(plan(), 2);
+    }
+    queue = "mail";
+    lose_job(lost = submit(5), 2);
+    for (uint64_t seq = 1; seq <= 6; seq += 2) {
+        complete(seq);
+        assert_int_equal(plan(), seq > 1);
+    }
+    complete(4);
+    assert_int_equal(plan(), 1);
+    assert_false(runs(lost));
+    complete(2);
+    assert_int_equal(plan(), 1);
+    assert_true(runs(lost));
 }
 
 /* Goal: under a steady load with random durations, only the job that kills its workers fails. */
@@ -336,6 +393,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_cancel_ends_reservation, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_paused_queue, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_round_robin, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_round_robin_head_start, at_level_5, tear_down),
+        cmocka_unit_test_setup_teardown(test_round_robin_reserves_once, at_level_5, tear_down),
         cmocka_unit_test_setup_teardown(test_random, at_level_5, tear_down),
     };
 
