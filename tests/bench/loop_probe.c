@@ -47,7 +47,9 @@ int epoll_pwait(int fd, struct epoll_event *events, int maxevents, int timeout,
         timeout > 0 ? read_ns(CLOCK_MONOTONIC) + (uint64_t) timeout * 1000000 : 0;
     int r;
 
-    for (size_t i = 0; is_main_thread && i < 2 && started_ns[i] > 0; i++) {
+    /* The kernel often preempts a thread that reads its CPU time, so that call is outside of the
+     * elapsed time. */
+    for (size_t i = 2; is_main_thread && i-- > 0 && started_ns[i] > 0;) {
         uint64_t spent_ns = read_ns(clocks[i]) - started_ns[i];
 
         if (spent_ns > longest_ns[i])
