@@ -77,7 +77,7 @@ static uint64_t hash_of(const Chronos__V1__ListAuditRequest *req) {
 /* Returns true if @rec was caused by @name. A record without a name is matched by its address, with
  * or without the port. */
 static bool is_by(const Chronos__Internal__V1__AuditRecord *rec, const char *name) {
-    size_t len = strlen(name);
+    const size_t len = strnlen(name, FSM_AUDIT_ADDRESS_BYTES_MAX + 1);
 
     if (rec->name[0])
         return strcmp(rec->name, name) == 0;
@@ -88,12 +88,13 @@ static bool is_by(const Chronos__Internal__V1__AuditRecord *rec, const char *nam
 /* Returns true if @rec has the value @name=@value. */
 static bool has_value(const Chronos__Internal__V1__AuditRecord *rec, const char *name,
                       const char *value) {
-    const size_t name_len = strlen(name), len = name_len + 1 + strlen(value);
+    const size_t name_len = strlen(name), value_len = strnlen(value, strlen(rec->values));
+    const size_t len = name_len + 1 + value_len;
     const char *end;
 
     for (const char *line = rec->values; (end = strchr(line, '\n')); line = end + 1)
         if ((size_t) (end - line) == len && memcmp(line, name, name_len) == 0 &&
-            line[name_len] == '=' && memcmp(line + name_len + 1, value, strlen(value)) == 0)
+            line[name_len] == '=' && memcmp(line + name_len + 1, value, value_len) == 0)
             return true;
     return false;
 }
@@ -111,6 +112,7 @@ static bool concerns(const Chronos__Internal__V1__AuditRecord *rec, const char *
            has_value(rec, FSM_AUDIT_CANCELLED_WORKFLOW, object);
 }
 
+/* The filters can have megabytes, so their length must not affect the cost of a record. */
 static bool is_wanted(const Chronos__V1__ListAuditRequest *req,
                       const Chronos__Internal__V1__AuditRecord *rec) {
     return (!req->name[0] || is_by(rec, req->name)) &&
