@@ -7,6 +7,7 @@ import contextlib
 import fcntl
 import os
 import pathlib
+import struct
 import subprocess
 import tempfile
 
@@ -14,6 +15,8 @@ from tests.system.lib import checks
 
 _MARK = "CHRONOS_TEST_MOUNTS"
 _FICLONE = 0x40049409  # of linux/fs.h
+_LOOP_SET_STATUS64, _LOOP_GET_STATUS64 = 0x4C04, 0x4C05  # of linux/loop.h
+_LOOP_INFO64_BYTES, _LO_SIZELIMIT_OFFSET = 232, 32
 
 
 def own_namespace():
@@ -36,6 +39,18 @@ def resize(path, mebibytes):
 def loop(image, path, options="loop"):
     os.makedirs(path, mode=0o700, exist_ok=True)
     subprocess.run(["mount", "-o", options, image, path], check=True)
+
+
+def limit_loop(path, mebibytes):
+    """Sets the size of the loop device that is mounted at the path. Its image keeps its contents."""
+    device = subprocess.run(["findmnt", "--noheadings", "--output", "SOURCE", "--mountpoint", path],
+                            check=True, capture_output=True, text=True).stdout.strip()
+    assert device.startswith("/dev/loop"), device
+    info = bytearray(_LOOP_INFO64_BYTES)
+    with open(device, "rb", buffering=0) as f:
+        fcntl.ioctl(f, _LOOP_GET_STATUS64, info)
+        struct.pack_into("=Q", info, _LO_SIZELIMIT_OFFSET, mebibytes << 20)
+        fcntl.ioctl(f, _LOOP_SET_STATUS64, info)
 
 
 def formatted(image, mebibytes, *mkfs):

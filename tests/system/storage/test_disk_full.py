@@ -359,29 +359,49 @@ def test_disk_stays_full(c):
     cluster.stop()
 
 
-def lying_disk(directory, path):
-    """An ext4 that shows free space while the tmpfs below it is about to be full: the kernel takes
-    writes, fails the sync with EIO - and lets a second try succeed (reliability A1)."""
-    checks.need_root("mount a loop device")
-    below = directory + "/below"
-    mounts.tmpfs(below, 40)
-    image = below + "/image"
-    with open(image, "wb") as f:
-        f.truncate(512 << 20)
-    # The journal gets its space now, because ext4 becomes read-only if a write to it fails.
-    subprocess.run(["env", "UNIX_IO_NOZEROOUT=1", "mkfs.ext4", "-q", "-F", "-E", "nodiscard,lazy_itable_init=1,"
-                    "lazy_journal_init=0", "-J", "size=4", image], check=True)
-    mounts.loop(image, path, "loop,errors=continue")
-    return below
+class LyingDisk:
+    """An ext4 that shows free space while its device fails. A buffered write then succeeds, its sync
+    fails, and a second sync succeeds (reliability A1)."""
+
+    def __init__(self, directory, path):
+        checks.need_root("mount a loop device")
+        self.path, self.below, self.image = path, f"{directory}/below", f"{directory}/below/image"
+        mounts.tmpfs(self.below, 600)
+        mounts.formatted(self.image, 512, "mkfs.ext4", "-E", "nodiscard,packed_meta_blocks=1", "-J", "size=4")
+        mounts.loop(self.image, path, "loop,errors=continue")
+
+    def shorten(self):
+        """Only the metadata and the journal remain on the device. Every kernel reports EIO beyond its end."""
+        mounts.limit_loop(self.path, 16)
+
+    def exhaust(self):
+        """The storage below the device is about to be full, as a thin volume can be."""
+        mounts.resize(self.below, 40)
+
+    def repair(self):
+        """Returns the exit status of e2fsck."""
+        mounts.resize(self.below, 600)
+        mounts.limit_loop(self.path, 512)
+        mounts.unmount(self.path)
+        return processes.run(["e2fsck", "-fy", self.image])[0]
 
 
 def test_failed_sync(c):
     """The kernel says EIO once: the node believes it, stops, and nothing acknowledged is lost."""
+    check_lying_disk(c, LyingDisk.shorten, ["Input/output error"])
+
+
+def test_full_thin_volume(c):
+    """The error depends on the kernel, and on whether a write to the journal of ext4 fails first."""
+    check_lying_disk(c, LyingDisk.exhaust, ["Input/output error", "No space left on device", "Read-only file system"])
+
+
+def check_lying_disk(c, cause_fault, errors):
     cluster = Cluster(3, flags=["--wal.segment_bytes", "4MiB", "--storage.reserve_bytes", "1MiB",
                                 "--cluster.raft.snapshot_interval", "1h"],
                       start=False, workers=False)
     bad = cluster.nodes[0]
-    below = lying_disk(cluster.directory, bad.data_dir)
+    disk = LyingDisk(cluster.directory, bad.data_dir)
     cluster.start()
     if cluster.leader() is not bad:
         cluster.cli("cluster", "transfer-leader", "--to", str(bad.id))
@@ -391,6 +411,9 @@ def test_failed_sync(c):
     payload = random.Random(SEED)
     until = time.monotonic() + 60 * checks.patience()
     while bad.running() and time.monotonic() < until:
+        if cause_fault and len(acknowledged) >= 20:
+            cause_fault(disk)
+            cause_fault = None
         spec = rpc.noop(name="j", env={"PAYLOAD": payload.randbytes(50000).hex()})
         for n in cluster.live():
             try:
@@ -399,11 +422,11 @@ def test_failed_sync(c):
             except grpc.RpcError:
                 n.forget_client()
     c.require("the node stopped", checks.poll_for(lambda: not bad.running(), 5),
-              mounts.free_bytes(below))
+              mounts.free_bytes(disk.below))
     c.equal("with exit code", bad.process.returncode, 1)
     last = [line for line in bad.log().splitlines() if "after a fatal error" in line][-1:]
     print(f"#       {len(acknowledged)} acknowledged; {last}")
-    c.check("because a write or sync failed with EIO", last and "Input/output error" in last[0],
+    c.check("because a write or sync failed", last and any(error in last[0] for error in errors),
             bad.log()[-600:])
     c.check("the disk showed free space meanwhile", mounts.free_bytes(bad.data_dir) > 64 << 20)
     leader = cluster.leader(10, other_than=bad)
@@ -411,12 +434,10 @@ def test_failed_sync(c):
     have = {j.id for j in leader.client.list(consistency=1, timeout=30)}
     c.check("every acknowledged job is there", acknowledged <= have, len(acknowledged - have))
     c.check("and more are taken", takes_jobs(leader))
-    # Room below, and a boot: it starts on what the disk has, or refuses; it never lies.
-    mounts.resize(below, 600)
-    mounts.unmount(bad.data_dir)
-    checked = processes.run(["e2fsck", "-fy", below + "/image"])[0]
+    # A repair, and a boot: it starts on what the disk has, or refuses; it never lies.
+    checked = disk.repair()
     c.require("the file system is repaired", checked <= 1, checked)
-    mounts.loop(below + "/image", bad.data_dir)
+    mounts.loop(disk.image, bad.data_dir)
     bad.start()
     up = checks.poll_for(lambda: not bad.running() or cluster.digests_equal(1)[0], 20)
     if bad.running():
@@ -467,4 +488,5 @@ def test_inodes(c):
 
 if __name__ == "__main__":
     checks.run(test_while_appending, test_while_snapshots_are_made, test_no_room_for_a_snapshot,
-               test_no_room_for_the_log, test_disk_stays_full, test_failed_sync, test_inodes)
+               test_no_room_for_the_log, test_disk_stays_full, test_failed_sync, test_full_thin_volume,
+               test_inodes)
