@@ -22,7 +22,7 @@ OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
 ROUNDS = 9
 LOST_AFTER_S = 50
 POLL_WAIT_S = 5
-# An SDK counts from the start of its last successful poll. That poll and the next can both have waited before the fault.
+# An SDK counts from the start of its last successful poll. That poll and the next can both wait before the fault.
 GIVES_UP_S = 0.9 * LOST_AFTER_S - 2 * POLL_WAIT_S
 MARGIN_S = 0.1  # An election timeout is random, between 0.15 and 0.3 seconds.
 
