@@ -36,7 +36,8 @@ class CopiedFollower(Fixture):
         shutil.copytree(self.dir / "copy", self.node.data_dir)
 
     def alarmed(self):
-        status = self.node.status(local=False)
+        """Asks the leader, as `check` does. The node itself can know of its alarm a second earlier."""
+        status = checks.wait_for(self.cluster.leader, 10).status()
         return [a.node_id for a in status.active_alarms if a.name == "log_lost"] if status else []
 
     def check_reported(self, c):
