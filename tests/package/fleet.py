@@ -121,6 +121,7 @@ class Play:
         environment = {"PATH": os.environ["PATH"], "HOME": str(HOME), "LC_ALL": "C.UTF-8",
                        "ANSIBLE_HOME": str(HOME), "ANSIBLE_SSH_ARGS": f"-F {HOME}/ssh_config",
                        "ANSIBLE_SSH_CONTROL_PATH_DIR": str(HOME), "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3"}
+        environment["PYTHONUNBUFFERED"] = "1"  # Tests read the log while the play runs, and Ansible does not flush it.
         with self.path.open("wb") as log:
             self.process = processes.start([ANSIBLE, *shlex.split(command)[1:], "-vvv", "--diff"], cwd=PLAYS,
                                            env=environment, stdout=log, stderr=log)
