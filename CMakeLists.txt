@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25)
-project(chronos VERSION 0.9.0 LANGUAGES C)
+project(chronos VERSION 0.10.0 LANGUAGES C)
 
 # gnu17 for attributes, __typeof__ and the statement expression of TAKE_PTR; nothing else.
 set(CMAKE_C_STANDARD 17)

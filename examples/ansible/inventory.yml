@@ -10,7 +10,7 @@ chronos_workers:
     server4:
 all:
   vars:
-    chronos_package: chronos_0.9.0_amd64.deb
+    chronos_package: chronos_0.10.0_amd64.deb
     chronos_replace_cron: true
     chronos_stopped_entries_fatal: true
     chronos_patch_keeps_release: true

@@ -6,7 +6,7 @@
 name: chronos
 
 x-service: &service
-  image: ${CHRONOS_IMAGE:-chronos:0.9.0}
+  image: ${CHRONOS_IMAGE:-chronos:0.10.0}
   restart: unless-stopped
   stop_grace_period: 45s
   depends_on:
@@ -28,7 +28,7 @@ x-node-settings: &node-settings
 services:
   # Creates the CA and the tokens on the first start, and copies the worker's share to a separate volume.
   credentials:
-    image: ${CHRONOS_IMAGE:-chronos:0.9.0}
+    image: ${CHRONOS_IMAGE:-chronos:0.10.0}
     network_mode: none
     working_dir: /etc/chronos/credentials
     entrypoint: [sh, -c, "chronos credentials . && cp ca.crt worker-token /data"]

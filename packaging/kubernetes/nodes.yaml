@@ -73,7 +73,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: chronos, app.kubernetes.io/component: node}
       containers:
         - name: chronos
-          image: chronos:0.9.0
+          image: chronos:0.10.0
           # The pod chronos-N is node N+1, unless the ConfigMap chronos-node-ids gives it another id. Such a
           # pod joins the existing cluster.
           command: [tini, --, sh, -ec]

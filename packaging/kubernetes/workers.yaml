@@ -24,7 +24,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: worker
-          image: chronos:0.9.0
+          image: chronos:0.10.0
           args: [worker]
           envFrom:
             - configMapRef: {name: chronos-edition, optional: true}
