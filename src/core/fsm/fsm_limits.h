@@ -2,7 +2,8 @@
 #pragma once
 
 #define FSM_COMMAND_VERSION 1
-#define FSM_FEATURE_LEVEL_MAX 9 /* newest level this program knows (SetFeatureLevel) */
+#define FSM_FEATURE_LEVEL_MAX 10 /* the newest level that this program supports */
+
 #define FSM_ADMISSION_LEVEL 4   /* retries obey all rules, and keys can be scoped */
 #define FSM_REOPEN_LEVEL 4      /* apply decides the same whether or not the node was restarted */
 #define FSM_WORDING_LEVEL 4     /* stored messages use their current wording */

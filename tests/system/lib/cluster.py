@@ -29,7 +29,7 @@ BIN = os.environ.get("CHRONOS_BIN") or (
 BIN = str(pathlib.Path(BIN).resolve())
 READY_S = 10
 BROWSER_BLOCKED_PORT = 10080  # The highest of the ports to which browsers and fetch() refuse to connect.
-FEATURE_LEVEL = 9  # The newest level that the program supports.
+FEATURE_LEVEL = 10  # The newest level that the program supports.
 
 _directories = []
 _reserved = []  # files that are locked
