@@ -96,9 +96,12 @@ MUTANTS = [
      {"by": ["test_node_sessions"], "says": "test_hello_before_the_end"}),
     # About one seed in 5,000 has such a moment, and each change of the worlds moves it to other seeds.
     ("lease-renewed-by-whoever-takes-itself-for-the-leader", "src/core/controllers/workers/beats.c",
-     "    if (replica_read(r, MONO_NEVER, on_confirmed, r) == 0)\n        b->asked = b->count;\n    else\n",
+     "    if (replica_confirm_leader(r, on_confirmed, r) == 0)\n        b->asked = b->count;\n    else\n",
      "    b->asked = b->count;\n    on_confirmed(r, REPLICA_OK, 0);\n    if (b->asked > 0)\n",
      {"says": "test_leader_cut_off", "by": ["test_node_beats"]}),
+    ("heartbeat-waits-for-the-write-of-the-leader", "src/core/node/reads.c",
+     "p->skips_apply ? 0 : res->index", "res->index",
+     {"says": "test_leader_with_slow_write", "by": ["test_node_beats"]}),
     ("worker-hello-of-a-node-behind-the-level", "src/core/fsm/workers/apply_register_worker.c",
      "is_cut_short(f, s) || ", "",
      {"says": "test_hello_from_before_the_upgrade", "by": ["test_fsm_workers"]}),

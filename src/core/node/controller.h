@@ -125,6 +125,10 @@ size_t replica_proposals_count(const struct replica *r);
  * and no deadline. Returns like replica_propose(), or ERR_LIMIT. */
 int replica_propose_own(struct replica *r, const Chronos__Internal__V1__LogCommand *cmd,
                         unsigned flags, replica_propose_fn done, void *arg) _must_check_;
+/* On the leader, has a quorum confirm its leadership. Works like replica_read(), but waits only for
+ * the entries of earlier terms to be applied, so that a slow write does not delay @done. The caller
+ * must check that the term has not changed. */
+int replica_confirm_leader(struct replica *r, replica_read_fn done, void *arg) _must_check_;
 /* On the leader, appends all queued proposals to the log now, ahead of any later ones. Returns
  * false if some did not fit. */
 bool replica_offer_proposals(struct replica *r);

@@ -60,6 +60,14 @@ int replica_read(struct replica *r, struct mono deadline, replica_read_fn done, 
     return 0;
 }
 
+int replica_confirm_leader(struct replica *r, replica_read_fn done, void *arg) {
+    int rc = replica_read(r, MONO_NEVER, done, arg);
+
+    if (rc == 0)
+        r->reads.tail->skips_apply = replica_leads(r);
+    return rc;
+}
+
 int replica_await_notice(struct replica *r, replica_read_fn done, void *arg) {
     int rc = replica_read(r, r->notice.awaited_until, done, arg);
 
@@ -98,7 +106,7 @@ void reads_on_result(struct replica *r, const struct raft_read *res) {
             continue;
         if (res->ok) {
             p->confirmed = true;
-            p->index = res->index;
+            p->index = p->skips_apply ? 0 : res->index;
         } else {
             p->context = 0;
             rs->unasked++;

@@ -223,6 +223,7 @@ struct pending_read {
     struct pending_read *prev, *next;
     uint64_t context; /* 0 = not yet handed to raft */
     bool confirmed;
+    bool skips_apply; /* see replica_confirm_leader() */
     uint64_t index; /* confirmed: answer once applied */
     replica_read_fn done;
     void *arg;

@@ -424,14 +424,15 @@ void checker_schedules_end(struct world *w) {
 }
 
 /* Ticks of before may have their outcome long since, decided by a clock that was ahead: what counts
- * is that somebody decided at or after the tick's own time. */
+ * is that somebody decided at or after the tick's own time. The clock of a host may still be ahead,
+ * but its decisions are final, so the first tick after them is checked. */
 void checker_schedules_go_on(struct world *w, int64_t since_ms, int64_t within_ms) {
     struct schedule_model *m = w->checker.schedules;
     int64_t due_s = (sim_now_ms(m->world) - within_ms) / 1000;
 
     for (const struct model_schedule *s = m->first; s && !w->checker.model->lost && !w->failed;
          s = s->next) {
-        int64_t from_s = MAX(since_ms, s->defined_at_ms) / 1000 + 1;
+        int64_t from_s = MAX(MAX(since_ms, s->defined_at_ms) / 1000 + 1, s->host_tick_s);
         int64_t tick_s = rule_next(&s->rule, from_s, due_s - s->rule.delay_max_ms / 1000);
 
         if (tick_s == RULE_NEVER || model_finished(s) || s->decided_at_ms >= tick_s * 1000)

@@ -201,6 +201,8 @@ static uint64_t record(struct schedule_model *m, struct model_schedule *s, const
         seq = record_run(m, s, x, w);
     else if (x->count > 0)
         record_range(m, s, x, w);
+    if (x->run > 0 || x->count > 0)
+        s->host_tick_s = MAX(s->host_tick_s, line_of(x).last_tick_s);
     s->watermark_s = s->clear_s = x->watermark_s;
     s->decided_at_ms = sim_now_ms(m->world);
     s->silent_ms = MAX(x->next_s * 1000, m->now_ms) - m->steps_ms + GRACE_MS;

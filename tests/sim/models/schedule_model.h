@@ -259,6 +259,7 @@ struct model_schedule {
     /* By a clock that is right: when it was defined last, and when ticks of it were decided last.
      */
     int64_t defined_at_ms, decided_at_ms;
+    int64_t host_tick_s; /* the newest tick that a host has decided, by its own clock */
     struct model_pause pause;
     uint64_t *open;
     size_t open_count, open_cap;

@@ -7,7 +7,8 @@
  * reassigning the job.
  *
  * The leader therefore first confirms its leadership with a quorum, once for all queued heartbeats.
- * This also ensures that all earlier entries about the worker are applied. Thread: the loop. */
+ * It need not wait until the entries of its own term are applied: only the leader ends the lease of
+ * a live worker, and leases_hold() is false from that proposal on. Thread: the loop. */
 #include "core/controllers/workers/beats.h"
 
 #include "core/controllers/controllers.h"
@@ -75,8 +76,8 @@ static void on_confirmed(void *arg, enum replica_status status, _unused_ uint64_
     size_t asked = b->asked;
 
     b->asked = 0;
-    /* The leadership check is a linearizable read. If the term has changed, another leader may have
-     * confirmed that read, so it proves nothing about this node. */
+    /* If the term has changed, another leader may have confirmed the check, so it proves nothing
+     * about this node. */
     for (size_t i = 0; i < asked && status == REPLICA_OK && replica_is_leader(r) &&
                        raft_term(replica_raft(r)) == b->term;
          i++)
@@ -98,7 +99,7 @@ static void iterate(struct replica *r) {
         return;
     }
     b->term = raft_term(replica_raft(r));
-    if (replica_read(r, MONO_NEVER, on_confirmed, r) == 0)
+    if (replica_confirm_leader(r, on_confirmed, r) == 0)
         b->asked = b->count;
     else
         /* Too many reads are pending, or memory ran out. Drop the heartbeats; the workers will send

@@ -42,6 +42,33 @@ static void test_leader_cut_off(void **state) {
     node_world_close(&w);
 }
 
+/* Goal: a slow write of the leader does not delay a heartbeat, or its workers would reconnect.
+ * Method: the leader's disk is held, so it cannot apply an entry that the followers have committed.
+ */
+static void test_leader_with_slow_write(void **state) {
+    struct node_world w;
+    struct stream s;
+    struct answer submit;
+    const unsigned leader = node_world_begin(&w, 3);
+    struct replica *r = w.nodes[leader].replica;
+
+    (void) state;
+    stream_open(&s, r);
+    stream_hello(&s, "w", 1, 1);
+    node_world_settle(&w);
+    w.nodes[leader].hold_disk = true;
+    assert_int_equal(node_world_submit(&w, leader, "", 0, MONO_NEVER, &submit), 0);
+    node_world_settle(&w);
+    assert_true(replica_applied(r) < raft_commit(replica_raft(r)));
+    stream_beat(&s, 1);
+    node_world_settle(&w);
+    assert_int_equal(last_answered(&s), 1);
+    w.nodes[leader].hold_disk = false;
+    node_world_settle(&w);
+    stream_close(&s);
+    node_world_close(&w);
+}
+
 /* Goal: a follower keeps progress that arrives before it has applied the assignment, until the
  * attempt ends. Method: the follower's disk is held, so it has the entries but applies none. */
 static void test_progress_before_assignment(void **state) {
@@ -88,6 +115,7 @@ static void test_progress_before_assignment(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_leader_cut_off),
+        cmocka_unit_test(test_leader_with_slow_write),
         cmocka_unit_test(test_progress_before_assignment),
     };
 
