@@ -28,7 +28,6 @@
 #define LOOKS_MISSED_MAX 15
 /* The longest pause between failed attempts, in units of LOOK_MS (one minute). */
 #define PAUSE_LOOKS_MAX 300
-#define ACCESS_LEVEL 3
 
 static const char *path_of(struct server *s, const char *name, const char *end) {
     return arena_printf(&s->arena, "%s/%s%s", s->config.node.data_dir, name, end);
@@ -347,7 +346,7 @@ static bool is_unsettled(const struct server_token *t) {
 
 static bool check(struct server *s) {
     if (s->state != SERVER_SERVING || replica_leader(s->replica) == 0 ||
-        fsm_feature_level(replica_fsm(s->replica)) < ACCESS_LEVEL)
+        !replica_is_working(s->replica))
         return false;
     look_at_provided(s);
     if (is_due(&s->admin_token)) {

@@ -67,6 +67,7 @@ static int on_peer_hello(void *ctx, const struct peer_net_hello *h, bool *ret_fi
                          struct errtext *reason) {
     struct server *s = ctx;
     struct replica_hello rh = {.node_id = h->node_id,
+                               .version = h->software,
                                .peer_address = h->peer_address,
                                .client_address = h->client_address};
 

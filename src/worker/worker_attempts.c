@@ -357,7 +357,7 @@ void worker_assign(struct worker *w, const Chronos__V1__Assignment *a) {
     else if (hold_off_holds(&w->hold_off))
         report_released(w, &ref, w->hold_off.why);
     else if (!takes_queue(w, a->spec->queue))
-        report_not_started(w, &ref, "the worker does not take this queue; upgrade all nodes");
+        report_not_started(w, &ref, "the worker does not take this queue");
     else if (is_stale_entry(w, a))
         report_stale_entry(w, &ref, a);
     else if (a->inputs_error[0] != '\0')

@@ -237,6 +237,10 @@ bool worker_able(void *arg, char *why, size_t bytes) {
     struct worker *w = (struct worker *) arg;
     int r;
 
+    if (w->is_cluster_too_old) {
+        (void) snprintf(why, bytes, RELEASE_CLUSTER_TOO_OLD);
+        return false;
+    }
     if (!in_place(w, ".", w->data_fd) || !in_place(w, "work", w->work_fd) ||
         !in_place(w, "output", w->output_fd)) {
         (void) snprintf(why, bytes, "its data directory was removed or replaced");

@@ -5,6 +5,7 @@
 #include "worker/cron/cron_mirror.h"
 #include "worker/executor.h"
 #include "worker/forward/forward.h"
+#include "base/release.h"
 #include "worker/hold_off.h"
 #include "worker/journal.h"
 #include "worker/logread.h"
@@ -65,6 +66,7 @@ struct worker {
     bool said_goodbye;  /* FLUSHING: it waits for the node to end the stream */
     bool settling;      /* FLUSHING: the timer ends it */
     bool drained;       /* RUNNING: an operator's drain has run out; what still comes is released */
+    bool is_cluster_too_old; /* according to the last welcome; the worker then takes no jobs */
     bool needs_consent; /* it is ephemeral, and exits only after NodeGoodbye */
     bool is_rejected;   /* a node has rejected its latest hello, so it cannot get that consent */
     bool left_voluntarily; /* FORWARDING: no signal has asked it to stop */

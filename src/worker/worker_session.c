@@ -8,7 +8,6 @@
 #include "base/arena.h"
 #include "base/words.h"
 #include "common/client/client.h"
-#include "lib/job/ephemeral.h"
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
 #include "worker/identity.h"
@@ -19,7 +18,6 @@
 #include <unistd.h>
 
 #define HELLO_ARENA_BYTES_MAX (16U << 20)
-#define EPHEMERAL_LEVEL 6
 #define COPY_MS 60000            /* several leases, so the original has been alive meanwhile */
 #define ABILITIES_BYTES_MAX 8192 /* the limit that nodes accept in a hello message */
 
@@ -142,7 +140,7 @@ static char *abilities(struct worker *w, struct arena *a) {
 
 static struct bytes *build_hello(struct worker *w, struct arena *a) {
     Chronos__V1__WorkerHello hello = CHRONOS__V1__WORKER_HELLO__INIT;
-    char version[] = CHRONOS_VERSION, task[] = EPHEMERAL_TASK, *tasks[] = {task};
+    char version[] = CHRONOS_VERSION;
     struct boot boot;
 
     if (boot_read(&boot) == 0) {
@@ -156,8 +154,6 @@ static struct bytes *build_hello(struct worker *w, struct arena *a) {
     hello.start = w->start;
     hello.slots = w->o.slots;
     hello.ephemeral = w->o.ephemeral;
-    hello.tasks = tasks;
-    hello.n_tasks = w->o.ephemeral;
     hello.max_jobs = w->o.max_jobs;
     hello.jobs_taken = w->jobs_taken;
     hello.version = version;
@@ -265,7 +261,7 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
         log_info(w->log, "the data directory was used with another cluster", "index=%" PRIu64,
                  m->index);
     note_connection(w);
-    worker_cron_connect(w->cron, m->level);
+    worker_cron_connect(w->cron, /* is_connected= */ true);
     worker_forget_gone(w);
     tell_contact(w);
     for (size_t i = 0; i < m->n_kill; i++) {
@@ -280,14 +276,9 @@ static void cb_welcome(void *arg, const Chronos__V1__NodeWelcome *m) {
     reports_rewind(&w->reports);
     w->blocked = false;
     logread_writable(&w->logread);
-    if (w->needs_consent && m->level < EPHEMERAL_LEVEL) {
-        /* An older node has registered an application worker; see EPHEMERAL_TASK. */
-        log_error(w->log, "ephemeral workers require feature level 6; upgrade all nodes",
-                  "level=%" PRIu32, m->level);
-        w->needs_consent = false;
-        w->failure = "the cluster is too old for ephemeral workers";
-        worker_stop(w);
-    }
+    w->is_cluster_too_old = m->level < FEATURE_LEVEL_MIN;
+    if (w->is_cluster_too_old)
+        worker_on_trouble(w, RELEASE_CLUSTER_TOO_OLD);
     /* The worker gets jobs only after its first heartbeat, so its idle time starts then. */
     (void) uv_timer_stop(&w->exit_timer);
     w->is_rejected = false;
@@ -396,7 +387,7 @@ static void cb_lost(void *arg) {
 
     logread_clear(&w->logread);
     cron_mirror_connected(w->mirror, /* incarnation= */ 0, /* booted= */ false);
-    worker_cron_connect(w->cron, /* level= */ 0);
+    worker_cron_connect(w->cron, /* is_connected= */ false);
     worker_on_disconnected(w);
 }
 

@@ -103,6 +103,7 @@ def method_row(method: Method) -> str:
         kind="RPC_" + kind, on_call=handler(method),
         barrier="barrier" in method.tags, consistency_offset=consistency_offset(method),
         or_run="or_run" in method.tags, while_stopping="while_stopping" in method.tags,
+        at_any_level="at_any_level" in method.tags or "while_stopping" in method.tags,
         without_contact="without_quorum" in method.tags,
         request_bytes_max=size and quantity(method, "max_request", size).value, long_field=c.string(long_field))
 

@@ -18,7 +18,7 @@ INTERNAL = "chronos.internal.v1."
 ANNOTATIONS = {
     "service": "verify |",
     "method": "write role scope level http resume content verify max_request label filter | "
-              "read barrier or_run while_stopping without_quorum",
+              "read barrier at_any_level or_run while_stopping without_quorum",
     "message": "max_bytes | checked_separately defaults_not_stored",
     "field": "default initial min max allow max_bytes max_key_bytes max_items chars like level since option "
              "schedule_option option_type option_choices option_unset yaml label not_for cli_name stored_as | "

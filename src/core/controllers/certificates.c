@@ -8,8 +8,6 @@ struct certificates *certificates_of(const struct replica *r) {
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
     alarm_emit(out, &certificates_of(r)->alarm);
-    if (fsm_feature_level(replica_fsm(r)) < ALARMS_EXPIRY_LEVEL)
-        return;
     alarm_emit(out, &certificates_of(r)->further_alarm);
     alarm_emit(out, &certificates_of(r)->ca_alarm);
 }

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define WARN_MS_MAX (7LL * 24 * 3600 * 1000)
 #define LOOK_EACH_MS 1000
 /* The limit for each name, so that certificates cannot displace tokens. Further credentials get
  * their alarms as the earlier ones end. */
@@ -37,10 +38,6 @@ struct credential_expiry {
 
 static struct credential_expiry *expiry_of(const struct replica *r) {
     return controller_state(r, &credential_expiry_controller);
-}
-
-static bool names_each(const struct replica *r) {
-    return fsm_feature_level(replica_fsm(r)) >= ALARMS_EXPIRY_LEVEL;
 }
 
 static struct entry *find(struct credential_expiry *x, enum alarm_kind kind, const char *object) {
@@ -93,7 +90,7 @@ static enum alarm_kind kind_for(struct replica *r, const struct fsm_token *t) {
 
 void credential_expiry_note_token(struct replica *r, const struct fsm_token *t) {
     const int64_t ends_ms = t->expires_ms + fsm_clock_steps_ms(replica_fsm(r));
-    const int64_t warn_ms = MIN((ends_ms - t->created_ms) / 4, CREDENTIAL_EXPIRY_WARN_MS_MAX);
+    const int64_t warn_ms = MIN((ends_ms - t->created_ms) / 4, WARN_MS_MAX);
     char ends[CIVIL_TEXT_BYTES];
     struct alarm alarm;
 
@@ -107,8 +104,7 @@ void credential_expiry_note_token(struct replica *r, const struct fsm_token *t) 
 }
 
 void credential_expiry_note_certificate(struct replica *r, const struct alarm *x, int64_t warn_ms) {
-    if (names_each(r))
-        keep(r, x, warn_ms);
+    keep(r, x, warn_ms);
 }
 
 static bool has_ended(struct replica *r, const struct entry *e) {
@@ -146,13 +142,8 @@ static struct mono deadline(const struct replica *r) {
 static void alarms(struct replica *r, const struct alarm_sink *out) {
     const struct credential_expiry *x = expiry_of(r);
 
-    for (size_t i = 0; i < x->count; i++) {
-        struct alarm alarm = x->entries[i].alarm;
-
-        if (!names_each(r)) /* an older leader would report the other kind as cleared */
-            alarm.kind = ALARM_TOKEN;
-        alarm_emit(out, &alarm);
-    }
+    for (size_t i = 0; i < x->count; i++)
+        alarm_emit(out, &x->entries[i].alarm);
 }
 
 static void free_entries(struct replica *r) {

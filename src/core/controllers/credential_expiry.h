@@ -5,8 +5,6 @@
 #include "core/node/replica.h"
 #include "lib/diagnosis/alarm.h"
 
-/* A token's alarm starts this long before the expiry, but not before its last quarter. */
-#define CREDENTIAL_EXPIRY_WARN_MS_MAX (7LL * 24 * 3600 * 1000)
 /* An alarm ends this long after the last use, or after half of the warning period if that is
  * shorter. */
 #define CREDENTIAL_EXPIRY_UNUSED_MS_MAX (3600LL * 1000)

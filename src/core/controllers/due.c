@@ -49,8 +49,7 @@ static int propose(struct replica *r, struct wall now) {
     int rc;
 
     /* Workers could not report without a leader. Give them one lease to reach the new one. */
-    if (fsm_feature_level(replica_fsm(r)) >= FSM_TASKS_LEVEL &&
-        !mono_reached(replica_iteration_at(r), settled))
+    if (!mono_reached(replica_iteration_at(r), settled))
         body.task_wait_ms =
             (int64_t) (mono_diff_ns(settled, replica_iteration_at(r)) / NS_PER_MS) + 1;
     else if (awaits_lease(r, now))

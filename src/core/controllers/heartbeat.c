@@ -52,8 +52,7 @@ static int propose(struct replica *r) {
 }
 
 static bool is_on(const struct replica *r) {
-    return replica_settings(r)->heartbeat_url && replica_env(r)->sender.send && replica_leads(r) &&
-           fsm_feature_level(replica_fsm(r)) >= 2; /* DueJobs needs level 2 */
+    return replica_settings(r)->heartbeat_url && replica_env(r)->sender.send && replica_leads(r);
 }
 
 static void iterate(struct replica *r) {

@@ -55,8 +55,7 @@ static void iterate(struct replica *r) {
                   FSM_RATE_KEYS_MAX);
     if (drops_keys_early(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
         alarm_set(&k->alarm,
-                  fsm_feature_level(replica_fsm(r)) < FSM_KEYS_LEVEL ? ALARM_KEYS_SHARED
-                                                                     : ALARM_KEYS_FULL,
+                  ALARM_KEYS_FULL,
                   "",
                   "idempotency keys last only %s instead of 24 hours, because the limit of %" PRIu64
                   " keys is reached",

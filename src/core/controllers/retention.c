@@ -216,7 +216,7 @@ static void applied(struct replica *r, const struct fsm_output *out) {
     if (!replica_is_leader(r))
         return;
     if (out->retention_changed || out->kind == BODY(STEP_CLOCK) ||
-        out->kind == BODY(SET_FEATURE_LEVEL) || out->kind == BODY(SET_FIRST_LEVEL)) {
+        out->kind == BODY(SET_FEATURE_LEVEL)) {
         const int64_t overdue_ms = t->overdue_ms; /* the alarm lasts during the new scan */
 
         led(r);
@@ -481,7 +481,7 @@ static void iterate(struct replica *r) {
 
     if (!replica_leads(r) || !mono_reached(now, t->next_at))
         return;
-    if (fsm_feature_level(f) < 2 || !fsm_retention_is_on(f)) {
+    if (!fsm_retention_is_on(f)) {
         t->next_at = MONO_NEVER;
         return;
     }

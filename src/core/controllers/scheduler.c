@@ -95,8 +95,6 @@ static bool worker_takes_work(void *ctx, const struct fsm_worker *w) {
 /* Stores this leader's lease duration and lost-worker timeout in an assignment. The attempt keeps
  * these values even if the settings change later (core/fsm/workers/lost_timeout.c). */
 static void say_patience(const struct replica *r, Chronos__Internal__V1__AssignJobItem *item) {
-    if (fsm_feature_level(replica_fsm(r)) < 2)
-        return;
     item->lease_ms = (int64_t) (replica_settings(r)->worker_lease_ns / NS_PER_MS);
     item->lost_after_ms =
         MAX((int64_t) (replica_settings(r)->worker_lost_after_ns / NS_PER_MS), item->lease_ms);
@@ -267,8 +265,7 @@ static void scheduler_iterate(struct replica *r) {
     read_appended(r, s, &new);
     if (s->dirty || replica_iteration_at(r).ns >= s->wake_at.ns)
         plan_waiting(r, s);
-    if (fsm_feature_level(replica_fsm(r)) >= FSM_OFFERS_LEVEL)
-        offer_to_new(r, s, &new);
+    offer_to_new(r, s, &new);
 }
 
 static struct mono scheduler_deadline(const struct replica *r) {

@@ -26,8 +26,7 @@ struct section {
     const struct alarm_sink *out;
     uint64_t node_id;
     const struct reporters *reporters; /* NULL if no other node's alarms are listed */
-    bool is_down;  /* the alarms are from the last report of an unreachable node */
-    bool is_mixed; /* an older leader would report the end of a follower's cluster alarms */
+    bool is_down; /* the alarms are from the last report of an unreachable node */
 };
 
 static bool is_listed_elsewhere(const struct section *s, const struct alarm *x) {
@@ -44,7 +43,7 @@ static void add_to_section(void *arg, const struct alarm *x) {
         return;
     copy = *x;
     copy.node_id = s->node_id;
-    if (x->state == ALARM_RAISED && (s->is_down || (s->is_mixed && alarm_is_of_cluster(x))))
+    if (x->state == ALARM_RAISED && s->is_down)
         copy.state = ALARM_QUIET;
     alarm_emit(s->out, &copy);
 }
@@ -52,7 +51,10 @@ static void add_to_section(void *arg, const struct alarm *x) {
 void replica_own_alarms(struct replica *r, const struct alarm_sink *out) {
     struct section s = {.out = out, .node_id = r->o.id};
     const struct alarm_sink own = {.take = add_to_section, .arg = &s, .local_only = true};
+    struct alarm upgrade;
 
+    if (replica_upgrade_alarm(r, &upgrade))
+        alarm_emit(&own, &upgrade);
     stalls_own_alarms(r, &own);
     alarm_emit(&own, &r->divergence.alarm);
     alarm_emit(&own, &r->disk_space.alarm);
@@ -142,8 +144,7 @@ static void list_member(struct replica *r, uint64_t id, const struct reporters *
     struct section s = {.out = out,
                         .node_id = id,
                         .reporters = reporters,
-                        .is_down = !peer_is_alive(r, id),
-                        .is_mixed = fsm_feature_level(r->fsm) < ALARMS_LIST_LEVEL};
+                        .is_down = !peer_is_alive(r, id)};
     struct alarm x;
 
     if (id == r->o.id)

@@ -19,6 +19,8 @@ static void apply_output(struct replica *r, uint64_t index, const struct fsm_out
         r->events.added = true; /* listeners must check their streams */
     }
     controllers_applied(r, out);
+    if (out->nodes_changed) /* the feature level may have risen */
+        replica_note_leadership(r);
 }
 
 static int apply_entry(struct replica *r, const struct raft_entry *e) {

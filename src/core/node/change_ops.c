@@ -192,10 +192,6 @@ static void asked_reply(void *arg, uint32_t code, struct slice body, bool more) 
         m = chronos__internal__v1__change_reply__unpack(NULL, body.len, body.data);
     if (m)
         take_reply(op, m);
-    else if (code == CODE_UNIMPLEMENTED)
-        op_answer(op, CODE_FAILED_PRECONDITION, 0, false,
-                  "the leader runs an older version that does not support this request; nothing "
-                  "was changed");
     else if (code == CODE_DEADLINE)
         op_answer(op, CODE_DEADLINE, 0, false, "the leader did not respond in time; %s",
                   unknown_text);
@@ -431,9 +427,9 @@ static void op_run(struct change_op *op) {
 
     switch (op->state) {
     case CHANGE_NEW:
-        if (replica_leads(r) && op->transfer)
+        if (leader_is_ready(r) && op->transfer)
             transfer_begin(op);
-        else if (replica_leads(r))
+        else if (leader_is_ready(r))
             change_begin(op);
         else if (leader == r->o.id)
             break; /* its term's first entry is on the way */

@@ -168,7 +168,7 @@ static void look(struct replica *r) {
      * certain to have. With an older timestamp, it could choose a clock that is behind, and this
      * node would later set the cluster time to that clock. Only a leader's choice is therefore
      * final. */
-    c->settled = voters > 0 && n > voters / 2 && replica_leads(r);
+    c->settled = voters > 0 && n > voters / 2 && leader_is_ready(r);
 }
 
 struct wall cluster_clock_now(struct replica *r) {
@@ -334,7 +334,7 @@ static void hand_over(struct replica *r) {
 }
 
 void cluster_clock_iterate(struct replica *r) {
-    if (!replica_leads(r))
+    if (!leader_is_ready(r))
         return;
     look(r);
     tell_step(r);

@@ -163,12 +163,16 @@ const struct replica_options *replica_settings(const struct replica *r) {
 }
 
 bool replica_is_leader(const struct replica *r) {
-    return r->was_leader;
+    return r->led_work;
+}
+
+bool leader_is_ready(const struct replica *r) {
+    return raft_role(r->raft) == RAFT_LEADER && raft_leader_ready(r->raft) &&
+           r->applied_term == raft_term(r->raft) && !replica_is_quarantined(r);
 }
 
 bool replica_leads(const struct replica *r) {
-    return raft_role(r->raft) == RAFT_LEADER && raft_leader_ready(r->raft) &&
-           r->applied_term == raft_term(r->raft) && !replica_is_quarantined(r);
+    return r->led_work && leader_is_ready(r);
 }
 
 struct mono replica_iteration_at(const struct replica *r) {

@@ -42,8 +42,7 @@ struct controller {
 
     /* ---- events ---- */
     void (*applied)(struct replica *r, const struct fsm_output *out); /* after each log entry */
-    /* Called when this node wins or loses leadership. After a win, replica_leads() is not true
-     * yet. */
+    /* Called when replica_is_leader() changes. After a win, replica_leads() may still be false. */
     void (*led)(struct replica *r);
     void (*jumped)(struct replica *r); /* a snapshot replaced the whole state */
 
@@ -86,7 +85,8 @@ struct controller {
 void *controller_state(const struct replica *r, const struct controller *controller);
 const struct env *replica_env(const struct replica *r);
 const struct replica_options *replica_settings(const struct replica *r);
-/* Returns true if this node was the leader when the `led` hooks were last called. */
+/* Returns true if this node is the leader, and replica_is_working(). Until then, the controllers of
+ * a leader behave like those of a follower, so no lease or timeout runs. */
 bool replica_is_leader(const struct replica *r);
 /* Returns the monotonic time of the current event-loop iteration. */
 struct mono replica_iteration_at(const struct replica *r);

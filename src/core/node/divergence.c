@@ -276,8 +276,7 @@ static void transfer_done(void *arg, uint32_t code, const char *message, uint64_
         log_warn(r->env.log, "leadership transfer for a repair failed", "reason=\"%s\"", message);
 }
 
-/* Only a leader sends snapshots. If this one cannot repair the node, typically because it runs an
- * older version, another node has to lead. */
+/* Only a leader sends snapshots. If this one cannot repair the node, another node has to lead. */
 static void request_other_leader(struct replica *r, uint64_t leader) {
     struct divergence *d = &r->divergence;
     struct mono next = mono_add_ms(r->now, TRANSFER_PAUSE_MS);

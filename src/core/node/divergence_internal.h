@@ -10,7 +10,7 @@
 
 /* What a peer last reported. */
 struct peer_divergence {
-    bool reports; /* false: it has not reported yet, or runs an older version */
+    bool reports; /* false: it has not reported yet */
     struct mono at;
     struct digest_history history;
     bool quarantined;
@@ -67,7 +67,7 @@ void divergence_sample(struct replica *r);
 /* Returns the facts to send to a peer. They point into @out and into the replica. */
 Chronos__Internal__V1__DivergenceFacts *divergence_report(struct replica *r,
                                                           struct divergence_report *out);
-/* Stores the facts of a peer. @facts is NULL if the peer runs an older version. */
+/* Stores the facts of a peer. @facts is NULL if the peer has omitted them. */
 void divergence_heard(struct replica *r, struct peer *p,
                       const Chronos__Internal__V1__DivergenceFacts *facts);
 /* Compares the digests if that is due, and advances a repair. It needs no deadline of its own,

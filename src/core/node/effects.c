@@ -537,13 +537,15 @@ static int load_start(struct replica *r, const struct raft_load *load) {
 /* ---- all of it ------------------------------------------------------------------------------- */
 
 void replica_note_leadership(struct replica *r) {
-    bool leads = raft_role(r->raft) == RAFT_LEADER && !replica_is_quarantined(r);
+    const bool leads = raft_role(r->raft) == RAFT_LEADER && !replica_is_quarantined(r);
+    const bool leads_work = leads && replica_is_working(r), has_won = leads && !r->was_leader;
 
-    if (leads == r->was_leader)
-        return;
     r->was_leader = leads;
-    if (leads)
+    if (has_won)
         cluster_clock_led(r);
+    if (leads_work == r->led_work)
+        return;
+    r->led_work = leads_work;
     controllers_led(r);
 }
 

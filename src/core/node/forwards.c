@@ -100,7 +100,8 @@ static bool is_fenced_off(const struct replica *r, const struct forwarded_in *f)
     return f->term != 0 && f->term != raft_term(r->raft);
 }
 
-/* Rejects the proposals for another term, and the submits for which the disk has no space. */
+/* Rejects the proposals for another term, and the submits for which the disk has no space. Also
+ * rejects the work of a follower of release 0.9.0, which accepts it at any feature level. */
 static void screen_inbox(struct replica *r) {
     struct forwards *fs = &r->forwards;
     const bool is_short = disk_space_is_short(r);
@@ -108,10 +109,12 @@ static void screen_inbox(struct replica *r) {
 
     for (size_t i = 0; i < fs->inbox_count; i++) {
         struct forwarded_in *f = &fs->inbox[i];
+        const struct slice command = command_of_entry(bytes_slice(f->data));
 
-        if (is_fenced_off(r, f)) {
+        if (is_fenced_off(r, f) ||
+            (!replica_is_working(r) && features_check(r, command) == ERR_VERSION)) {
             answer_forward(r, f, OUTCOME(NOT_LEADER), 0, 0);
-        } else if (is_short && disk_space_refuses(r, command_of_entry(bytes_slice(f->data)))) {
+        } else if (is_short && disk_space_refuses(r, command)) {
             answer_forward(r, f, OUTCOME(NO_SPACE), 0, 0);
         } else {
             fs->inbox[kept++] = *f;

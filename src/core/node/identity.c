@@ -112,6 +112,21 @@ static int check_unbound(struct replica *r, const struct replica_hello *h, struc
     return 0;
 }
 
+/* The rejection is not final, so that older nodes keep running for as long as they have a quorum. */
+static int check_release(struct replica *r, const struct replica_hello *h, struct errtext *reterr) {
+    struct peer *p = peer_find(r, h->node_id);
+    const bool is_too_old = !features_accept_release(r, h->version);
+
+    if (p)
+        p->is_too_old = is_too_old;
+    if (!is_too_old)
+        return 0;
+    return errtext_fail(reterr, ERR_FOREIGN,
+                        "node %llu runs release %.32s, but node %llu works only with "
+                        RELEASE_MIN " or later; stop all nodes, upgrade them, and start them",
+                        (unsigned long long) h->node_id, h->version, (unsigned long long) r->o.id);
+}
+
 int replica_check_hello(struct replica *r, const struct replica_hello *h, bool *ret_final,
                         struct errtext *reterr) {
     const struct fsm_node *n = fsm_node_find(r->fsm, h->node_id);
@@ -139,6 +154,9 @@ int replica_check_hello(struct replica *r, const struct replica_hello *h, bool *
         other_disk_text(h->node_id, reterr);
         return ERR_FOREIGN;
     }
+    rc = check_release(r, h, reterr);
+    if (rc < 0)
+        return rc;
     if (!n || !n->bound) {
         rc = check_unbound(r, h, reterr);
         if (rc < 0)
@@ -266,7 +284,7 @@ static void look_at(struct replica *r, uint64_t id, const uint8_t *disk, const c
 void identity_run(struct replica *r) {
     const struct raft_config *config = raft_config_latest(r->raft);
 
-    if (!r->membership.facts_changed || !replica_leads(r) || !config)
+    if (!r->membership.facts_changed || !leader_is_ready(r) || !config)
         return;
     r->membership.facts_changed = false;
     for (size_t i = 0; i < config->count; i++) {

@@ -526,7 +526,7 @@ void membership_turn(struct replica *r) {
     check_self(r);
     if (r->failed)
         return;
-    if (replica_leads(r))
+    if (leader_is_ready(r))
         go_on(r);
     identity_run(r);
     features_run(r);

@@ -170,5 +170,9 @@ uint32_t features_max(const struct replica *r);
 /* Returns the level at which member @id holds the cluster, or 0 if it does not. */
 uint32_t features_hold_of(const struct replica *r, uint64_t id);
 void features_run(struct replica *r);
+/* Returns true if this node may be the peer of a node with the release @version. */
+bool features_accept_release(const struct replica *r, const char *version);
+/* Returns true while a new cluster is about to leave feature level 1. Read barriers then wait. */
+bool features_are_forming(const struct replica *r);
 /* Returns 0, or ERR_VERSION if @command must wait for a higher feature level. */
-int features_check(struct replica *r, struct slice command, unsigned flags);
+int features_check(const struct replica *r, struct slice command);

@@ -169,7 +169,6 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.hold_level = r->o.hold_level;
     if (r->o.hold_level > 0)
         f.newer_settings = (char *) (uintptr_t) r->o.newer_settings; /* packing only reads it */
-    f.wall_ms = cluster_clock_own(r);
     f.divergence = divergence_report(r, &divergence);
     stalls_tell(r, p, &f);
     controllers_tell(r, &f);
@@ -273,8 +272,6 @@ static bool open_envelope(struct replica *r, struct slice payload, struct envelo
     }
     if (rest)
         ret->rest = chronos__internal__v1__peer_message__unpack(arena_pb(&r->rx_arena), len, rest);
-    if (ret->wall_ms == 0 && ret->rest && ret->rest->facts) /* an older node */
-        ret->wall_ms = ret->rest->facts->wall_ms;
     return rc == WIRE_END && ret->version == PEER_MESSAGE_VERSION && (!rest || ret->rest);
 }
 

@@ -155,13 +155,13 @@ int replica_propose(struct replica *r, struct bytes *command, unsigned flags, st
     int rc;
 
     ASSERT(done);
-    ASSERT(!(flags & REPLICA_OWN_TERM) || (flags & REPLICA_INTERNAL && replica_leads(r)));
+    ASSERT(!(flags & REPLICA_OWN_TERM) || (flags & REPLICA_INTERNAL && leader_is_ready(r)));
     if (command->len > COMMAND_BYTES_MAX) {
         bytes_unref(command);
         return ERR_LIMIT;
     }
     rc = replica_is_quarantined(r) ? (int) replica_quarantine_status(r)
-                                   : features_check(r, bytes_slice(command), flags);
+                                   : features_check(r, bytes_slice(command));
     if (rc != 0) {
         bytes_unref(command);
         return rc;
@@ -286,12 +286,10 @@ static void drain_as_leader(struct replica *r, struct proposal_list *queue) {
 
 static void forward_one(struct replica *r, struct proposal *p, uint64_t leader) {
     Chronos__Internal__V1__ForwardProposal m = CHRONOS__INTERNAL__V1__FORWARD_PROPOSAL__INIT;
-    const bool is_fenced =
-        fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL && !(p->flags & REPLICA_PERISHABLE);
 
     m.id = p->origin;
     m.attempt = ++p->forwards;
-    m.term = p->term = is_fenced ? raft_term(r->raft) : 0;
+    m.term = p->term = p->flags & REPLICA_PERISHABLE ? 0 : raft_term(r->raft);
     m.command.data = p->data->data;
     m.command.len = p->data->len;
     peers_queue_field(r, leader, 3, &m.base);
@@ -332,7 +330,7 @@ static bool screen_anonymous(struct replica *r) {
         ps->confirmed_at.ns == 0 ? UINT64_MAX : mono_diff_ns(r->now, ps->confirmed_at);
     bool found = false;
 
-    if (!requires_tokens && (replica_leads(r) || age_ns < CONFIRMED_NS / 2))
+    if (!requires_tokens && (leader_is_ready(r) || age_ns < CONFIRMED_NS / 2))
         return true;
     for (struct proposal *p = ps->client.head, *next; p; p = next) {
         next = p->next;

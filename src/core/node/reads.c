@@ -121,7 +121,7 @@ void reads_answer(struct replica *r) {
     uint64_t applied = fsm_applied_index(r->fsm);
     struct pending_read *p = r->reads.head;
 
-    if (p && replica_is_forming(r))
+    if (p && features_are_forming(r))
         return;
     while (p) {
         struct pending_read *next = p->next;

@@ -15,12 +15,14 @@
  * Thread: the loop. */
 #pragma once
 
+#include "base/release.h"
 #include "lib/loop/share.h"
 #include "core/fsm/fsm.h"
 #include "core/raft/raft.h"
 #include "core/storage/wal.h"
 
 struct replica;
+struct alarm;
 struct controller;
 
 struct replica_options {
@@ -205,13 +207,18 @@ bool replica_level_is_pending(const struct replica *r);
 /* Returns the id of a member that has not recently reported support for FSM_FEATURE_LEVEL_MAX, or 0
  * if there is none. Only then may that level be proposed, because the entry stops older nodes. */
 uint64_t replica_level_obstacle(const struct replica *r);
-/* Returns true while a new cluster is about to leave feature level 1. A client's proposal then
- * fails with ERR_VERSION, and a read barrier waits until the level has been raised. */
-bool replica_is_forming(const struct replica *r);
+/* Returns true if the local state has reached FEATURE_LEVEL_MIN. Until then, every proposal
+ * that the rise does not need fails with ERR_VERSION. In a new cluster, read barriers wait for it.
+ */
+bool replica_is_working(const struct replica *r);
+/* Returns true, and sets @ret, if the cluster does no work because of a member or a hold. */
+bool replica_upgrade_alarm(const struct replica *r, struct alarm *ret);
+/* The message for a call that must wait for the rise, although there is no such alarm. */
+#define REPLICA_RISING "the cluster is raising its feature level; retry in a moment"
 uint64_t replica_applied(const struct replica *r);
 uint64_t replica_leader(const struct replica *r); /* node id; 0 unknown */
-/* Returns true if this node is the leader, has applied the first entry of its term and is not
- * quarantined. Only then may it propose with REPLICA_OWN_TERM. */
+/* Returns true if this node is the leader, has applied the first entry of its term, is not
+ * quarantined and replica_is_working(). Only then may it propose with REPLICA_OWN_TERM. */
 bool replica_leads(const struct replica *r);
 /* Returns true if the local state differs from the majority's and awaits repair. Nothing that is
  * read from it may then be sent to a client or a worker. */
@@ -238,6 +245,7 @@ void replica_transfer_leadership(struct replica *r, uint64_t to);
 struct replica_hello { /* what a node says when it connects */
     uint64_t node_id;
     uint8_t disk[16]; /* all zero: it has none yet */
+    const char *version;
     const char *peer_address;
     const char *client_address;
 };

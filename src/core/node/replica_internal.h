@@ -24,7 +24,6 @@
 #define ARENA_BYTES_MAX (64UL * 1024 * 1024)
 #define FORWARD_SEEN_MAX 16384
 #define PROPOSE_BATCH 128
-#define FORWARD_TERM_LEVEL 8 /* every leader checks ForwardProposal.term */
 #define FORWARDED_MAX 4096   /* proposals a follower may have handed to a leader unanswered */
 
 /* ---- proposals (proposals.c) -------------------------------------------------------------------
@@ -179,6 +178,7 @@ struct peer {
     struct mono heard_at; /* its last message; before one, when it became a peer */
     struct buf outbox;    /* PeerMessage bytes of this turn, field by field */
     bool facts_known;
+    bool is_too_old; /* its last hello was rejected because of its release */
     char version[64];
     char client_address[RAFT_ADDRESS_BYTES_MAX];
     uint64_t applied_index;
@@ -336,6 +336,7 @@ struct replica {
     uint64_t apply_target;
     uint64_t applied_term;
     bool was_leader;
+    bool led_work; /* as replica_is_leader() */
     struct arena rx_arena; /* the peer message being handled */
     uint64_t bad_messages; /* dropped from peers */
 };
@@ -344,6 +345,8 @@ struct replica {
 int replica_step(struct replica *r, const struct raft_event *ev, const struct raft_effects **ret);
 /* Notifies the controllers if this node has started or stopped acting as the leader. */
 void replica_note_leadership(struct replica *r);
+/* Like replica_leads(), but also true at a feature level at which the cluster does no work. */
+bool leader_is_ready(const struct replica *r);
 void persist_start(struct replica *r);
 struct mono persist_deadline(const struct replica *r);
 /* The last writes of an orderly stop: nothing of the log can be taken for a torn tail. */

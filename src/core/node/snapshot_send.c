@@ -283,7 +283,7 @@ static void transfer_fail(struct replica *r, struct transfer *t) {
 /* Does raft still want it? @ret: the follower's progress. */
 static bool still_wanted(const struct replica *r, const struct transfer *t,
                          struct raft_peer_status *ret) {
-    return replica_is_leader(r) && raft_term(r->raft) == t->term &&
+    return r->was_leader && raft_term(r->raft) == t->term &&
            raft_peer_status(r->raft, t->peer, ret) == 0 &&
            (t->repair || ret->session == t->session);
 }

@@ -30,7 +30,6 @@
 #define WRITING_MS 1000
 #define WARN_MS 500
 #define WARN_EVERY_MS 60000
-#define ALARM_LEVEL 9 /* an older leader would report the leader's alarms as cleared */
 
 /* ---- timers ---------------------------------------------------------------------------------- */
 
@@ -363,18 +362,12 @@ static void set_commit_alarm(struct replica *r, struct alarm *ret) {
               causes[0] ? "so " : "", print_seconds(r->stalls.commit.ms, time));
 }
 
-static void quiet_if_mixed(const struct replica *r, struct alarm *io) {
-    if (fsm_feature_level(r->fsm) < ALARM_LEVEL)
-        io->state = ALARM_QUIET;
-}
-
 void stalls_own_alarms(struct replica *r, const struct alarm_sink *out) {
     struct alarm x;
 
     if (r->stalls.commit.ms >= STALL_MS && raft_role(r->raft) == RAFT_LEADER &&
         r->stalls.commit.seen == fsm_applied_index(r->fsm)) {
         set_commit_alarm(r, &x);
-        quiet_if_mixed(r, &x);
         alarm_emit(out, &x);
     }
     if (r->stalls.is_stalled) {
@@ -392,6 +385,5 @@ bool stalls_member_alarm(struct replica *r, const struct peer *p, struct alarm *
     alarm_set(ret, ALARM_REPLICATION_STALLED, "",
               "it responds to the leader, but has stored no log entry for %s",
               print_seconds(p->stalls.owed.ms, time));
-    quiet_if_mixed(r, ret);
     return true;
 }

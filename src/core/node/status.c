@@ -171,7 +171,7 @@ static void fill_pause(const struct replica *r, Chronos__V1__GetClusterStatusRes
 }
 
 /* Returns this node's view, packed, or NULL if out of memory. */
-static struct bytes *status_pack(struct replica *r, bool for_peer, bool omit_workers) {
+static struct bytes *status_pack(struct replica *r, bool omit_workers) {
     Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
     struct bytes *packed = NULL;
     char open_change[300];
@@ -205,22 +205,15 @@ static struct bytes *status_pack(struct replica *r, bool for_peer, bool omit_wor
     s.jobs_completed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED);
     s.jobs_failed = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED);
     s.jobs_cancelled = fsm_jobs_count(r->fsm, CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED);
-    /* At lower levels, alarms_upgrade() derives alarms from the list. */
-    omit_workers = omit_workers && s.feature_level >= ALARMS_LIST_LEVEL;
     if (s.cluster_id && s.digest && fill_nodes(r, &a, &s) && controllers_status(r, &a, &s) &&
-        (omit_workers || controllers_list_workers(r, &a, &s)) && fill_alarms(r, &a, &s)) {
-        /* A peer of release 0.4.0 would not redact active_alarms, and one of 0.5.0 would render a
-         * line for each. A newer peer restores the omitted ones with alarms_upgrade(). */
-        if (for_peer && s.feature_level < ALARMS_LIST_LEVEL)
-            s.n_active_alarms = s.feature_level < ALARMS_DATA_LEVEL ? 0 : s.n_alarms;
+        (omit_workers || controllers_list_workers(r, &a, &s)) && fill_alarms(r, &a, &s))
         packed = pack_bytes(&s.base);
-    }
     return packed;
 }
 
 /* ---- asking the leader ----------------------------------------------------------------------- */
 
-/* The body of a STATUS call that asks to omit the workers. Releases before 0.8.0 ignore it. */
+/* The body of a STATUS call that asks to omit the workers. */
 #define BODY_NO_WORKERS "\1"
 
 struct status_query {
@@ -231,7 +224,7 @@ struct status_query {
 };
 
 static void answer_locally(struct replica *r, bool omit_workers, replica_bytes_fn done, void *arg) {
-    struct bytes *packed = status_pack(r, /* for_peer= */ false, omit_workers);
+    struct bytes *packed = status_pack(r, omit_workers);
 
     done(arg, packed ? REPLICA_OK : REPLICA_REFUSED, bytes_slice(packed));
     bytes_unref(packed);
@@ -249,7 +242,7 @@ static void status_reply(void *arg, uint32_t code, struct slice body, bool more)
 }
 
 void status_serve(struct replica *r, uint64_t from, uint64_t call_id, struct slice body) {
-    struct bytes *packed = status_pack(r, /* for_peer= */ true, slice_is(body, BODY_NO_WORKERS));
+    struct bytes *packed = status_pack(r, slice_is(body, BODY_NO_WORKERS));
 
     peer_calls_reply(r, from, call_id, packed ? 0 : 13, "", bytes_slice(packed), false);
     bytes_unref(packed);

@@ -85,7 +85,6 @@ struct cron_times {
 struct cron {
     struct cron_times times;
     uint8_t fields; /* CALENDAR: 5, 6 or 7 as written */
-    bool newer;     /* programs of feature level 1 cannot read it */
     bool at_boot;   /* @reboot: like @manual, it has no ticks that could be computed */
     uint8_t items_count[CRON_FIELDS];
     struct cron_item items[CRON_FIELDS][CRON_ITEMS_MAX];

@@ -54,7 +54,6 @@ static int read_name(struct text *t, enum cron_field f, uint16_t *ret) {
         if (same < n)
             continue;
         t->at += n;
-        t->newer |= n > 3;
         *ret = (uint16_t) (i + (f == CRON_MONTH));
         return 0;
     }
@@ -192,7 +191,6 @@ static int read_item(struct text *t, enum cron_field f, struct cron_item *it) {
         else if (rc == 0)
             rc = read_place(t, f, it);
     }
-    t->newer |= it->place != CRON_PLACE_NONE;
     if (rc == 0 && !it->place && take_char(t, '/'))
         rc = read_step(t, f, it);
     return rc;
@@ -337,7 +335,6 @@ int cron_parse_fields(struct text *t, struct cron *c) {
         if (rc < 0)
             return rc;
     }
-    c->newer = t->newer;
     compile(c, t->id);
     if (cron_next(&c->times, NULL, CRON_DST_LITERAL, -1, NULL) != CRON_NEVER)
         return 0;

@@ -8,7 +8,6 @@ struct text {
     size_t len, at;
     const char *id;
     struct errtext *reterr;
-    bool newer; /* the text uses syntax that feature level 1 does not support */
 };
 
 static inline bool is_space(char c) {

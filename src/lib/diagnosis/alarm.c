@@ -36,6 +36,15 @@ static const struct alarm_type {
 } types[ALARM_KINDS] = {
     [ALARM_NONE] = {.name = "", .subject = "node"},
     [ALARM_FOREIGN] = {.name = "", .subject = "node", .lasting = true},
+    [ALARM_UNUSED] = {.name = "", .subject = "node"},
+    [ALARM_UPGRADE_WAITS] = {"upgrade", "cluster", .critical = true,
+                             .advice = {MANUAL("Start the new release on those nodes"),
+                                        MANUAL("If a node is permanently lost, run \"chronos "
+                                               "cluster remove ID\"")}},
+    [ALARM_UPGRADE_HELD] = {"upgrade", "cluster", .critical = true,
+                            .advice = {MANUAL("To continue, upgrade all nodes and run \"chronos "
+                                              "cluster finalize\", which ends the way back"),
+                                       MANUAL("To go back, install the previous release")}},
     [ALARM_DEAD] =
         {"dead", "node",
          .advice = {{ACTION(INVITE_REPLACEMENT), "If the node is permanently lost, replace it"},
@@ -105,9 +114,6 @@ static const struct alarm_type {
     [ALARM_KEYS_FULL] = {"keys_full", "cluster",
                          .advice = {{ACTION(RAISE_MAX_KEYS), "To raise the limit"},
                                     MANUAL("Give each batch one key instead of one per job")}},
-    [ALARM_KEYS_SHARED] =
-        {"keys_full", "cluster",
-         .advice = {MANUAL("Finish the upgrade, after which automatic keys have their own limit")}},
     [ALARM_RETENTION_EXCEEDED] = {"retention", "cluster",
                                   .advice = {{ACTION(CHANGE_RETENTION), "To see the limits"},
                                              MANUAL("Use fewer keys, or raise a limit, as with "
@@ -535,74 +541,6 @@ bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
                 s->nodes[k]->alarms[s->nodes[k]->n_alarms++] = strchr(line, ':') + 2;
     }
     return true;
-}
-
-/* ---- the status of older releases ------------------------------------------------------------ */
-
-static bool add_node_lines(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) {
-    for (size_t k = 0; k < s->n_nodes; k++)
-        for (size_t i = 0; i < s->nodes[k]->n_alarms; i++) {
-            struct alarm x;
-
-            alarm_parse(&x, s->nodes[k]->alarms[i]);
-            x.node_id = s->nodes[k]->id;
-            if (!alarms_add(s, &x, a))
-                return false;
-        }
-    return true;
-}
-
-/* Adds @line if it has the form "worker ID: ..." and is not listed yet. Such a line does not
- * contain the name of its alarm, so that name is "worker". */
-static bool add_worker_line(Chronos__V1__GetClusterStatusResponse *s, const char *line,
-                            struct arena *a) {
-    const char *cause = strstr(line, ": ");
-    struct alarm x;
-
-    if (!cause || strncmp(line, "worker ", strlen("worker ")) != 0)
-        return true;
-    line += strlen("worker ");
-    alarm_set(&x, ALARM_FOREIGN, "", "%s", cause + 2);
-    (void) snprintf(x.name, sizeof(x.name), "%s", types[ALARM_WORKER].name);
-    (void) snprintf(x.object, sizeof(x.object), "%.*s", (int) (cause - line), line);
-    for (size_t i = 0; i < s->n_active_alarms; i++) {
-        const Chronos__V1__Alarm *m = s->active_alarms[i];
-
-        if (m->node_id == 0 && strcmp(m->subject->id, x.object) == 0 &&
-            strncmp(m->cause, x.cause, strlen(m->cause)) == 0)
-            return true;
-    }
-    return alarms_add(s, &x, a);
-}
-
-bool alarms_upgrade(Chronos__V1__GetClusterStatusResponse *s, int64_t now_ms, struct arena *a) {
-    Chronos__V1__Alarm **received = s->active_alarms;
-    const size_t count = s->n_active_alarms;
-    const bool is_text = count == 0 && s->n_alarms > 0;
-    bool ok = true;
-
-    if (s->feature_level >= ALARMS_LIST_LEVEL ||
-        (count > 0 && alarm_is_of_idle_worker(received[count - 1])))
-        return true;
-    s->n_active_alarms = 0;
-    for (size_t i = 0; ok && i < count; i++)
-        ok = append(s, received[i], a);
-    ok = ok && (!is_text || add_node_lines(s, a));
-    for (size_t i = 0; ok && is_text && i < s->n_workers; i++) {
-        struct alarm x;
-
-        if (alarm_of_worker(s->workers[i], now_ms, &x) && x.kind != ALARM_IDLE_WORKER_LOST)
-            ok = alarms_add(s, &x, a);
-    }
-    for (size_t i = 0; ok && s->feature_level < ALARMS_DATA_LEVEL && i < s->n_alarms; i++)
-        ok = add_worker_line(s, s->alarms[i], a);
-    for (size_t i = 0; ok && i < s->n_workers; i++) {
-        struct alarm x;
-
-        if (alarm_of_worker(s->workers[i], now_ms, &x) && x.kind == ALARM_IDLE_WORKER_LOST)
-            ok = alarms_add(s, &x, a);
-    }
-    return ok;
 }
 
 /* ---- scoped tokens --------------------------------------------------------------------------- */

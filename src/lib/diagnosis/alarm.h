@@ -30,7 +30,7 @@ enum alarm_kind {
     ALARM_IDLE_WORKER_LOST,
     ALARM_NO_WORKER,
     ALARM_KEYS_FULL,
-    ALARM_KEYS_SHARED,
+    ALARM_UNUSED,
     ALARM_RETENTION_EXCEEDED,
     ALARM_RETENTION_BEHIND,
     ALARM_NOTIFY,
@@ -67,16 +67,12 @@ enum alarm_kind {
     ALARM_CLIENT_CERTIFICATE,
     ALARM_WORKER_CERTIFICATE,
     ALARM_WORKER_LOCKED_OUT,
+    ALARM_UPGRADE_WAITS,
+    ALARM_UPGRADE_HELD,
     ALARM_KINDS
 };
 
 #define ALARM_TEXT_BYTES 768
-/* From this feature level on, all nodes support active_alarms and the alarms of queues. */
-#define ALARMS_DATA_LEVEL 5
-/* From this feature level on, all nodes list the same alarms. */
-#define ALARMS_LIST_LEVEL 6
-/* From this feature level on, each token and certificate that expires has its own alarm. */
-#define ALARMS_EXPIRY_LEVEL 9
 
 enum alarm_state {
     ALARM_RAISED,
@@ -116,7 +112,7 @@ void alarm_set(struct alarm *x, enum alarm_kind kind, const char *object, const 
 void alarm_set_queue(struct alarm *x, const char *queue, struct slice task);
 void alarm_clear(struct alarm *x);
 /* Sets @x from a line such as "disk_full: ...". This is the only code that parses an alarm's text.
- * It serves nodes of older releases, and kinds that this release does not know. */
+ * It serves the kinds of a newer release. */
 void alarm_parse(struct alarm *x, const char *text);
 
 /* Sets *ret and returns true if @w is lost or cannot start jobs. */
@@ -172,8 +168,5 @@ bool alarms_add(Chronos__V1__GetClusterStatusResponse *s, const struct alarm *x,
  * to the start. Moves those without a line to the end, because older clients pair lines and alarms
  * by position. */
 bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;
-/* Completes s->active_alarms from the other fields, if @s is from or for an older release. */
-bool alarms_upgrade(Chronos__V1__GetClusterStatusResponse *s, int64_t now_ms,
-                    struct arena *a) _must_check_;
 /* Removes all job ids, requirements of jobs and names of tokens from the alarms of @s. */
 bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;

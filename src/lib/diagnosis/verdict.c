@@ -89,10 +89,8 @@ static void blame_disks(struct verdict *v, const Chronos__V1__GetClusterStatusRe
 }
 
 void verdict_attach(struct verdict *v, Chronos__V1__GetClusterStatusResponse *s) {
-    bool has_workers = s->scaling || (s->worker_counts && s->worker_counts->alive > 0);
+    const bool has_workers = s->scaling || (s->worker_counts && s->worker_counts->alive > 0);
 
-    for (size_t i = 0; i < s->n_workers; i++) /* an older leader sends no counts */
-        has_workers = has_workers || s->workers[i]->is_alive;
     verdict_init(v, s->leader_id != 0, s->work_paused ? s->work_pause_reason : NULL, has_workers);
     if (s->leader_id == 0)
         blame_disks(v, s);

@@ -30,5 +30,5 @@ void verdict_init(struct verdict *v, bool has_leader, const char *pause_reason, 
 /* Counts @count problems of the kind @name. */
 void verdict_add(struct verdict *v, Chronos__V1__VerdictSource source, const char *name,
                  Chronos__V1__Severity severity, uint64_t count);
-/* Sets s->verdict to @v, with all causes except schedules. Call alarms_upgrade() first. */
+/* Sets s->verdict to @v, with all causes except schedules. */
 void verdict_attach(struct verdict *v, Chronos__V1__GetClusterStatusResponse *s);

@@ -12,10 +12,6 @@
 #include <string.h>
 
 #define KEY_SHOWN_BYTES 65
-#define HOME_DIRECTORY_LEVEL 2 /* "~" in JobSpec.working_dir */
-#define ORDERED_KEYS_LEVEL 6
-#define LOADER_VARIABLES_LEVEL 4 /* older workers drop variables that start with LD_ */
-#define LOADER_PREFIX "LD_"
 
 /* protobuf-c gives the entries of every map<string, string> the same layout. */
 typedef Chronos__V1__JobSpec__EnvEntry map_entry;
@@ -327,52 +323,12 @@ bool field_rules_find_newer(const struct message_rules *rules, const ProtobufCMe
     return false;
 }
 
-/* Returns the feature level that the conflict rule @rule needs in addition to that of its field. */
-static uint32_t conflict_level(Chronos__V1__UniqueConflict rule) {
-    if (rule == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_WAIT)
-        return ORDERED_KEYS_LEVEL;
-    return rule == CHRONOS__V1__UNIQUE_CONFLICT__UNIQUE_CONFLICT_REPLACE
-               ? SCHEMA_JOB_SPEC_MAX_DELAY_MS_LEVEL
-               : 0;
-}
-
-bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t level,
-                                   struct errtext *ret_path) {
-    if (level < HOME_DIRECTORY_LEVEL && spec->working_dir[0] == '~') {
-        errtext_set(ret_path, "working_dir");
-        return true;
-    }
-    for (size_t i = 0; level < LOADER_VARIABLES_LEVEL && i < spec->n_env; i++) {
-        if (strncmp(spec->env[i]->key, LOADER_PREFIX, strlen(LOADER_PREFIX)) == 0) {
-            errtext_set(ret_path, "env." LOADER_PREFIX "*");
-            return true;
-        }
-    }
-    if (spec->unique && level < conflict_level(spec->unique->on_conflict)) {
-        errtext_set(ret_path, "unique.on_conflict");
-        return true;
-    }
-    return field_rules_find_newer(&rules_job_spec, &spec->base, level, ret_path);
-}
-
-/* Returns true if @f, a field of a JobSpec, sets a variable that starts with LD_. */
-static bool is_loader_variable(const struct wire_field *f) {
-    struct wire_reader entry = wire_reader_of(f->bytes);
-    struct wire_field key;
-
-    return f->number == FIELD_JOB_SPEC_ENV && f->type == WIRE_LEN && wire_next(&entry, &key) == 0 &&
-           key.number == 1 && key.bytes.len >= strlen(LOADER_PREFIX) &&
-           memcmp(key.bytes.data, LOADER_PREFIX, strlen(LOADER_PREFIX)) == 0;
-}
-
 bool field_rules_encoded_job_is_newer(struct slice spec, uint32_t level) {
     const struct message_rules *rules = &rules_job_spec;
     struct wire_reader r = wire_reader_of(spec);
     struct wire_field f;
 
     while (level < rules->level_max && wire_next(&r, &f) == 0) {
-        if (level < LOADER_VARIABLES_LEVEL && is_loader_variable(&f))
-            return true;
         for (const struct field_rule *x = rules->fields; x < rules->fields + rules->count; x++)
             if (x->level > level && !x->submit_only &&
                 rules->descriptor->fields[x->index].id == f.number)

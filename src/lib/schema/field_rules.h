@@ -83,9 +83,6 @@ int field_rules_sort_maps(const struct message_rules *rules, ProtobufCMessage *m
  * such as "notify.to", is then in @ret_path. */
 bool field_rules_find_newer(const struct message_rules *rules, const ProtobufCMessage *m,
                             uint32_t level, struct errtext *ret_path);
-/* Like field_rules_find_newer(), but also finds the values that are newer than their field. */
-bool field_rules_find_newer_in_job(const Chronos__V1__JobSpec *spec, uint32_t level,
-                                   struct errtext *ret_path);
 /* Returns true if the encoded JobSpec @spec has a top-level field of a level above @level that
  * concerns workers. A field with @submit_only does not. */
 bool field_rules_encoded_job_is_newer(struct slice spec, uint32_t level);

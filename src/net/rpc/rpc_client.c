@@ -7,6 +7,8 @@
  */
 #include "net/rpc/rpc_channel.h"
 
+#include "base/release.h"
+
 #include "net/rpc/rpc_wire.h"
 
 #include <errno.h>
@@ -334,8 +336,7 @@ static size_t put_fields(const struct rpc_stream *s, char timeout[RPC_WIRE_TIMEO
     out[n++] = h2_field(":authority", s->channel->authority, NGHTTP2_NV_FLAG_NO_COPY_NAME);
     out[n++] = h2_field("te", "trailers", fixed);
     out[n++] = h2_field("content-type", "application/grpc", fixed);
-    /* Releases up to 0.4.0 send "chronos", by which a node recognizes them. */
-    out[n++] = h2_field("user-agent", "chronos/2", fixed);
+    out[n++] = h2_field("user-agent", RELEASE_USER_AGENT CHRONOS_VERSION, fixed);
     if (s->deadline.ns != MONO_NEVER.ns) {
         uint64_t left = mono_diff_ns(s->deadline, (struct mono){.ns = uv_hrtime()});
 

@@ -103,7 +103,7 @@ static void on_fresh(void *arg, enum replica_status status, _unused_ uint64_t in
     if (!api_resume(call))
         return;
     if (status != REPLICA_OK) {
-        const bool held = status == REPLICA_NO_LEADER && replica_is_forming(call->api->replica);
+        const bool held = status == REPLICA_NO_LEADER && !replica_is_working(call->api->replica);
 
         api_fail_status(call, held ? call->served->method->access : STATUS_READ, status);
         return;
@@ -163,8 +163,38 @@ bool api_await_level(struct api_call *call) {
         return true;
     if (!replica_level_is_pending(call->api->replica))
         return false;
-    api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER,
-                     "this cluster is still initializing; retry when all its nodes have started");
+    api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, REPLICA_RISING);
+    return true;
+}
+
+/* Rejects the CLI and the worker of release 0.4.0 and earlier. That CLI would drop the fields that
+ * it does not know, and prune the schedules of every owner. A later CLI cannot be told from that
+ * of release 0.9.0; see RELEASE_USER_AGENT. */
+static bool rejects_old_client(struct api_call *call) {
+    const char *agent = call->web ? NULL : rpc_call_metadata(call->rpc, "user-agent");
+
+    if (!agent || strcmp(agent, "chronos") != 0)
+        return false;
+    api_fail(call, RPC_FAILED_PRECONDITION, RELEASE_CLIENT_TOO_OLD);
+    return true;
+}
+
+/* Fails or postpones @call, and returns true, if the cluster does no work at its feature level. A
+ * worker's stream cannot be postponed here, so its session decides. */
+static bool awaits_upgrade(struct api_call *call) {
+    const struct api_method *m = call->served->method;
+    char text[ALARM_TEXT_BYTES];
+    struct alarm x;
+
+    if (replica_is_working(call->api->replica) || m->at_any_level || m->kind == RPC_BIDI_STREAM)
+        return false;
+    if (replica_upgrade_alarm(call->api->replica, &x))
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, "%s",
+                         alarm_describe(&x, text));
+    else if (call->is_fresh)
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, REPLICA_RISING);
+    else
+        ask(call); /* the cluster may be new, or this node may lag */
     return true;
 }
 
@@ -233,9 +263,11 @@ static void start(struct api_call *call, void *message) {
         api_fail_status(call, STATUS_READ, REPLICA_STOPPING);
         return;
     }
-    if (api_reject_if_quarantined(call))
+    if (api_reject_if_quarantined(call) || rejects_old_client(call))
         return;
     verdict = access_check(call);
+    if (verdict == ACCESS_YES && awaits_upgrade(call))
+        return;
     if (verdict == ACCESS_YES && m->kind != RPC_BIDI_STREAM) {
         message = message ? message : read_request(call);
         if (!message)

@@ -44,14 +44,6 @@ struct api_scan {
     bool awaits_store; /* it is queued, and runs when replica_can_scan() is true */
 };
 
-#define OLD_CLI_READS_MAX 256
-
-/* An old CLI has read a schedule of some owner. See schedules/old_cli.c. */
-struct old_cli_read {
-    uint64_t key;
-    struct mono until;
-};
-
 struct api {
     struct api_options o; /* address is not kept */
     struct replica *replica;
@@ -100,7 +92,6 @@ struct api {
     int64_t began_ms; /* by this node's clock */
     void (*on_stopped)(void *arg);
     void *on_stopped_arg;
-    struct old_cli_read old_cli_reads[OLD_CLI_READS_MAX];
 };
 
 /* The table of methods for this api (api_call.c). 0 or -ENOMEM; api_calls_done() in both cases. */

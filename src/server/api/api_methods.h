@@ -58,6 +58,7 @@ struct api_method {
     size_t consistency_offset; /* in the request; if 0, the barrier is linearizable */
     bool or_run;               /* a viewer with the right to run may also call it */
     bool while_stopping;       /* a node that is stopping still responds */
+    bool at_any_level;         /* a cluster that does no work yet still responds */
     bool without_contact;      /* a node that cannot reach the others still responds */
     size_t request_bytes_max;  /* a limit below that of the transport, or 0 */
     const char *long_field;    /* the field to name if a request exceeds that limit */

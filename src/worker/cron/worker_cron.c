@@ -14,7 +14,6 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#define REPORTS_LEVEL 6 /* the feature level from which a cluster accepts reports */
 #define LOOK_MS 1000
 #define STEP_MS 1000                 /* a smaller change of the clock is not treated as a step */
 #define AFTER_STEP_MS 120000         /* the cluster and the entries have then followed the step */
@@ -300,13 +299,12 @@ void worker_cron_confirm(struct worker_cron *c) {
 
 /* ---- the session ----------------------------------------------------------------------------- */
 
-void worker_cron_connect(struct worker_cron *c, uint32_t level) {
+void worker_cron_connect(struct worker_cron *c, bool is_connected) {
     if (!c)
         return;
-    if (level > 0)
+    if (is_connected)
         cron_store_end_restore(&c->store);
-    c->accepts_reports = level >= REPORTS_LEVEL;
-    host_cron_connect(c->host, c->accepts_reports);
+    host_cron_connect(c->host, is_connected);
 }
 
 /* A node's index is never below that of the registration. It decreases only with a new cluster. */
@@ -318,13 +316,9 @@ void worker_cron_note_index(struct worker_cron *c, uint64_t index) {
         cron_store_keep_index(&c->store);
 }
 
-/* The message also shows that the cluster has reached the level during this session. */
 void worker_cron_changed(struct worker_cron *c) {
-    if (!c)
-        return;
-    if (!c->accepts_reports)
-        worker_cron_connect(c, REPORTS_LEVEL);
-    cron_mirror_refresh(c->w->mirror);
+    if (c)
+        cron_mirror_refresh(c->w->mirror);
 }
 
 void worker_cron_acknowledge(struct worker_cron *c, const Chronos__V1__NodeCronAck *ack) {

@@ -42,8 +42,8 @@ enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,
                                              enum host_permit *ret_why);
 void worker_cron_assigned(struct worker_cron *c, const Chronos__V1__Assignment *a);
 
-/* Notes a new session with a cluster of the feature level @level. 0 means that it has ended. */
-void worker_cron_connect(struct worker_cron *c, uint32_t level);
+/* Notes the start or the end of a session. */
+void worker_cron_connect(struct worker_cron *c, bool is_connected);
 /* Notes the log index in a NodeHeartbeatAck, which is the fencing token of later local runs. */
 void worker_cron_note_index(struct worker_cron *c, uint64_t index);
 /* Handles NodeCronChanged. */

@@ -87,10 +87,6 @@ static struct tracked *find(struct look *k, const char *name, const char *subjec
 
 /* ---- observing ------------------------------------------------------------------------------- */
 
-static bool notifies_queues(const struct replica *r) {
-    return fsm_feature_level(replica_fsm(r)) >= FSM_QUEUE_ALARM_LEVEL;
-}
-
 static void keep_all_of(struct look *k, const char *subject) {
     const struct bytesmap_slot *slot;
 
@@ -154,7 +150,7 @@ static void observe(void *arg, const struct alarm *alarm) {
     } else if (x) {
         x->unknown = true;
     }
-    if (x && raised && alarm->queue[0] && notifies_queues(k->replica)) {
+    if (x && raised && alarm->queue[0]) {
         x->queue = arena_strdup(&k->arena, alarm->queue);
         x->task = arena_strdup(&k->arena, alarm->task);
         x->queue_only = alarm->kind == ALARM_QUEUE_NO_WORKER;
@@ -194,8 +190,7 @@ static void observe_all(struct look *k) {
         if (alarm_kind_is_slow(kind))
             alarm_emit_unknown(&sink, kind, "");
     replica_alarms(r, &sink);
-    if (notifies_queues(r))
-        unmatched_queues(r, &sink);
+    unmatched_queues(r, &sink);
     /* The missing member may be the only one that has the backup settings. */
     for (size_t i = 0; rc == 0 && k->lacks_report && i < reported->n_alarms; i++)
         if (awaits_backup(r, reported->alarms[i]))
@@ -287,9 +282,7 @@ static void end_look(struct look *k) {
 /* ---- controller hooks ------------------------------------------------------------------------ */
 
 static bool is_on(const struct replica *r) {
-    const struct fsm *f = replica_fsm(r);
-
-    return fsm_notifier_first(f) && replica_leads(r) && fsm_feature_level(f) >= FSM_ALARMS_LEVEL;
+    return fsm_notifier_first(replica_fsm(r)) && replica_leads(r);
 }
 
 static void reset(struct replica *r) {

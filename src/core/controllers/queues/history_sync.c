@@ -110,10 +110,6 @@ static void on_part(void *arg, uint32_t code, struct slice body, bool more) {
     if (more)
         return;
     s->call = 0;
-    if (code == CODE_UNIMPLEMENTED) { /* an older release */
-        finish_peer(s);
-        return;
-    }
     if (code == 0 && body.len >= INDEX_BYTES)
         s->received = bytes_copy(body.data, body.len);
     if (s->received)

@@ -408,8 +408,7 @@ int64_t queue_health_failing(struct replica *r, const struct history_row *row, s
     int64_t since_ms = x->failing_ms == 0 || is_past(x, now_ms) ? outage_ms : x->failing_ms;
     char since[CIVIL_TEXT_BYTES], cause[96];
 
-    /* An older leader would report that the alarm of a queue has cleared. */
-    if (since_ms == 0 || (!row->task[0] && fsm_feature_level(f) < FSM_VERDICT_LEVEL))
+    if (since_ms == 0)
         return 0;
     if (outage_ms != 0 && x->failed <= x->completed)
         (void) snprintf(cause, sizeof(cause),
@@ -466,9 +465,7 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     struct alarm x;
     size_t count;
 
-    /* A node of an older release would show these alarms to tokens for other queues and, as the
-     * leader, report that they have cleared. */
-    if (out->local_only || fsm_feature_level(replica_fsm(r)) < ALARMS_DATA_LEVEL)
+    if (out->local_only)
         return;
     count = history_sorted(history_of(r), rows);
     for (size_t i = 0; i < count; i++) {

@@ -203,8 +203,7 @@ static void iterate(struct replica *r) {
         return;
     s->look = false;
     check_keys(r);
-    if (replica_leads(r) && replica_env(r)->cipher.seal &&
-        fsm_feature_level(f) >= FSM_SECRETS_LEVEL) {
+    if (replica_leads(r) && replica_env(r)->cipher.seal) {
         struct batch b = {.replica = r};
 
         arena_init(&b.arena, ARENA_BYTES_MAX);
@@ -227,8 +226,7 @@ static void changed(struct replica *r) {
 
 static void applied(struct replica *r, const struct fsm_output *out) {
     if (out->kind != BODY(SET_SECRET) && out->kind != BODY(SET_SECRET_KEY) &&
-        out->kind != BODY(RESEAL) && out->kind != BODY(SET_NOTIFIER) &&
-        out->kind != BODY(SET_FEATURE_LEVEL) && out->kind != BODY(SET_FIRST_LEVEL))
+        out->kind != BODY(RESEAL) && out->kind != BODY(SET_NOTIFIER))
         return;
     /* A rejected command is not proposed again before the periodic check. */
     for (size_t i = 0; i < out->results_count; i++)

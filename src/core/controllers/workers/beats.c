@@ -156,7 +156,7 @@ void beats_report_copy(struct replica *r, const struct fsm_worker *w, char *host
     beat.copy = host;
     if (raft_role(replica_raft(r)) == RAFT_LEADER)
         leases_beat(r, &beat);
-    else if (fsm_feature_level(replica_fsm(r)) >= FSM_HOSTS_LEVEL) /* or it counts as a heartbeat */
+    else
         replica_tell_peer(r, replica_leader(r), FIELD_BEAT, &beat.base);
 }
 

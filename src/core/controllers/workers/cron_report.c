@@ -183,7 +183,7 @@ static void add_range(struct conversion *c, struct target *t, struct timetable_r
     x.last_tick_s = run.last_s;
     x.reason = reason;
     x.resent = from && from->resent;
-    x.drained = from && from->drained && fsm_feature_level(c->from->fsm) >= FSM_STOPS_LEVEL;
+    x.drained = from && from->drained;
     if (run.count > 0)
         add(c, t, MAX(t->watermark_s, run.last_s), x);
 }
@@ -203,7 +203,7 @@ static Chronos__Internal__V1__UpdateJobStatus *result_of(struct conversion *c,
                                                          const struct target *t, uint64_t seq,
                                                          const Chronos__V1__CronRun *run) {
     Chronos__V1__AttemptReport report = *run->result;
-    const struct reporter from = {.level = fsm_feature_level(c->from->fsm)};
+    const struct reporter from = {0};
     const int64_t next_s = t ? next_tick(t, MAX(report.finished_at_ms, run->id) / 1000) : 0;
     Chronos__Internal__V1__UpdateJobStatus *u = arena_alloc(c->arena, sizeof(*u));
     Chronos__V1__AttemptRef ref = CHRONOS__V1__ATTEMPT_REF__INIT;

@@ -217,7 +217,7 @@ static int build(struct fsm *f, const struct record_job *rec, struct arena *aren
     struct wire_field id;
     int r;
 
-    b.omitted = !needs_all && fsm_feature_level(f) >= FSM_RUNS_LEVEL ? &ret->omitted : NULL;
+    b.omitted = needs_all ? NULL : &ret->omitted;
     arena_init(&b.copies, 4 * INPUTS_BYTES_MAX);
     arena_init(&b.record, RECORD_ARENA_BYTES_MAX);
     buf_init(&b.json, 2 * INPUTS_BYTES_MAX);

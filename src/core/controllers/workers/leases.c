@@ -121,8 +121,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
 static struct mono before_over(const struct replica *r) {
     const struct numbers_known began = {.greatest = fsm_begun_index(replica_fsm(r))};
     uint64_t borne_ns = MAX(lease_ns(r), replica_settings(r)->worker_lost_after_ns);
-    int64_t borne_ms =
-        (int64_t) ((fsm_feature_level(replica_fsm(r)) < 2 ? lease_ns(r) : borne_ns) / NS_PER_MS);
+    int64_t borne_ms = (int64_t) (borne_ns / NS_PER_MS);
     int64_t left_ms = numbers_seen_ms(&began) + borne_ms - (int64_t) replica_own_wall_ms(r);
 
     if (began.greatest == 0 || left_ms <= 0)
@@ -399,8 +398,7 @@ static int lose_propose(struct replica *r, const struct lease *l) {
     memcpy(a->worker_id, l->worker_id, strlen(l->worker_id) + 1);
     item.worker_id = l->worker_id;
     item.incarnation = l->incarnation;
-    if (fsm_feature_level(replica_fsm(r)) >= 2)
-        item.silent_ms = silent_ms(r, l);
+    item.silent_ms = silent_ms(r, l);
     item.exited = exits_has(r, l->worker_id, l->incarnation);
     body.items = items;
     body.n_items = 1;

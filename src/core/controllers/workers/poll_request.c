@@ -50,7 +50,7 @@ static int describe(struct poll *p, const Chronos__V1__PollTasksRequest *m, cons
     item->slots = MAX(m->slots, 1U);
     item->tasks = work.tasks;
     item->queues = work.queues;
-    if (p->o.host && fsm_feature_level(f) >= FSM_HOST_SCOPE_LEVEL)
+    if (p->o.host)
         item->abilities = fsm_host_mark(f, p->o.host, &p->arena);
     if (m->confirms_receipt)
         add_ability(p, FSM_RECEIPT_WORD);
@@ -111,8 +111,7 @@ static int copy_running(struct poll *p, const Chronos__V1__PollTasksRequest *m,
     return 0;
 }
 
-static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
-                         struct errtext *reterr) {
+static int check_reports(const Chronos__V1__PollTasksRequest *m, struct errtext *reterr) {
     for (size_t i = 0; i < m->n_reports; i++) {
         const Chronos__V1__AttemptReport *r = m->reports[i];
         const char *problem = report_problem(r);
@@ -121,13 +120,6 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
             problem = "outcome: is unknown";
         if (!problem && r->checkpoint && r->outcome != OUTCOME(SAVED))
             problem = "checkpoint: requires the outcome ATTEMPT_OUTCOME_SAVED";
-        /* This node may only lag, so the caller must catch up and try again. */
-        if (level < FSM_BROKER_LEVEL && (r->outcome == OUTCOME(STARTED) || r->unrepeatable))
-            return errtext_fail(reterr, ERR_VERSION, "this request");
-        if (level < FSM_CHECKPOINT_LEVEL && r->outcome == OUTCOME(SAVED))
-            return errtext_fail(reterr, ERR_VERSION, "reports[%zu]: a checkpoint", i);
-        if (level < FSM_RECEIPT_LEVEL && r->outcome == OUTCOME(RECEIVED))
-            return errtext_fail(reterr, ERR_VERSION, "reports[%zu]: a receipt", i);
         if (!problem && r->reason > CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_OUT_OF_MEMORY &&
             r->reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR)
             problem = "reason: cannot be reported by a worker; use FAILURE_REASON_ERROR";
@@ -139,7 +131,7 @@ static int check_reports(const Chronos__V1__PollTasksRequest *m, uint32_t level,
 
 int poll_read(struct poll *p, const Chronos__V1__PollTasksRequest *m, const char *scope,
               struct errtext *reterr) {
-    int r = check_reports(m, fsm_feature_level(replica_fsm(p->replica)), reterr);
+    int r = check_reports(m, reterr);
 
     if (r != 0)
         return r;
@@ -180,8 +172,7 @@ static int propose(struct poll *p, int rc, struct bytes *command, replica_propos
 }
 
 static struct reporter reporter_of(const struct poll *p) {
-    return (struct reporter){.level = fsm_feature_level(replica_fsm(p->replica)),
-                             .incarnation = p->cursor.incarnation,
+    return (struct reporter){.incarnation = p->cursor.incarnation,
                              .runs_tasks = true};
 }
 

@@ -272,13 +272,11 @@ static bool is_stale(const struct poll *p, const struct fsm_worker *w,
            (!j || j->worker != w || j->fencing_token != a->ref.fencing_token);
 }
 
-/* A node of an older release would reject the cursor of a drained worker. A node that lags behind
- * the cursor must not undo what the worker has learned from another node. */
+/* A node that lags behind the cursor must not undo what the worker has learned from another node. */
 bool poll_misses_drain(const struct poll *p, const struct fsm_worker *w) {
     const struct fsm *f = replica_fsm(p->replica);
 
-    return w->draining != p->cursor.drained && fsm_applied_index(f) + 1 >= p->cursor.token &&
-           (!w->draining || fsm_feature_level(f) >= FSM_CHECKPOINT_LEVEL);
+    return w->draining != p->cursor.drained && fsm_applied_index(f) + 1 >= p->cursor.token;
 }
 
 /* Returns true if the worker runs an attempt that its cursor does not cover. It has then used
@@ -310,7 +308,7 @@ static int offer_return(struct poll *p, const struct fsm_worker *w) {
     const struct fsm *f = replica_fsm(p->replica);
     uint64_t first = UINT64_MAX, end = fsm_applied_index(f) + 1;
 
-    if (runs_ahead_of_cursor(p) || fsm_feature_level(f) < FSM_UNDELIVERED_LEVEL)
+    if (runs_ahead_of_cursor(p))
         return 0;
     for (const struct fsm_job *j = w->first_job; j; j = j->worker_next) {
         int r;

@@ -32,9 +32,8 @@ struct poll_options {
 };
 
 /* Starts a poll. @request must satisfy the schema's limits, and is not used after the call. Returns
- * 0, -ENOMEM, WORKER_WORK_INVALID or WORKER_WORK_DENIED with a message, or ERR_VERSION with the
- * name of the part that is too new. *ret is valid until `done` is called or the poll is
- * cancelled. */
+ * 0, -ENOMEM, or WORKER_WORK_INVALID or WORKER_WORK_DENIED with a message. *ret is valid until
+ * `done` is called or the poll is cancelled. */
 int poll_start(struct replica *r, const Chronos__V1__PollTasksRequest *request,
                const struct poll_options *o, struct poll **ret,
                struct errtext *reterr) _must_check_;

@@ -60,7 +60,7 @@ static void take_result(const char *result, struct arena *arena,
 
 /* Returns true if @r may have been delayed. Only such a report takes its times into the log. */
 static bool is_late(const Chronos__V1__AttemptReport *r, const struct reporter *from) {
-    return from->level >= FSM_LATE_REPORT_LEVEL && !from->runs_tasks && r->started_at_ms > 0 &&
+    return !from->runs_tasks && r->started_at_ms > 0 &&
            r->started_at_ms <= r->finished_at_ms &&
            r->finished_at_ms <= from->now_ms - FSM_LATE_REPORT_MS;
 }
@@ -85,12 +85,10 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
     ret->output_bytes = r->output_bytes;
     ret->output_truncated = r->output_truncated;
     ret->started = r->started;
-    if (r->reason == REASON(INTERRUPTED) && from->level < FSM_HOSTS_LEVEL)
-        ret->reason = REASON(UNSPECIFIED);
-    ret->host_continues = r->host_continues && from->level >= FSM_COMPAT_LEVEL;
-    ret->skipped = r->skipped && !from->runs_tasks && from->level >= FSM_SKIP_LEVEL;
-    ret->stopped = r->stopped && from->level >= FSM_STOPS_LEVEL;
-    ret->unrepeatable = r->unrepeatable && from->level >= FSM_BROKER_LEVEL;
+    ret->host_continues = r->host_continues;
+    ret->skipped = r->skipped && !from->runs_tasks;
+    ret->stopped = r->stopped;
+    ret->unrepeatable = r->unrepeatable;
     if (is_late(r, from)) {
         ret->finished_at_ms = r->finished_at_ms;
         ret->ran_ms = r->finished_at_ms - r->started_at_ms;
@@ -100,7 +98,6 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
         if (r->outcome == OUTCOME(FAILED) && r->reason == REASON(UNSPECIFIED))
             ret->reason = REASON(ERROR);
     }
-    if (from->level >= FSM_TASKS_LEVEL) {
         ret->incarnation = from->incarnation;
         ret->retry_after_ms = r->retry_after_ms;
         ret->final = r->final;
@@ -109,8 +106,7 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
             ret->reason = REASON(ERROR);
         if (r->outcome == OUTCOME(COMPLETED) && r->result[0] != '\0')
             take_result(r->result, arena, ret);
-    }
-    if (from->level >= FSM_HTTP_LEVEL && !from->runs_tasks && r->result_error[0] != '\0')
+    if (!from->runs_tasks && r->result_error[0] != '\0')
         ret->result_error = arena_printf(
             arena, "%.*s", (int) utf8_cut(slice_of_text(r->result_error), FSM_MESSAGE_BYTES_MAX),
             r->result_error);

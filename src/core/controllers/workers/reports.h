@@ -14,7 +14,6 @@
 
 /* The facts about a worker that affect its reports. */
 struct reporter {
-    uint32_t level;       /* the cluster's feature level */
     uint64_t incarnation; /* if nonzero, the reports count only for this worker's attempts */
     int64_t now_ms;       /* the time of arrival, or 0 if late reports need not be detected */
     bool runs_tasks;

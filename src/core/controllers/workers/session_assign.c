@@ -101,7 +101,6 @@ static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice
 static int add_http(struct worker_session *s, const struct fsm_job *j, const struct record_job *rec,
                     Chronos__Internal__V1__AssignmentBytes *a) {
     struct fsm *f = replica_fsm(s->replica);
-    uint8_t *state = arena_alloc(&s->arena, rec->tracestate.len + 1);
     int r = rec->unique_id ? inputs_are_awaited(f, rec->item_run > 0 ? rec->member_of : j->seq) : 0;
 
     if (r < 0)
@@ -113,13 +112,7 @@ static int add_http(struct worker_session *s, const struct fsm_job *j, const str
     a->can_omit_text = r;
     if (rec->unique_id && (a->webhook_id = arena_alloc(&s->arena, JOB_WEBHOOK_ID_BYTES_MAX)))
         webhook_id_format(s->replica, j->seq, rec, a->webhook_id);
-    if (!state || !a->webhook_id)
-        return -ENOMEM;
-    /* A worker of release 0.4.0 rejects a tab, which is equivalent to a space in this header. */
-    for (size_t i = 0; i < rec->tracestate.len; i++)
-        state[i] = rec->tracestate.data[i] == '\t' ? ' ' : rec->tracestate.data[i];
-    a->tracestate.data = state;
-    return 0;
+    return a->webhook_id ? 0 : -ENOMEM;
 }
 
 /* NULL: the record could not be read. */

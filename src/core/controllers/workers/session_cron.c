@@ -98,7 +98,6 @@ static void note_change(struct worker_session *s) {
 void session_cron_applied(struct replica *r, const struct fsm_output *out) {
     const bool concerns_all = out->schedules_pause_changed || out->work_pause_changed ||
                               out->kind == BODY(SET_QUEUE) || out->kind == BODY(DRAIN) ||
-                              out->kind == BODY(SET_FEATURE_LEVEL) ||
                               (out->nodes_changed && out->workers_changed);
 
     for (struct worker_session *s = sessions_of(r)->first; s && concerns_all; s = s->next)

@@ -86,14 +86,11 @@ void session_drain_tell(struct worker_session *s) {
         s->state == SESSION_ACTIVE ? fsm_worker_find(replica_fsm(r), s->worker_id) : NULL;
     Chronos__V1__NodeDrain drain = CHRONOS__V1__NODE_DRAIN__INIT;
     int64_t until_ms;
-    bool is_spared;
 
     if (!w)
         return;
-    /* Below FSM_REMOTE_LEVEL, w->draining includes the drain of a remote worker's node. */
-    is_spared = s->is_remote && w->home_node_id == 0;
-    drain.on = is_spared ? w->own_draining : w->draining;
-    until_ms = is_spared ? w->own_drain_until_ms : w->drain_until_ms;
+    drain.on = w->draining;
+    until_ms = w->drain_until_ms;
     if (s->is_remote && !drain.on && should_move(r, w)) {
         worker_session_end(s, CODE_UNAVAILABLE, "this node is drained; connect to another node");
         return;

@@ -10,13 +10,15 @@
 #include "core/controllers/workers/worker_work.h"
 #include "core/fsm/access/hosts.h"
 #include "core/fsm/command.h"
-#include "lib/job/ephemeral.h"
 #include "lib/job/job_id.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+
+/* An ephemeral command worker of release 0.9.0 lists this task, which is ignored. */
+#define EPHEMERAL_TASK "chronos:ephemeral"
 
 static bool worker_id_ok(const char *id) {
     size_t len = strlen(id);
@@ -298,7 +300,6 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
     item.ephemeral = h->ephemeral;
     item.max_jobs = h->max_jobs;
     item.jobs_taken = h->jobs_taken;
-    if (fsm_feature_level(replica_fsm(s->replica)) >= 2) {
         item.directory = h->directory;
         item.start = h->start;
         item.tells_gone = h->tells_gone;
@@ -306,11 +307,8 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
         item.abilities = s->abilities;
         if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
             return -ENOMEM;
-    }
-    if (fsm_feature_level(replica_fsm(s->replica)) >= FSM_CRON_LEVEL) {
         item.boot_id = h->boot_id;
         item.uptime_ms = h->uptime_ms;
-    }
     /* An applied_index of 0 marks an entry from an older release, so use at least 1. For a node
      * that has applied nothing, 1 is as good as 0, because log entry 1 is the initial Raft
      * configuration and never a registration. */
@@ -349,15 +347,6 @@ static bool read_work(struct worker_session *s, const Chronos__V1__WorkerHello *
     else if (r > 0)
         worker_session_end(
             s, r == WORKER_WORK_DENIED ? CODE_PERMISSION_DENIED : CODE_INVALID_ARGUMENT, why.s);
-    else if ((ret->tasks[0] || ret->queues[0]) && fsm_feature_level(f) < FSM_TASKS_LEVEL)
-        worker_session_end(s, CODE_FAILED_PRECONDITION,
-                           "hello: tasks and queues require feature level 4; upgrade all nodes");
-    else if (strchr(ret->queues, '*') && fsm_feature_level(f) < FSM_TEAMS_LEVEL)
-        worker_session_end(s, CODE_FAILED_PRECONDITION,
-                           "hello: queue patterns require feature level 5; upgrade all nodes");
-    else if (h->ephemeral && fsm_feature_level(f) < FSM_ELASTIC_LEVEL)
-        worker_session_end(s, CODE_FAILED_PRECONDITION,
-                           "hello: ephemeral workers require feature level 6; upgrade all nodes");
     else if (h->max_jobs > 0 && !h->ephemeral)
         worker_session_end(s, CODE_INVALID_ARGUMENT, "hello.max_jobs: requires ephemeral");
     return s->state != SESSION_ENDED;
@@ -440,40 +429,54 @@ static void propose_registration(struct worker_session *s, const Chronos__V1__Wo
         worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
 }
 
-static void formed(void *arg, enum replica_status status, _unused_ uint64_t index) {
+/* Ends the session, because the cluster does no work at its feature level. */
+static void end_until_upgrade(struct worker_session *s) {
+    char text[ALARM_TEXT_BYTES];
+    struct alarm x;
+
+    worker_session_end(s, CODE_UNAVAILABLE,
+                       replica_upgrade_alarm(s->replica, &x) ? alarm_describe(&x, text)
+                                                             : REPLICA_RISING);
+}
+
+static void on_barrier(void *arg, enum replica_status status, _unused_ uint64_t index) {
     struct worker_session *s = arg;
 
     s->proposals_in_flight--;
     if (s->detached || s->state != SESSION_REGISTERING)
         worker_session_unref(s);
-    else if (status == REPLICA_OK)
+    else if (status == REPLICA_OK && replica_is_working(s->replica))
         propose_registration(s, s->early_hello);
     else
-        worker_session_end(s, CODE_UNAVAILABLE, "the cluster has not formed yet; try again");
+        end_until_upgrade(s);
 }
 
-/* Keeps a copy of @h until the new cluster has raised its feature level. At level 1, the
- * registration would omit the worker's capabilities, and its first jobs would get weaker rules. */
-static void await_formation(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+/* Keeps a copy of @h until a new cluster has raised its feature level, or this node has caught up
+ * with the rise. */
+static void await_level(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
     uint8_t *packed = arena_alloc(&s->arena, chronos__v1__worker_hello__get_packed_size(h));
 
     if (packed)
         s->early_hello = chronos__v1__worker_hello__unpack(
             arena_pb(&s->arena), chronos__v1__worker_hello__pack(h, packed), packed);
-    if (s->early_hello && replica_read(s->replica, MONO_NEVER, formed, s) == 0)
+    if (s->early_hello && replica_read(s->replica, MONO_NEVER, on_barrier, s) == 0)
         s->proposals_in_flight++;
     else
         worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
 }
 
 void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
-    /* The oldest workers have no directory, and are recognized by their empty abilities. */
+    /* Apply treats a registration without a directory and abilities as that of release 0.1.0. */
     const bool is_marked = s->is_uncertified && (h->abilities[0] || h->directory != 0);
     const char *place = "";
 
     if (s->state != SESSION_NEW) {
         worker_session_end(s, CODE_FAILED_PRECONDITION,
                            "hello must be the first message and must be sent only once");
+        return;
+    }
+    if (s->is_own_program && strverscmp(h->version, RELEASE_MIN) < 0) {
+        worker_session_end(s, CODE_FAILED_PRECONDITION, RELEASE_CLIENT_TOO_OLD);
         return;
     }
     if (!worker_id_ok(h->worker_id)) {
@@ -491,10 +494,7 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
     }
     s->worker_id = strdup(name_of(replica_fsm(s->replica), h));
     s->incarnation = h->incarnation;
-    s->hello = h->hello;
     s->directory = h->directory;
-    s->start = h->start;
-    s->tells_gone = h->tells_gone;
     s->ephemeral = h->ephemeral;
     s->draining = h->draining;
     s->has_reports = h->n_finished > 0;
@@ -514,8 +514,10 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
     }
     worker_session_set_state(s, SESSION_REGISTERING);
     s->term = raft_term(replica_raft(s->replica));
-    if (replica_is_forming(s->replica))
-        await_formation(s, h);
-    else
+    if (replica_is_working(s->replica))
         propose_registration(s, h);
+    else if (replica_upgrade_alarm(s->replica, &(struct alarm){0}))
+        end_until_upgrade(s);
+    else
+        await_level(s, h);
 }

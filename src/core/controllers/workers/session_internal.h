@@ -65,9 +65,8 @@ struct worker_session {
     size_t proposals_in_flight; /* that name this session */
     char *worker_id;            /* owned; NULL before hello */
     uint64_t incarnation;
-    uint64_t hello, directory, start; /* said in hello; 0: not told */
-    bool directory_told;              /* to the state machine, or on the way there */
-    bool tells_gone;                  /* said in hello */
+    uint64_t directory; /* said in hello; 0: not told */
+    bool is_own_program; /* see worker_session_mark_own() */
     bool ephemeral;
     bool has_reports; /* its hello lists reports that were not acknowledged */
     bool forgotten;   /* the state has no such worker any more */
@@ -154,9 +153,6 @@ bool session_is_remote(const struct worker_session *s, const Chronos__V1__Worker
 void sessions_start_moving(struct replica *r);
 /* Notifies the worker if its drain has changed, or ends the session if the worker should move. */
 void session_drain_tell(struct worker_session *s);
-
-/* session_directory.c */
-void session_directory_flush(struct worker_session *s);
 
 /* session_reports.c */
 int session_reports_add(struct worker_session *s,

@@ -33,8 +33,7 @@ void session_reports_free(struct worker_session *s) {
 /* What the log and the acknowledgement need of @r, in the batch's arena. */
 static int batch_add(struct report_batch *b, const Chronos__V1__AttemptReport *r) {
     const struct worker_session *s = b->session;
-    const struct reporter from = {.level = fsm_feature_level(replica_fsm(s->replica)),
-                                  .incarnation = s->runs_tasks || s->scope ? s->incarnation : 0,
+    const struct reporter from = {.incarnation = s->runs_tasks || s->scope ? s->incarnation : 0,
                                   .now_ms = replica_wall(s->replica).ms,
                                   .runs_tasks = s->runs_tasks};
     struct report *to = &b->reports[b->count];

@@ -133,8 +133,7 @@ static void alarms(struct replica *r, const struct alarm_sink *out) {
     struct offer *offers;
     size_t tasks = 0, n = 0;
 
-    /* A leader of an older release would report that the alarm has cleared. */
-    if (out->local_only || fsm_feature_level(replica_fsm(r)) < ALARMS_LIST_LEVEL)
+    if (out->local_only)
         return;
     pools = find_pools(replica_fsm(r), &arena, &tasks);
     offers = pools ? arena_alloc(&arena, tasks * sizeof(*offers)) : NULL;

@@ -12,7 +12,6 @@
 /* A worker that has been lost for longer than this, in addition to notify.alarm_delay, causes no
  * notification. It was lost before there was a notifier. */
 #define LOST_NEWS_MS (24 * 3600 * 1000LL)
-#define CLONE_LEVEL 8 /* an older leader would report the alarm for "clone_of:" as cleared */
 #define REJECTED ", was rejected; it receives no jobs or pauses, but still runs any crontab entries"
 
 /* Returns true if the problems of @w are expected or old, and therefore cause no notification. */
@@ -65,8 +64,7 @@ static void clone_alarm(struct replica *r, const struct fsm_worker *w, const str
 
     if (!words_value(w->abilities, "host:", host, sizeof(host)))
         (void) snprintf(host, sizeof(host), "unknown");
-    if (fsm_feature_level(replica_fsm(r)) >= CLONE_LEVEL &&
-        words_value(w->abilities, "clone_of:", original, sizeof(original)))
+    if (words_value(w->abilities, "clone_of:", original, sizeof(original)))
         alarm_set(&x, ALARM_WORKER_COPY, w->id,
                   "host %s is a clone of host %s, and uses its identity%s%s%s", host, original,
                   has_rival ? "; another worker with this id, on host " : "",
@@ -99,7 +97,7 @@ static void worker_alarms(struct replica *r, const struct fsm_worker *w, int64_t
     if (l && !w->lost && deliveries_are_stalled(r, l)) {
         alarm_set(&x, ALARM_WORKER_STALLED, w->id,
                   "it sends heartbeats, but its assignments or reports repeatedly fail to arrive");
-        emit(out, &x, fsm_feature_level(replica_fsm(r)) < FSM_UNDELIVERED_LEVEL);
+        alarm_emit(out, &x);
     } else if (alarm_of_worker(&st, now_ms, &x)) {
         if (w->lost && fsm_worker_is_revoked(replica_fsm(r), w))
             (void) snprintf(strchr(x.cause, '\0'), sizeof(x.cause) - strlen(x.cause),
@@ -116,7 +114,7 @@ static void worker_alarms(struct replica *r, const struct fsm_worker *w, int64_t
     clone_alarm(r, w, l, quiet, out);
     if (l && l->certificate_problem) {
         alarm_set(&x, ALARM_WORKER_CERTIFICATE, w->id, "%s", l->certificate_problem);
-        emit(out, &x, quiet || fsm_feature_level(replica_fsm(r)) < ALARMS_EXPIRY_LEVEL);
+        emit(out, &x, quiet);
     } else if (!l || !l->beaten) { /* the expiry may keep it from reaching a new leader */
         alarm_emit_unknown(out, ALARM_WORKER_CERTIFICATE, w->id);
     }

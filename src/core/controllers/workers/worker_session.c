@@ -100,6 +100,10 @@ int worker_session_new(struct replica *r, const struct worker_session_ops *ops, 
     return 0;
 }
 
+void worker_session_mark_own(struct worker_session *s) {
+    s->is_own_program = true;
+}
+
 int worker_session_limit(struct worker_session *s, const char *queues, const char *certified_id) {
     ASSERT(s->state == SESSION_NEW && !s->scope);
     (void) snprintf(s->certified_id, sizeof(s->certified_id), "%s", certified_id);
@@ -202,7 +206,7 @@ static void on_goodbye(struct worker_session *s) {
     const struct fsm_worker *w =
         s->state == SESSION_ACTIVE ? fsm_worker_find(f, s->worker_id) : NULL;
 
-    if (!w || w->running > 0 || fsm_feature_level(f) < FSM_HOSTS_LEVEL)
+    if (!w || w->running > 0)
         return;
     log_info(replica_env(s->replica)->log,
              w->ephemeral ? "ephemeral worker is leaving" : "worker stopped with its host",
@@ -387,13 +391,11 @@ static void sessions_iterate(struct replica *r) {
         s->due = false;
         worker_session_flush(s);
         session_reports_flush(s);
-        session_directory_flush(s);
         session_cron_flush(s);
         if (s->forgotten && s->state == SESSION_ACTIVE)
             worker_session_end_moved(s, NULL);
         if (s->state == SESSION_ACTIVE &&
-            (s->assign_count > 0 || s->batches ||
-             (!s->directory_told && s->directory != 0 && s->hello != 0)))
+            (s->assign_count > 0 || s->batches))
             worker_session_make_due(s);
     }
 }

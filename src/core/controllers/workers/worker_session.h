@@ -31,6 +31,9 @@ int worker_session_limit(struct worker_session *s, const char *queues,
 /* Sets the name of the node's host, and whether the connection comes from one of its addresses.
  * Without this call, every worker counts as a worker of that host. */
 void worker_session_set_host(struct worker_session *s, const char *name, bool is_local);
+/* Declares that the worker is the program chronos, whose version must not be too old. The version
+ * of any other worker is free text. */
+void worker_session_mark_own(struct worker_session *s);
 /* The stream is gone. NULL allowed. */
 struct worker_session *worker_session_free(struct worker_session *s);
 /* One encoded WorkerMessage from the worker; malformed or out of order: ops->end is called. */

@@ -79,9 +79,6 @@ const struct fsm_token *access_token(const struct api_call *call);
 bool access_is_scoped(const struct fsm_token *t);
 /* If @queue is a pattern, @t must cover every queue that it matches. */
 bool access_sees_queue(const struct fsm_token *t, const char *queue);
-/* Returns true unless one of @queues is a pattern and the cluster's feature level is too low for
- * that. The call has then failed or will be restarted. */
-bool access_allows_patterns(struct api_call *call, char *const *queues, size_t count) _must_check_;
 bool access_sees_job(const struct fsm_token *t, const struct record_job *rec);
 /* A workflow is visible only if the queues of all its steps are in scope. */
 bool access_sees_schedule(const struct fsm_token *t,

@@ -122,20 +122,7 @@ char *access_join(struct api_call *call, char *const *words, size_t count, const
     return out;
 }
 
-bool access_allows_patterns(struct api_call *call, char *const *queues, size_t count) {
-    if (fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_TEAMS_LEVEL)
-        return true;
-    for (size_t i = 0; i < count; i++) {
-        if (strchr(queues[i], '*')) {
-            api_fail_error(call, ERR_VERSION);
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Returns false if the role cannot have the requested scope. The call has then failed or will be
- * restarted. */
+/* Fails the call and returns false if the role cannot have the requested scope. */
 static bool check_scope(struct api_call *call, const Chronos__V1__CreateTokenRequest *req) {
     bool is_worker = req->role == CHRONOS__V1__ROLE__ROLE_WORKER;
 
@@ -148,26 +135,12 @@ static bool check_scope(struct api_call *call, const Chronos__V1__CreateTokenReq
     for (size_t i = 0; i < req->n_rights; i++) {
         const bool approves = req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE;
 
-        if (!approves && req->rights[i] != CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
-            continue;
-        if (is_worker)
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "rights: a worker token cannot have the right to %s",
-                     approves ? "approve" : "run");
-        else if (fsm_feature_level(replica_fsm(call->api->replica)) <
-                 (approves ? FSM_APPROVAL_LEVEL : FSM_TEAMS_LEVEL))
-            api_fail_error(call, ERR_VERSION);
-        else
-            continue;
-        return false;
+        if (is_worker && (approves || req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN))
+            return api_fail(call, RPC_INVALID_ARGUMENT,
+                            "rights: a worker token cannot have the right to %s",
+                            approves ? "approve" : "run");
     }
-    /* An older node would ignore the limit. */
-    if (is_worker && req->n_queues > 0 &&
-        fsm_feature_level(replica_fsm(call->api->replica)) < FSM_TASKS_LEVEL) {
-        api_fail_error(call, ERR_VERSION);
-        return false;
-    }
-    return access_allows_patterns(call, req->queues, req->n_queues);
+    return true;
 }
 
 bool access_read_grant(struct api_call *call, const Chronos__V1__CreateTokenRequest *req,
@@ -193,10 +166,6 @@ bool access_read_grant(struct api_call *call, const Chronos__V1__CreateTokenRequ
             return api_fail(call, RPC_INVALID_ARGUMENT,
                             "rights: the right to work cannot be limited to schedules; limit the "
                             "token to queues, which also covers the schedules of those queues");
-        if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_BROKER_LEVEL) {
-            api_fail_error(call, ERR_VERSION);
-            return false;
-        }
     }
     rec->role = req->role;
     rec->queues = access_join(call, req->queues, req->n_queues, "queues");

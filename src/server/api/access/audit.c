@@ -18,6 +18,7 @@
 
 /* ---- the caller ------------------------------------------------------------------------------ */
 
+/* FinalizeUpgrade and RemoveNode also run at the lowest levels, which store no caller. */
 static bool members_know(const struct api_call *call) {
     return fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_AUDIT_LEVEL;
 }

@@ -240,8 +240,7 @@ static void on_look(struct api_call *call, void *request) {
     body.kind = (uint32_t) req->kind;
     body.key = (ProtobufCBinaryData){.len = FSM_JOIN_KEY_BYTES, .data = key};
     body.node_id = req->node_id;
-    if (j.kind == FSM_JOIN_WORKER &&
-        fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_HOST_SCOPE_LEVEL)
+    if (j.kind == FSM_JOIN_WORKER)
         body.worker_id = req->worker_id;
     api_propose(call, &cmd, 0, on_used);
 }

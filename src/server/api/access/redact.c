@@ -298,20 +298,16 @@ static bool shares_worker(const struct usage *u, const struct fsm_worker *w) {
     return !w->queues;
 }
 
-/* Returns true if the token that @m names may concern the caller. An older node names only one
- * token, so any that is near its expiry counts until the upgrade is finished. */
+/* Returns true if the token that @m names may concern the caller. */
 static bool shares_expiring_token(struct api_call *call, const struct usage *u,
                                   const Chronos__V1__Alarm *m) {
     const struct fsm *f = replica_fsm(call->api->replica);
-    const int64_t now_ms = replica_wall(call->api->replica).ms - fsm_clock_steps_ms(f);
     char **queues;
     size_t count;
 
     for (const struct fsm_token *t = fsm_token_first(f); t; t = t->next)
         if (t->expires_ms != 0 && t->revoked_ms == 0 &&
-            (strstr(m->cause, t->id) ||
-             (fsm_feature_level(f) < ALARMS_EXPIRY_LEVEL &&
-              llabs(t->expires_ms - now_ms) <= CREDENTIAL_EXPIRY_WARN_MS_MAX)) &&
+            strstr(m->cause, t->id) &&
             (access_split(t->queues, ' ', &call->api->scratch, &queues, &count) < 0 ||
              shares_queue(u, queues, count)))
             return true;

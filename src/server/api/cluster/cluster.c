@@ -69,13 +69,7 @@ static void on_status(void *arg, enum replica_status status, struct slice bytes)
         return;
     workers = find_workers(bytes);
     s = unpack_without(bytes, workers, arena);
-    /* For an older leader or level, the verdict and some alarms are derived from the workers. */
-    if (s && (!s->worker_counts || s->feature_level < ALARMS_LIST_LEVEL)) {
-        workers.len = 0;
-        s = unpack_without(bytes, workers, arena);
-    }
-    ok = s && alarms_upgrade(s, replica_wall(call->api->replica).ms, arena) &&
-         redact_status(call, s, arena);
+    ok = s && redact_status(call, s, arena);
     if (ok && call->with_verdict)
         verdict_attach(&v, s);
     if (ok && s->verdict && s->leader_id != 0)

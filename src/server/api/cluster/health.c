@@ -1,5 +1,6 @@
 /* grpc.health.v1: is a call to this node worth sending?
- * SERVING when the node knows a leader (itself included) and is neither stopping nor quarantined.
+ * SERVING when the node knows a leader (itself included), is neither stopping nor quarantined, and
+ * has a feature level at which it works.
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
@@ -30,7 +31,8 @@ static Grpc__Health__V1__HealthCheckResponse__ServingStatus status_now(const str
                                                                        bool known) {
     if (!known)
         return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVICE_UNKNOWN;
-    if (a->leaving || replica_is_quarantined(a->replica) || replica_leader(a->replica) == 0)
+    if (a->leaving || replica_is_quarantined(a->replica) || replica_leader(a->replica) == 0 ||
+        !replica_is_working(a->replica))
         return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__NOT_SERVING;
     return GRPC__HEALTH__V1__HEALTH_CHECK_RESPONSE__SERVING_STATUS__SERVING;
 }
@@ -63,6 +65,8 @@ void health_on_ready(const struct page_call *p, struct http_answer *ret) {
         http_answer_text(ret, 503, "this node's disk is stalled\n");
     else if (replica_leader(p->api->replica) == 0)
         http_answer_text(ret, 503, "this node has no leader\n");
+    else if (!replica_is_working(p->api->replica))
+        http_answer_text(ret, 503, "this node waits for the cluster to raise its feature level\n");
     else
         http_answer_text(ret, 200, "ok\n");
 }

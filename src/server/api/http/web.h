@@ -29,8 +29,7 @@ struct web_call {
     struct buf request;         /* the encoded request message */
     char *token;                /* owned; from web_guard_token() or a login body; may be NULL */
     int64_t session_end_ms;     /* when the caller's browser session expires, or 0 */
-    uint32_t feature_level;     /* a copy for parsing, which may run on the background thread */
-    size_t jobs_max;            /* likewise, of limits.jobs_per_call */
+    size_t jobs_max;            /* a copy of limits.jobs_per_call for the background thread */
     struct item_errors invalid; /* jobs of a batch that `request` has as empty messages */
     bool parsed;                /* the JSON body has been converted into `request` */
     bool has_version;           /* the request has an If-Match version */

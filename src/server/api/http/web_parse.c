@@ -93,7 +93,6 @@ static int parse_in_background(struct web_call *w, const struct http_request *q,
                              .path = strdup(q->path),
                              .query = strdup(q->query),
                              .parsed = {.route = w->route,
-                                        .feature_level = w->feature_level,
                                         .jobs_max = w->jobs_max,
                                         .said = w->said,
                                         .wait_end = w->wait_end}};
@@ -112,7 +111,6 @@ bool web_parse(struct web_call *w, api_handler *later) {
 
     if (w->parsed)
         return true;
-    w->feature_level = fsm_feature_level(replica_fsm(w->api->replica));
     w->jobs_max = w->api->o.jobs_per_call_max;
     if (w->call->request.len <= INLINE_BODY_BYTES_MAX)
         return finish(w, web_request_read(w, &q, &w->match, w->call->request, &why), why.s);

@@ -241,8 +241,6 @@ static unsigned set_batch_keys(struct reading *r, const char *key) {
     size_t prefix_len = bulk_key_prefix(slice_of_text(key), text);
     unsigned status = 0, i = 0;
 
-    if (r->w->feature_level < FSM_KEYS_LEVEL)
-        (void) bulk_key_before_level_5(slice_of(text, prefix_len), text);
     for (struct json_node *job = jobs ? jobs->first : NULL; job && status == 0;
          job = job->next, i++) {
         struct json_node *own = json_tree_get(job, f->name);

@@ -133,8 +133,7 @@ static bool state_holds(const struct waiting *w) {
         state_backoff(w, until);
     else if (w->job->holds & FSM_HOLD_TIME)
         explain_state(w->x, SITUATION(DELAYED), "is delayed until %s", until);
-    if ((w->job->holds & ~FSM_HOLD_RETRY) == FSM_HOLD_TIME && !w->x->headline_only &&
-        fsm_feature_level(w->fsm) >= FSM_WAITING_LEVEL)
+    if ((w->job->holds & ~FSM_HOLD_RETRY) == FSM_HOLD_TIME && !w->x->headline_only)
         explain_suggest(w->x, "To run it now", ACTION(RUN_JOB_NOW), explain_id(w->x, w->job->seq));
     return true;
 }
@@ -330,7 +329,7 @@ static bool state_no_match(const struct waiting *w) {
     add_nearest_task(w);
     if (host && host->ephemeral)
         explain_detail(w->x, "Worker %s is ephemeral, and takes no pinned jobs", host->id);
-    if (host && host->lost && fsm_feature_level(w->fsm) >= FSM_ISOLATION_LEVEL)
+    if (host && host->lost)
         explain_suggest(w->x, "If the worker's host is permanently down",
                         ACTION(DECLARE_WORKER_LOST), host->id);
     else

@@ -179,7 +179,7 @@ uint64_t job_filter_hash(const struct job_filter *f) {
     h = hash_text(f->queue, h);
     h = hash_text(f->schedule, h);
     h = hash_text(f->command_contains, h);
-    if (f->task) /* without this filter, the tokens of older nodes stay valid */
+    if (f->task)
         h = hash_text(f->task, h);
     if (f->open_failures || f->with_error || f->error_contains || f->input_matches)
         h = hash_text(f->input_matches,

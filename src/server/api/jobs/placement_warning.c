@@ -104,7 +104,7 @@ static char *private_address(const struct fsm *f, const char *url, struct arena 
     for (const struct fsm_worker *w = fsm_worker_first(f); kind && w; w = w->next) {
         if (!w->abilities || !words_have(w->abilities, ' ', "http", strlen("http")))
             continue;
-        /* A worker of an older release does not advertise its ranges. */
+        /* A worker need not advertise its ranges. */
         if (!words_value(w->abilities, "http_allow:", list, sizeof(list)) ||
             (strcmp(list, "none") != 0 && !sender_guard_predict(list, url)))
             return NULL;

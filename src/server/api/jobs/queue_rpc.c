@@ -264,9 +264,6 @@ void handle_set_queue(struct api_call *call, void *request) {
         api_fail(call, RPC_INVALID_ARGUMENT, "fields: each must be one of " QUEUE_SETTING_NAMES);
         return;
     }
-    /* Older nodes do not know the notify field, so omit it if there is no rule to set. */
-    if (!s->notify && fsm_feature_level(replica_fsm(call->api->replica)) < FSM_NOTICES_LEVEL)
-        body.fields &= ~(uint32_t) QUEUE_SET_NOTIFY;
     if ((body.fields & QUEUE_SET_NOTIFY) &&
         notify_rule_take(call, s->notify, "settings.notify", &body.notify) != 0)
         return;

@@ -193,13 +193,6 @@ static int check(struct api_call *call, struct retries *x, struct wanted *w, str
     r = access_may_retry(call, &rec, arena, &why);
     if (r <= 0)
         return r < 0 ? r : reject(x, w, RPC_PERMISSION_DENIED, why.s);
-    /* Older nodes do not check the unique key of a retry. They would accept a duplicate, and the
-     * nodes could then disagree about which job holds the key. */
-    if (fsm_feature_level(f) < FSM_ADMISSION_LEVEL && rec.retried_as == 0 &&
-        fsm_spec_is_unique(rec.spec))
-        return reject(x, w, RPC_FAILED_PRECONDITION,
-                      "a job with a unique key cannot be retried until all nodes are upgraded; "
-                      "submit it as a new job");
     return 0;
 }
 

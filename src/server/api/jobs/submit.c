@@ -53,7 +53,6 @@ static enum rpc_code result_code(const struct fsm_result *res, struct errtext *r
     case FSM_EXISTING:
         return RPC_OK;
     case FSM_KEY_CONFLICT:
-        /* The SDKs of release 0.5.0 parse this message. */
         errtext_set(ret_text, "idempotency_key: was already used with a different request%s%s",
                     res->job_seq > 0 ? ", which created job " : "", existing_job_id(res, id));
         return RPC_ALREADY_EXISTS;
@@ -259,9 +258,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     ret->packed = NULL;
     ret->key = key;
     ret->key_in_any_scope = false;
-    ret->trace = (struct trace_context){0};
-    if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_TRACE_LEVEL)
-        ret->trace = trace_context_accept(req->traceparent, req->tracestate);
+    ret->trace = trace_context_accept(req->traceparent, req->tracestate);
     return 0;
 }
 
@@ -299,8 +296,7 @@ void handle_submit_job(struct api_call *call, void *request) {
 
 /* ---- SubmitJobs ------------------------------------------------------------------------------ */
 
-/* Specifies when a malformed or forbidden job fails the whole call, as it always did in release
- * 0.4.0. The names are those of the header "Prefer: handling=..." (RFC 7240). */
+/* Specifies when a malformed or forbidden job fails the whole call. The names are those of the header "Prefer: handling=..." (RFC 7240). */
 enum handling {
     HANDLING_DEFAULT, /* if no job is accepted */
     HANDLING_STRICT,  /* always, and no job is submitted */
@@ -315,7 +311,7 @@ static const char *header_of(const struct api_call *call, const char *name) {
     return value ? value : "";
 }
 
-/* The SDKs depend on lenient handling since release 0.5.0, and did not request it. The Python SDK
+/* The SDKs of release 0.9.0 depend on lenient handling, and do not request it. The Python SDK
  * is recognized by its user agent, and the TypeScript SDK by "return=minimal". */
 static enum handling handling_of(const struct api_call *call) {
     const char *prefer = header_of(call, "prefer"), *agent = header_of(call, "user-agent");
@@ -323,7 +319,7 @@ static enum handling handling_of(const struct api_call *call) {
     if (strcasestr(prefer, "handling=strict"))
         return HANDLING_STRICT;
     if (strcasestr(prefer, "handling=lenient") || strcasestr(prefer, "return=minimal") ||
-        (fnmatch("chronos-python/*", agent, 0) == 0 && fnmatch("*/0.4.*", agent, 0) != 0))
+        fnmatch("chronos-python/*", agent, 0) == 0)
         return HANDLING_LENIENT;
     return HANDLING_DEFAULT;
 }
@@ -559,8 +555,7 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
     if (r != 0)
         return r;
     item->key_in_any_scope =
-        req->keys_in_any_scope && req->jobs[i]->idempotency_key[0] != '\0' &&
-        fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ANY_SCOPE_LEVEL;
+        req->keys_in_any_scope && req->jobs[i]->idempotency_key[0] != '\0';
     b->submitted++;
     b->jobs[i].note = unique_note_of(item->spec);
     b->jobs[i].unused = unused_option_of_job(item->spec);

@@ -135,23 +135,11 @@ static int check_new(struct api_call *call, const Chronos__V1__CreateNotifierReq
     return 1;
 }
 
-static bool can_seal(const struct api_call *call) {
-    return fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_SECRETS_LEVEL;
-}
-
-/* Runs @then with @request. If the cluster seals values, it first waits for the data key. */
-static void with_key(struct api_call *call, void *request, api_handler *then) {
-    if (can_seal(call))
-        secret_key_await(call, request, then);
-    else if (!api_look_again(call)) /* the level may have risen without this node knowing */
-        then(call, request);
-}
-
 /* Seals and encodes @rec into the scratch arena. Returns false if the call has failed. */
 static bool pack(struct api_call *call, const char *name,
                  Chronos__Internal__V1__NotifierRecord *rec, ProtobufCBinaryData *ret) {
     struct errtext why;
-    int r = can_seal(call) && rec->format != (uint32_t) FORMAT(EMAIL)
+    int r = rec->format != (uint32_t) FORMAT(EMAIL)
                 ? sealing_seal_notifier(call->api->replica, name, rec, &call->api->scratch, &why)
                 : 0;
 
@@ -237,7 +225,7 @@ void handle_create_notifier(struct api_call *call, void *request) {
     if (req->format == FORMAT(EMAIL))
         create(call, request);
     else
-        with_key(call, request, create);
+        secret_key_await(call, request, create);
 }
 
 /* ---- other changes --------------------------------------------------------------------------- */
@@ -268,7 +256,7 @@ static void change_secret(struct api_call *call, void *request) {
 }
 
 void handle_change_notifier_secret(struct api_call *call, void *request) {
-    with_key(call, request, change_secret);
+    secret_key_await(call, request, change_secret);
 }
 
 static void on_deleted(struct api_call *call, const struct replica_proposed *res) {

@@ -8,31 +8,21 @@
 #include <stdio.h>
 #include <string.h>
 
-STATIC_ASSERT(FSM_ALARMS_LEVEL == FSM_CRON_LEVEL, "one level has the events alarm and output");
-
 static bool is_event(const char *word) {
     return words_have("broken fixed missed late long finished alarm output none", ' ', word,
                       strlen(word));
 }
 
 /* Returns true if the rule in the request's @field may have the event @word at index @i. Otherwise
- * the call has failed or will be restarted by api_look_again(). */
+ * the call has failed. */
 static bool may_have(struct api_call *call, const char *field, size_t i, const char *word) {
-    const bool is_alarm = strcmp(word, "alarm") == 0;
-
-    if (is_alarm && strcmp(field, "rule") != 0)
+    if (strcmp(word, "alarm") == 0 && strcmp(field, "rule") != 0)
         return api_fail(
             call, RPC_INVALID_ARGUMENT,
             "%s.when[%zu]: the cluster's alarms belong to no queue or schedule; select them with "
             "\"chronos notify rule\". The event \"failed\" includes a queue's own alarms",
             field, i);
-    if ((!is_alarm && strcmp(word, "output") != 0) ||
-        fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_ALARMS_LEVEL)
-        return true;
-    if (!api_await_level(call))
-        api_fail(call, RPC_FAILED_PRECONDITION, "%s.when[%zu]: %s is " VALIDATE_TOO_NEW, field, i,
-                 word);
-    return false;
+    return true;
 }
 
 /* Returns true if all @names, the values of @field.@key, are notifiers. Otherwise the call has

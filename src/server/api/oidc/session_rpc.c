@@ -195,8 +195,7 @@ static void choose_rule(struct api_call *call, _unused_ void *request) {
     claims_person(&s->claims, is_ci, person, sizeof(person));
     if (!is_ci) /* The name of a CI job already contains it. */
         claims_subject(&s->claims, subject, sizeof(subject));
-    if (fsm_feature_level(f) >= FSM_CONTROL_LEVEL)
-        rec.subject = claims_subject_hash(&s->claims);
+    rec.subject = claims_subject_hash(&s->claims);
     call->data_free(TAKE_PTR(call->data));
     rec.person = person;
     rec.rule = UNCONST(rule->grant->name);
@@ -373,9 +372,7 @@ void handle_end_session(struct api_call *call, _unused_ void *request) {
 
     body.id = call->token_id;
     body.cookie_ms = t && !is_session && call->web ? call->web->session_end_ms : 0;
-    /* Below this level, older nodes would accept the cookie anyway. */
-    if (is_session || (body.cookie_ms != 0 &&
-                       fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_LOGINS_LEVEL))
+    if (is_session || body.cookie_ms != 0)
         api_propose(call, &cmd, 0, on_ended);
     else
         api_answer(call, &nothing.base);

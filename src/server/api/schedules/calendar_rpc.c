@@ -311,7 +311,6 @@ static void reply_change(struct api_call *call, uint64_t index) {
     Chronos__V1__CalendarResponse resp = CHRONOS__V1__CALENDAR_RESPONSE__INIT;
     const struct calendar *old = call->data, *now = find(call, old->name);
     char named[NAMED_MAX * (CALENDAR_DATE_BYTES + 1) + 32] = "", *end = named;
-    const bool can_add = fsm_feature_level(fsm_of(call)) >= FSM_LOST_TICKS_LEVEL;
     struct errtext warning;
 
     resp.calendar = view_named(call, old->name, /* with_days= */ false);
@@ -328,10 +327,9 @@ static void reply_change(struct api_call *call, uint64_t index) {
     if (resp.n_removed > NAMED_MAX)
         (void) snprintf(end, 32, " and %zu more", resp.n_removed - NAMED_MAX);
     errtext_set(&warning,
-                "these upcoming days were removed%s: %s; if they still apply, %s with \"chronos "
-                "calendar %s %s FILE\"",
-                now->users != 0 ? ", so schedules no longer skip them" : "", named,
-                can_add ? "add them again" : "pass all files", can_add ? "add" : "set", old->name);
+                "these upcoming days were removed%s: %s; if they still apply, add them again with \"chronos "
+                "calendar add %s FILE\"",
+                now->users != 0 ? ", so schedules no longer skip them" : "", named, old->name);
     resp.warnings = (char *[]){warning.s};
     resp.n_warnings = resp.n_removed > 0;
     resp.index = index;
@@ -346,7 +344,7 @@ static bool require_unchanged(struct api_call *call, Chronos__Internal__V1__SetC
     Chronos__Internal__V1__CalendarRecord *rec;
     int r;
 
-    if (!c || fsm_feature_level(fsm_of(call)) < FSM_LOST_TICKS_LEVEL)
+    if (!c)
         return true;
     r = fsm_read_calendar(fsm_of(call), c, &arena, &rec);
     if (r != 0)

@@ -150,8 +150,7 @@ static bool state_host(struct explanation *x, const struct fsm_schedule *s,
         explain_state(x, SITUATION(PAUSED), "does not start, because %s",
                       host_permit_because(HOST_HELD));
     *ret_defers_boot = rec->boot_worker[0] != '\0' && w->abilities &&
-                       words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits")) &&
-                       (view.cron_start->by_host || fsm_feature_level(f) >= FSM_STOPS_LEVEL);
+                       words_have(w->abilities, ' ', "cron_waits", strlen("cron_waits"));
     return true;
 }
 
@@ -201,15 +200,14 @@ static void state_no_next_run(struct explanation *x,
                       rec->boot_worker);
     else if (!blocked)
         explain_state(x, SITUATION(SCHEDULED), "runs only when it is triggered");
-    if (rec->consecutive_failures > 0 && schedule_rpc_is_manual(spec) &&
-        fsm_feature_level(replica_fsm(x->call->api->replica)) >= FSM_TICK_TOOLS_LEVEL)
+    if (rec->consecutive_failures > 0 && schedule_rpc_is_manual(spec))
         explain_detail(x,
                        "To end the failure without a run, use \"chronos schedule acknowledge %s\"",
                        rec->name);
 }
 
-/* Adds a detail if future ticks were already decided because the cluster's clock was ahead. From
- * feature level 2 on, the cluster withdraws those decisions within moments. */
+/* Adds a detail if future ticks were already decided because the cluster's clock was ahead. The
+ * cluster withdraws those decisions within moments. */
 static void add_clock_ahead(struct explanation *x, const struct fsm_schedule *s) {
     struct replica *r = x->call->api->replica;
 
@@ -217,8 +215,6 @@ static void add_clock_ahead(struct explanation *x, const struct fsm_schedule *s)
         return;
     explain_detail(x, "Its ticks up to %s were decided while the cluster's clock was ahead",
                    explain_time(x, s->watermark_s * 1000));
-    if (fsm_feature_level(replica_fsm(r)) < 2)
-        explain_detail(x, "It will continue when all nodes are upgraded");
 }
 
 /* ---- ticks and runs -------------------------------------------------------------------------- */

@@ -435,7 +435,7 @@ static void update(struct api_call *call, void *request) {
     struct schedule_packed packed;
 
     if (schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
-        !schedule_rpc_keeps_steps(call, req->spec, rec) || !old_cli_allows(call, req->spec, rec) ||
+        !schedule_rpc_keeps_steps(call, req->spec, rec) ||
         schedule_rpc_unmask(call, req->spec, rec) != 0 || keep_source(call, req->spec, rec) != 0 ||
         schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
         !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req, rec))

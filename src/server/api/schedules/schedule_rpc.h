@@ -11,7 +11,6 @@
  * schedule_rpc_after.c   those that follow others, in words
  * lost_ticks_rpc.c       ListLostTicks
  * revision_rpc.c         ListRevisions
- * old_cli.c              protection from the CLI of earlier releases
  * run_rpc.c              GetRun, RerunWorkflow and CancelRun
  * run_list.c             ListRuns
  * explain_schedule.c     one line about a schedule
@@ -230,14 +229,6 @@ int cron_rpc_view(struct api *a, const struct fsm_schedule *s,
 /* These return a warning if a setting keeps hosts from starting crontab entries, or else NULL. */
 char *cron_rpc_warning(const Chronos__V1__Schedule *s, struct arena *arena);
 const char *cron_rpc_queue_warning(struct api *a, const char *queue);
-/* Returns true if the caller is the CLI of release 0.4.0 or earlier. */
-bool old_cli_is_caller(const struct api_call *call);
-/* If that CLI is the caller, records that it has read the schedule @spec. */
-void old_cli_note_read(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);
-/* Returns true unless that CLI would damage @rec by replacing it with the validated @spec, or by
- * deleting it if @spec is NULL. Otherwise fails the call. */
-bool old_cli_allows(struct api_call *call, const Chronos__V1__ScheduleSpec *spec,
-                    const Chronos__Internal__V1__ScheduleRecord *rec);
 /* Returns placement_warning() for the first job of @spec that has one. */
 char *schedule_rpc_placement_warning(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);
 /* Returns a warning in the scratch arena if notifiers exist, but none would receive the failures of

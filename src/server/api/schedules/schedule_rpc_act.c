@@ -49,10 +49,6 @@ void handle_delete_schedule(struct api_call *call, void *request) {
     Chronos__Internal__V1__ScheduleRecord *rec;
     const struct fsm_schedule *s;
 
-    if (old_cli_is_caller(call) &&
-        (api_look_again(call) || schedule_rpc_find(call, req->name, &s, &rec) != 0 ||
-         !old_cli_allows(call, NULL, rec)))
-        return;
     if (fsm_schedule_find(f, slice_of_text(req->name), &s) == 0 &&
         fsm_read_schedule(f, s->seq, &call->api->scratch, &rec) == 0 &&
         memmem(rec->spec.data, rec->spec.len, CRONTAB_ENTRY_LABEL, strlen(CRONTAB_ENTRY_LABEL)) &&

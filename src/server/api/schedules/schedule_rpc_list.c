@@ -129,7 +129,7 @@ static uint64_t hash_filters(const Chronos__V1__ListSchedulesRequest *req) {
                                  (req->only_broken ? 4UL : 0) + (req->only_unwell ? 8UL : 0));
 
     h = XXH3_64bits_withSeed(req->name_contains, strlen(req->name_contains), h);
-    if (req->search[0] != '\0') /* older nodes compute the hash without it */
+    if (req->search[0] != '\0')
         h = XXH3_64bits_withSeed(req->search, strlen(req->search), ~h);
     h = XXH3_64bits_withSeed(&req->next_before_ms, sizeof(req->next_before_ms), h);
     for (size_t i = 0; i < req->n_labels; i++) {

@@ -38,7 +38,6 @@ void handle_get_schedule(struct api_call *call, void *request) {
         schedule_rpc_fail_read(call, "the schedule", r);
         return;
     }
-    old_cli_note_read(call, resp.schedule->spec);
     resp.index = call->index;
     api_answer(call, &resp.base);
 }

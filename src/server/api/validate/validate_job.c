@@ -407,7 +407,7 @@ int validate_job_of_step(Chronos__V1__JobSpec *spec, struct arena *arena, size_t
 int validate_job_level(const Chronos__V1__JobSpec *spec, uint32_t level, struct errtext *reterr) {
     struct errtext path;
 
-    return field_rules_find_newer_in_job(spec, level, &path)
+    return field_rules_find_newer(&rules_job_spec, &spec->base, level, &path)
                ? bad(reterr, path.s, "is " VALIDATE_TOO_NEW)
                : 0;
 }

@@ -215,12 +215,6 @@ static int check_timetable(Chronos__V1__ScheduleSpec *s, const struct validate_s
     return r;
 }
 
-static bool is_newer(const char *text) {
-    struct cron c;
-
-    return cron_parse(text, "", /* and_days= */ false, &c, NULL) == 0 && c.newer;
-}
-
 static bool replaces_waiting(const Chronos__V1__ScheduleSpec *s) {
     return s->overlap == CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_REPLACE_WAITING;
 }
@@ -229,9 +223,7 @@ int validate_schedule_level(const Chronos__V1__ScheduleSpec *s, uint32_t level,
                             struct errtext *reterr) {
     struct errtext path;
 
-    if (s->n_steps > 0 && level < FSM_WORKFLOW_LEVEL)
-        return bad(reterr, "steps", "are " VALIDATE_TOO_NEW);
-    if (s->job && field_rules_find_newer_in_job(s->job, level, &path)) {
+    if (s->job && field_rules_find_newer(&rules_job_spec, &s->job->base, level, &path)) {
         errtext_set(reterr, "spec.job.%.200s: is " VALIDATE_TOO_NEW, path.s);
         return VALIDATE_BAD;
     }
@@ -242,25 +234,10 @@ int validate_schedule_level(const Chronos__V1__ScheduleSpec *s, uint32_t level,
             errtext_set(reterr, "spec.steps[%zu].%.200s: is " VALIDATE_TOO_NEW, i, path.s);
             return VALIDATE_BAD;
         }
-        if (field_rules_find_newer_in_job(s->steps[i]->job, level, &path)) {
+        if (field_rules_find_newer(&rules_job_spec, &s->steps[i]->job->base, level, &path)) {
             errtext_set(reterr, "spec.steps[%zu].job.%.200s: is " VALIDATE_TOO_NEW, i, path.s);
             return VALIDATE_BAD;
         }
-    }
-    if (level < FSM_TICK_TOOLS_LEVEL && replaces_waiting(s))
-        return bad(reterr, "overlap", "replace_waiting is " VALIDATE_TOO_NEW);
-    if (level < FSM_CRON_LEVEL && runs_at_boot(s))
-        return bad(reterr, "cron[0]", "@reboot is " VALIDATE_TOO_NEW);
-    for (size_t i = 0; level < 2 && i < s->n_cron + s->n_exclude; i++) {
-        bool exclude = i >= s->n_cron;
-        size_t at = exclude ? i - s->n_cron : i;
-
-        if (!is_newer(exclude ? s->exclude[at] : s->cron[at]))
-            continue;
-        errtext_set(reterr,
-                    "spec.%s[%zu]: L, W, # and full day or month names are " VALIDATE_TOO_NEW,
-                    exclude ? "exclude" : "cron", at);
-        return VALIDATE_BAD;
     }
     return 0;
 }

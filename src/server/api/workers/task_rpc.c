@@ -86,10 +86,7 @@ static void start(struct api_call *call, const Chronos__V1__PollTasksRequest *re
         return;
     }
     r = poll_start(call->api->replica, request, &o, &p, &why);
-    if (r == ERR_VERSION) {
-        if (!api_await_level(call))
-            api_fail(call, RPC_FAILED_PRECONDITION, "%s is " VALIDATE_TOO_NEW, why.s);
-    } else if (r < 0) {
+    if (r < 0) {
         api_fail_error(call, r);
     } else if (r > 0) {
         api_fail(call, r == WORKER_WORK_DENIED ? RPC_PERMISSION_DENIED : RPC_INVALID_ARGUMENT, "%s",

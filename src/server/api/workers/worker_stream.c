@@ -82,6 +82,7 @@ static void set_host(struct api_call *call, struct worker_session *session) {
 void handle_session(struct api_call *call, void *request) {
     struct api *a = call->api;
     const struct fsm_token *t = access_token(call);
+    const char *agent = rpc_call_metadata(call->rpc, "user-agent");
     struct api_session *s;
 
     call->on_message = worker_stream_on_message;
@@ -102,6 +103,8 @@ void handle_session(struct api_call *call, void *request) {
         return;
     }
     set_host(call, s->session);
+    if (agent && strncmp(agent, RELEASE_USER_AGENT, strlen(RELEASE_USER_AGENT)) == 0)
+        worker_session_mark_own(s->session);
     s->api = a;
     s->call = call;
     CHAIN_PUSH(a->sessions, s);

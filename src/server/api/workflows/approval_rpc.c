@@ -480,8 +480,7 @@ static void decide(struct api_call *call, const char *id,
 
     if (!find_step(call, id, body->step, &run) || !read_step(call, &job))
         return;
-    if (state_of(&job) == APPROVAL(OPEN) && can_decide(access_token(call), &job) &&
-        fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_CONTROL_LEVEL)
+    if (state_of(&job) == APPROVAL(OPEN) && can_decide(access_token(call), &job))
         r = set_results(call, job, &review);
     body->results_digest = review.results_digest;
     body->job_seq = call->seq;

@@ -190,8 +190,7 @@ char *approval_warnings_weakened(struct api *a, const Chronos__V1__ScheduleSpec 
             (at < now.count ? !job_payload_needs_second_person(spec->steps[at]->job) : !keeps_some))
             return arena_printf(&a->scratch,
                                 "this change removes second_person from step %s, so later runs do "
-                                "not need that approval by a second person; if the definition was "
-                                "exported by release 0.8.0, add second_person and on_reject again",
+                                "not need that approval by a second person",
                                 old->steps[i]->name);
     }
     for (size_t i = 0; i < now.count; i++) {
