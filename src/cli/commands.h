@@ -13,8 +13,6 @@ extern const struct arg_command cmd_audit;
 extern const struct arg_command cmd_status;
 extern const struct arg_command cmd_cluster;
 extern const struct arg_command cmd_auth;
-extern const struct arg_command cmd_auth_enable;
-extern const struct arg_command cmd_auth_disable;
 extern const struct arg_command cmd_token;
 extern const struct arg_command cmd_login_rule;
 extern const struct arg_command cmd_secret;

@@ -178,7 +178,7 @@ static int dispatch(int argc, char **argv) {
         .summary = "a distributed job scheduler",
         .details = ROOT_DETAILS,
         .examples =
-            "  chronos dev --edition 2\n"
+            "  chronos dev\n"
             "  chronos run --follow -- echo hello\n"
             "  chronos schedule create tick --every 5m -- echo tock",
         .common = "dev run ls logs schedule status why",

@@ -29,8 +29,6 @@ static const struct arg_command *const children[] = {&cmd_schedule_create,
                                                      &cmd_schedule_import,
                                                      NULL};
 
-static const struct arg_alias aliases[] = {{"versions", &cmd_schedule_revisions}, {NULL, NULL}};
-
 const struct arg_command cmd_schedule = {
     .name = "schedule",
     .summary = "manage jobs that run on a cron schedule",
@@ -41,5 +39,4 @@ const struct arg_command cmd_schedule = {
         "  chronos schedule apply -f schedules.yaml --dry-run",
     .common = "create list get update trigger history pause apply",
     .children = children,
-    .aliases = aliases,
 };

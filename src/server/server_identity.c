@@ -5,18 +5,14 @@
  * back as a node that has forgotten its votes. */
 #include "server/server_internal.h"
 
-#include "common/client/inherited_edition.h"
-#include "lib/edition/edition.h"
 #include "common/client/node_dir.h"
 #include "core/node/new_cluster.h"
-#include "platform/os/files.h"
 
 #include <xxhash.h>
 
 #include <errno.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -98,25 +94,6 @@ static int check_empty(const struct file_kinds *files, struct errtext *why) {
     return ERR_CORRUPT;
 }
 
-/* Reports that a node which has run before creates a new cluster. The notifiers were lost with the
- * data, so a file in the service's runtime directory asks the service to mail root. */
-static void report_lost_data(struct server *s) {
-    const char *runtime = getenv("RUNTIME_DIRECTORY");
-    char path[PATH_MAX];
-    int rc;
-
-    log_error(&s->log, "this node has run before, but has no data; creating a new, empty cluster",
-              "dir=%s remedy=\"if the data was lost, run chronos setup restore FILE --reset; set "
-              "node.bootstrap_once to refuse such a start\"",
-              s->config.node.data_dir);
-    if (!runtime)
-        return;
-    (void) snprintf(path, sizeof(path), "%s/lost-data", runtime);
-    rc = files_replace(path, "");
-    if (rc < 0)
-        log_error(&s->log, "cannot request a mail to root", "file=%s error=%s", path, err_name(rc));
-}
-
 /* Returns 0 if the empty data directory may become a new cluster, or else ERR_CONFIG. */
 static int check_bootstrap(struct server *s, struct errtext *why) {
     const struct config *c = &s->config;
@@ -126,7 +103,7 @@ static int check_bootstrap(struct server *s, struct errtext *why) {
         errtext_set(
             why,
             "the data directory %.100s is empty. To form a new cluster, run: chronos "
-            "server " EDITION_FLAG " --node.id %" PRIu64
+            "server --node.id %" PRIu64
             " --node.data_dir %.100s --bootstrap. To join a cluster, use --join HOST:PORT (the "
             "client address of any member) instead of --bootstrap. If the service has lost its "
             "data, see \"chronos setup --help\"",
@@ -138,10 +115,6 @@ static int check_bootstrap(struct server *s, struct errtext *why) {
     (void) snprintf(marker, sizeof(marker), "%s" NODE_STARTED_SUFFIX, c->file);
     if (access(marker, F_OK) < 0)
         return 0;
-    if (!c->node.bootstrap_once) {
-        report_lost_data(s);
-        return 0;
-    }
     errtext_set(why,
                 "the data directory %.100s is empty, but this node has run before. Mount its disk, "
                 "or restore a backup (chronos setup restore FILE --reset), or replace the node "
@@ -204,13 +177,9 @@ static int prepare(struct server *s, const struct disk *disk, const uint8_t clus
 static int join(struct server *s, const struct disk *disk, struct meta_state *st,
                 struct errtext *why) {
     bool found = st->node_id != 0;
-    const bool inherits = !config_declares_edition(&s->config);
-    uint32_t edition = EDITION_DEFAULT;
     uint8_t id[16];
-    int rc = server_join_look(s, id, &edition, why);
+    int rc = server_join_look(s, id, why);
 
-    if (rc == 0 && inherits)
-        rc = inherited_edition_check(edition, why);
     if (rc == 0 && found &&
         (st->node_id != s->config.node.id || memcmp(id, st->cluster_id, sizeof(id)) != 0)) {
         log_info(&s->log,
@@ -233,11 +202,6 @@ static int join(struct server *s, const struct disk *disk, struct meta_state *st
         struct errtext ignored;
 
         (void) forget(disk, &ignored);
-    }
-    /* After a crash at this point, the node still has term 0, and joins again. */
-    if (rc == 0 && inherits) {
-        config_inherit_edition(&s->config, edition);
-        rc = inherited_edition_store(s->config.node.data_dir, edition, why);
     }
     return rc;
 }

@@ -184,8 +184,8 @@ int server_identity(struct server *s, const struct disk *disk) _must_check_;
 
 /* Ask the nodes that config.join names for the cluster's id, and see that it and this node can
  * reach each other. 0; ERR_CONFIG: they cannot, with the setting to change; -ETIMEDOUT, -ECANCELED
- * (a signal came). *ret_edition is that of the join token, or without one that of the leader. */
-int server_join_look(struct server *s, uint8_t ret_cluster_id[16], uint32_t *ret_edition,
+ * (a signal came). */
+int server_join_look(struct server *s, uint8_t ret_cluster_id[16],
                      struct errtext *reterr) _must_check_;
 /* Ask them to take this node with the data directory @disk (16 bytes) as a member. 0 also when it
  * is one already. ERR_FOREIGN: refused, with the cluster's words. -ETIMEDOUT, -ECANCELED. */

@@ -116,18 +116,7 @@ static int status(struct join *j, Chronos__V1__GetClusterStatusResponse **ret) {
                        (ProtobufCMessage **) ret, &j->last);
 }
 
-static uint32_t edition_to_inherit(const struct config *c,
-                                   const Chronos__V1__GetClusterStatusResponse *res) {
-    uint32_t edition = c->join_token ? c->join_token->edition : 0;
-
-    for (size_t i = 0; !c->join_token && i < res->n_nodes; i++)
-        if (res->nodes[i]->id == res->answered_by)
-            edition = res->nodes[i]->edition;
-    return MAX(edition, (uint32_t) EDITION_DEFAULT); /* older releases report none */
-}
-
-int server_join_look(struct server *s, uint8_t ret_cluster_id[16], uint32_t *ret_edition,
-                     struct errtext *reterr) {
+int server_join_look(struct server *s, uint8_t ret_cluster_id[16], struct errtext *reterr) {
     Chronos__V1__GetClusterStatusResponse *res = NULL;
     struct join j = {0};
     int rc = server_check_way(s, reterr);
@@ -147,8 +136,6 @@ int server_join_look(struct server *s, uint8_t ret_cluster_id[16], uint32_t *ret
     }
     if (rc == 0)
         rc = server_check_members(s, res, reterr);
-    if (rc == 0)
-        *ret_edition = edition_to_inherit(&s->config, res);
     if (res)
         protobuf_c_message_free_unpacked(&res->base, NULL);
     (void) client_free(j.client);

@@ -183,8 +183,7 @@ static void options_from_config(struct server *s, struct replica_options *o) {
 
     list_shared_settings(s, o);
     o->hold_level = (uint32_t) c->cluster.hold_level;
-    o->newer_settings = config_newer_settings(&s->config);
-    o->edition = c->edition;
+    o->newer_settings = config_list_explicit(&s->config, config_new_settings);
     if (c->cluster.hold_level > 0 && c->cluster.hold_level < FSM_FEATURE_LEVEL_MAX)
         log_info(&s->log, "this node has a hold on the feature level",
                  "hold=%u remove_before_downgrade=\"%s\" note=\"a setting in the file that the "
@@ -327,7 +326,6 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.tls = s->tls;
     ao.requires_tokens = config_relies_on_tokens(c);
     ao.local_forwarder = c->security.development;
-    ao.keep_longer_pauses = c->node.keep_longer_pauses;
     ao.trusted_proxies = c->security.trusted_proxies;
     ao.public_url = c->notify.public_url;
     if (!c->notify.proxy_resolves)
@@ -420,7 +418,6 @@ static void worker_arguments(struct server *s) {
     a[n++] = s->worker_token.path;
     a[n++] = "--drain";
     a[n++] = arena_printf(&s->arena, "%llums", (unsigned long long) c->worker.drain_timeout_ms);
-    a[n++] = arena_printf(&s->arena, "--edition=%u", c->edition);
     if (config_is_given(c, "worker.drain_grace"))
         a[n++] = arena_printf(&s->arena, "--grace=%llums",
                               (unsigned long long) c->worker.drain_grace_ms);

@@ -1,7 +1,6 @@
 #include "worker/worker.h"
 
 #include "common/client/worker_dir.h"
-#include "common/config/config.h"
 #include "platform/os/clock.h"
 #include "platform/os/host_state.h"
 #include "worker/worker_impl.h"
@@ -437,7 +436,7 @@ void worker_stop(struct worker *w) {
         worker_advance(w);
     } else if (w->phase == WORKER_DRAINING) {
         enter_releasing(w);
-    } else if (w->phase == WORKER_RELEASING && w->o.drain_grace_ms > CONFIG_DRAIN_GRACE_MS_MIN) {
+    } else if (w->phase == WORKER_RELEASING) {
         w->grace_cut = true;
         worker_stop_all(w, KEEPER_CAUSE_RELEASED, /* grace_ms_max= */ 0);
     } else if (w->phase == WORKER_FLUSHING) {

@@ -55,7 +55,6 @@ struct worker_options {
     uint64_t drain_grace_ms;   /* limits the kill_grace of the attempts that a drain stops */
     uint64_t cron_grace_ms;    /* within that limit, a crontab entry has at least this long */
     bool complete_after_stop;  /* such an attempt completes if it exits with 0 */
-    uint32_t edition;          /* only reported */
     uint64_t output_bytes_max; /* old outputs on disk; 0 = 1 GiB */
     size_t output_count_max;   /* 0 = 10,000 */
     int parent_fd;             /* -1, or a pipe whose end means that the parent is gone */

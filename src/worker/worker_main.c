@@ -16,7 +16,6 @@
 #include "worker/identity.h"
 #include "worker/session.h"
 #include "worker/worker.h"
-#include "worker/worker_edition.h"
 #include "base/address.h"
 
 #include <errno.h>
@@ -37,9 +36,9 @@ struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
     const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
-    struct worker_edition_values by_edition;
     struct worker_containers containers;
-    uint64_t slots, drain_ms, output_keep, exit_when_idle_ms, max_jobs;
+    uint64_t slots, drain_ms, drain_grace_ms, cron_grace_ms, output_keep, exit_when_idle_ms,
+        max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
     bool keep_jobs, no_new_privileges, no_cron_guards, die_with_parent, ephemeral, await_node;
     bool complete_after_stop;
@@ -235,16 +234,12 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->data_dir = c->worker.data_dir;
     if (c->worker.slots > 0)
         v->slots = c->worker.slots;
-    if (config_declares_edition(c))
-        v->by_edition.edition = c->edition_text;
     if (config_file_sets(c, "worker.drain_timeout"))
         v->drain_ms = c->worker.drain_timeout_ms;
     if (config_file_sets(c, "worker.drain_grace"))
-        v->by_edition.drain_grace_ms = c->worker.drain_grace_ms;
-    if (config_file_sets(c, "worker.cron_grace") &&
-        !(v->by_edition.cron_grace =
-              arena_printf(&c->arena, "%" PRIu64 "ms", c->worker.cron_grace_ms)))
-        return errtext_fail(e, EXIT_CODE_FAILED, "out of memory");
+        v->drain_grace_ms = c->worker.drain_grace_ms;
+    if (config_file_sets(c, "worker.cron_grace"))
+        v->cron_grace_ms = c->worker.cron_grace_ms;
     if (config_file_sets(c, "worker.complete_after_stop"))
         v->complete_after_stop = c->worker.complete_after_stop;
     if (config_file_sets(c, "worker.keep_jobs"))
@@ -289,6 +284,8 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                     .data_dir = v->data_dir,
                                     .token_file = v->token_file,
                                     .drain_ms = v->drain_ms,
+                                    .drain_grace_ms = v->drain_grace_ms,
+                                    .cron_grace_ms = v->cron_grace_ms,
                                     .output_bytes_max = v->output_keep,
                                     .die_with_parent = v->die_with_parent,
                                     .keep_jobs = v->keep_jobs,
@@ -322,7 +319,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
         r = set_parent(o, v, e);
     if (r == 0 && worker_origin_check_environment(e) != 0)
         r = EXIT_CODE_USAGE;
-    return r == 0 ? worker_edition_apply(&v->by_edition, v->join ? &o->token : NULL, &o->w, e) : r;
+    return r;
 }
 
 /* --- running --- */
@@ -334,10 +331,9 @@ static void on_signal(uv_signal_t *s, int signum) {
 
     (void) signum;
     notify_send(&m->notify, "STOPPING=1");
-    /* The stop timeout of the packaged unit allows only for the default grace period. */
-    if (m->options->drain_grace_ms > CONFIG_DRAIN_GRACE_MS_MIN)
-        notify_send(&m->notify, "EXTEND_TIMEOUT_USEC=%" PRIu64,
-                    (m->options->drain_ms + m->options->drain_grace_ms + STOP_MORE_MS) * 1000);
+    /* The stop timeout of the packaged unit does not include the grace period. */
+    notify_send(&m->notify, "EXTEND_TIMEOUT_USEC=%" PRIu64,
+                (m->options->drain_ms + m->options->drain_grace_ms + STOP_MORE_MS) * 1000);
     worker_stop(m->worker);
 }
 
@@ -462,8 +458,8 @@ static const struct arg_option options[] = {
                 "with --beside, start even if that node has not run yet, and connect when it does"),
     STRING_OPTION(
         "config", 0, "FILE", AT(config),
-        "read edition, worker.* and log.* from this file, if it exists; they override the options"),
-    EDITION_OPTION(AT(by_edition.edition)),
+        "read worker.* and log.* from this file, if it exists; they override the options"),
+    EDITION_OPTION,
     STRING_OPTION(
         "id", 0, "NAME", AT(id),
         "id of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME at the first start)"),
@@ -481,12 +477,11 @@ static const struct arg_option options[] = {
     {"drain", 0, ARG_DURATION, "TIME", "how long running jobs may continue after SIGTERM", "5s",
      NULL, AT(drain_ms), 0, 0},
     {"grace", 0, ARG_DURATION, "TIME",
-     "upper limit for the --kill-grace of a job that a drain or shutdown stops (default: by "
-     "edition)",
-     NULL, NULL, AT(by_edition.drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN,
+     "upper limit for the --kill-grace of a job that a drain or shutdown stops",
+     CONFIG_DRAIN_GRACE_DEFAULT, NULL, AT(drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN,
      CONFIG_DRAIN_GRACE_MS_MAX},
-    STRING_OPTION("cron-grace", 0, "TIME", AT(by_edition.cron_grace),
-                  "minimum --kill-grace of a crontab entry in that case (default: by edition)"),
+    {"cron-grace", 0, ARG_DURATION, "TIME", "minimum --kill-grace of a crontab entry in that case",
+     CONFIG_CRON_GRACE_DEFAULT, NULL, AT(cron_grace_ms), 0, CONFIG_DRAIN_GRACE_MS_MAX},
     FLAG_OPTION("complete-after-stop", 0, AT(complete_after_stop),
                 "complete a command that exits with 0 in that case, instead of requeuing it"),
     {"output-keep", 0, ARG_SIZE, "SIZE", "disk space for the output of finished jobs", "1GiB", NULL,
@@ -552,12 +547,10 @@ const struct arg_command worker_command = {
         "The options below apply to the worker process, not to the commands. Each can also\n"
         "come from a variable: CHRONOS_WORKER_DATA_DIR sets --data-dir.",
     .examples =
-        "  chronos worker --edition 2 --node 10.0.0.1:7400,10.0.0.2:7400 \\\n"
-        "      --data-dir /var/lib/chronos/worker\n"
+        "  chronos worker --node 10.0.0.1:7400,10.0.0.2:7400 --data-dir /var/lib/chronos/worker\n"
         "  chronos worker --join TOKEN --data-dir /var/lib/chronos/worker\n"
-        "  chronos worker --edition 2 --node localhost:7400 --slots 16 --label gpu=true --id gpu1\n"
-        "  chronos worker --edition 2 --node localhost:7400 --default-user nobody \\\n"
-        "      --users backup,deploy",
+        "  chronos worker --node localhost:7400 --slots 16 --label gpu=true --id gpu1\n"
+        "  chronos worker --node localhost:7400 --default-user nobody --users backup,deploy",
     .options = options,
     .options_count = ARRAY_LEN(options),
     .values_bytes = sizeof(struct worker_values),

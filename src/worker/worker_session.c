@@ -8,6 +8,7 @@
 #include "base/arena.h"
 #include "base/words.h"
 #include "common/client/client.h"
+#include "lib/args/edition.h"
 #include "lib/job/ephemeral.h"
 #include "platform/os/boot.h"
 #include "platform/os/clock.h"
@@ -122,8 +123,8 @@ static char *abilities(struct worker *w, struct arena *a) {
     if (r == 0)
         r = buf_printf(&words,
                        "secrets workflows for_each params mail last_tick place:%" PRIx64
-                       " edition:%u ",
-                       w->place, w->o.edition);
+                       " edition:%d ",
+                       w->place, EDITION);
     if (r == 0 && w->cron)
         r = buf_append_str(&words, "cron cron_waits ");
     if (r == 0 && access(SENDMAIL, X_OK) < 0)
@@ -204,8 +205,7 @@ static void tell_contact(struct worker *w) {
 }
 
 void worker_publish(struct worker *w) {
-    struct worker_facts f = {
-        .incarnation = w->incarnation, .directory = w->directory, .edition = w->o.edition};
+    struct worker_facts f = {.incarnation = w->incarnation, .directory = w->directory};
     int r;
 
     if (!w->mirror)

@@ -73,6 +73,7 @@ static void check_values(const struct arg_command *c, const char *values) {
         case ARG_SWITCH:
         case ARG_STRING:
         case ARG_TEXT:
+        case ARG_EDITION:
         case ARG_LIST:
             break;
         }

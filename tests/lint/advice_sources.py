@@ -12,8 +12,6 @@ from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 VALUE = "\x01"
-LATEST_EDITION = re.findall(r"define EDITION_LATEST (\d+)", (ROOT / "src/lib/edition/edition.h").read_text("utf-8"))[0]
-EDITION_FLAG = f"--edition {LATEST_EDITION}"
 # A text, the line on which it starts, and whether the commands in it must be complete.
 Text = tuple[str, int, bool]
 
@@ -46,8 +44,7 @@ def c_texts(source: str) -> Iterator[Text]:
     for match in C_TOKEN.finditer(source):
         if not match[1] or "chronos" not in match[1]:
             continue
-        text = "".join(unescaped(part[1:-1]) if part[0] == '"' else "d" if part.startswith("PRI")
-                       else EDITION_FLAG if part == "EDITION_FLAG" else "%s"
+        text = "".join(unescaped(part[1:-1]) if part[0] == '"' else "d" if part.startswith("PRI") else "%s"
                        for part in re.findall(rf"{C_STRING}|\w+", match[1]))
         before = source[:match.start()]
         declaration = re.findall(r"^[#a-z].*", before, re.M)[-1]

@@ -4,7 +4,6 @@
 Method: advice_sources.py collects the commands from the sources. This script fills in their placeholders and runs the
 real program, which no_effects.c ends before its first effect. By then the program has checked the subcommand, the
 options, their values and the number of arguments, and must not have reported a usage error.
-edition_hints.py checks that a command which sets up something new selects the latest edition.
 Usage: check_advice.py [BUILD_DIR]
 """
 import collections
@@ -17,7 +16,6 @@ import subprocess
 import sys
 import tempfile
 
-import edition_hints
 from advice_sources import ROOT, VALUE, Mention, commands_in, markdown_texts, mentions
 
 # A sample for each placeholder. If the program inserts the value, the help of the option gives its placeholder.
@@ -120,8 +118,6 @@ def main() -> int:
         program = Program(build / "chronos", directory)
         check_itself(program)
         wrong = [(m, error) for m in found if (error := program.error(m.command, m.is_advice))]
-    edition_hints.check_itself()
-    wrong += edition_hints.errors(found)
     for m, error in wrong:
         print(f"{m.place}: {m.command.replace(VALUE, '{}')}\n    {error}")
     counts = collections.Counter(m.source for m in found)

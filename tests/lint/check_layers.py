@@ -50,10 +50,8 @@ WRAPPERS = {
 }
 # A workflow is a schedule whose runs consist of jobs, so its code may include the private headers of both.
 EXTENDED_BY = {"core/fsm/jobs": "core/fsm/workflows", "core/fsm/schedules": "core/fsm/workflows"}
-PURE = ("core", "lib/cron", "lib/diagnosis", "lib/edition", "lib/job", "lib/loop", "lib/schedule", "lib/schema",
+PURE = ("core", "lib/cron", "lib/diagnosis", "lib/host_cron", "lib/job", "lib/loop", "lib/schedule", "lib/schema",
         "lib/secrets")
-# Only the code of edition 1 may use these frozen folders. Each has one entry: the file that selects it, and its header.
-FROZEN = {"cli/apply/edition1": ("cli/schedule/cmd_schedule_apply.c", "cli/apply/edition1/by_path.h")}
 FILES_PER_FOLDER_MAX = 55
 
 # Written by the build, into no folder.
@@ -105,9 +103,6 @@ def include_problem(name, layer, bracket, header):
         return "only %s may include <%s>" % (wrapper, header) if wrapper and not inside(name, wrapper) else None
     if header in GENERATED or header.startswith(("chronos/", "grpc/")):
         return None
-    for folder, entry in FROZEN.items():
-        if inside(header, folder) and not inside(name, folder) and (name, header) != entry:
-            return "%s is only for edition 1; move the shared code out of %s" % (header, folder)
     private = re.fullmatch(r"(core/fsm/\w+)/\w+_internal\.h", header)
     owners = private and (private[1], "core/fsm", EXTENDED_BY.get(private[1]))
     if owners and layer != "sim" and os.path.dirname(name) not in owners:

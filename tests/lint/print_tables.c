@@ -1,13 +1,11 @@
 /* Prints the tables of settings and metrics for tools/generate/reference.py, one row per line with
- * tabs between the columns. With --editions, it also prints the values that apply if no
- * edition is declared. */
+ * tabs between the columns. */
 #include "base/units.h"
 #include "common/config/config_internal.h"
 #include "server/api/metrics/metrics.h"
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 static void print_bound(const struct arg_option *o, uint64_t value) {
     char text[UNITS_TEXT_BYTES_MAX];
@@ -20,18 +18,10 @@ static void print_bound(const struct arg_option *o, uint64_t value) {
         printf("%" PRIu64 "\t", value);
 }
 
-/* Returns the default of @o in the latest edition, which the manual describes. */
-static const char *default_of(const struct arg_option *o) {
-    for (size_t i = 0; i < edition_differences_count; i++)
-        if (strcmp(edition_differences[i].option, o->name) == 0)
-            return edition_value(EDITION_LATEST, o->name);
-    return o->def ? o->def : "";
-}
-
 static void print_setting(const struct arg_option *o, const char *table) {
     const char *value = args_takes_no_value(o) ? "true|false" : o->value_name;
 
-    printf("%s\t%s\t%s\t", table, o->name, default_of(o));
+    printf("%s\t%s\t%s\t", table, o->name, o->def ? o->def : "");
     print_bound(o, o->min);
     print_bound(o, o->max);
     for (size_t i = 0; o->choices && o->choices[i]; i++)
@@ -39,16 +29,13 @@ static void print_setting(const struct arg_option *o, const char *table) {
     printf("%s\t%s\n", o->choices ? "" : value, o->help);
 }
 
-int main(int argc, char **argv) {
+int main(void) {
     static const char *const kinds[] = {
         [METRIC_NODE] = "node", [METRIC_COUNTED] = "counted", [METRIC_LEADER] = "leader"};
-    const bool with_editions = argc > 1 && strcmp(argv[1], "--editions") == 0;
 
-    for (size_t i = 0; with_editions && i < edition_differences_count; i++)
-        printf("edition\t%s\t%s\n", edition_differences[i].option,
-               edition_value(EDITION_DEFAULT, edition_differences[i].option));
     for (size_t i = 0; i < config_options_count; i++)
-        print_setting(&config_options[i], i < config_settings_count ? "setting" : "flag");
+        if (config_options[i].help)
+            print_setting(&config_options[i], i < config_settings_count ? "setting" : "flag");
     for (const struct metric *m = metrics_table; m < metrics_table + metrics_table_count; m++)
         printf("metric\t%s\t%s\t%s\t%s\t%s\n", m->name, m->labels, m->type, kinds[m->kind],
                m->help);

@@ -111,7 +111,6 @@ clones() {
 
 hints() {
     tools/hosts.sh init "$new"/*.deb cron
-    suite "each hint leads to the latest edition" tests/package/test_hints.py
 }
 
 reboot_cleanup() {

@@ -229,8 +229,6 @@ def configuration_page(rows: list[list[str]]) -> str:
         "`node: {id: 2}` and `CHRONOS_SERVER_NODE_ID=2`. Flags override variables, which override the file. The\n"
         "server refuses to start with an unknown key, a wrong type, a value out of range or an invalid combination.\n"
         "[examples/chronos.yaml](../../examples/chronos.yaml) is a complete file.",
-        "The defaults on this page apply with `edition: 2`. [Editions](editions.md#hosts) lists those that "
-        "differ without it.",
         *(f"## {title}\n\n" + table("Setting, Default, Values, Description", (setting_row(*row) for row in section))
           for title, section in sections))
 

@@ -1,16 +1,12 @@
 """Facts about settings that are too long for --help. They follow the help text in docs/reference/configuration.md."""
 
 NOTES = {
-    "edition": "See [Editions](editions.md).",
     "node.id": "The ids in `cluster.members` have the same range.",
     "node.data_dir": "See [Data directory](server.md#data-directory).",
     "node.listen": "The member's client address is this node's `client_address` in `cluster.members`.",
     "node.peer_listen": "The member's address is this node's `address` in `cluster.members`.",
     "node.advertise": "The node reports this address to clients and workers.",
     "node.advertise_peer": "The other nodes connect to this address. A wildcard is an address such as `0.0.0.0`.",
-    "node.bootstrap_once": "It applies to the packaged service. See [the behavior without "
-                           "it](../edition-1/hosts.md#a-node-has-lost-its-data).",
-    "node.keep_longer_pauses": "See [Overlapping pauses](pauses.md).",
     "cluster.name": "It has 1 to 64 of the characters `A-Za-z0-9._-`. Changing it later has no effect.",
     "cluster.hold_level": "See [Upgrade](../operations/upgrade.md).",
     "cluster.raft.election_timeout": "It must be at least twice `heartbeat_timeout`. Each wait is chosen at random.",

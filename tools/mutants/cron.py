@@ -11,10 +11,10 @@ MUTANTS = [
     ("host-run-takes-a-slot", "src/core/fsm/jobs/apply_assign_job.c",
      "    j->by_host = true;\n", "    j->by_host = is_assigned;\n", {"says": "runs [0-9]+ on [0-9]+ slots"}),
     # Only test_sim_hosts runs the real host_cron module.
-    ("host-claim-not-continued", "src/lib/schedule/host_cron.c",
+    ("host-claim-not-continued", "src/lib/host_cron/host_cron.c",
      "old->start + 1 >= o->start &&", "old->start >= o->start &&",
      {"says": "test_each_tick_starts_once", "by": ["test_sim_hosts"]}),
-    ("host-starts-an-assigned-tick", "src/lib/schedule/host_start.c",
+    ("host-starts-an-assigned-tick", "src/lib/host_cron/host_start.c",
      "        e->assigned_s = tick_s;", "        e->assigned_s = tick_s - MINUTE_S;",
      {"says": "test_each_tick_starts_once", "by": ["test_sim_hosts"]}),
     ("host-run-recorded-twice", "src/core/fsm/schedules/apply_record_host_ticks.c",

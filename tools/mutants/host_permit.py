@@ -1,6 +1,6 @@
 """Bugs in the rule that permits a host to start a crontab entry (ADR-0088). The simulator does not run this code."""
 
-PERMIT = "src/lib/schedule/host_permit.c"
+PERMIT = "src/lib/host_cron/host_permit.c"
 GENERATED = {"by": ["test_sim_hosts"], "says": "test_each_tick_starts_once"}
 
 MUTANTS = [

@@ -45,7 +45,7 @@ static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_
     return r;
 }
 
-const struct arg_command cmd_auth_enable = {
+static const struct arg_command cmd_auth_enable = {
     .name = "enable",
     .summary = "require a token for every request",
     .details =
@@ -58,7 +58,7 @@ const struct arg_command cmd_auth_enable = {
     .run = run_enable,
 };
 
-const struct arg_command cmd_auth_disable = {
+static const struct arg_command cmd_auth_disable = {
     .name = "disable",
     .summary = "give full access to any client that can connect",
     .details = "Existing tokens are kept, and apply again if you re-enable authentication.",

@@ -5,7 +5,6 @@
 #include "cli/apply/owner_edits.h"
 #include "cli/apply/source_name.h"
 #include "cli/must.h"
-#include "core/fsm/fsm_limits.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <string.h>
@@ -40,18 +39,19 @@ struct survey {
 
 /* ---- decisions ------------------------------------------------------------------------------- */
 
-int by_source_check(const struct apply_request *request) {
-    for (size_t i = 0; i < request->files.count; i++)
-        if (!request->files.arguments[i].name)
-            return cli_usage(
-                "%s: source: is required in edition 2 and with --source-only; add a line such as "
-                "\"source: billing\", with a name that no other deployment uses",
-                request->files.arguments[i].first_file->path);
-    if (request->all)
-        return cli_usage(
-            "--all: in edition 2 and with --source-only, a prune deletes only the schedules of its "
-            "own source; delete others with \"chronos schedule delete NAME\"");
-    return 0;
+/* Returns true if @stored has all the @labels of --label. */
+static bool has_labels(const struct arg_list *labels, const Chronos__V1__Schedule *stored) {
+    const Chronos__V1__ScheduleSpec *spec = stored->spec;
+    size_t found = 0;
+
+    for (size_t i = 0; i < labels->count; i++)
+        for (size_t k = 0; k < spec->n_labels; k++) {
+            const char *label = labels->items[i], *key = spec->labels[k]->key;
+
+            found += strstr(label, key) == label && label[strlen(key)] == '=' &&
+                     strcmp(label + strlen(key) + 1, spec->labels[k]->value) == 0;
+        }
+    return found == labels->count;
 }
 
 /* Returns true if @source has the name of any of the command's files. */
@@ -81,7 +81,7 @@ static enum schedule_claim claim(void *arg, const Chronos__V1__Schedule *stored,
 static bool may_prune(void *arg, const Chronos__V1__Schedule *stored) {
     const struct apply_request *request = ((const struct survey *) arg)->round->request;
 
-    return is_own(request, source_of(stored)) && apply_selects(request->labels, stored);
+    return is_own(request, source_of(stored)) && has_labels(request->labels, stored);
 }
 
 /* ---- reports --------------------------------------------------------------------------------- */
@@ -124,7 +124,7 @@ static int note_defined(void *arg, const Chronos__V1__Schedule *stored) {
     prune_guard_note_defined(round->plan.guard, stored);
     if (source[0] && !is_own(round->request, source))
         add_entry(s, &s->previous, source);
-    /* Another team's apply of edition 1 can set this label, which must not fail a check here. */
+    /* This label is not part of the definition, so it must not fail a check. */
     if (round->request->check)
         owner_set_left_by(round->wanted.items[i], schedule_spec_label(stored->spec, LEFT_BY_LABEL),
                           round->arena);
@@ -137,34 +137,15 @@ static bool is_left_behind(const struct survey *s, const Chronos__V1__Schedule *
     const Chronos__V1__OwnerKind kind = schedule_owner_of(stored).kind;
     const char *source = source_of(stored);
 
-    /* An apply of edition 1 with the same name has labeled the schedules that it left behind. */
     if (has_entry(s->previous, source) ||
         is_own(request, schedule_spec_label(stored->spec, LEFT_BY_LABEL)))
         return true;
     if (source_has_name(source) || kind == OWNER_KIND(APP) || kind == OWNER_KIND(MIRROR))
         return false;
     /* The files may just have received their name. Nothing connects them with their old schedules
-     * then, so all candidates are listed. In edition 1, --label also deleted such schedules. */
+     * then, so all candidates are listed. --label may be meant to select such schedules too. */
     return (source[0] && s->starts_source) ||
-           (request->labels->count > 0 && apply_selects(request->labels, stored));
-}
-
-/* Returns true if the command has received single files of @source, but not the file that @source
- * records. A directory or a pipe stands for the whole source. */
-static bool omits_file(const struct survey *s, const char *source) {
-    const struct schedule_files *files = &s->round->request->files;
-    const char *file = source + source_name_length(source) + 1, *slash = strrchr(file, '/');
-
-    for (size_t i = 0; i < files->count; i++) {
-        const struct schedule_argument *a = &files->arguments[i];
-
-        if (source_name_is(source, a->name) &&
-            (a->kind != ARGUMENT_FILE ||
-             strcmp(slash ? slash + 1 : file,
-                    source_escape(a->first_file->relative, s->round->arena)) == 0))
-            return false;
-    }
-    return file[0];
+           (request->labels->count > 0 && has_labels(request->labels, stored));
 }
 
 /* Notes @stored if the files do not define it, and if it needs a warning. */
@@ -176,7 +157,9 @@ static int note_undefined(void *arg, const Chronos__V1__Schedule *stored) {
     if (schedule_list_find(&round->wanted, stored->spec->name) != SIZE_MAX)
         return 0;
     if (round->plan.prune && may_prune(s, stored)) {
-        if (omits_file(s, source))
+        /* The guard reports the files of which no schedule remains. */
+        if (schedule_files_count_named(&round->request->files, source) == 0 &&
+            prune_guard_defines_file(round->plan.guard, source))
             add_listed(s, &s->unread, stored);
     } else if (is_own(round->request, source)) {
         if (!prune_guard_is_defined(round->plan.guard, source))
@@ -188,17 +171,11 @@ static int note_undefined(void *arg, const Chronos__V1__Schedule *stored) {
     return 0;
 }
 
-static int run_survey(void *arg, struct client *client, bool knows_sources) {
+static int run_survey(void *arg, struct client *client) {
     struct survey *s = arg;
     const struct schedule_files *files = &s->round->request->files;
-    int r;
+    const int r = schedule_each_of(client, &s->round->wanted, note_defined, s);
 
-    if (!knows_sources)
-        return cli_usage(
-            "edition 2 and --source-only need feature level %d, because the cluster must record "
-            "the source of each schedule; upgrade all nodes first",
-            FSM_HOSTS_LEVEL);
-    r = schedule_each_of(client, &s->round->wanted, note_defined, s);
     for (size_t i = 0; i < files->count; i++)
         s->starts_source |=
             !prune_guard_is_defined(s->round->plan.guard, TEXT(s, "%s:", files->arguments[i].name));
@@ -208,10 +185,10 @@ static int run_survey(void *arg, struct client *client, bool knows_sources) {
     return schedule_each(client, &(struct schedule_filter){0}, note_undefined, s);
 }
 
-static void show_left(void *arg, struct buf *json) {
+static void list_left(void *arg, struct buf *json) {
     const struct survey *s = arg;
 
-    for (const struct listed_schedule *k = s->left.first; json && k; k = k->next)
+    for (const struct listed_schedule *k = s->left.first; k; k = k->next)
         cli_json_add(json, AS_STRING("name", k->name), AS_STRING("source", k->source),
                      AS_BOOL("gets_label", false));
 }
@@ -251,7 +228,7 @@ static void warn(void *arg) {
 void by_source_start(struct apply_round *round) {
     struct survey *s = must_have(arena_zalloc(round->arena, sizeof(*s)));
 
-    ASSERT(round->plan.guard && !round->request->all);
+    ASSERT(round->plan.guard);
     s->round = round;
     /* An export contains this label, but it is not part of a definition. */
     for (size_t i = 0; i < round->wanted.count; i++)
@@ -260,6 +237,6 @@ void by_source_start(struct apply_round *round) {
     round->plan.before_plan = run_survey;
     round->plan.claim = claim;
     round->plan.may_prune = may_prune;
-    round->plan.show_left = show_left;
+    round->plan.list_left = list_left;
     round->plan.warn = warn;
 }

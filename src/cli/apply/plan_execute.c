@@ -133,8 +133,6 @@ static void take_steps(struct plan *p) {
     uint32_t deepest = 0;
     size_t failed = 0;
 
-    if (p->o->before_changes)
-        p->o->before_changes(p->o->arg, p->client);
     for (size_t i = 0; i < p->count; i++)
         deepest = MAX(deepest, p->steps[i].depth);
     for (uint32_t depth = 0; depth <= deepest; depth++)

@@ -40,7 +40,6 @@ struct plan {
     struct schedule_list pruned;        /* the stored schedules to delete, by name */
     struct step *steps;                 /* in the arena */
     size_t count, capacity;
-    bool knows_sources;
     bool is_rejected;     /* by the guard */
     bool has_conflict;    /* a change failed, because its schedule was changed or deleted */
     size_t partly_hidden; /* schedules with values that the token cannot compare */

@@ -51,8 +51,6 @@ void plan_print_table(const struct plan *p) {
         if (p->steps[i].action != ACTION_NONE)
             print_step(&p->steps[i], colour);
     }
-    if (p->o->show_left)
-        p->o->show_left(p->o->arg, NULL);
     printf("%zu to create, %zu to change, %zu to delete, %zu unchanged%s\n",
            plan_count(p, ACTION_CREATE), plan_count(p, ACTION_UPDATE), plan_count(p, ACTION_DELETE),
            plan_count(p, ACTION_NONE), note);
@@ -74,8 +72,8 @@ void plan_print_json(const struct plan *p) {
                      AS_NUMBER("next_run_after_ms", s->run_after_ms), AS_BOOL("failed", s->failed),
                      AS_LIST("values", &values));
     }
-    if (p->o->show_left)
-        p->o->show_left(p->o->arg, &left);
+    if (p->o->list_left)
+        p->o->list_left(p->o->arg, &left);
     if (p->o->guard)
         prune_guard_as_json(p->o->guard, &risks);
     cli_print_object(AS_LIST("plan", &steps), AS_LIST("left_behind", &left),

@@ -2,7 +2,6 @@
 #include "cli/apply/plan_internal.h"
 
 #include "cli/apply/owner_edits.h"
-#include "cli/apply/source_name.h"
 #include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "lib/schedule/covered.h"
@@ -147,34 +146,27 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
     const Chronos__V1__ScheduleSpec *stored = schedule->spec;
     const char *owner = owner_text(schedule, p->arena);
     char *source = s->spec->source;
-    const enum schedule_claim claim = p->o->claim && p->knows_sources
-                                          ? p->o->claim(p->o->arg, schedule, source)
-                                          : SCHEDULE_CLAIM_OWN;
+    const enum schedule_claim claim =
+        p->o->claim ? p->o->claim(p->o->arg, schedule, source) : SCHEDULE_CLAIM_OWN;
     bool lacks_source;
 
     owner = owner ? owner : must_have(arena_strdup(p->arena, stored->source));
-    if (claim == SCHEDULE_CLAIM_NONE || (claim == SCHEDULE_CLAIM_MATCH && keys->len > 0))
+    if (claim == SCHEDULE_CLAIM_NONE)
         return cli_usage(
-            "%s: belongs to %s; change it there, choose another name, or add --take-over%s",
-            s->label, owner, p->o->claim_advice ? p->o->claim_advice(source) : "");
-    if (claim == SCHEDULE_CLAIM_EDIT || claim == SCHEDULE_CLAIM_MATCH)
+            "%s: belongs to %s; change it there, choose another name, or add --take-over", s->label,
+            owner);
+    if (claim == SCHEDULE_CLAIM_EDIT)
         source = (char *) (uintptr_t) "";
     if (s->redefined && (!p->o->claim || !source[0]) && !p->o->dry_run && !p->o->check_only)
         owner_warn_of_edit(schedule);
-    /* The old path identifies the removed schedules, so it stays until a prune deletes them. */
-    if (claim == SCHEDULE_CLAIM_MOVED && !p->o->prune)
-        source = (char *) (uintptr_t) "";
     lacks_source = source[0] && strcmp(source, stored->source) != 0;
     if (lacks_source && !s->redefined) /* The file's notation would make a new revision. */
         s->spec = schedule_spec_copy(stored, p->arena);
     s->spec->source = source;
     s->new_source = lacks_source ? source : NULL;
     if (lacks_source && claim == SCHEDULE_CLAIM_TAKE_OVER) {
-        /* A pipe's id is random, so a dry run could not show it. */
-        const char *shown = source_is_pipe(source) ? PIPE_SOURCE : source;
-
         s->redefined = true;
-        add_change(p, s, (struct schedule_change){"source", owner, shown, NULL}, keys);
+        add_change(p, s, (struct schedule_change){"source", owner, source, NULL}, keys);
     }
     return 0;
 }
@@ -262,8 +254,6 @@ int plan_add_definition(struct plan *p, size_t i) {
     int r = 0;
 
     ASSERT(p->count == i + 1);
-    if (!p->knows_sources)
-        spec->source = (char *) (uintptr_t) "";
     s->spec = spec;
     s->step_places = p->wanted->step_places[i];
     s->pause = p->wanted->pauses[i];

@@ -5,12 +5,14 @@
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
 
+#include <string.h>
+
 #define TEXT(g, ...) ((const char *) must_have(arena_printf((g)->arena, __VA_ARGS__)))
 
-/* A source of which the files define an existing schedule. */
+/* A stored source with a name, of which the files define an existing schedule. */
 struct defined_source {
     struct defined_source *next;
-    const char *name; /* "" stands for all sources without a name */
+    const char *name, *source;
 };
 
 /* One risk for one schedule. */
@@ -36,6 +38,10 @@ static const struct {
                                  "its existing schedules",
                                  "If the files are a copy, give them their own \"source\". If they "
                                  "replace these schedules, add --prune-whole-source."},
+    [PRUNE_RISK_WHOLE_FILE] = {"whole_file", "--prune-whole-source",
+                               "delete the schedules of a file that was not passed",
+                               "Pass all files of the source, or their directory. If the file was "
+                               "deleted, pass the directory, or add --prune-whole-source."},
     [PRUNE_RISK_LEFT_BEHIND] = {"left_behind", "--fail-if-left-behind", "leave schedules behind",
                                 "Add them to the files, delete them, or omit "
                                 "--fail-if-left-behind."},
@@ -47,6 +53,28 @@ bool prune_guard_is_defined(const struct prune_guard *g, const char *source) {
     while (s && !source_name_is(source, s->name))
         s = s->next;
     return s;
+}
+
+bool prune_guard_defines_file(const struct prune_guard *g, const char *source) {
+    const struct defined_source *s = g->first_source;
+
+    while (s && strcmp(source, s->source) != 0)
+        s = s->next;
+    return s;
+}
+
+/* Returns true if no argument can be the file of @source. A renamed file is recognized by its
+ * schedules, and an emptied one by its base name. Files in different directories can share a base
+ * name, so an argument does not count if it may be another such file. */
+static bool omits_file(const struct prune_guard *g, const char *source) {
+    size_t others = 0;
+
+    if (prune_guard_defines_file(g, source))
+        return false;
+    for (const struct defined_source *s = g->first_source; s; s = s->next)
+        others += source_name_is(source, s->name) &&
+                  strcmp(source_base_name(source), source_base_name(s->source)) == 0;
+    return schedule_files_count_named(g->files, source) <= others;
 }
 
 /* Returns the name of @stored with its source and its pause. */
@@ -83,21 +111,25 @@ void prune_guard_note_defined(struct prune_guard *g, const Chronos__V1__Schedule
     struct defined_source s = {.next = g->first_source};
 
     ASSERT(!g->has_deletions); /* Each deletion is judged immediately. */
-    if (!source[0] || prune_guard_is_defined(g, source))
+    if (!source_has_name(source) || prune_guard_defines_file(g, source))
         return;
     s.name = TEXT(g, "%.*s", (int) source_name_length(source), source);
+    s.source = TEXT(g, "%s", source);
     g->first_source = must_have(arena_memdup(g->arena, &s, sizeof(s)));
 }
 
 void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule *stored) {
     const char *source = source_of(stored);
 
+    ASSERT(source_has_name(source));
     g->has_deletions = true;
     /* If a pause of the whole cluster hides the schedule's own pause, it counts as paused. */
     if (schedule_own_pause(stored) != SCHEDULE_PAUSE_OFF)
         add_finding(g, PRUNE_RISK_PAUSED, stored);
-    if (source[0] && !prune_guard_is_defined(g, source))
+    if (!prune_guard_is_defined(g, source))
         add_finding(g, PRUNE_RISK_WHOLE_SOURCE, stored);
+    else if (omits_file(g, source))
+        add_finding(g, PRUNE_RISK_WHOLE_FILE, stored);
 }
 
 void prune_guard_note_left(struct prune_guard *g, const Chronos__V1__Schedule *stored) {
@@ -128,11 +160,8 @@ static void print_risk(const struct prune_guard *g, enum prune_risk risk) {
     }
     if (count > 0 && !g->permits[risk])
         fprintf(stderr, "%s\n", risks[risk].remedy);
-    else if (count > 0 && g->is_explicit[risk])
-        fprintf(stderr, "%s permits this.\n", risks[risk].option);
     else if (count > 0)
-        fprintf(stderr, "With \"edition: 2\" in the files, or %s=false, such a plan is rejected.\n",
-                risks[risk].option);
+        fprintf(stderr, "%s permits this.\n", risks[risk].option);
 }
 
 void prune_guard_print(const struct prune_guard *g) {

@@ -4,6 +4,7 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
+#include "cli/apply/schedule_files.h"
 
 #include "chronos/v1/schedule.pb-c.h"
 
@@ -11,9 +12,11 @@ enum prune_risk {
     /* A paused schedule is deleted. After a rollback, the next deployment would start it again. */
     PRUNE_RISK_PAUSED,
     /* A schedule is deleted, and the files define none of its source's existing schedules. This
-     * happens if a team copies another team's file without changing its source. All sources without
-     * a name count as one. */
+     * happens if a team copies another team's file without changing its source. */
     PRUNE_RISK_WHOLE_SOURCE,
+    /* A schedule is deleted, its file was not passed, and the files define none of that file's
+     * schedules. The file may have been deleted, or only omitted from the command line. */
+    PRUNE_RISK_WHOLE_FILE,
     /* A schedule is kept although it may have belonged to this deployment. */
     PRUNE_RISK_LEFT_BEHIND,
 };
@@ -22,8 +25,8 @@ enum prune_risk {
 struct prune_guard {
     /* The caller sets these, and zeroes the rest. */
     struct arena *arena;
+    const struct schedule_files *files;
     bool permits[PRUNE_RISK_COUNT];
-    bool is_explicit[PRUNE_RISK_COUNT]; /* an option, and not the edition, has decided */
 
     struct defined_source *first_source;
     struct prune_finding *first_finding, *last_finding;
@@ -34,6 +37,8 @@ struct prune_guard {
 void prune_guard_note_defined(struct prune_guard *g, const Chronos__V1__Schedule *stored);
 /* Returns true if prune_guard_note_defined() has received a schedule with the name of @source. */
 bool prune_guard_is_defined(const struct prune_guard *g, const char *source);
+/* Like prune_guard_is_defined(), but also compares the file of @source. */
+bool prune_guard_defines_file(const struct prune_guard *g, const char *source);
 /* Notes that the plan deletes @stored. */
 void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule *stored);
 /* Notes that the plan leaves @stored behind. If that is permitted, the caller reports it. */

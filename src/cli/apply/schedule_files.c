@@ -1,15 +1,14 @@
 /* See schedule_files.h. */
 #include "cli/apply/schedule_files.h"
 
+#include "cli/apply/source_name.h"
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
-#include "lib/edition/edition.h"
 
 #include "chronos/generated/schema_limits.h"
 
 #include <dirent.h>
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -22,17 +21,17 @@ struct reading {
     const char *option; /* the value of --source, or NULL */
     struct schedule_files files;
     struct schedule_argument *argument; /* the one that is being read */
-    struct schedule_file **next_file;   /* the end of its list */
 };
 
-bool source_is_schedule_file(const char *name) {
+static bool is_schedule_file(const char *name) {
     const char *dot = strrchr(name, '.');
 
     return dot && (strcasecmp(dot, ".yaml") == 0 || strcasecmp(dot, ".yml") == 0 ||
                    strcasecmp(dot, ".json") == 0);
 }
 
-char *source_escape(const char *text, struct arena *arena) {
+/* Returns @text as in a source, where each byte that is not printable ASCII is written as %XX. */
+static char *source_escape(const char *text, struct arena *arena) {
     char *out = must_have(arena_zalloc(arena, 3 * strlen(text) + 1)), *end = out;
 
     for (const unsigned char *c = (const unsigned char *) text; *c; c++)
@@ -40,78 +39,56 @@ char *source_escape(const char *text, struct arena *arena) {
     return out;
 }
 
-int schedule_file_set_source(const struct schedule_file *file, const char *prefix, const char *rest,
-                             struct arena *arena) {
-    char *source = source_escape(TEXT(arena, "%s%s", prefix, rest), arena);
+/* Sets the name of the argument from the @key `source` of its file @path, or from the option. If a
+ * directory could contain several names, removing the last file of one would go unnoticed. */
+static int take_name(struct reading *r, const char *path, const char *key) {
+    struct schedule_argument *a = r->argument;
+    const char *name = key ? key : r->option;
 
+    if (!name)
+        return cli_usage(
+            "%s: source: is required; add a line such as \"source: billing\", or pass --source "
+            "NAME, with a name that no other deployment uses. If the schedules already have "
+            "another owner, also add --take-over once",
+            path);
+    if (r->option && strcmp(name, r->option) != 0)
+        return cli_usage("%s: source: %s differs from --source %s; remove one of them", path, key,
+                         r->option);
+    if (a->name && strcmp(name, a->name) != 0)
+        return cli_usage(
+            "%s has the source %s, but %s has the source %s; give all files of a directory the "
+            "same key \"source\", or pass each deployment as its own path",
+            a->first_path, a->name, path, name);
+    a->first_path = a->name ? a->first_path : path;
+    a->name = name;
+    return 0;
+}
+
+/* Reads the file @path. @relative is the part of its source that follows the name. */
+static int read_file(struct reading *r, const char *path, const char *relative) {
+    const char *shown = strcmp(path, "-") == 0 ? "standard input" : path;
+    _cleanup_(freep) char *text = NULL;
+    struct schedule_list list = {0};
+    struct errtext why = {""};
+    size_t len = 0;
+    char *source;
+    int code = schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len);
+
+    if (code == 0 && schedule_yaml_read(shown, text, len, r->arena, &list, &why) != 0)
+        code = cli_usage("%s", why.s);
+    if (code == 0)
+        code = take_name(r, shown, list.source);
+    if (code != 0)
+        return code;
+    source = source_escape(TEXT(r->arena, "%s:%s", r->argument->name, relative), r->arena);
     if (strlen(source) > SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX)
         return cli_usage(
             "%s: the name of its source, %s, exceeds %d bytes; use a shorter name in "
             "the key \"source\" or in --source",
-            file->path, source, SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX);
-    for (size_t i = 0; i < file->definitions.count; i++)
-        file->definitions.items[i]->source = source;
-    return 0;
-}
-
-/* Checks that @file has the edition of the earlier files, because one plan has one set of rules. */
-static int check_edition(struct reading *r, const struct schedule_file *file) {
-    const struct schedule_file *first = r->files.arguments[0].first_file;
-    const uint32_t edition =
-        file->definitions.edition ? file->definitions.edition : EDITION_DEFAULT;
-
-    if (first && edition != r->files.edition)
-        return cli_usage("%s has edition %" PRIu32 ", but %s has edition %" PRIu32
-                         "; give all files of one command the same key \"edition\"",
-                         first->path, r->files.edition, file->path, edition);
-    r->files.edition = edition;
-    return 0;
-}
-
-/* Checks that @file has the name of the argument's earlier files. If a directory could contain
- * several names, removing the last file of one would go unnoticed. */
-static int check_name(struct reading *r, const struct schedule_file *file) {
-    struct schedule_argument *a = r->argument;
-    const char *key = file->definitions.source, *name = key ? key : r->option;
-
-    if (key && r->option && strcmp(key, r->option) != 0)
-        return cli_usage("%s: source: %s differs from --source %s; remove one of them", file->path,
-                         key, r->option);
-    if (a->first_file && strcmp(name ? name : "", a->name ? a->name : "") != 0)
-        return cli_usage(
-            "%s has %s%s, but %s has %s%s; give all files of a directory the same key \"source\", "
-            "or pass each deployment as its own path",
-            a->first_file->path, a->name ? "the source " : "no source", a->name ? a->name : "",
-            file->path, name ? "the source " : "none", name ? name : "");
-    a->name = name;
-    a->has_key |= key != NULL;
-    return 0;
-}
-
-static int read_file(struct reading *r, const char *path, const char *relative) {
-    struct schedule_file *file = must_have(arena_zalloc(r->arena, sizeof(*file)));
-    _cleanup_(freep) char *text = NULL;
-    struct errtext why = {""};
-    size_t len = 0;
-    int code = schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len);
-
-    file->path = strcmp(path, "-") == 0 ? "standard input" : path;
-    file->relative = relative;
-    if (code == 0 &&
-        schedule_yaml_read(file->path, text, len, r->arena, &file->definitions, &why) != 0)
-        code = cli_usage("%s", why.s);
-    if (code == 0)
-        code = check_edition(r, file);
-    if (code == 0)
-        code = check_name(r, file);
-    if (code == 0 && r->argument->name)
-        code = schedule_file_set_source(file, TEXT(r->arena, "%s:", r->argument->name), relative,
-                                        r->arena);
-    if (code != 0)
-        return code;
-    schedule_list_join(&r->files.definitions, &file->definitions, r->arena);
-    *r->next_file = file;
-    r->next_file = &file->next;
+            shown, source, SCHEMA_SCHEDULE_SPEC_SOURCE_BYTES_MAX);
+    for (size_t i = 0; i < list.count; i++)
+        list.items[i]->source = source;
+    schedule_list_join(&r->files.definitions, &list, r->arena);
     return 0;
 }
 
@@ -158,35 +135,30 @@ static int read_directory(struct reading *r, const char *path) {
             code = cli_usage("%s: %s", e->path, strerror(errno));
         else if (S_ISDIR(st.st_mode))
             code = expand(e, r->arena, &count);
-        else if (S_ISREG(st.st_mode) && source_is_schedule_file(e->path))
+        else if (S_ISREG(st.st_mode) && is_schedule_file(e->path))
             code = read_file(r, e->path, relative);
     }
-    if (code == 0 && !r->argument->first_file)
+    if (code == 0 && !r->argument->name)
         return cli_usage(
             "%s: the directory has no .yaml, .yml or .json file; to define no schedules, add a "
-            "file that contains \"schedules: []\", and the keys \"source\" and \"edition\" if its "
-            "files had them",
+            "file that contains \"schedules: []\" and the key \"source\"",
             path);
     return code;
 }
 
 static int read_argument(struct reading *r, struct schedule_argument *a) {
-    const char *slash = strrchr(a->path, '/');
+    const char *slash = strrchr(a->path, '/'), *base = slash ? slash + 1 : a->path;
     struct stat st = {0};
 
     r->argument = a;
-    r->next_file = &a->first_file;
     if (strcmp(a->path, "-") != 0 && stat(a->path, &st) < 0)
         return cli_usage("%s: %s", a->path, strerror(errno));
-    if (S_ISDIR(st.st_mode)) {
-        a->kind = ARGUMENT_DIRECTORY;
+    if (S_ISDIR(st.st_mode))
         return read_directory(r, a->path);
-    }
     if (S_ISREG(st.st_mode) && strcmp(a->path, "/dev/stdin") != 0) {
-        a->kind = ARGUMENT_FILE;
-        return read_file(r, a->path, slash ? slash + 1 : a->path);
+        a->file = source_escape(base, r->arena);
+        return read_file(r, a->path, base);
     }
-    a->kind = ARGUMENT_PIPE;
     return read_file(r, a->path, "");
 }
 
@@ -205,10 +177,25 @@ int schedule_files_read(const char *const *paths, size_t count, const char *opti
         code = read_argument(&r, &all[i]);
         if (code != 0)
             return code;
-        ASSERT(all[i].first_file);
+        ASSERT(all[i].name);
     }
     if (schedule_list_check_names(&r.files.definitions, arena, &why) != 0)
         return cli_usage("%s", why.s);
     *ret = r.files;
     return 0;
+}
+
+size_t schedule_files_count_named(const struct schedule_files *files, const char *source) {
+    const char *base = source_base_name(source);
+    size_t count = 0;
+
+    for (const struct schedule_argument *a = files->arguments; a < files->arguments + files->count;
+         a++) {
+        if (!source_name_is(source, a->name))
+            continue;
+        if (!a->file || !base[0])
+            return SIZE_MAX;
+        count += strcmp(a->file, base) == 0;
+    }
+    return count;
 }

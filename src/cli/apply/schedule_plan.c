@@ -1,8 +1,6 @@
 /* Runs the stages of a plan. See schedule_plan.h. */
 #include "cli/apply/plan_internal.h"
 
-#include "core/fsm/fsm_limits.h"
-
 #define SINGLE_READS_MAX 200 /* For more schedules, a listing is faster. */
 
 int schedule_each_of(struct client *client, const struct schedule_list *l,
@@ -27,15 +25,10 @@ int schedule_each_of(struct client *client, const struct schedule_list *l,
 /* Makes all steps. If definitions are invalid, it prints the errors of all of them. Returns 0 or
  * the exit code. */
 static int make_plan(struct plan *p) {
-    struct client_error e;
     size_t rejected = 0;
-    uint32_t level = 0;
     int code = 0;
-    int r = client_feature_level(p->client, &level, &e) != 0 ? cli_fail("plan", &e) : 0;
+    int r = p->o->before_plan ? p->o->before_plan(p->o->arg, p->client) : 0;
 
-    p->knows_sources = level >= FSM_HOSTS_LEVEL;
-    if (r == 0 && p->o->before_plan)
-        r = p->o->before_plan(p->o->arg, p->client, p->knows_sources);
     for (size_t i = 0; r == 0 && i < p->wanted->count; i++) {
         r = plan_add_definition(p, i);
         if (r == EXIT_CODE_USAGE || p->steps[i].failed) {

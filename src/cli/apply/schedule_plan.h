@@ -11,9 +11,7 @@
 enum schedule_claim {
     SCHEDULE_CLAIM_OWN,       /* change it, and record the file as its source */
     SCHEDULE_CLAIM_TAKE_OVER, /* the same, but the plan shows that it had another owner */
-    SCHEDULE_CLAIM_MOVED,     /* change it; only a prune records the new source */
     SCHEDULE_CLAIM_EDIT,      /* change it with a warning; it keeps its owner */
-    SCHEDULE_CLAIM_MATCH,     /* only equal it */
     SCHEDULE_CLAIM_NONE,
 };
 
@@ -34,23 +32,19 @@ struct schedule_plan_options {
 
     /* Each callback may be NULL, and receives `arg`. */
     void *arg;
-    /* Returns 0, or the exit code after printing the error. @knows_sources is true if the cluster
-     * records ScheduleSpec.source. */
-    int (*before_plan)(void *arg, struct client *client, bool knows_sources);
+    /* Returns 0, or the exit code after printing the error. */
+    int (*before_plan)(void *arg, struct client *client);
     /* Returns the stored name of the schedule @name if it is to be renamed, or else NULL. */
     const char *(*old_name)(void *arg, const char *name);
     /* Returns what the file @source may do to @stored. If NULL, the claim is SCHEDULE_CLAIM_OWN. */
     enum schedule_claim (*claim)(void *arg, const Chronos__V1__Schedule *stored,
                                  const char *source);
-    /* Returns further advice for the error that the file @source gets if its claim is too weak. */
-    const char *(*claim_advice)(const char *source);
     /* Returns true if the prune deletes @stored, which has no definition. */
     bool (*may_prune)(void *arg, const Chronos__V1__Schedule *stored);
-    /* Prints the lines of the plan for schedules that are left behind, or appends them to @json. */
-    void (*show_left)(void *arg, struct buf *json);
+    /* Appends the schedules that are left behind to the list @json. */
+    void (*list_left)(void *arg, struct buf *json);
     /* Prints warnings after a valid plan, also in a dry run. */
     void (*warn)(void *arg);
-    void (*before_changes)(void *arg, struct client *client);
 };
 
 /* Like schedule_each(), but may omit the schedules that are not in @l, unless @l is NULL. */

@@ -28,6 +28,9 @@ bool source_name_is(const char *source, const char *name) {
     return source[0] && len == strlen(name) && strncmp(source, name, len) == 0;
 }
 
-bool source_is_pipe(const char *source) {
-    return strcmp(source, PIPE_SOURCE) == 0 || strstr(source, PIPE_PREFIX) == source;
+const char *source_base_name(const char *source) {
+    const char *slash = strrchr(source, '/');
+
+    ASSERT(source_has_name(source));
+    return slash ? slash + 1 : source + source_name_length(source) + 1;
 }

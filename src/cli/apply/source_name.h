@@ -1,7 +1,8 @@
 /* The forms of ScheduleSpec.source that `schedule apply` records (ADR-0097).
  *
- * A deployment with the name billing records "billing:FILE". Only the name identifies the owner,
- * and FILE is for people. Every other form comes from a deployment of edition 1 without a name.
+ * A deployment with the name billing records "billing:FILE". Only the name identifies the owner.
+ * FILE is the path in the applied directory, the base name of a single file, or empty for a pipe.
+ * Releases up to 0.9.0 also stored sources without a name, which only --take-over replaces.
  * Pure. Thread: any. */
 #pragma once
 
@@ -17,5 +18,5 @@ size_t source_name_length(const char *source);
 bool source_has_name(const char *source);
 /* Returns true if the name of @source is @name. The empty name matches any source without one. */
 bool source_name_is(const char *source, const char *name);
-/* Returns true if @source is that of a pipe without a name. */
-bool source_is_pipe(const char *source);
+/* Returns the base name of the file in @source, which must have a name. It is "" for a pipe. */
+const char *source_base_name(const char *source);

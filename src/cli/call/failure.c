@@ -8,7 +8,6 @@
 #include "cli/call/common.h"
 
 #include "base/units.h"
-#include "lib/edition/edition.h"
 #include "base/words.h"
 #include "cli/must.h"
 #include "cli/specfile/schedule_text.h"
@@ -323,8 +322,7 @@ static const char *advice(const struct client_error *e) {
                "--address.\n";
     if (e->turned_away && !e->is_unclear)
         return "The port is in use, but the server closed the connection. If another user runs "
-               "a private cluster there, start your own with \"chronos dev " EDITION_FLAG
-               " --base-port 9400\".\n";
+               "a private cluster there, start your own with \"chronos dev --base-port 9400\".\n";
     if (e->reason == RPC_REASON_UNSENT && !e->is_unclear &&
         access("/etc/chronos/worker.env", F_OK) == 0 && access("/etc/chronos/server.env", F_OK) < 0)
         return "This host runs a worker, but no node. Run the command on a node, or select a "
@@ -334,8 +332,8 @@ static const char *advice(const struct client_error *e) {
         return "Check the node with \"systemctl status chronos\" on its host, or select another "
                "node with --address or \"chronos login\".\n";
     if (e->reason == RPC_REASON_UNSENT && !e->is_unclear)
-        return "Check that the node is running, start one with \"chronos dev " EDITION_FLAG
-               "\", or select another cluster with --address or \"chronos login\".\n";
+        return "Check that the node is running, start one with \"chronos dev\", or select another "
+               "cluster with --address or \"chronos login\".\n";
     return "";
 }
 

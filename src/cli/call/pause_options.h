@@ -17,9 +17,9 @@ struct pause_options {
         "until", 0, "TIME", (at) + offsetof(struct pause_options, until),                          \
         "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),       \
         FLAG_OPTION("shorten", 0, (at) + offsetof(struct pause_options, shorten),                  \
-                    "let --until replace a longer pause (the default of edition 1 nodes)"),        \
+                    "let --until replace a longer pause"),                                         \
         FLAG_OPTION("keep-longer", 0, (at) + offsetof(struct pause_options, keep_longer),          \
-                    "leave a longer pause in force (the default of edition 2 nodes)")
+                    "leave a longer pause in force, which is the default")
 
 /* Converts @o to the fields of a request. Returns 0, or the exit code after printing an error. */
 int pause_options_read(const struct pause_options *o, int64_t *ret_until_ms,

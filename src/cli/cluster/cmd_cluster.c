@@ -1,12 +1,10 @@
 /* `chronos cluster`: the cluster as its operators see it. */
 #include "cli/cluster/cmd_cluster.h"
-#include "cli/cluster/status_editions.h"
 #include "cli/commands.h"
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
 #include "lib/diagnosis/verdict.h"
-#include "lib/edition/edition.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -326,10 +324,7 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
                 s->jobs_cancelled);
     text_fieldf("Schedules", "%" PRIu64, s->schedules);
     text_fieldf("Feature level", "%u", s->feature_level);
-    status_editions_print(s, v->verbose);
     print_maintenance(s);
-    if (status_is_held_below_editions(s))
-        text_field("Downgrade", EDITION_HOLD_NOTE);
     if (v->verbose)
         print_raft(s);
     putchar('\n');
@@ -462,12 +457,6 @@ static const struct arg_command *const children[] = {&cmd_status,
                                                      &cmd_finalize,
                                                      NULL};
 
-static const struct arg_alias aliases[] = {{"close", &cmd_auth_enable},
-                                           {"open", &cmd_auth_disable},
-                                           {"declare-lost", &cmd_worker_declare_lost},
-                                           {"forget-worker", &cmd_worker_forget},
-                                           {NULL, NULL}};
-
 const struct arg_command cmd_cluster = {
     .name = "cluster",
     .summary = "manage the nodes and cluster-wide settings",
@@ -476,5 +465,4 @@ const struct arg_command cmd_cluster = {
         "  chronos cluster join-token",
     .common = "status join-token drain undrain remove replace pause resume retention",
     .children = children,
-    .aliases = aliases,
 };

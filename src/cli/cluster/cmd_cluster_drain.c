@@ -5,7 +5,7 @@
 #include "cli/call/lost_report.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
-#include "lib/edition/edition.h"
+#include "common/config/config.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -18,6 +18,7 @@
 #define HEARTBEAT_WAIT_MS 15000
 #define UNDRAINED_MS 2000 /* a new leader can take this long to show a drain */
 #define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
+#define REPORT_MS 30000   /* for the last reports of a worker, after its jobs have exited */
 #define RESTART_LEVEL 7   /* from this level and release on, a stopped @reboot entry starts again */
 #define RESTART_RELEASE "0.7.0"
 
@@ -25,7 +26,7 @@ struct drain_values {
     struct cli_common common;
     const char *worker;
     uint64_t drain_ms;
-    const char *wait_extra; /* NULL if the editions of the workers decide */
+    const char *wait_extra; /* NULL if it was not given */
     bool wait, ignore_daemons;
 };
 
@@ -176,20 +177,17 @@ static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest
     return r;
 }
 
-/* Returns the default of --wait-extra. It is the longest that the edition of a worker selects, of
- * those that are alive and still have attempts. */
+/* Returns the default of --wait-extra. It includes the longest possible cleanup only if a worker of
+ * the drain is alive and still has attempts. */
 static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
                                 const Chronos__V1__GetClusterStatusResponse *s) {
-    uint64_t ms = edition_duration_ms(EDITION_DEFAULT, "drain --wait-extra");
-
     for (size_t i = 0; i < s->n_workers; i++) {
         const Chronos__V1__WorkerStatus *w = s->workers[i];
 
-        if (w->edition > 0 && w->is_alive && w->running > 0 && drain_covers(req, s, w))
-            ms = MAX(ms, edition_duration_ms(MIN(w->edition, (uint32_t) EDITION_LATEST),
-                                             "drain --wait-extra"));
+        if (w->is_alive && w->running > 0 && drain_covers(req, s, w))
+            return CONFIG_DRAIN_GRACE_MS_MAX + REPORT_MS;
     }
-    return (int64_t) ms;
+    return REPORT_MS;
 }
 
 /* Returns true if a worker of the drain accepts jobs, as it does after `undrain`. A cleanup can
@@ -239,7 +237,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         if (r != EXIT_CODE_OK)
             return r;
         if (is_undrained(req, s))
-            default_ms = (int64_t) edition_duration_ms(EDITION_DEFAULT, "drain --wait-extra");
+            default_ms = REPORT_MS;
         else
             default_ms = MAX(default_ms, default_extra_ms(req, s));
         if (cli_now_ms() >= jobs->until_ms + (extra_ms >= 0 ? extra_ms : default_ms)) {
@@ -388,8 +386,9 @@ static const struct arg_option drain_options[] = {
     FLAG_OPTION(
         "ignore-daemons", 0, offsetof(struct drain_values, ignore_daemons),
         "do not wait for the @reboot entries of mirrored crontabs; --timeout still stops them"),
-    STRING_OPTION("wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
-                  "how long --wait continues after --timeout (default: by the worker's edition)"),
+    STRING_OPTION(
+        "wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
+        "how long --wait continues after --timeout (default: 1h30s for jobs that clean up)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

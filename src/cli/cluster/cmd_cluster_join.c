@@ -3,7 +3,7 @@
 
 #include "cli/call/common.h"
 #include "cli/call/job_level.h"
-#include "cli/cluster/status_editions.h"
+#include "lib/args/edition.h"
 #include "common/config/config.h"
 #include "platform/crypto/join_token.h"
 
@@ -99,23 +99,6 @@ static int check_replace(struct client *c, uint64_t id) {
     return 0;
 }
 
-/* Puts the edition of the contacted node into @t, unless it is the default. Returns 0 or the exit
- * code. */
-static int add_edition(struct client *c, struct join_token *t) {
-    Chronos__V1__GetClusterStatusRequest req = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
-    int r;
-
-    req.local_only = true;
-    r = cli_call(c, "cluster join-token", &req.base, &res);
-    for (size_t i = 0; r == 0 && i < res->n_nodes; i++)
-        if (res->nodes[i]->id == res->answered_by && res->nodes[i]->edition > EDITION_DEFAULT)
-            join_token_set_edition(t, (uint8_t) MIN(res->nodes[i]->edition, (uint32_t) UINT8_MAX));
-    if (t->edition > 0 && status_is_held_below_editions(res))
-        text_warn("with this token, the setup adds an edition. " EDITION_HOLD_NOTE);
-    return r;
-}
-
 static int run_join_token(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     const struct join_values *v = values;
     Chronos__V1__CreateJoinTokenRequest req = CHRONOS__V1__CREATE_JOIN_TOKEN_REQUEST__INIT;
@@ -131,9 +114,8 @@ static int run_join_token(void *values, _unused_ char **rest, _unused_ size_t re
             "--replace admits one node; it cannot be combined with --uses or --for worker");
     if (getrandom(t.secret, sizeof(t.secret), 0) != (ssize_t) sizeof(t.secret))
         return cli_fail_errno(-errno);
+    join_token_set_edition(&t, EDITION);
     r = cli_connect(&v->common, &c);
-    if (r == 0)
-        r = add_edition(c, &t);
     if (r == 0 && v->replace > 0)
         r = check_replace(c, v->replace);
     if (r == 0 && v->queues.count > 0) /* an older node would ignore the scope */
@@ -176,8 +158,7 @@ const struct arg_command cmd_cluster_join_token = {
     .details =
         "The token contains the addresses of the cluster, the fingerprint of its CA and a\n"
         "secret. Pass it to \"chronos server --join\" or \"chronos worker --join\". Anyone who\n"
-        "has the token can join until it expires or is used up. The new machine inherits the\n"
-        "edition of the node that this command contacts.\n\n"
+        "has the token can join until it expires or is used up.\n\n"
         "With --replace, the old node is removed when the new one becomes a voter. Its\n"
         "certificate and the tokens in its data directory then stop working.\n\n"
         "This command requires a cluster that issues its own certificates.",

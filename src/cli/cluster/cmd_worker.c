@@ -30,7 +30,7 @@ static int run_lost(void *values, char **rest, _unused_ size_t rest_count) {
     return 0;
 }
 
-const struct arg_command cmd_worker_declare_lost = {
+static const struct arg_command cmd_worker_declare_lost = {
     .name = "declare-lost",
     .summary = "declare that an unreachable worker will not come back",
     .positional = "WORKER",
@@ -74,7 +74,7 @@ static int run_forget(void *values, char **rest, _unused_ size_t rest_count) {
     return EXIT_CODE_OK;
 }
 
-const struct arg_command cmd_worker_forget = {
+static const struct arg_command cmd_worker_forget = {
     .name = "forget",
     .summary = "remove a lost worker from the list of workers",
     .positional = "WORKER",

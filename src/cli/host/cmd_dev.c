@@ -3,7 +3,6 @@
 #include "cli/call/common.h"
 #include "cli/host/dev.h"
 
-#include "lib/edition/edition.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
@@ -22,7 +21,7 @@ struct dev_values {
     uint64_t base_port;
     uint64_t slots;
     uint32_t level;
-    const char *edition, *is_private;
+    bool is_private;
 };
 
 static const char *const levels[] = {"debug", "info", "warn", "error", NULL};
@@ -49,14 +48,10 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
                             .slots = v->slots,
                             .level = levels[v->level],
                             .json = v->common.output == CLI_JSON,
+                            .is_private = v->is_private,
                             .ready_ms = READY_MS};
-    struct errtext why;
-    int r;
+    int r = make_data_dir(v->data, data);
 
-    if (edition_parse(v->edition, &o.edition, &why) != 0)
-        return cli_usage("dev: --edition: %s", why.s);
-    o.is_private = edition_flag(o.edition, "dev --private", v->is_private);
-    r = make_data_dir(v->data, data);
     if (r < 0) {
         fprintf(stderr, "chronos dev: %s: %s\n",
                 v->data ? v->data : "temporary directory in $TMPDIR or /tmp", strerror(-r));
@@ -78,9 +73,9 @@ static const struct arg_option options[] = {
      DEV_NODES_MAX},
     STRING_OPTION("data", 'd', "DIR", AT(data),
                   "keep the data in this directory (default: a temporary directory)"),
-    EDITION_OPTION(AT(edition)),
-    PLAIN_OPTION(ARG_SWITCH, "private", 0, NULL, AT(is_private),
-                 "accept connections only from your user and root (default: by edition)"),
+    EDITION_OPTION,
+    {"private", 0, ARG_FLAG, NULL, "accept connections only from your user and root", "true", NULL,
+     AT(is_private), 0, 0},
     {"base-port", 'p', ARG_UINT, "PORT",
      "client port of node 1; the others use PORT+10, PORT+20, ...; each peer port is 2 higher",
      "7400", NULL, AT(base_port), 1024, UINT16_MAX - LAST_PORT_OFFSET},
@@ -98,12 +93,12 @@ const struct arg_command cmd_dev = {
         "The cluster runs in the foreground and listens only on loopback. Press Ctrl-C to\n"
         "stop it. A node that exits is reported but not restarted. Each node logs to\n"
         "DIR/node<N>/server.log.\n\n"
-        "Jobs run as your user. Without --edition 2 or --private, every user of this machine\n"
-        "can submit them. If you are root, a job can choose any user with --user.",
+        "Jobs run as your user. With --private=false, every user of this machine can submit\n"
+        "them. If you are root, a job can choose any user with --user.",
     .examples =
-        "  chronos dev --edition 2\n"
-        "  chronos dev --edition 2 --nodes 5 --data ./dev-data\n"
-        "  chronos dev --edition 2 -o json --base-port 9400",
+        "  chronos dev\n"
+        "  chronos dev --nodes 5 --data ./dev-data\n"
+        "  chronos dev -o json --base-port 9400",
     ARG_OPTIONS(options, struct dev_values),
     .run = run,
 };

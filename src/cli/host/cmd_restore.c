@@ -2,7 +2,6 @@
 #include "cli/host/cmd_restore.h"
 
 #include "base/codec.h"
-#include "lib/edition/edition.h"
 #include "base/address.h"
 #include "common/backup/backup_file.h"
 #include "cli/host/cmd_backup.h"
@@ -306,7 +305,7 @@ static void tell(const struct restore_values *v, const struct new_cluster *n,
     printf(
         "\n"
         "Start the node with\n"
-        "  chronos server " EDITION_FLAG " --node.id %" PRIu64
+        "  chronos server --node.id %" PRIu64
         " --node.data_dir %s --node.peer_listen %s\n"
         "and start the nodes of the other machines with --join.\n",
         n->node_id, v->data_dir, n->peer_address);

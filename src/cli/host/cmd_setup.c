@@ -5,7 +5,6 @@
 #include "cli/host/cmd_restore.h"
 #include "cli/host/setup_crontabs.h"
 #include "cli/host/setup_data.h"
-#include "cli/host/setup_edition.h"
 #include "cli/host/setup_files.h"
 #include "cli/host/setup_single.h"
 #include "cli/host/setup_token.h"
@@ -44,11 +43,8 @@ static bool is_host(const char *text) {
     return strchr(text, ':') ? inet_pton(AF_INET6, text, &ignored) == 1 : is_plain(text, ".-");
 }
 
-/* Checks the options, reads @token into *ret unless it is NULL, and chooses the edition. Returns 0
- * or the exit code. */
-static int check(struct setup_values *v, const char *token, struct setup_token *ret) {
-    int r;
-
+/* Checks the options, and reads @token into *ret unless it is NULL. Returns 0 or the exit code. */
+static int check(const struct setup_values *v, const char *token, struct setup_token *ret) {
     if (v->users[0] && (!is_plain(v->users, "._-,*") || strlen(v->users) > TEXT_BYTES / 2))
         return cli_usage(
             "setup: --users %.64s: must be a comma-separated list of names, such as backup,deploy, "
@@ -57,10 +53,7 @@ static int check(struct setup_values *v, const char *token, struct setup_token *
     if (v->reset && v->replace)
         return cli_usage(
             "setup: --reset keeps the settings and --replace overwrites them; choose one");
-    r = token ? setup_token_read(token, ret) : 0;
-    if (r == 0)
-        r = setup_edition_choose(v, token ? ret->parsed.edition : 0);
-    return r == 0 && v->reset ? setup_edition_check_kept(v) : r;
+    return token ? setup_token_read(token, ret) : 0;
 }
 
 /* ---- this machine ---------------------------------------------------------------------------- */
@@ -131,7 +124,7 @@ static void print_json(const struct setup_values *v, const char *services, const
         cli_print_object(AS_STRING("dir", v->dir), AS_STRING("services", services),
                          AS_STRING("command", by_hand),
                          ONLY_IF(dashboard, AS_STRING("dashboard", dashboard)),
-                         ONLY_IF(v->is_idempotent, AS_BOOL("changed", changed)));
+                         ONLY_IF(!v->is_restore, AS_BOOL("changed", changed)));
 }
 
 /* Prints how to start the services. @address is the node's client address, or NULL if unknown. */
@@ -169,11 +162,10 @@ bool setup_is_missing(void) {
     return !setup_data_exists(SETUP_CONFIG_DIR) && !setup_data_exists(NODE_DATA_DIR);
 }
 
-int setup_write_single(const char *edition) {
-    struct setup_values v = {.users = "", .dir = SETUP_CONFIG_DIR, .edition_text = edition};
-    const int r = setup_edition_choose(&v, /* inherited= */ 0);
+int setup_write_single(void) {
+    const struct setup_values v = {.users = "", .dir = SETUP_CONFIG_DIR};
 
-    return r != 0 ? r : setup_files_write_first(&v, SETUP_SINGLE_ADDRESS, NODE_DATA_DIR, NULL);
+    return setup_files_write_first(&v, SETUP_SINGLE_ADDRESS, NODE_DATA_DIR, NULL);
 }
 
 /* Lets a single server listen on @listen. It keeps its data and its other settings. */
@@ -182,10 +174,8 @@ static int grow(const struct setup_values *v, const char *listen) {
                               "setup first: this machine keeps its settings; edit "
                               "worker.users in %s/chronos.yaml instead of using --users",
                               v->dir)
-                        : setup_edition_check_kept(v);
+                        : setup_single_leave(v->dir, listen);
 
-    if (r == 0)
-        r = setup_single_leave(v->dir, listen);
     if (r != 0)
         return r;
     fprintf(cli_prose(v->common.output),
@@ -213,7 +203,6 @@ static int start_again(const struct setup_values *v) {
         return r;
     print_json(v, "chronos chronos-worker", FIRST_COMMAND, /* dashboard= */ NULL,
                /* changed= */ true);
-    setup_edition_print(v, /* is_new_cluster= */ true);
     fputs(
         "This machine will create a new, empty cluster. To start it, run:\n"
         "  systemctl restart chronos chronos-worker\n"
@@ -243,8 +232,6 @@ static int run_first(void *values, _unused_ char **rest, _unused_ size_t rest_co
     if (!grows && changed)
         fprintf(cli_prose(v->common.output), "This machine is set up as %s, at %s.\n",
                 is_single ? "a single server" : "the first node of a cluster", listen);
-    if (changed)
-        setup_edition_print(v, /* is_new_cluster= */ !grows);
     say_next(v, "chronos chronos-worker", FIRST_COMMAND, "https", listen, changed);
     if (!is_single && changed)
         say_join(v);
@@ -297,13 +284,12 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     bool changed;
     int r = read_settings(v, &c);
 
-    v->can_reset = true;
     if (r == 0)
         r = check(v, rest[0], &t);
     if (r != 0)
         return r;
-    if (v->is_idempotent && !v->reset && !v->replace) { /* an existing file is kept */
-        struct errtext ignored;                         /* setup_files_check_free() reports it */
+    if (!v->reset && !v->replace) { /* an existing file is kept */
+        struct errtext ignored;     /* setup_files_check_free() reports it */
 
         config_done(&c);
         setup_files_read_settings(v->dir, &c, &ignored);
@@ -320,8 +306,6 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0 && t.parsed.replaces > 0 && changed)
         r = check_data(v, c.node.data_dir);
     if (r == 0 && v->reset)
-        r = setup_edition_add_to_kept(v);
-    if (r == 0 && v->reset)
         r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
     if (r == 0 && v->reset)
         r = setup_single_leave(v->dir, NULL);
@@ -330,10 +314,8 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    if (changed) {
+    if (changed)
         say_node(v, c.node.data_dir, &t.parsed);
-        setup_edition_print(v, /* is_new_cluster= */ false);
-    }
     say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " SETUP_CONFIG_DIR "/chronos.yaml", "https",
              joined_address(&c, &t.parsed, address), changed);
@@ -348,7 +330,6 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     bool changed;
     int r = read_settings(v, &c);
 
-    v->can_reset = true;
     if (r == 0)
         r = check(v, rest[0], &t);
     if (r != 0)
@@ -359,18 +340,14 @@ static int run_worker(void *values, char **rest, _unused_ size_t rest_count) {
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
     changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
     if (r == 0 && v->reset)
-        r = setup_edition_add_to_kept(v);
-    if (r == 0 && v->reset)
         r = setup_single_leave(v->dir, NULL);
     if (r == 0)
         r = setup_files_write(v, files, ARRAY_LEN(files));
     explicit_bzero(files, sizeof(files));
     if (r != 0)
         return r;
-    if (changed) {
+    if (changed)
         fprintf(cli_prose(v->common.output), "This machine is set up as a worker.\n");
-        setup_edition_print(v, /* is_new_cluster= */ false);
-    }
     t.parsed.addresses[strcspn(t.parsed.addresses, ",")] = '\0';
     say_next(v, "chronos-worker",
              "chronos worker --join TOKEN --config " SETUP_CONFIG_DIR
@@ -442,10 +419,9 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     char host[HOST_BYTES];
     int r = read_settings(v, &c);
 
-    v->can_reset = true;
+    v->is_restore = true;
     if (r == 0)
         r = check(v, NULL, NULL);
-    v->is_idempotent = false; /* the files do not show which backup was restored */
     if (r == 0)
         r = place_restored(v, &c, host);
     if (r != 0)
@@ -476,7 +452,6 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     fprintf(cli_prose(v->common.output),
             "\nThis machine is set up as the only node of the restored cluster, at %s.\n",
             c.node.advertise);
-    setup_edition_print(v, /* is_new_cluster= */ false);
     say_next(v, "chronos chronos-worker",
              "chronos server --config " SETUP_CONFIG_DIR "/chronos.yaml",
              c.tls.own || c.tls.cert ? "https" : "http", c.node.advertise, /* changed= */ true);
@@ -490,8 +465,7 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
 #define AT(field) offsetof(struct setup_values, field)
 /* clang-format off */
 #define COMMON_OPTIONS                                                                             \
-    STRING_OPTION("edition", 0, "N", AT(edition_text),                                             \
-                  "set of defaults; 2 is recommended (default: the join token's, or 1)"),          \
+    EDITION_OPTION,                                                                                \
     {"users", 0, ARG_TEXT, "NAME[,NAME...]",                                                       \
      "users that jobs may run as (\"*\": all except root; default: none)", "", NULL,               \
      AT(users), 0, 0},                                                                             \
@@ -507,15 +481,11 @@ static int run_restore(void *values, char **rest, _unused_ size_t rest_count) {
     {"reset", 0, ARG_FLAG, NULL,                                                                   \
      "set up again with the same settings; a node's data directory becomes DIR.old-TIME", NULL,    \
      NULL, AT(reset), 0, 0}
-#define IDEMPOTENT_OPTION                                                                          \
-    PLAIN_OPTION(ARG_SWITCH, "idempotent", 0, NULL, AT(idempotent),                                \
-                 "succeed if the machine is already set up in this way (default: by edition)")
 /* clang-format on */
 
 static const struct arg_option first_options[] = {ADDRESS_OPTION, RESET_OPTION, COMMON_OPTIONS,
-                                                  IDEMPOTENT_OPTION, CLI_OUTPUT_OPTION};
-static const struct arg_option other_options[] = {RESET_OPTION, COMMON_OPTIONS, IDEMPOTENT_OPTION,
                                                   CLI_OUTPUT_OPTION};
+static const struct arg_option other_options[] = {RESET_OPTION, COMMON_OPTIONS, CLI_OUTPUT_OPTION};
 static const struct arg_option restore_options[] = {
     ADDRESS_OPTION,
     RESET_OPTION,
@@ -535,9 +505,9 @@ static const struct arg_command first = {
         "network. To let it grow later, repeat the command with another address.\n\n"
         "If the node's data is lost and there is no backup, --reset creates a new cluster.",
     .examples =
-        "  chronos setup first --edition 2\n"
-        "  chronos setup first --edition 2 --address 10.0.0.1 --users backup,deploy\n"
-        "  chronos setup first --edition 2 --replace",
+        "  chronos setup first\n"
+        "  chronos setup first --address 10.0.0.1 --users backup,deploy\n"
+        "  chronos setup first --replace",
     ARG_OPTIONS(first_options, struct setup_values),
     .run = run_first,
 };
@@ -576,9 +546,9 @@ static const struct arg_command restore = {
         "configuration. The new cluster has one node and a new CA. Stop the old cluster\n"
         "first, or both clusters will run the jobs.",
     .examples =
-        "  chronos setup restore chronos.backup --edition 2   # on a new machine\n"
-        "  chronos setup restore chronos.backup --reset       # on a node of the old cluster\n"
-        "  chronos setup restore chronos.backup --edition 2 --paused",
+        "  chronos setup restore chronos.backup           # on a new machine\n"
+        "  chronos setup restore chronos.backup --reset   # on a node of the old cluster\n"
+        "  chronos setup restore chronos.backup --paused",
     ARG_OPTIONS(restore_options, struct setup_values),
     .run = run_restore,
 };
@@ -592,7 +562,7 @@ const struct arg_command cmd_setup = {
         ".\n"
         "It does not start them, but prints the command that does.",
     .examples =
-        "  chronos setup first --edition 2      # on the first machine\n"
+        "  chronos setup first                  # on the first machine\n"
         "  chronos setup node TOKEN             # on the others\n"
         "  chronos setup worker TOKEN           # on machines that only run jobs\n"
         "  chronos setup restore FILE --reset   # after the loss of a single server's data",

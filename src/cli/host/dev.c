@@ -1,7 +1,6 @@
 #include "cli/host/dev.h"
 
 #include "base/exit_code.h"
-#include "cli/host/edition_notice.h"
 #include "common/client/client.h"
 #include "common/config/config.h"
 #include "cli/json_output.h"
@@ -116,8 +115,7 @@ static void close_handles(struct dev *d) {
 }
 
 static void poll_stop(struct dev *d) {
-    const uint64_t limit_ms =
-        DEV_STOP_MS + edition_duration_ms(d->o->edition, "worker.drain_grace");
+    const uint64_t limit_ms = DEV_STOP_MS + CONFIG_DRAIN_GRACE_MS_MAX;
     bool gone = true;
 
     if (!d->forced && since_ms(d->stop_ns) > limit_ms) {
@@ -253,11 +251,10 @@ static void print_ready(const struct dev *d, uint64_t leader_id) {
     }
     /* The dashboard must survive the suggested failover. */
     printf("\nDashboard: http://%s/\n", d->nodes[can_fail_over && leader_id == 1].address);
-    edition_notice_print_for_dev(d->o->edition);
     if (d->o->is_private)
         puts(geteuid() == 0 ? "Only root can connect." : "Only you and root can connect.");
     else if (leader_id != 0) /* otherwise authentication is on */
-        puts("Other local users can submit jobs, which run as you. --private prevents that.");
+        puts("Other local users can submit jobs, which run as you.");
     puts("\nIn another terminal, run a job:");
     program = print_exports(d, path);
     printf("  %s job submit --follow -- echo hello\n", program);
@@ -373,7 +370,6 @@ static int start_node(struct dev *d, size_t i, struct errtext *why) {
     int r;
 
     local_node_words(&w, d->nodes, d->o->nodes, i, "dev");
-    local_node_word(&w, "--edition=%u", d->o->edition);
     local_node_word(&w, "--worker.slots=%" PRIu64, d->o->slots);
     local_node_word(&w, "--worker.drain_timeout=3s"); /* below DEV_STOP_MS, after which we kill */
     local_node_word(&w, "--log.level=%s", d->o->level);

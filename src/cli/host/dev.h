@@ -18,7 +18,6 @@ struct dev_options {
     const char *level; /* log level of the nodes */
     bool json;         /* one line a node, then {"ready": true} */
     bool is_private;   /* only this user and root can connect */
-    uint32_t edition;  /* of the nodes */
     uint64_t ready_ms; /* give up when not ready by then */
 };
 

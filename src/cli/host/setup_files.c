@@ -7,6 +7,7 @@
 #include "cli/host/setup_single.h"
 #include "common/client/node_dir.h"
 #include "common/config/config.h"
+#include "lib/args/edition.h"
 #include "platform/crypto/join_token.h"
 #include "platform/os/files.h"
 
@@ -37,7 +38,7 @@ static bool exists(const struct setup_values *v, const struct setup_file *f) {
 
 /* Returns true if the command keeps the existing files that agree with it. */
 static bool repeats(const struct setup_values *v) {
-    return v->is_idempotent && !v->replace && !v->reset;
+    return !v->is_restore && !v->replace && !v->reset;
 }
 
 bool setup_files_are_done(const struct setup_values *v, const struct setup_file *files,
@@ -54,16 +55,14 @@ int setup_files_check_free(const struct setup_values *v, const struct setup_file
 
     if (repeats(v))
         return setup_repeat_check(v, files, count);
-    if (v->replace && v->declares_edition && exists(v, &files[0]))
-        text_warn("%s", EDITION_HOLD_NOTE);
     for (size_t i = 0; i < count && !v->replace && !v->reset; i++) {
         path_of(v, &files[i], "", path);
         if (access(path, F_OK) == 0) {
             fprintf(stderr,
                     "chronos setup: %s already exists; nothing was changed.\n"
-                    "Use --replace to overwrite it and keep the current file as %s.old\n%s",
-                    path, path,
-                    v->can_reset ? "Use --reset to keep this machine's settings.\n" : "");
+                    "Use --replace to overwrite it and keep the current file as %s.old\n"
+                    "Use --reset to keep this machine's settings.\n",
+                    path, path);
             return EXIT_CODE_FAILED;
         }
     }
@@ -142,11 +141,21 @@ int setup_files_write(const struct setup_values *v, const struct setup_file *fil
     return r;
 }
 
+/* Returns true if the existing chronos.yaml declares its edition. A replacement must keep that
+ * line, or the host would lose its safe defaults in a downgrade to release 0.9.0. */
+static bool has_edition(const struct setup_values *v) {
+    _cleanup_(config_done) struct config c;
+    struct errtext ignored;
+
+    setup_files_read_settings(v->dir, &c, &ignored);
+    return config_file_sets(&c, "edition");
+}
+
 void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, const char *listen) {
     char node[ADDRESS_BYTES + 16] = "", edition[32] = "";
 
-    if (v->declares_edition)
-        (void) snprintf(edition, sizeof(edition), "edition: %u\n", v->edition);
+    if (has_edition(v))
+        (void) snprintf(edition, sizeof(edition), "edition: %d\n", EDITION);
     if (listen[0])
         (void) snprintf(node, sizeof(node), "  listen: \"%s\"\n", listen);
     *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644, .is_settings = true};

@@ -5,7 +5,7 @@
  *   DIR/worker.env    how the worker finds the cluster
  *
  * Existing files are overwritten only with --replace, which keeps each as FILE.old. --reset keeps
- * the machine's settings and changes only its cluster. An idempotent command keeps the files that
+ * the machine's settings and changes only its cluster. A repeated command keeps the files that
  * agree with it. Each function that returns an int returns 0, or the exit code after printing the
  * reason. Thread: the caller's. */
 #pragma once
@@ -23,13 +23,7 @@ struct setup_values {
     struct cli_common common;
     const char *address, *users, *dir;
     bool replace, reset, paused, clock_is_right;
-    bool can_reset;                        /* the command has that option */
-    const char *edition_text, *idempotent; /* NULL if the option was not given */
-    /* setup_edition_choose() sets these. */
-    uint32_t edition;
-    bool inherits_edition; /* the join token has an edition */
-    bool declares_edition; /* chronos.yaml gets the setting */
-    bool is_idempotent;
+    bool is_restore; /* cannot be repeated, because the files do not show which backup it used */
 };
 
 struct config;
@@ -38,11 +32,11 @@ struct setup_file {
     const char *name;
     mode_t mode;
     bool is_settings; /* --reset keeps an existing file */
-    bool is_outdated; /* an idempotent command replaces the existing file */
+    bool is_outdated; /* a repeated command replaces the existing file */
     char text[TEXT_BYTES];
 };
 
-/* Returns true if the command is idempotent and all @files exist, so that it writes nothing. */
+/* Returns true if the command can be repeated and all @files exist, so that it writes nothing. */
 bool setup_files_are_done(const struct setup_values *v, const struct setup_file *files,
                           size_t count);
 /* Returns 0, or the exit code if one of the files exists, and may be neither overwritten nor kept.
@@ -63,7 +57,7 @@ void setup_files_fill_worker(struct setup_file *f, const char *where);
 void setup_files_fill_node(struct setup_file files[3], const struct setup_values *v,
                            const char *listen, const char *how);
 /* Writes the files of a cluster's first node. If @data_dir is empty, the node then counts as one
- * that has never run, unless its settings were kept by an idempotent command. *ret_changed may be
+ * that has never run, unless its settings were kept by a repeated command. *ret_changed may be
  * NULL. */
 int setup_files_write_first(const struct setup_values *v, const char *listen, const char *data_dir,
                             bool *ret_changed) _must_check_;

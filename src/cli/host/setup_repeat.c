@@ -14,9 +14,8 @@
 
 struct differences {
     struct buf lines;
-    bool in_settings;  /* a setting differs, which the user can edit */
-    bool in_cluster;   /* the role or the cluster differs */
-    bool adds_edition; /* the file has no edition yet */
+    bool in_settings; /* a setting differs, which the user can edit */
+    bool in_cluster;  /* the role or the cluster differs */
 };
 
 static void differences_done(struct differences *d) {
@@ -41,12 +40,6 @@ static int compare_settings(struct differences *d, const char *path, const struc
     if (config_read_file(&found, path, &why) != 0 ||
         config_read(&wanted, f->name, f->text, strlen(f->text), &why) != 0)
         return cli_error("setup: %s; nothing was changed", why.s);
-    if (found.edition != wanted.edition) {
-        must_print(&d->lines, "  chronos.yaml: edition is %u, but this command selects %u\n",
-                   found.edition, wanted.edition);
-        d->in_settings = true;
-        d->adds_edition = !config_file_sets(&found, "edition");
-    }
     if (wanted.node.listen) /* a machine that joins may have been given an address later */
         compare_setting(d, "node.listen", found.node.listen, wanted.node.listen);
     compare_setting(d, "worker.users", found.worker.users, wanted.worker.users);
@@ -117,10 +110,9 @@ int setup_repeat_check(const struct setup_values *v, const struct setup_file *fi
     if (r != 0 || d.lines.len == 0)
         return r;
     return cli_error(
-        "setup: this machine is already set up differently in %s; nothing was changed.\n%.*s%s%s%s",
+        "setup: this machine is already set up differently in %s; nothing was changed.\n%.*s%s%s",
         v->dir, (int) d.lines.len - 1, (const char *) d.lines.data,
         d.in_settings ? "\nTo change a setting, edit chronos.yaml, and restart the services." : "",
-        d.adds_edition ? "\n" EDITION_HOLD_NOTE : "",
         d.in_cluster
             ? "\nTo set the machine up again with its settings, use --reset. That sets the "
               "data of a node aside."

@@ -2,7 +2,6 @@
 
 #include "cli/call/common.h"
 #include "cli/must.h"
-#include "common/config/config.h"
 #include "platform/os/files.h"
 
 #include <errno.h>
@@ -31,29 +30,6 @@ static int write_yaml(const char *path, const char *text, const struct stat *st)
     if (r == 0 && (chown(path, st->st_uid, st->st_gid) < 0 || chmod(path, st->st_mode & 0777) < 0))
         r = -errno;
     return r < 0 ? cli_error("setup: %s: %s", path, err_name(r)) : 0;
-}
-
-int setup_yaml_add(const char *dir, const char *line) {
-    _cleanup_(config_done) struct config c;
-    char path[PATH_MAX];
-    struct stat st;
-    struct errtext why;
-    _cleanup_(freep) char *text = read_yaml(dir, path, &st), *edited = NULL;
-    const char *at = text;
-
-    config_init(&c);
-    while (*at == '#' || *at == '\n' || strncmp(at, "---\n", 4) == 0) {
-        at += strcspn(at, "\n");
-        at += *at == '\n';
-    }
-    must_do(asprintf(&edited, "%.*s%s%s%s", (int) (at - text), text,
-                     at > text && at[-1] != '\n' ? "\n" : "", line, at) < 0
-                ? -ENOMEM
-                : 0);
-    if (config_read(&c, path, edited, strlen(edited), &why) != 0)
-        return cli_error("setup: cannot add a line to %s; add it yourself: %.*s", path,
-                         (int) strcspn(line, "\n"), line);
-    return write_yaml(path, edited, &st);
 }
 
 int setup_yaml_remove_listen(const char *dir, const char *address) {

@@ -20,14 +20,11 @@ int setup_single_leave(const char *dir, const char *address) _must_check_;
 /* Removes the line of chronos.yaml in @dir that sets node.listen to @address. Returns 0, or the
  * exit code after printing the error. */
 int setup_yaml_remove_listen(const char *dir, const char *address) _must_check_;
-/* Inserts the top-level @line before the first setting of chronos.yaml in @dir. Returns 0, or the
- * exit code after printing the error. */
-int setup_yaml_add(const char *dir, const char *line) _must_check_;
 
 /* ---- cmd_setup.c -------------------- */
 
 /* Returns true if the services have neither settings nor the data of a node. */
 bool setup_is_missing(void);
-/* Writes the settings of a single server. @edition may be NULL. Returns 0, or the exit code after
+/* Writes the settings of a single server. Returns 0, or the exit code after
  * printing the error. */
-int setup_write_single(const char *edition) _must_check_;
+int setup_write_single(void) _must_check_;

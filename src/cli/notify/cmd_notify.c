@@ -485,8 +485,6 @@ static const struct arg_command *const children[] = {
     &cmd_notify_create, &cmd_notify_list,   &cmd_notify_get,    &cmd_notify_test,
     &cmd_notify_rule,   &cmd_notify_secret, &cmd_notify_delete, NULL};
 
-static const struct arg_alias aliases[] = {{"secret", &cmd_notify_secret}, {NULL, NULL}};
-
 const struct arg_command cmd_notify = {
     .name = "notify",
     .summary = "manage notifications by webhook, chat and email",
@@ -495,5 +493,4 @@ const struct arg_command cmd_notify = {
         "  chronos notify test ops\n"
         "  chronos notify rule --to ops",
     .children = children,
-    .aliases = aliases,
 };

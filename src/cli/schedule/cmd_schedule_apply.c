@@ -2,10 +2,8 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/apply/by_source.h"
-#include "cli/apply/edition1/by_path.h"
 #include "cli/call/field_options.h"
 #include "cli/must.h"
-#include "lib/edition/edition.h"
 
 #include <errno.h>
 #include <sys/random.h>
@@ -19,15 +17,13 @@ struct apply_values {
     struct cli_common common;
     struct arg_list files, labels;
     const char *source;
-    const char *source_only, *prune_paused, *prune_whole_source; /* NULL if the edition decides */
-    bool dry_run, check, prune, all, take_over, fail_if_left_behind;
+    bool dry_run, check, prune, prune_paused, prune_whole_source, take_over, fail_if_left_behind;
 };
 
 /* The command after it has read its files. */
 struct apply {
     const struct apply_values *v;
     struct apply_request request;
-    const struct claims *by_path; /* NULL with --source-only */
 };
 
 static int check_options(const struct apply_values *v, size_t paths) {
@@ -38,8 +34,8 @@ static int check_options(const struct apply_values *v, size_t paths) {
 
     if (paths == 0)
         return cli_usage("a file is required: chronos schedule apply -f FILE.yaml, or a directory");
-    if ((v->labels.count > 0 || v->all) && !v->prune)
-        return cli_usage("--%s requires --prune", v->all ? "all" : "label");
+    if (v->labels.count > 0 && !v->prune)
+        return cli_usage("--label requires --prune");
     if (limit && !v->prune && !v->check)
         return cli_usage("--%s requires --prune or --check", limit);
     if (v->source && !schedule_yaml_is_source_name(v->source))
@@ -47,35 +43,24 @@ static int check_options(const struct apply_values *v, size_t paths) {
     return field_options_check_labels(&v->labels);
 }
 
-/* Reads the files, and selects the rules of ownership. Returns 0 or the exit code. */
+/* Reads the files. Returns 0 or the exit code. */
 static int prepare(struct apply *a, char **rest, size_t rest_count, struct arena *arena) {
     const struct apply_values *v = a->v;
     const size_t count = v->files.count + rest_count;
     const char **paths = must_have(arena_zalloc(arena, count * sizeof(*paths)));
-    int r;
 
     for (size_t i = 0; i < count; i++)
         paths[i] = i < v->files.count ? v->files.items[i] : rest[i - v->files.count];
-    r = schedule_files_read(paths, count, v->source, arena, &a->request.files);
-    if (r != 0)
-        return r;
-    if (edition_flag(a->request.files.edition, "schedule apply --source-only", v->source_only))
-        return by_source_check(&a->request);
-    return by_path_prepare(&a->request, arena, &a->by_path);
+    return schedule_files_read(paths, count, v->source, arena, &a->request.files);
 }
 
 static struct prune_guard make_guard(const struct apply *a, struct arena *arena) {
-    const uint32_t edition = a->request.files.edition;
-    struct prune_guard g = {.arena = arena};
-
-    g.permits[PRUNE_RISK_PAUSED] =
-        edition_flag(edition, "schedule apply --prune-paused", a->v->prune_paused);
-    g.permits[PRUNE_RISK_WHOLE_SOURCE] =
-        edition_flag(edition, "schedule apply --prune-whole-source", a->v->prune_whole_source);
-    g.is_explicit[PRUNE_RISK_PAUSED] = a->v->prune_paused;
-    g.is_explicit[PRUNE_RISK_WHOLE_SOURCE] = a->v->prune_whole_source;
-    g.permits[PRUNE_RISK_LEFT_BEHIND] = !a->v->fail_if_left_behind;
-    return g;
+    return (struct prune_guard){.arena = arena,
+                                .files = &a->request.files,
+                                .permits = {[PRUNE_RISK_PAUSED] = a->v->prune_paused,
+                                            [PRUNE_RISK_WHOLE_SOURCE] = a->v->prune_whole_source,
+                                            [PRUNE_RISK_WHOLE_FILE] = a->v->prune_whole_source,
+                                            [PRUNE_RISK_LEFT_BEHIND] = !a->v->fail_if_left_behind}};
 }
 
 static uint64_t random_number(void) {
@@ -101,19 +86,13 @@ static int apply_once(const struct apply *a, bool repeats, bool *ret_raced) {
                                          .ret_raced = ret_raced,
                                          .repeats = repeats,
                                          .ret_changes = &changes}};
-    const struct prune *by_path = NULL;
     int r;
 
     round.wanted = schedule_list_sorted(&a->request.files.definitions, NULL, &arena);
     for (size_t i = 0; i < round.wanted.count; i++) /* A plan modifies the definitions. */
         round.wanted.items[i] = schedule_spec_copy(round.wanted.items[i], &arena);
-    if (a->by_path)
-        by_path = by_path_start(a->by_path, random_number(), &round);
-    else
-        by_source_start(&round);
+    by_source_start(&round);
     r = schedule_carry_out(&round.plan, &round.wanted, &arena);
-    if (r == 0 && !*ret_raced && by_path)
-        changes += by_path_report(by_path);
     if (!v->check)
         return r;
     if (r != 0) /* With --check, only drift has the exit code 1. */
@@ -144,12 +123,8 @@ static int apply_all(const struct apply *a) {
 static int run_apply(void *values, char **rest, size_t rest_count) {
     const struct apply_values *v = values;
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
-    struct apply a = {.v = v,
-                      .request = {.labels = &v->labels,
-                                  .prune = v->prune,
-                                  .check = v->check,
-                                  .all = v->all,
-                                  .take_over = v->take_over}};
+    struct apply a = {
+        .v = v, .request = {.labels = &v->labels, .check = v->check, .take_over = v->take_over}};
     int r = check_options(v, v->files.count + rest_count);
 
     if (r == 0)
@@ -167,25 +142,16 @@ static const struct arg_option apply_options[] = {
                 "change nothing, and exit with 1 if the files and their schedules differ"),
     FLAG_OPTION("prune", 0, AT(prune),
                 "delete the schedules that this deployment owns and no longer defines"),
-    PLAIN_OPTION(ARG_SWITCH, "prune-paused", 0, NULL, AT(prune_paused),
-                 "let --prune delete paused schedules (default: only in edition 1)"),
-    PLAIN_OPTION(ARG_SWITCH, "prune-whole-source", 0, NULL, AT(prune_whole_source),
-                 "let --prune delete schedules if the files define none of the source's existing "
-                 "ones (default: only in edition 1)"),
+    FLAG_OPTION("prune-paused", 0, AT(prune_paused), "let --prune delete paused schedules"),
+    FLAG_OPTION("prune-whole-source", 0, AT(prune_whole_source),
+                "let --prune delete all existing schedules of the source, or of an omitted file"),
     LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels),
-                "with --prune, delete only schedules with this label; in edition 1, even if they "
-                "have no owner"),
+                "with --prune, delete only schedules with this label"),
     STRING_OPTION("source", 0, "NAME", AT(source),
-                  "name of the deployment, like the key \"source\"; only edition 1 has a default "
-                  "(default: the git repository and the path in it)"),
+                  "name of the deployment, for files without the key \"source\""),
     FLAG_OPTION("take-over", 0, AT(take_over), "also change schedules that another source owns"),
     FLAG_OPTION("fail-if-left-behind", 0, AT(fail_if_left_behind),
                 "reject a prune that keeps schedules which these files may have defined earlier"),
-    PLAIN_OPTION(ARG_SWITCH, "source-only", 0, NULL, AT(source_only),
-                 "require a source, and never identify a deployment by its paths (default: in "
-                 "edition 2)"),
-    FLAG_OPTION("all", 0, AT(all),
-                "in edition 1, let --prune also delete schedules that no file or application owns"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -198,8 +164,8 @@ const struct arg_command cmd_schedule_apply = {
         "next runs, and then applies it. If another client changes a schedule at the same\n"
         "time, the command plans again. If that keeps happening, the exit code is 1.\n\n"
         "A PATH is a file, or a directory whose .yaml, .yml and .json files are read\n"
-        "recursively. Start each file with \"edition: 2\" and \"source: NAME\". The source names\n"
-        "the deployment that owns the schedules, so pass all its files in one command.\n\n"
+        "recursively. Start each file with \"source: NAME\". The source names the deployment\n"
+        "that owns the schedules, so pass all its files in one command.\n\n"
         "\"chronos schedule export\" writes files in this format.",
     .examples =
         "  chronos schedule apply -f schedules.yaml --dry-run\n"

@@ -27,7 +27,7 @@ struct list_values {
     struct cli_common common;
     struct arg_list labels;
     const char *prefix, *search, *host;
-    const char *state;
+    uint32_t state; /* index into state_names */
     const char *next_before;
     uint64_t limit;
     bool all;
@@ -36,8 +36,7 @@ struct list_values {
 
 struct listing {
     const struct list_values *v;
-    uint32_t state; /* index into state_names */
-    char *worker;   /* the worker that --host selects */
+    char *worker; /* the worker that --host selects */
     struct table table;
     struct buf schedules;  /* owned; only for JSON output */
     struct bytesmap first; /* names of those that were listed first: they are broken or late */
@@ -145,7 +144,7 @@ static bool is_new(struct listing *l, const Chronos__V1__Schedule *s) {
 
     if (!l->begins)
         return !bytesmap_get(&l->first, slice_of(s->spec->name, len));
-    if (!schedule_is_broken(s) && (s->n_late_runs == 0 || l->state == BROKEN))
+    if (!schedule_is_broken(s) && (s->n_late_runs == 0 || l->v->state == BROKEN))
         return false;
     must_do(bytesmap_put(&l->first,
                          slice_of(must_have(arena_strdup(&l->names, s->spec->name)), len), l));
@@ -155,9 +154,9 @@ static bool is_new(struct listing *l, const Chronos__V1__Schedule *s) {
 static bool is_wanted(const struct listing *l, const Chronos__V1__Schedule *s) {
     if (l->worker && count_on_host(s->spec, l->worker) == 0)
         return false;
-    if (l->state == ANY || l->state == BROKEN)
+    if (l->v->state == ANY || l->v->state == BROKEN)
         return true;
-    return strcmp(schedule_mode(s), state_names[l->state]) == 0;
+    return strcmp(schedule_mode(s), state_names[l->v->state]) == 0;
 }
 
 /* Positive: enough. */
@@ -189,16 +188,6 @@ static void print_listing(struct listing *l) {
         fprintf(stderr, "More schedules match; use --limit N or --all to see them.\n");
 }
 
-/* Accepts "broken", the former name of "failing". Returns 0 or the exit code. */
-static int parse_state(const char *text, uint32_t *ret) {
-    const struct arg_option choice = {.kind = ARG_CHOICE, .choices = state_names};
-    struct errtext why;
-
-    if (args_set(&choice, strcmp(text, "broken") == 0 ? "failing" : text, ret, &why) != 0)
-        return cli_usage("--state: %s", why.s);
-    return 0;
-}
-
 static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     struct listing l = {.v = values};
     struct schedule_filter f = {.labels = &l.v->labels,
@@ -207,11 +196,11 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
                                 .only_unwell = true,
                                 .stale = l.v->stale};
     _cleanup_(client_freep) struct client *c = NULL;
-    int r = parse_state(l.v->state, &l.state);
+    int r = 0;
 
-    f.only_paused = l.state == PAUSED;
-    f.only_alarmed = l.state == ALARM;
-    if (r == 0 && l.v->next_before)
+    f.only_paused = l.v->state == PAUSED;
+    f.only_alarmed = l.v->state == ALARM;
+    if (l.v->next_before)
         r = cli_time("next-before", l.v->next_before, /* ahead= */ true, &f.next_before_ms);
     if (r == 0)
         r = cli_connect(&l.v->common, &c);
@@ -236,7 +225,7 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
     if (r == 0)
         r = schedule_each(c, &f, on_schedule, &l);
     l.begins = f.only_unwell = false;
-    if (r == 0 && l.state != BROKEN)
+    if (r == 0 && l.v->state != BROKEN)
         r = schedule_each(c, &f, on_schedule, &l);
     if (l.more)
         r = 0;
@@ -253,7 +242,7 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
 
 static const struct arg_option list_options[] = {
     LIST_OPTION("label", 'l', "KEY=VALUE", AT(labels), "only schedules with this label"),
-    {"state", 's', ARG_STRING, NULL, "only schedules in this state", "any", state_names, AT(state),
+    {"state", 's', ARG_CHOICE, NULL, "only schedules in this state", "any", state_names, AT(state),
      0, 0},
     {"prefix", 0, ARG_TEXT, "TEXT", "only schedules whose name starts with this text", NULL, NULL,
      AT(prefix), 0, 0},

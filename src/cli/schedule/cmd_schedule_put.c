@@ -131,7 +131,8 @@ static int fetch(struct put *p, struct client *c, const char *name, uint64_t *re
 }
 
 #define EDIT_STEPS                                                                                 \
-    "to change the job of a step, edit the output of \"chronos schedule export %s\" and apply it"
+    "to change the job of a step, edit the output of \"chronos schedule export %s --source "       \
+    "NAME\" and apply it"
 
 static int change(struct put *p, char **argv, size_t argc) {
     const char *option = field_options_given_for_job(&p->v->fields), *name = p->spec->name;

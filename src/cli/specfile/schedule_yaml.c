@@ -7,7 +7,7 @@
 #include "cli/must.h"
 #include "cli/specfile/schedule_day.h"
 #include "cli/specfile/task_input.h"
-#include "lib/edition/edition.h"
+#include "lib/args/edition.h"
 #include "lib/schedule/step_graph.h"
 #include "lib/yaml/yaml_tree.h"
 
@@ -631,16 +631,11 @@ static int read_source(const struct reader *r, const yaml_node_t *n, struct sche
     return 0;
 }
 
-static int read_edition(const struct reader *r, const yaml_node_t *n, struct schedule_list *ret) {
+static int read_edition(const struct reader *r, const yaml_node_t *n) {
     const char *text = yaml_tree_text(n);
-    struct errtext why = {""};
+    struct errtext why = {"must be one value; remove it"};
 
-    if (ret->edition)
-        return refuse(r, n, "edition", "duplicate key; remove one");
-    /* An unset variable of a template must not select the defaults of edition 1. */
-    if (!text || !text[0] || yaml_tree_is_null(n))
-        return refuse(r, n, "edition", "must be a number, such as 2");
-    return edition_parse(text, &ret->edition, &why) != 0 ? refuse(r, n, "edition", why.s) : 0;
+    return !text || edition_check(text, &why) != 0 ? refuse(r, n, "edition", why.s) : 0;
 }
 
 static int read_document(struct reader *r, struct schedule_list *ret) {
@@ -665,15 +660,14 @@ static int read_document(struct reader *r, struct schedule_list *ret) {
             continue;
         }
         if (yaml_tree_text(key) && strcmp(yaml_tree_text(key), "edition") == 0) {
-            if (read_edition(r, node(r, p->value), ret) != 0)
+            if (read_edition(r, node(r, p->value)) != 0)
                 return 1;
             continue;
         }
         if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
-            return refuse(
-                r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
-                "unknown key; the top level allows only schedules, source, edition and custom "
-                "keys that start with x-");
+            return refuse(r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
+                          "unknown key; the top level allows only schedules, source and custom "
+                          "keys that start with x-");
         if (list)
             return refuse(r, key, "schedules", "duplicate key; remove one");
         list = node(r, p->value);

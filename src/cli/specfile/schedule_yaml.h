@@ -1,7 +1,6 @@
 /* Schedules in YAML: what `schedule apply` reads and `schedule export` writes.
  *
- *   edition: 2                   # optional
- *   source: backups              # optional in edition 1
+ *   source: backups
  *   schedules:
  *     - name: nightly
  *       cron: "0 2 * * *"          # one, or a list
@@ -32,7 +31,6 @@ struct schedule_list {
     const char ***step_places; /* of each, the places of its steps; NULL if it has none in a file */
     size_t count;
     const char *source; /* the key `source` of a whole file, or NULL */
-    uint32_t edition;   /* the key `edition` of a whole file, or 0 */
 };
 
 /* Returns true if @text is valid as the key `source`, or as the option --source. */

@@ -227,8 +227,6 @@ static void write_schedule(const Chronos__V1__ScheduleSpec *spec, bool paused, s
 }
 
 void schedule_yaml_write(const struct schedule_list *l, struct buf *out) {
-    if (l->edition)
-        must_print(out, "edition: %u\n", (unsigned) l->edition);
     if (l->source) {
         must_print(out, "source: ");
         write_text(l->source, out);
@@ -317,8 +315,8 @@ static void put_params(struct buf *out, const Chronos__V1__ScheduleSpec *spec) {
 }
 
 void schedule_yaml_as_json(const struct schedule_list *l, struct buf *out) {
-    cli_json_put(out, AS_TEXT(NULL, "{"), ONLY_IF(l->edition, AS_NUMBER("edition", l->edition)),
-                 ONLY_IF(l->source, AS_STRING("source", l->source)), AS_TEXT("schedules", "["));
+    cli_json_put(out, AS_TEXT(NULL, "{"), ONLY_IF(l->source, AS_STRING("source", l->source)),
+                 AS_TEXT("schedules", "["));
     for (size_t i = 0; i < l->count; i++) {
         cli_json_put(out, AS_TEXT(NULL, "{"));
         for (size_t k = 0; k < schedule_fields_count; k++)

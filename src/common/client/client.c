@@ -1,7 +1,6 @@
 #include "common/client/client.h"
 
 #include "base/address.h"
-#include "lib/edition/edition.h"
 #include "base/base64.h"
 #include "common/client/call_rule.h"
 #include "base/exit_code.h"
@@ -333,8 +332,7 @@ static void notice(struct client *c, const struct client_error *e, uint64_t dela
     c->noticed = true;
     fprintf(stderr, "still trying (%s)\n%s", e->message,
             is_local && access("/etc/chronos", F_OK) != 0
-                ? "To start a local cluster, run \"chronos dev " EDITION_FLAG
-                  "\" in another terminal.\n"
+                ? "To start a local cluster, run \"chronos dev\" in another terminal.\n"
                 : "");
 }
 

@@ -66,11 +66,11 @@ int worker_dir_write_facts(const char *dir, const struct worker_facts *f) {
     _cleanup_(freep) char *text = NULL;
     char path[PATH_MAX], files[4][PATH_MAX], old[sizeof(*f)];
 
-    if (asprintf(&text, "%s\n%" PRIx64 "\n%" PRIx64 "\n%s\n%s\n%s\n%s\n%s\n%s\n%u\n", f->id,
+    if (asprintf(&text, "%s\n%" PRIx64 "\n%" PRIx64 "\n%s\n%s\n%s\n%s\n%s\n%s\n", f->id,
                  f->incarnation, f->directory, f->nodes, f->users,
                  absolute(f->token_file, files[3]), absolute(getenv(tls_variables[0]), files[0]),
                  absolute(getenv(tls_variables[1]), files[1]),
-                 absolute(getenv(tls_variables[2]), files[2]), f->edition) < 0) {
+                 absolute(getenv(tls_variables[2]), files[2])) < 0) {
         text = NULL; /* undefined after a failure */
         return -ENOMEM;
     }
@@ -98,7 +98,6 @@ int worker_dir_read_facts(const char *dir, struct worker_facts *ret) {
     (void) snprintf(ret->token_file, sizeof(ret->token_file), "%s", next_line(&rest));
     for (size_t i = 0; i < ARRAY_LEN(ret->tls); i++)
         (void) snprintf(ret->tls[i], sizeof(ret->tls[i]), "%s", next_line(&rest));
-    ret->edition = rest ? (uint32_t) strtoul(rest, NULL, 10) : 0;
     return n < 0 ? (int) n : rest ? 0 : -EINVAL;
 }
 

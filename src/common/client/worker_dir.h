@@ -16,7 +16,7 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 
 #include "chronos/v1/job.pb-c.h"
 
@@ -67,7 +67,6 @@ struct worker_facts {
     char id[128];
     uint64_t incarnation;
     uint64_t directory; /* the random id of the data directory */
-    uint32_t edition;   /* 0 if the worker is older than release 0.8.0 */
     char nodes[2048];   /* "HOST:PORT,..." */
     char users[8192];   /* worker.users */
     char token_file[PATH_MAX], tls[3][PATH_MAX];

@@ -3,7 +3,6 @@
 #include "common/config/config.h"
 
 #include "base/log.h"
-#include "common/client/inherited_edition.h"
 #include "common/config/config_internal.h"
 #include "lib/args/args_env.h"
 #include "lib/yaml/yaml_escape.h"
@@ -33,8 +32,7 @@ STATIC_ASSERT(LOG_TEXT == 0 && LOG_JSON == 1, "order of format_names");
 /* Grouped by section: config_print walks them in order. An empty default is filled by
  * config_finish. Minima keep a typo such as `5` seconds written as 5ms from starting. */
 const struct arg_option config_options[] = {
-    STRING_OPTION("edition", 0, "N", AT(edition_text),
-                  "set of defaults for the other settings; 2 is recommended (default: 1)"),
+    EDITION_OPTION,
 
     {"node.id", 0, ARG_UINT, "N", "id of this node; must be one of the members", "1", NULL,
      AT(node.id), 1, CONFIG_NODE_ID_MAX},
@@ -54,12 +52,10 @@ const struct arg_option config_options[] = {
     STRING_OPTION("node.advertise_peer", 0, "HOST:PORT", AT(node.advertise_peer),
                   "peer address to advertise (default: node.peer_listen, or the member's address "
                   "if that is a wildcard)"),
-    {"node.bootstrap_once", 0, ARG_FLAG, NULL,
-     "refuse to create a new cluster in an empty data directory if this node has run before",
-     "false", NULL, AT(node.bootstrap_once), 0, 0},
-    {"node.keep_longer_pauses", 0, ARG_FLAG, NULL,
-     "let a timed pause leave a longer pause in force, unless the request has --shorten", "false",
-     NULL, AT(node.keep_longer_pauses), 0, 0},
+    /* The example file of release 0.9.0 sets these two. config_finish() rejects false. */
+    {"node.bootstrap_once", 0, ARG_FLAG, NULL, NULL, "true", NULL, AT(node.bootstrap_once), 0, 0},
+    {"node.keep_longer_pauses", 0, ARG_FLAG, NULL, NULL, "true", NULL, AT(node.keep_longer_pauses),
+     0, 0},
 
     {"cluster.name", 0, ARG_STRING, "NAME",
      "cluster name; part of the cluster's identity at --bootstrap", "chronos", NULL,
@@ -167,11 +163,12 @@ const struct arg_option config_options[] = {
      "how long running attempts may continue when this node drains or stops", "30s", NULL,
      AT(worker.drain_timeout_ms), 0, DAY},
     {"worker.drain_grace", 0, ARG_DURATION, "TIME",
-     "upper limit for the kill_grace of a job that a drain or shutdown stops", "2s", NULL,
-     AT(worker.drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN, CONFIG_DRAIN_GRACE_MS_MAX},
+     "upper limit for the kill_grace of a job that a drain or shutdown stops",
+     CONFIG_DRAIN_GRACE_DEFAULT, NULL, AT(worker.drain_grace_ms), CONFIG_DRAIN_GRACE_MS_MIN,
+     CONFIG_DRAIN_GRACE_MS_MAX},
     {"worker.cron_grace", 0, ARG_DURATION, "TIME",
-     "minimum kill_grace of a crontab entry that a drain or shutdown stops", "0s", NULL,
-     AT(worker.cron_grace_ms), 0, CONFIG_DRAIN_GRACE_MS_MAX},
+     "minimum kill_grace of a crontab entry that a drain or shutdown stops",
+     CONFIG_CRON_GRACE_DEFAULT, NULL, AT(worker.cron_grace_ms), 0, CONFIG_DRAIN_GRACE_MS_MAX},
     {"worker.complete_after_stop", 0, ARG_FLAG, NULL,
      "complete a command that exits with 0 after a drain or shutdown has sent it SIGTERM", "false",
      NULL, AT(worker.complete_after_stop), 0, 0},
@@ -340,9 +337,11 @@ const struct arg_option config_options[] = {
 const size_t config_options_count = ARRAY_LEN(config_options);
 const size_t config_settings_count = ARRAY_LEN(config_options) - 8;
 
+const char *const config_new_settings[] = {NULL};
+
 STATIC_ASSERT(ARRAY_LEN(config_options) <= CONFIG_SETTINGS_MAX, "one origin for each");
 
-static const char *const topics[][2] = {{"Node", "edition node log"},
+static const char *const topics[][2] = {{"Node", "node log"},
                                         {"Cluster", "cluster member"},
                                         {"Storage", "wal storage backup"},
                                         {"Limit", "limits"},
@@ -367,14 +366,14 @@ const struct arg_command config_server_command = {
         "worker.drain_timeout to finish. SIGHUP reloads log.level, log.format and\n"
         "the certificates.",
     .examples =
-        "  chronos server --edition 2 --node.data_dir /var/lib/chronos --bootstrap\n"
+        "  chronos server --node.data_dir /var/lib/chronos --bootstrap\n"
         "  chronos server --config /etc/chronos/chronos.yaml --log.level debug\n"
         "  chronos server --config chronos.yaml --print-config\n"
-        "  chronos server --edition 2 --node.id 2 --member 1=10.0.0.1:7402,10.0.0.1:7400 \\\n"
+        "  chronos server --node.id 2 --member 1=10.0.0.1:7402,10.0.0.1:7400 \\\n"
         "      --member 2=10.0.0.2:7402,10.0.0.2:7400 --member 3=10.0.0.3:7402,10.0.0.3:7400 \\\n"
         "      --security.insecure_bind --bootstrap\n"
         "  chronos server --node.id 4 --node.data_dir /var/lib/chronos --join 10.0.0.1:7400",
-    .common = "config edition bootstrap join node.id node.data_dir node.listen print-config",
+    .common = "config bootstrap join node.id node.data_dir node.listen print-config",
     .topics = topics,
     .options = config_options,
     .options_count = ARRAY_LEN(config_options),
@@ -384,7 +383,6 @@ const struct arg_command config_server_command = {
 
 void config_init(struct config *c) {
     args_defaults(&config_server_command, c);
-    c->edition = c->inherited_edition = EDITION_DEFAULT;
     arena_init(&c->arena, (size_t) 8 * CONFIG_FILE_BYTES_MAX);
 }
 
@@ -533,21 +531,13 @@ bool config_is_given(const struct config *c, const char *name) {
     return config_file_sets(c, name) || c->origins[i].variable || c->origins[i].flag;
 }
 
-/* Applies the edition after all sources. The reader of the file has checked its own value. */
-static int apply_final_edition(struct config *c, struct errtext *reterr) {
-    char variable[ARGS_ENV_NAME_BYTES];
-    struct errtext why;
+const char *config_list_explicit(struct config *c, const char *const *names) {
+    const char *list = "";
 
-    if (!config_declares_edition(c) &&
-        inherited_edition_read(c->node.data_dir, &c->inherited_edition, reterr) != 0)
-        return 1;
-    if (config_apply_edition(c, &why) == 0)
-        return 0;
-    return errtext_fail(reterr, 1, "%s: %s",
-                        c->origins[config_find("edition")].flag
-                            ? "--edition"
-                            : args_env_name(&config_server_command, "edition", variable),
-                        why.s);
+    for (; list && *names; names++)
+        if (config_file_sets(c, *names) || c->origins[config_find(*names)].flag)
+            list = arena_printf(&c->arena, "%s%s%s", list, list[0] ? " " : "", *names);
+    return list;
 }
 
 static int load(struct config *c, int argc, char **argv, struct errtext *why) {
@@ -569,9 +559,7 @@ static int load(struct config *c, int argc, char **argv, struct errtext *why) {
     }
     args_env_warn_unknown(&config_server_command, "chronos server", stderr);
     mark_flags(c, argc, argv);
-    r = apply_final_edition(c, why);
-    if (r == 0)
-        r = apply_list_flags(c, why);
+    r = apply_list_flags(c, why);
     if (r == 0)
         r = config_finish(c, why);
     return r > 0 ? 2 : r;
@@ -647,7 +635,8 @@ static void print_value(const struct config *c, const struct arg_option *o, FILE
         memcpy(&number, field, sizeof(number));
         fputs(units_print_size(number, text), out);
         break;
-    case ARG_SWITCH: /* no setting is one */
+    case ARG_SWITCH: /* no listed setting has one of these kinds */
+    case ARG_EDITION:
     case ARG_LIST:
         break;
     }
@@ -687,13 +676,13 @@ void config_print(const struct config *c, FILE *out) {
     size_t section_len = 0;
     bool in_raft = false;
 
-    ASSERT(config_find("edition") == 0); /* the only setting outside a section */
-    fprintf(out, "edition: %u\n", c->edition);
-    for (size_t i = 1; i < config_settings_count; i++) {
+    for (size_t i = 0; i < config_settings_count; i++) {
         const char *name = config_options[i].name;
         size_t len = strcspn(name, ".");
         const char *key = name + len + 1;
 
+        if (!config_options[i].help)
+            continue;
         if (len != section_len || strncmp(name, section, len) != 0) {
             fprintf(out, "%.*s:\n", (int) len, name);
             section = name;

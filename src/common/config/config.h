@@ -1,6 +1,6 @@
 /* The configuration of a node: every setting, its default, its flag and its check.
  *
- * What it is: one structure filled from the defaults of its edition, then a YAML file, variables
+ * What it is: one structure filled from the defaults, then a YAML file, variables
  * and flags (the later wins), completed (what follows from other settings) and checked as a whole.
  * What it is not: it opens no socket and creates no directory.
  * Invariants: after config_finish every pointer is set, every number is within its bounds and the
@@ -10,12 +10,13 @@
 
 #include "base/arena.h"
 #include "lib/args/args.h"
-#include "lib/edition/edition.h"
 
 #define CONFIG_MEMBERS_MAX 15
-#define CONFIG_NODE_ID_MAX 65535          /* 16 bits of it tell whose proposal an entry is */
-#define CONFIG_DRAIN_GRACE_MS_MIN 2000    /* also the default of edition 1 */
+#define CONFIG_NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
+#define CONFIG_DRAIN_GRACE_MS_MIN 2000
 #define CONFIG_DRAIN_GRACE_MS_MAX 3600000 /* the longest kill_grace of a job */
+#define CONFIG_DRAIN_GRACE_DEFAULT "1h"
+#define CONFIG_CRON_GRACE_DEFAULT "90s" /* as under cron with the defaults of systemd */
 #define CONFIG_LABELS_MAX 32
 #define CONFIG_TLS_HOSTS_MAX 4
 #define CONFIG_PKI_DIR "pki" /* in the data directory: certificates of the cluster's making */
@@ -53,18 +54,14 @@ struct config_origin {
 };
 
 struct config {
-    const char *edition_text;   /* NULL or "" if no edition is declared */
-    uint32_t edition;           /* only for reporting and for edition.h; test the options instead */
-    uint32_t inherited_edition; /* applies if none is declared */
     struct {
         uint64_t id;
         const char *data_dir;
-        const char *listen;         /* gRPC */
-        const char *peer_listen;    /* Raft */
-        const char *advertise;      /* the client address told to others */
-        const char *advertise_peer; /* the peer address told to others */
-        bool bootstrap_once;
-        bool keep_longer_pauses;
+        const char *listen;                      /* gRPC */
+        const char *peer_listen;                 /* Raft */
+        const char *advertise;                   /* the client address told to others */
+        const char *advertise_peer;              /* the peer address told to others */
+        bool bootstrap_once, keep_longer_pauses; /* always true after config_finish() */
     } node;
     struct {
         const char *name;
@@ -209,7 +206,7 @@ extern const struct arg_command config_server_command;
 void config_init(struct config *c); /* defaults */
 void config_done(struct config *c);
 
-/* Read YAML text over what @c holds, and apply its edition. @name is for messages. Returns 0; 1 =
+/* Read YAML text over what @c holds. @name is for messages. Returns 0; 1 =
  * refused, *reterr has file, line, key and what would be right; -ENOMEM. */
 int config_read(struct config *c, const char *name, const char *text, size_t len,
                 struct errtext *reterr) _must_check_;
@@ -221,15 +218,13 @@ bool config_file_sets(const struct config *c, const char *name);
 /* Returns true if the file, a variable or a flag specifies the setting @name. */
 bool config_is_given(const struct config *c, const char *name);
 
-/* Returns true if the file, a variable or a flag selects an edition. */
-bool config_declares_edition(const struct config *c);
-/* Applies the known @edition, unless one is declared. */
-void config_inherit_edition(struct config *c, uint32_t edition);
-
-/* Returns the settings in the file or in flags that the release of the held feature level would
- * reject, separated by spaces. Without a hold, that is the previous release. A release ignores
- * unknown variables. Returns NULL if memory is exhausted. */
-const char *config_newer_settings(struct config *c);
+/* The names of the settings that the previous release rejects, and which therefore prevent a
+ * downgrade. It ends with NULL. */
+extern const char *const config_new_settings[];
+/* Returns those of the settings @names, which end with NULL, that the file or a flag sets,
+ * separated by spaces. Variables do not count, because a release ignores unknown ones. Returns NULL
+ * if memory is exhausted. */
+const char *config_list_explicit(struct config *c, const char *const *names);
 
 /* Fill what follows from other settings and check the whole. Call once, after all sources.
  * Results as config_read. */

@@ -189,6 +189,18 @@ static int check_paths(const struct config *c, struct errtext *reterr) {
     return 0;
 }
 
+static int check_fixed(const struct config *c, struct errtext *reterr) {
+    if (!c->node.bootstrap_once)
+        return config_reject(c, "node.bootstrap_once", reterr,
+                             "must not be false; remove the setting. To create a new cluster in an "
+                             "emptied data directory, use \"chronos setup first --reset\"");
+    if (!c->node.keep_longer_pauses)
+        return config_reject(c, "node.keep_longer_pauses", reterr,
+                             "must not be false; remove the setting, and add --shorten to each "
+                             "command that is meant to end a longer pause");
+    return 0;
+}
+
 int config_finish(struct config *c, struct errtext *reterr) {
     int r;
 
@@ -200,7 +212,9 @@ int config_finish(struct config *c, struct errtext *reterr) {
     config_drop_empty(&c->worker.default_user);
     config_drop_empty(&c->secrets.key_file);
     fill_timing(c);
-    r = check_words(c, reterr);
+    r = check_fixed(c, reterr);
+    if (r == 0)
+        r = check_words(c, reterr);
     if (r == 0)
         r = check_paths(c, reterr);
     if (r == 0)

@@ -10,10 +10,6 @@ extern const size_t config_settings_count;
 /* Index into config_options of the setting called @name, or config_settings_count. */
 size_t config_find(const char *name);
 
-/* Parses c->edition_text, and gives each setting that was not given its default in that edition.
- * It can be called again after another source has been read. Returns 0, or 1 with *reterr. */
-int config_apply_edition(struct config *c, struct errtext *reterr) _must_check_;
-
 /* Sets *reterr to the origin of @setting, such as "chronos.yaml:12: node.id" or "--node.id",
  * followed by @why. Returns 1. */
 int config_reject(const struct config *c, const char *setting, struct errtext *reterr,

@@ -43,11 +43,13 @@ static int refuse(const struct reader *r, const yaml_node_t *at, const char *wha
 static int refuse_unknown(const struct reader *r, const yaml_node_t *at, const char *name) {
     const char *names[CONFIG_SETTINGS_MAX];
     const char *near;
+    size_t count = 0;
     struct errtext why;
 
     for (size_t i = 0; i < config_settings_count; i++)
-        names[i] = config_options[i].name;
-    near = args_suggest(name, names, config_settings_count);
+        if (config_options[i].help)
+            names[count++] = config_options[i].name;
+    near = args_suggest(name, names, count);
     if (near)
         errtext_set(&why, "unknown key; did you mean %s?", near);
     else
@@ -81,7 +83,6 @@ static int read_setting(const struct reader *r, size_t i, const yaml_node_t *at,
         errtext_set(&why, "given twice, first in line %u; keep one", r->c->origins[i].line);
         return refuse(r, at, o->name, why.s);
     }
-    r->c->origins[i].line = yaml_tree_line(at);
     rc = take_text(r, n, o->name, &text);
     if (rc != 0)
         return rc;
@@ -89,9 +90,8 @@ static int read_setting(const struct reader *r, size_t i, const yaml_node_t *at,
         (!*text || yaml_tree_is_null(n)))
         return refuse(r, n, o->name, "has no value; add a value or remove the line");
     rc = args_set(o, text, r->c, &why);
-    /* The settings further down in the file then overwrite the edition's defaults. */
-    if (rc == 0 && strcmp(o->name, "edition") == 0)
-        rc = config_apply_edition(r->c, &why);
+    if (rc == 0)
+        r->c->origins[i].line = yaml_tree_line(at);
     return rc > 0 ? refuse(r, n, o->name, why.s) : rc;
 }
 
@@ -198,14 +198,13 @@ static int read_labels(const struct reader *r, const yaml_node_t *n) {
 /* ---- sections ---------------------------------------------------------------------------------
  */
 
-/* Returns true if @name is `edition` or in the section `worker`, or looks like a misspelling. */
+/* Returns true if @name is in the section `worker`, or looks like a misspelling. */
 static bool is_of_worker(const char *name) {
-    static const char *const own[] = {"worker", "edition"};
+    const char *const own = "worker";
     char section[NAME_BYTES_MAX];
 
     (void) snprintf(section, sizeof(section), "%.*s", (int) strcspn(name, "."), name);
-    return strcmp(section, own[0]) == 0 || strcmp(section, own[1]) == 0 ||
-           args_suggest(section, own, ARRAY_LEN(own));
+    return args_suggest(section, &own, 1);
 }
 
 /* The keys below @path, "" = the file. As deep as the names of settings, not as the file. */

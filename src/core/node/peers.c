@@ -7,6 +7,7 @@
 
 #include "base/array.h"
 #include "base/codec.h"
+#include "lib/args/edition.h"
 #include "lib/codec/wire.h"
 #include "core/node/raft_wire.h"
 
@@ -165,7 +166,7 @@ static void send_facts_to(struct replica *r, struct peer *p) {
     f.disk_free_bytes = r->disk_space.free_bytes;
     f.is_indexing = !fsm_index_complete(r->fsm);
     f.feature_max = features_max(r);
-    f.edition = r->o.edition;
+    f.edition = EDITION;
     f.hold_level = r->o.hold_level;
     if (r->o.hold_level > 0)
         f.newer_settings = (char *) (uintptr_t) r->o.newer_settings; /* packing only reads it */

@@ -66,7 +66,6 @@ struct replica_options {
     uint32_t hold_level; /* unless 0, the feature level does not rise above this automatically */
     /* The settings of this node that the previous release would reject. Borrowed; may be NULL. */
     const char *newer_settings;
-    uint32_t edition; /* only reported in the status */
     /* Called by the leader in each event-loop iteration while an upgraded cluster could raise its
      * feature level. The level rises when this returns true. May be NULL. */
     bool (*prepare_rise)(void *ctx);

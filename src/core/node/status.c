@@ -5,7 +5,7 @@
 #include "core/fsm/command.h"
 #include "base/hex.h"
 #include "lib/codec/pack.h"
-#include "lib/edition/edition.h"
+#include "lib/args/edition.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -116,7 +116,7 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
         n->match_index = raft_durable_index(r->raft);
         n->applied_index = fsm_applied_index(r->fsm);
         n->version = r->version;
-        n->edition = r->o.edition;
+        n->edition = EDITION;
         n->digest_index = n->applied_index;
         fsm_digest(r->fsm, digest);
         n->digest = hex(a, digest, sizeof(digest));
@@ -132,7 +132,7 @@ static void fill_node(struct replica *r, struct arena *a, const struct raft_memb
     }
     if (p && p->facts_known) {
         n->version = p->version;
-        n->edition = MAX(p->edition, (uint32_t) EDITION_DEFAULT); /* older releases send none */
+        n->edition = p->edition;
         n->applied_index = p->applied_index;
         n->digest_index = p->digest_index;
         memcpy(digest, &p->digest_low, 8);

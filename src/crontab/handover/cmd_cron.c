@@ -2,7 +2,6 @@
 #include "crontab/commands.h"
 
 #include "crontab/handover/cmd_cron.h"
-#include "cli/host/edition_notice.h"
 #include "crontab/host/cron_daemon.h"
 #include "crontab/host/cron_unit.h"
 #include "crontab/handover/cron_gap.h"
@@ -12,12 +11,10 @@
 #include "crontab/mirror/host_rules.h"
 #include "crontab/host/host_units.h"
 #include "base/words.h"
-#include "cli/cluster/status_editions.h"
 #include "cli/call/cron_hosts.h"
 #include "cli/host/setup_single.h"
 #include "cli/must.h"
 #include "lib/cron/cron.h"
-#include "lib/edition/edition.h"
 #include "lib/job/job_payload.h"
 #include "lib/schema/field_rules.h"
 #include "platform/os/clock.h"
@@ -310,26 +307,6 @@ static bool is_single(const struct cron_values *v) {
     return !v->has_data_dir && setup_single_is(SETUP_CONFIG_DIR);
 }
 
-/* Finds the edition that the worker has or will have. --edition must agree with an existing worker,
- * because changing its edition needs a restart and affects all its jobs. */
-static int find_edition(const struct mirror *x, const struct cron_values *v, bool is_new,
-                        uint32_t *ret) {
-    const uint32_t running = MAX(x->worker.edition, (uint32_t) EDITION_DEFAULT);
-    struct errtext why;
-    uint32_t wanted;
-
-    if (edition_parse(v->edition, &wanted, &why) != 0)
-        return cli_usage("cron enable: --edition: %s", why.s);
-    if (!v->edition || is_new || wanted == running) {
-        *ret = is_new ? wanted : running;
-        return 0;
-    }
-    return cli_error(
-        "cron enable: this host is already set up, and its worker has edition %u. Omit --edition, "
-        "or set \"edition: %u\" in " SETUP_CONFIG_DIR "/chronos.yaml and restart the services. %s",
-        running, wanted, x->feature_level < EDITIONS_LEVEL ? EDITION_HOLD_NOTE : "");
-}
-
 /* Returns true if the worker runs the entries. It needs a moment to notice a recent handover. */
 static bool worker_runs_entries(const char *dir) {
     const struct mono end = mono_add_ms(clock_mono(), NOTICE_MS);
@@ -357,7 +334,6 @@ static bool is_enabled(struct mirror *x, const struct cron_values *v) {
 
 /* Checks the host and shows the plan. If @is_new, the host has no worker yet. */
 static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool *ret_changes) {
-    uint32_t edition = EDITION_DEFAULT;
     struct errtext why;
     int r;
 
@@ -367,9 +343,6 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool
         match_offline(&x->m);
     else if (fetch(x, v->data_dir, is_new) != 0)
         return EXIT_CODE_FAILED;
-    r = find_edition(x, v, is_new, &edition);
-    if (r != 0)
-        return r;
     *ret_changes = is_new || !is_enabled(x, v);
     cron_print_plan(x, v->output, *ret_changes);
     (void) fflush(stdout);
@@ -397,8 +370,6 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool
     print_privileges(x, cli_prose(v->output));
     print_differences(x, !is_new && (!x->cache.new_entry || x->cache.new_entry->needs_cluster[0]),
                       cli_prose(v->output));
-    edition_notice_print(edition, is_new ? NULL : SETUP_CONFIG_DIR,
-                         x->feature_level < EDITIONS_LEVEL, cli_prose(v->output));
     fputc('\n', cli_prose(v->output));
     (void) fflush(stdout);
     return 0;
@@ -408,8 +379,7 @@ static int plan(struct mirror *x, const struct cron_values *v, bool is_new, bool
 static int prepare(struct mirror *x, const struct cron_values *v, bool is_new) {
     struct errtext why;
 
-    if (is_new &&
-        (cron_single_start(v->edition) != 0 || fetch(x, v->data_dir, is_new) != 0 || check(x) != 0))
+    if (is_new && (cron_single_start() != 0 || fetch(x, v->data_dir, is_new) != 0 || check(x) != 0))
         return EXIT_CODE_FAILED;
     if (host_units_apply("enable", /* to_all= */ false, &why) != 0)
         return cli_error("cron enable: %s", why.s);
@@ -599,7 +569,7 @@ static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_
 static const struct arg_option enable_options[] = {
     FLAG_OPTION("dry-run", 0, AT(dry_run), "run the checks and show the plan without applying it"),
     FLAG_OPTION("yes", 0, AT(yes), "do not ask for confirmation"),
-    EDITION_OPTION(AT(edition)),
+    EDITION_OPTION,
     MIRROR_DATA_DIR_OPTION(AT(data_dir)),
     CLI_OUTPUT_OPTION_AT(AT(output)),
 };
@@ -617,11 +587,10 @@ static const struct arg_command cmd_enable = {
         "creates a schedule for each entry and stops cron, both in the same minute, so that no\n"
         "entry runs twice or is skipped. From then on, the worker applies every crontab change.\n\n"
         "If the host has not been set up, it becomes a single server, which listens only on\n"
-        "loopback and mails failures and alarms to root. --edition selects its defaults. Any\n"
-        "other host must already have that edition. The command needs no token.",
+        "loopback and mails failures and alarms to root. The command needs no token.",
     .examples =
-        "  sudo chronos cron enable --edition 2 --dry-run\n  sudo chronos cron enable --edition 2\n"
-        "  sudo chronos cron enable --edition 2 --yes",
+        "  sudo chronos cron enable --dry-run\n  sudo chronos cron enable\n"
+        "  sudo chronos cron enable --yes",
     ARG_OPTIONS(enable_options, struct cron_values),
     .run = run_enable,
 };
@@ -647,7 +616,7 @@ const struct arg_command cmd_cron = {
     .name = "cron",
     .summary = "replace this host's cron daemon, and keep its crontabs",
     .examples =
-        "  sudo chronos cron enable --edition 2\n  sudo chronos cron status\n"
+        "  sudo chronos cron enable\n  sudo chronos cron status\n"
         "  sudo chronos cron disable",
     .children = children,
 };

@@ -385,7 +385,7 @@ const struct arg_command cmd_migrate_cron = {
         "comments, both in the same minute, so that no entry runs twice or is skipped.\n\n"
         "Repeat the command to migrate new entries and to apply edits. Unchanged files of Debian\n"
         "packages are migrated only if they are named. To keep the crontabs as the source, use\n"
-        "\"chronos cron enable --edition 2\" instead.",
+        "\"chronos cron enable\" instead.",
     .examples =
         "  sudo chronos migrate-cron --dry-run\n"
         "  sudo chronos migrate-cron\n"

@@ -39,9 +39,9 @@ void cron_single_describe(bool is_new, FILE *out) {
           out);
 }
 
-int cron_single_start(const char *edition) {
+int cron_single_start(void) {
     struct errtext why;
-    const int r = setup_write_single(edition);
+    const int r = setup_write_single();
 
     if (r != 0 || (host_units_apply("enable", /* to_all= */ true, &why) == 0 &&
                    host_units_apply("start", /* to_all= */ true, &why) == 0))

@@ -9,7 +9,7 @@ bool cron_single_is_needed(const char *dir);
 /* Describes the server and its mail. @is_new is true if it is still to be set up. */
 void cron_single_describe(bool is_new, FILE *out);
 /* Sets up, enables and starts the services. */
-int cron_single_start(const char *edition) _must_check_;
+int cron_single_start(void) _must_check_;
 /* Creates and tests a notifier for root if the host has sendmail and the cluster has no notifier.
  * @x must have fetched the schedules. A failure is only reported, because the entries still run. */
 void cron_single_add_notifier(const struct mirror *x, FILE *out);

@@ -3,7 +3,6 @@
 
 #include "cli/schedule/cli_schedule.h"
 #include "crontab/syntax/crontab.h"
-#include "lib/edition/edition.h"
 #include "lib/secrets/masked.h"
 
 #include <string.h>
@@ -14,7 +13,7 @@
 struct export_values {
     struct cli_common common;
     struct arg_list labels;
-    const char *default_user, *revision, *source, *edition;
+    const char *default_user, *revision, *source;
     bool crontab, user_column;
 };
 
@@ -93,21 +92,6 @@ static int export_revision(const struct export_values *v, const char *name, stru
     return r != 0 || !s.spec ? r : export_one(x, &s);
 }
 
-/* Parses --edition, if it was given. Returns 0, or the exit code after printing the error. */
-static int parse_edition(const struct export_values *v, uint32_t *ret) {
-    struct errtext why = {""};
-
-    if (!v->edition)
-        return 0;
-    if (v->crontab)
-        return cli_usage("--crontab cannot be combined with --edition");
-    if (edition_parse(v->edition, ret, &why) != 0)
-        return cli_usage("--edition: %s", why.s);
-    if (!v->source && edition_flag(*ret, "schedule apply --source-only", NULL))
-        return cli_usage("--edition %s requires --source NAME", v->edition);
-    return 0;
-}
-
 static int run_export(void *values, char **rest, size_t rest_count) {
     const struct export_values *v = values;
     struct schedule_filter f = {.labels = &v->labels};
@@ -131,8 +115,6 @@ static int run_export(void *values, char **rest, size_t rest_count) {
         r = cli_usage("schedule names cannot be combined with --label");
     if (v->revision && rest_count != 1)
         r = cli_usage("--revision requires the name of one schedule");
-    if (r == 0)
-        r = parse_edition(v, &x.list.edition);
     if (r == 0 && !v->revision)
         r = cli_connect(&v->common, &c);
     if (r != 0)
@@ -155,8 +137,7 @@ static const struct arg_option export_options[] = {
                   "export this revision of one schedule"),
     STRING_OPTION("source", 0, "NAME", offsetof(struct export_values, source),
                   "write this name as the file's key \"source\"; it selects no schedules"),
-    STRING_OPTION("edition", 0, "N", offsetof(struct export_values, edition),
-                  "write this number as the file's key \"edition\"; 2 is recommended"),
+    EDITION_OPTION,
     FLAG_OPTION("crontab", 0, offsetof(struct export_values, crontab),
                 "write a crontab instead of YAML"),
     FLAG_OPTION("user-column", 0, offsetof(struct export_values, user_column),
@@ -172,9 +153,10 @@ const struct arg_command cmd_schedule_export = {
     .positional = "[NAME...]",
     .details =
         "Fields that have their default value are omitted. A schedule that a crontab cannot\n"
-        "express is replaced by a comment, and counted on standard error.",
+        "express is replaced by a comment, and counted on standard error.\n\n"
+        "To apply the YAML file, give it a source: pass --source here or to \"schedule apply\".",
     .examples =
-        "  chronos schedule export --edition 2 --source billing > schedules.yaml\n"
+        "  chronos schedule export --source billing > schedules.yaml\n"
         "  chronos schedule export --crontab -l team=billing\n"
         "  chronos schedule export report backup",
     ARG_OPTIONS(export_options, struct export_values),

@@ -159,7 +159,7 @@ const struct arg_command cmd_schedule_import = {
         "be a directory, or - for standard input. A comment `# chronos: NAME` above an entry\n"
         "names its schedule.\n\n"
         "Imported schedules behave as the entries did under cron. Cron keeps running the entries\n"
-        "too; to move a whole host, use \"chronos cron enable --edition 2\" or\n"
+        "too; to move a whole host, use \"chronos cron enable\" or\n"
         "\"chronos migrate-cron\".",
     .examples =
         "  chronos schedule import /etc/crontab /etc/cron.d --dry-run\n"

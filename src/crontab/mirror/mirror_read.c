@@ -2,7 +2,6 @@
 #include "crontab/mirror/mirror.h"
 
 #include "cli/host/setup_single.h"
-#include "lib/edition/edition.h"
 #include "cli/must.h"
 #include "crontab/mirror/host_rules.h"
 #include "common/config/config.h"
@@ -69,8 +68,8 @@ int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
     if (r < 0)
         return errtext_fail(
             reterr, 1,
-            "%.200s/connection: %s. To set up this host, run \"chronos cron enable " EDITION_FLAG
-            "\" or see \"chronos setup --help\". Otherwise, this needs a worker of release 0.5.0 "
+            "%.200s/connection: %s. To set up this host, run \"chronos cron enable\" or see "
+            "\"chronos setup --help\". Otherwise, this needs a worker of release 0.5.0 "
             "or later "
             "that runs as root; name its directory with --data-dir",
             dir, err_name(r));

@@ -8,7 +8,7 @@
 #include "crontab/host/cron_daemon.h"
 #include "lib/cron/cron.h"
 #include "lib/job/cron_command.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 #include "platform/os/files.h"
 
 #include <fcntl.h>

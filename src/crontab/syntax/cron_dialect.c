@@ -2,7 +2,7 @@
 
 #include "cli/must.h"
 #include "lib/job/cron_rules.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 
 #include <ctype.h>
 #include <stdlib.h>

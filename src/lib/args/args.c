@@ -2,6 +2,7 @@
 
 #include "base/units.h"
 #include "base/words.h"
+#include "lib/args/edition.h"
 #include "lib/args/args_env.h"
 
 #include <errno.h>
@@ -27,6 +28,13 @@ bool args_option(const struct arg_command *cmd, size_t i, struct arg_option *ret
         return false;
     *ret = cmd->options[i];
     return true;
+}
+
+bool args_listed_option(const struct arg_command *cmd, size_t i, struct arg_option *ret) {
+    for (size_t k = 0; args_option(cmd, k, ret); k++)
+        if (ret->help && i-- == 0)
+            return true;
+    return false;
 }
 
 /* ---- values -------------------------------------------------------------------------------- */
@@ -138,6 +146,8 @@ int args_set(const struct arg_option *opt, const char *text, void *values, struc
         return set_number(opt, text, values, reterr);
     case ARG_CHOICE:
         return set_choice(opt, text, values, reterr);
+    case ARG_EDITION:
+        return edition_check(text, reterr);
     case ARG_LIST:
         return append_list(field_of(opt, values), text, reterr);
     }
@@ -246,7 +256,9 @@ static bool suggest(const struct arg_command *root, const struct arg_command *cm
         if (args_child(cmd->children[i], word)) /* the name of the group is missing */
             return snprintf(out, PATH_BYTES_MAX, "\"%s %s %s\"", path, cmd->children[i]->name,
                             word) > 0;
-    for (; n < ARRAY_LEN(names) && (is_option ? args_option(cmd, n, &o) : !!cmd->children[n]); n++)
+    for (;
+         n < ARRAY_LEN(names) && (is_option ? args_listed_option(cmd, n, &o) : !!cmd->children[n]);
+         n++)
         names[n] = is_option ? o.name : cmd->children[n]->name;
     near = near ? near : args_suggest(word + strspn(word, "-"), names, n);
     if (near && is_option)

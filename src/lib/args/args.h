@@ -25,6 +25,7 @@ enum arg_kind {
     ARG_DURATION, /* uint64_t milliseconds, within [min, max] */
     ARG_SIZE,     /* uint64_t bytes, within [min, max] */
     ARG_CHOICE,   /* uint32_t or an enum: index into choices[] */
+    ARG_EDITION,  /* has no field; the value must pass edition_check() */
     ARG_LIST      /* struct arg_list: the option may be repeated */
 };
 
@@ -39,9 +40,9 @@ struct arg_option {
     const char *name; /* without the dashes; may contain dots */
     char alias;       /* one letter, 0 = none */
     enum arg_kind kind;
-    const char *value_name;     /* for help: "FILE"; NULL for flags */
-    const char *help;           /* one line, no period */
-    const char *def;            /* default as text, or NULL = zero */
+    const char *value_name; /* for help: "FILE"; NULL for flags */
+    const char *help; /* one line, no period; NULL if the option is accepted but never listed */
+    const char *def;  /* default as text, or NULL = zero */
     const char *const *choices; /* ARG_CHOICE: NULL-terminated; ARG_STRING: for help only */
     size_t offset;              /* of the field in the values structure */
     uint64_t min;
@@ -56,6 +57,7 @@ struct arg_option {
 #define FLAG_OPTION(name, alias, ...) PLAIN_OPTION(ARG_FLAG, name, alias, NULL, __VA_ARGS__)
 #define STRING_OPTION(...) PLAIN_OPTION(ARG_STRING, __VA_ARGS__)
 #define LIST_OPTION(...) PLAIN_OPTION(ARG_LIST, __VA_ARGS__)
+#define EDITION_OPTION PLAIN_OPTION(ARG_EDITION, "edition", 0, "N", 0, NULL)
 
 /* Options that are made of another table, such as that of a job's fields. */
 struct arg_group {
@@ -134,6 +136,8 @@ int args_parse(const struct arg_command *cmd, int argc, char **argv, void *value
 
 /* Option @i of the command: those of its groups, then its own. False = there are no more. */
 bool args_option(const struct arg_command *cmd, size_t i, struct arg_option *ret);
+/* Like args_option(), but counts only the options that help, completion and suggestions show. */
+bool args_listed_option(const struct arg_command *cmd, size_t i, struct arg_option *ret);
 /* Finds the option whose name is the @len bytes at @name. */
 bool args_find_option(const struct arg_command *cmd, const char *name, size_t len,
                       struct arg_option *ret);

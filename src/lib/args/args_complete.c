@@ -122,7 +122,7 @@ static void print_options(const struct arg_completion *c, FILE *out) {
     struct arg_option o;
     char name[80];
 
-    for (size_t i = 0; args_option(c->command, i, &o); i++) {
+    for (size_t i = 0; args_listed_option(c->command, i, &o); i++) {
         (void) snprintf(name, sizeof(name), "--%s", o.name);
         args_complete_word(c, name, o.help, out);
     }

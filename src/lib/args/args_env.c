@@ -83,7 +83,7 @@ static bool is_known(const struct arg_command *cmd, const char *variable,
 
         if (strcmp(variable, name) == 0)
             return true;
-        if (args_suggest(variable + skip, names, near[0] ? 2 : 1) == names[0])
+        if (opt.help && args_suggest(variable + skip, names, near[0] ? 2 : 1) == names[0])
             memcpy(near, name, sizeof(name));
     }
     return false;

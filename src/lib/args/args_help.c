@@ -248,7 +248,7 @@ static bool common_option(const struct arg_command *cmd, size_t i, struct arg_op
     for (size_t k = 0; cmd->common && word_at(cmd->common, k, name); k++)
         if (args_find_option(cmd, name, strlen(name), ret) && i-- == 0)
             return true;
-    return !cmd->common && args_option(cmd, i, ret);
+    return !cmd->common && args_listed_option(cmd, i, ret);
 }
 
 static void put_common_options(struct page *p, const char *title, size_t count) {
@@ -274,7 +274,7 @@ static void put_options(struct page *p, const char *title, const char *topic, si
     struct arg_option o;
 
     for (size_t i = first, count = 0; i < end && args_option(p->cmd, i, &o); i++) {
-        if (p->cmd->topics && topic_of(p->cmd, o.name) != topic)
+        if (!o.help || (p->cmd->topics && topic_of(p->cmd, o.name) != topic))
             continue;
         if (count++ == 0)
             print(p, "\n%s%s:\n", title, topic ? " options" : "");

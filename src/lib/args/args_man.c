@@ -109,7 +109,7 @@ static void put_usage(const struct arg_command *cmd, const char *path, FILE *out
 static void put_command(const struct arg_command *cmd, FILE *out) {
     struct arg_option o;
 
-    for (size_t i = 0; args_option(cmd, i, &o); i++)
+    for (size_t i = 0; args_listed_option(cmd, i, &o); i++)
         put_option(&o, out);
     if (cmd->examples) {
         fputs(".PP\nExamples:\n.PP\n.nf\n", out);

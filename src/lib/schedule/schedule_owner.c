@@ -8,6 +8,11 @@
 #define PROGRAM_LABEL "chronos.program"
 #define EXTERNAL_LABEL "managed-by"
 
+/* Releases up to 0.9.0 stored these sources, which name no file. */
+#define PIPE_PREFIX "pipe://"        /* precedes a random id */
+#define PIPE_SOURCE "standard input" /* all pipes of releases 0.5.0 and 0.6.0 */
+#define LONG_SOURCE "long path "     /* precedes the hash of a name that is too long */
+
 /* The cast is safe because nothing modifies an owner's strings. */
 static char *label(const Chronos__V1__ScheduleSpec *spec, const char *key) {
     return (char *) (uintptr_t) schedule_spec_label(spec, key);

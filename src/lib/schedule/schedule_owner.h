@@ -10,15 +10,9 @@
 
 /* This label names the application of a schedule or a worker. */
 #define APP_LABEL "chronos.app"
-/* This label marks a schedule that a moved deployment has left behind. Its value is the source of
- * that deployment. */
+/* Releases up to 0.9.0 stored this label on a schedule that a moved deployment had left behind. Its
+ * value is the source of that deployment. */
 #define LEFT_BY_LABEL "chronos.left-by"
-
-/* The sources that name no file. Older releases take a source with PIPE_PREFIX for a local file,
- * which their pipes may edit. */
-#define PIPE_PREFIX "pipe://"        /* precedes a random id */
-#define PIPE_SOURCE "standard input" /* all pipes of releases 0.5.0 and 0.6.0 */
-#define LONG_SOURCE "long path "     /* precedes the hash of a name that is too long */
 
 /* Returns the owner of @spec, without its labels. The strings are borrowed from @spec. */
 Chronos__V1__ScheduleOwner schedule_owner_derive(const Chronos__V1__ScheduleSpec *spec);

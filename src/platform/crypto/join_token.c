@@ -9,7 +9,7 @@
 #include <string.h>
 
 #define REPLACE "replace-"
-#define EDITION_MARK "edition" /* precedes the last byte of a secret that has an edition */
+#define EDITION_MARK "edition" /* precedes the last byte of a secret */
 #define EDITION_MARK_AT (JOIN_TOKEN_SECRET_BYTES - sizeof(EDITION_MARK))
 #define CODED_CHARS 43 /* 32 bytes in unpadded base64 */
 
@@ -55,8 +55,6 @@ int join_token_parse(const char *text, struct join_token *ret, struct errtext *r
             "the join token is incomplete or invalid; copy the whole token that \"chronos "
             "cluster join-token\" printed");
     (void) snprintf(t.addresses, sizeof(t.addresses), "%s", p + addresses_at);
-    if (memcmp(t.secret + EDITION_MARK_AT, EDITION_MARK, strlen(EDITION_MARK)) == 0)
-        t.edition = t.secret[JOIN_TOKEN_SECRET_BYTES - 1];
     *ret = t;
     return 0;
 }
@@ -64,7 +62,7 @@ int join_token_parse(const char *text, struct join_token *ret, struct errtext *r
 void join_token_set_edition(struct join_token *t, uint8_t edition) {
     ASSERT(edition > 0);
     memcpy(t->secret + EDITION_MARK_AT, EDITION_MARK, sizeof(EDITION_MARK));
-    t->edition = t->secret[JOIN_TOKEN_SECRET_BYTES - 1] = edition;
+    t->secret[JOIN_TOKEN_SECRET_BYTES - 1] = edition;
 }
 
 void join_token_print(const struct join_token *t, char out[JOIN_TOKEN_TEXT_BYTES]) {

@@ -8,8 +8,8 @@
  * With "replace-3:" before HASH, the new node asks to replace node 3. The cluster does not store
  * this part, because every node that it admits may change the membership.
  *
- * The secret can end with the edition that the new machine inherits. Its first 24 bytes are still
- * random. Releases without editions treat all of it as random, so they accept the same tokens.
+ * The first 24 bytes of the secret are random. The rest is the edition that a machine of release
+ * 0.9.0 inherits when it joins.
  * Thread: any. */
 #pragma once
 
@@ -24,7 +24,6 @@ struct join_token {
     uint8_t authority[32];
     uint8_t secret[JOIN_TOKEN_SECRET_BYTES];
     uint16_t replaces;                          /* the id of the node to replace, or 0 */
-    uint8_t edition;                            /* the edition in the secret, or 0 */
     char addresses[JOIN_TOKEN_ADDRESSES_BYTES]; /* client addresses, separated by commas */
 };
 

@@ -52,7 +52,6 @@ struct api_options {
     size_t sessions_max;           /* worker streams of this node. Default 10,000 */
     const char *admin_token_path;  /* borrowed; gets the first admin's token; NULL: no file does */
     bool closing;                  /* see api_set_closing() */
-    bool keep_longer_pauses;       /* the default of a request's if_longer is KEEP */
     bool requires_tokens;          /* reject calls while authentication is off */
     bool local_forwarder;          /* clients connect through a port forwarder on their own host */
     const char *trusted_proxies;   /* borrowed; addresses and ranges; may be NULL */

@@ -10,14 +10,13 @@
 enum timed_pause_plan timed_pause_plan(struct api_call *call, int64_t until_ms,
                                        Chronos__V1__LongerPauseRule rule) {
     const struct api *a = call->api;
-    const bool keeps = rule == RULE(UNSPECIFIED) ? a->o.keep_longer_pauses : rule == RULE(KEEP);
 
     if (until_ms != 0 && until_ms <= replica_wall(a->replica).ms) {
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "until_ms: must be in the future, or 0 to pause until resumed");
         return TIMED_PAUSE_RETURN;
     }
-    if (until_ms == 0 || !keeps)
+    if (until_ms == 0 || rule == RULE(SHORTEN))
         return TIMED_PAUSE_REPLACE;
     if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_KEEP_PAUSE_LEVEL)
         return TIMED_PAUSE_KEEP;

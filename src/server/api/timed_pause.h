@@ -16,8 +16,7 @@ enum timed_pause_plan {
     TIMED_PAUSE_CHECK,
 };
 
-/* Validates the end @until_ms of a pause, and applies the node's setting unless the request has a
- * @rule. */
+/* Validates the end @until_ms of a pause, and applies the request's @rule. */
 enum timed_pause_plan timed_pause_plan(struct api_call *call, int64_t until_ms,
                                        Chronos__V1__LongerPauseRule rule) _must_check_;
 

@@ -9,7 +9,7 @@
 #pragma once
 
 #include "base/log.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 #include "worker/journal.h"
 
 struct cron_store {

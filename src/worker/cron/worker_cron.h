@@ -1,11 +1,12 @@
-/* Connects lib/schedule/host_cron.h to the worker's clock, files, executors and session (ADR-0088).
+/* Connects lib/host_cron/host_cron.h to the worker's clock, files, executors and session
+ * (ADR-0088).
  *
  * A run that the worker starts itself is called local. It has no slot and no lease, and it is not
  * in the worker's journal or its hello message. cron_run_is_name() recognizes its id. All functions
  * accept NULL for @c, which is the case of a worker that does not run as root. Thread: the loop. */
 #pragma once
 
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 #include "worker/ref.h"
 
 struct worker;

@@ -6,7 +6,6 @@
 #include "worker/http/http.h"
 
 #include "base/address.h"
-#include "lib/edition/edition.h"
 #include "base/map.h"
 #include "base/url.h"
 #include "base/words.h"
@@ -158,11 +157,10 @@ static void end(struct http_attempt *a, const struct request_result *result) {
     if (a->base.cause == KEEPER_CAUSE_NONE || result->end == REQUEST_ANSWERED) {
         http_message_judge(&a->rules, a->url, result, tail, a->message, &a->report);
         if (result->end == REQUEST_FAILED && is_private_node(a->url))
-            (void) snprintf(
-                strchr(a->message, '\0'), sizeof(a->message) - strlen(a->message),
-                "; this private cluster accepts only connections from root, but its "
-                "workers send requests as the user nobody. Start \"chronos dev " EDITION_FLAG
-                "\" as an ordinary user, or use a command job");
+            (void) snprintf(strchr(a->message, '\0'), sizeof(a->message) - strlen(a->message),
+                            "; this private cluster accepts only connections from root, but its "
+                            "workers send requests as the user nobody. Start \"chronos dev\" as an "
+                            "ordinary user, or use a command job");
     } else if (a->base.cause != KEEPER_CAUSE_DISCARDED) {
         attempt_explain_timeout(a->limits.run_timeout_ms, a->message, sizeof(a->message));
         attempt_report_cause(a->base.cause, a->message, &a->report);

@@ -10,7 +10,7 @@
 #include "unit/core/node/node_world.h"
 
 #include "base/rand.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 
 #include <inttypes.h>
 #include <setjmp.h>

@@ -178,7 +178,7 @@ export function Empty({ title, children }: { title: string; children: ComponentC
 }
 
 /* The command that lets Chronos run the crontabs of a host, which it also sets up if necessary. */
-export const CRON_ENABLE = 'chronos cron enable --edition 2';
+export const CRON_ENABLE = 'chronos cron enable';
 
 /* A command to type, with a button that copies it. */
 export function Command({ text }: { text: string }) {

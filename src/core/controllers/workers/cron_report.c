@@ -6,7 +6,7 @@
 #include "core/scheduler/ticker.h"
 #include "lib/job/job_id.h"
 #include "lib/schedule/cron_entry.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 
 #include <errno.h>
 #include <string.h>

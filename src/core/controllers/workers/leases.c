@@ -19,7 +19,6 @@
 #include "core/controllers/scheduler.h"
 #include "core/fsm/command.h"
 #include "core/fsm/cluster/numbers.h"
-#include "lib/edition/edition.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -635,8 +634,6 @@ static bool leases_list_workers(struct replica *r, struct arena *a,
         if (!describe_host(w, a, st) || !split_names(w->tasks, a, &st->tasks, &st->n_tasks) ||
             !split_names(w->queues, a, &st->queues, &st->n_queues))
             return false;
-        if (st->edition == 0 && st->n_tasks == 0) /* older releases report none */
-            st->edition = EDITION_DEFAULT;
         if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
             st->version = rec->version;
             /* Copy the labels one by one. The two map entry types have the same fields, but

@@ -26,8 +26,6 @@
 /* The dashboard sends the path under which the browser sees it, such as "/chronos/". */
 #define BASE_HEADER "x-chronos-base"
 #define BASE_BYTES_MAX 256
-/* Releases before 0.4.0 stored the token itself in this cookie. It is accepted, but never set. */
-#define TOKEN_COOKIE "chronos_token"
 #define COOKIE_NAME_BYTES 32
 #define BEARER "Bearer "
 
@@ -113,11 +111,12 @@ static const char *session_cookie(const struct api *a, char out[COOKIE_NAME_BYTE
     return out;
 }
 
-/* Writes @scheme and the value of the cookie @name to @out. Returns false if @q has no such cookie.
- * Over HTTP/2, each cookie can be in its own header (RFC 9113, 8.2.3). */
-static bool read_cookie(const struct http_request *q, const char *name, const char *scheme,
-                        char out[WEB_TOKEN_BYTES_MAX]) {
-    const size_t len = strlen(name);
+/* Writes WEB_SESSION_SCHEME and the value of the session cookie to @out. Returns false if @q has no
+ * such cookie. Over HTTP/2, each cookie can be in its own header (RFC 9113, 8.2.3). */
+static bool read_session(const struct api *a, const struct http_request *q,
+                         char out[WEB_TOKEN_BYTES_MAX]) {
+    char name[COOKIE_NAME_BYTES];
+    const size_t len = strlen(session_cookie(a, name));
     struct rpc_metadata md;
     size_t pos = 0;
 
@@ -128,7 +127,8 @@ static bool read_cookie(const struct http_request *q, const char *name, const ch
             if (strncmp(p, name, len) != 0 || p[len] != '=' || strcspn(p, ";") == len + 1)
                 continue;
             p += len + 1;
-            (void) snprintf(out, WEB_TOKEN_BYTES_MAX, "%s%.*s", scheme, (int) strcspn(p, ";"), p);
+            (void) snprintf(out, WEB_TOKEN_BYTES_MAX, WEB_SESSION_SCHEME "%.*s",
+                            (int) strcspn(p, ";"), p);
             return true;
         }
     }
@@ -143,12 +143,9 @@ const char *web_guard_token(const struct api *a, const struct http_request *q,
                             char out[WEB_TOKEN_BYTES_MAX]) {
     const char *header = http_request_header(q, "authorization");
     const char *token = http_request_header(q, "x-chronos-token");
-    char name[COOKIE_NAME_BYTES];
 
     /* The Authorization header can also hold the credentials of a proxy. */
-    if (!token && !starts_with(header, BEARER "chr_") && is_sure(q) &&
-        (read_cookie(q, session_cookie(a, name), WEB_SESSION_SCHEME, out) ||
-         read_cookie(q, TOKEN_COOKIE, BEARER, out)))
+    if (!token && !starts_with(header, BEARER "chr_") && is_sure(q) && read_session(a, q, out))
         return out;
     if (!token && (!header || starts_with(header, "Basic ")))
         return NULL;
@@ -189,15 +186,12 @@ static const char *cookie_path(const struct http_request *q) {
 static void set_cookie(const struct api *a, const struct http_request *q, const char *session,
                        uint64_t lifetime_ms, struct http_answer *answer) {
     char text[TOKEN_SESSION_TEXT_BYTES + BASE_BYTES_MAX + 128], name[COOKIE_NAME_BYTES];
-    char old[WEB_TOKEN_BYTES_MAX];
 
     (void) snprintf(text, sizeof(text),
                     "%s=%s; Path=%s; Max-Age=%" PRIu64 "; HttpOnly; SameSite=Strict%s",
                     session_cookie(a, name), session, cookie_path(q), lifetime_ms / 1000,
                     is_secure(a, q) ? "; Secure" : "");
     http_answer_add(answer, "set-cookie", text);
-    if (read_cookie(q, TOKEN_COOKIE, "", old))
-        http_answer_add(answer, "set-cookie", TOKEN_COOKIE "=; Path=/; Max-Age=0");
 }
 
 void web_session_start(struct api *a, const struct http_request *q, const char *token,

@@ -8,7 +8,7 @@
 #include "core/fsm/record.h"
 #include "core/fsm/workflows/approval.h"
 #include "lib/schedule/health.h"
-#include "lib/schedule/host_permit.h"
+#include "lib/host_cron/host_permit.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"

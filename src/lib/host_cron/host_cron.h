@@ -23,7 +23,7 @@
 #include "base/time.h"
 #include "lib/cron/zones.h"
 #include "lib/schedule/cron_entry.h"
-#include "lib/schedule/host_permit.h"
+#include "lib/host_cron/host_permit.h"
 
 #include "chronos/generated/schema_limits.h"
 #include "chronos/internal/v1/host_table.pb-c.h"

@@ -1,5 +1,5 @@
 /* See host_permit.h. */
-#include "lib/schedule/host_permit.h"
+#include "lib/host_cron/host_permit.h"
 
 #include "base/defs.h"
 

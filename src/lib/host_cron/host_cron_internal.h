@@ -3,7 +3,7 @@
 
 #include "base/map.h"
 #include "lib/cron/timetable.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 
 #define OUTCOME(x) CHRONOS__V1__CRON_OUTCOME__CRON_OUTCOME_##x
 #define MINUTE_S 60

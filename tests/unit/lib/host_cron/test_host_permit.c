@@ -1,6 +1,6 @@
 /* The rules of host_permit() for a tick that is started late, in the cases that test_host_cron.c
  * and test_sim_hosts.c do not reach: a cron daemon, and timestamps in the future. */
-#include "lib/schedule/host_permit.h"
+#include "lib/host_cron/host_permit.h"
 
 #include "base/defs.h"
 

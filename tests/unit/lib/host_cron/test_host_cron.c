@@ -1,7 +1,7 @@
 /* The rules by which a host starts its crontab entries, in the cases that test_sim_hosts.c does not
  * reach: daylight saving time, large steps, damaged claims and long outages. */
 #include "lib/schedule/cron_entry.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 #include "unit/lib/cron/fake_zones.h"
 
 #include <setjmp.h>

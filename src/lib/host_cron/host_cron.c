@@ -2,7 +2,7 @@
  *
  * Ticks come from the same timetables as in the cluster, which apply cron's rules for daylight
  * saving time. This file adds cron's rules for late wake-ups and for steps of the clock. */
-#include "lib/schedule/host_cron_internal.h"
+#include "lib/host_cron/host_cron_internal.h"
 
 #include "base/chain.h"
 #include "lib/schedule/cron_entry.h"

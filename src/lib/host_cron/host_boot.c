@@ -11,7 +11,7 @@
  * A manual run makes an item ASSIGNED unless its run is in progress, and adds one for a line that
  * is newer than the boot. An item becomes DROPPED if its line is removed while it waits, or if a
  * restarted worker kills its run. */
-#include "lib/schedule/host_cron_internal.h"
+#include "lib/host_cron/host_cron_internal.h"
 
 #include "base/array.h"
 

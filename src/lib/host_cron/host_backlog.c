@@ -4,7 +4,7 @@
  * makes the cluster record every earlier tick that it does not know. Such a tick counts as missed
  * only if it follows `reported_s`, because a restore or a full disk can lose the record of a run.
  */
-#include "lib/schedule/host_cron_internal.h"
+#include "lib/host_cron/host_cron_internal.h"
 
 #include "base/chain.h"
 #include "lib/codec/pack.h"

@@ -1,6 +1,6 @@
 /* Decides each start on a host: those of the host's clock and boot, and the cluster's assignments.
  * All of them ask host_entry_permit(). See host_cron.h. */
-#include "lib/schedule/host_cron_internal.h"
+#include "lib/host_cron/host_cron_internal.h"
 
 #include "lib/schedule/cron_entry.h"
 
