@@ -73,7 +73,8 @@ add_dependencies(chronos_worker_embeds chronos-keeper chronos-keeper-pam)
 
 # Only those that tell it: another version compiles nothing else anew.
 set_source_files_properties(core/node/replica.c worker/worker_session.c cli/help/cmd_version.c cli/help/manual.c
-  server/cmd_server.c server/server_start.c worker/http/http_message.c platform/os/crash.c PROPERTIES
+  server/cmd_server.c server/server_start.c worker/http/http_message.c platform/os/crash.c
+  net/rpc/rpc_client.c server/api/cluster/cluster.c PROPERTIES
   COMPILE_DEFINITIONS CHRONOS_VERSION="${PROJECT_VERSION}")
 
 # The dashboard is made by node, while the compiler works; without node or its packages its files are empty.

@@ -218,7 +218,7 @@ static bool report_ends(struct server *s, const struct ending *own, const struct
     const struct ending *first = all->is_public_first ? public : own;
     const struct ending *second = all->is_public_first ? own : public;
     const bool is_settled = all->further_alarm.kind != ALARM_NONE ||
-                             (all->alarm.kind != ALARM_NONE && ends_soon(first->ends, now));
+                            (all->alarm.kind != ALARM_NONE && ends_soon(first->ends, now));
 
     if (!is_settled) {
         all->is_public_first = public->ends.ms != 0 && public->ends.ms < own->ends.ms;

@@ -60,15 +60,15 @@ struct worker {
     uint64_t hellos;           /* said so far, on any stream */
     uint64_t directory, start; /* which start in which data directory this is; never 0 */
     enum worker_phase phase;
-    bool leaving;       /* its attempts go on without it */
-    bool host_stops;    /* it stops because its host is shutting down */
-    bool grace_cut;     /* a further signal has ended the grace period of its attempts */
-    bool said_goodbye;  /* FLUSHING: it waits for the node to end the stream */
-    bool settling;      /* FLUSHING: the timer ends it */
-    bool drained;       /* RUNNING: an operator's drain has run out; what still comes is released */
+    bool leaving;      /* its attempts go on without it */
+    bool host_stops;   /* it stops because its host is shutting down */
+    bool grace_cut;    /* a further signal has ended the grace period of its attempts */
+    bool said_goodbye; /* FLUSHING: it waits for the node to end the stream */
+    bool settling;     /* FLUSHING: the timer ends it */
+    bool drained;      /* RUNNING: an operator's drain has run out; what still comes is released */
     bool is_cluster_too_old; /* according to the last welcome; the worker then takes no jobs */
-    bool needs_consent; /* it is ephemeral, and exits only after NodeGoodbye */
-    bool is_rejected;   /* a node has rejected its latest hello, so it cannot get that consent */
+    bool needs_consent;      /* it is ephemeral, and exits only after NodeGoodbye */
+    bool is_rejected;      /* a node has rejected its latest hello, so it cannot get that consent */
     bool left_voluntarily; /* FORWARDING: no signal has asked it to stop */
     const char *failure;   /* see worker_failure() */
     uint32_t jobs_taken;   /* the assignments received, if o.max_jobs is set */

@@ -154,6 +154,7 @@ struct sim_node {
     uint64_t pauses;
     struct sim_event *held_first, *held_last; /* owned: what waits for it while it is paused */
     uint32_t feature_max;                     /* newest level its program knows */
+    char version[16];                         /* the release of that level */
     uint64_t clock_odd_until; /* it may have gone back between a plan and its stamp */
     uint64_t wake_at;         /* ns of the wake-up that is armed */
     uint64_t wake_gen;
@@ -224,6 +225,7 @@ struct checker {
     struct u64map entry_chain;   /* index and term -> hash of the whole log up to there */
     struct u64map candidates;    /* term -> first candidate; term and id -> its last entry */
     struct u64map contested;     /* terms counted as such */
+    struct u64map old_terms;     /* terms whose leader has a program below FEATURE_LEVEL_MIN */
     struct u64map unrepeatable;  /* origins that were forwarded without REPLICA_RETRY_SAFE */
     struct u64map applied_at;    /* such an origin -> the index at which it was applied */
     struct u64map events_hash;   /* index -> hash of the events it made */
@@ -337,6 +339,8 @@ struct world {
     uint64_t tail_until;     /* a long tail is being overtaken: no other partition until then */
     bool rolling;            /* the first members begin with an older program */
     uint32_t first_level;    /* with rolling: the feature level of that program */
+    uint64_t upgrade_at;     /* unless 0, the nodes below FEATURE_LEVEL_MIN are then replaced */
+    bool has_replaced_all;   /* no node starts with such a program any more */
     uint32_t mono_ppm_max;   /* no two monotonic clocks differ by more than twice that */
     int64_t wall_base_ms;    /* of the wall clocks that are right, when the world begins */
     unsigned schedules;      /* names in use; 0 = there are none */
@@ -466,6 +470,8 @@ uint64_t faults_paused_ns(const struct sim_node *n);
 bool faults_leads_beside(const struct world *w, const struct sim_node *n);
 /* The newest level that the program knows which starts now. */
 uint32_t faults_feature_max(struct sim_node *n);
+/* Kills the nodes whose program is below FEATURE_LEVEL_MIN, and starts the newest one for each. */
+void faults_upgrade_all(struct world *w);
 /* Upgrades @n and returns true if it runs an older program, and the cluster was formed without it.
  */
 bool faults_upgrade_late_founder(struct sim_node *n);

@@ -171,6 +171,7 @@ static const char *const names[] = {
     [SIM_STAT_LEADERS_RESUMED_LATE] = "of them those who had a successor",
     [SIM_STAT_FOUNDED_INCOMPLETE] = "new clusters that did not wait for a member",
     [SIM_STAT_NODES_UPGRADED] = "nodes upgraded",
+    [SIM_STAT_OFFLINE_UPGRADES] = "offline upgrades from below feature level 9",
     [SIM_STAT_LEVELS_RAISED] = "feature levels raised",
     [SIM_STAT_LEADER_CRASHES_TAIL] = "leader crashes with a tail",
     [SIM_STAT_DISK_CRASHES] = "power cuts within a write",

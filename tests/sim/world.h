@@ -204,7 +204,8 @@ enum sim_stat {
     SIM_STAT_LEADERS_RESUMED,      /* went on believing that they lead, */
     SIM_STAT_LEADERS_RESUMED_LATE, /* while another led a later term */
     SIM_STAT_FOUNDED_INCOMPLETE,
-    SIM_STAT_NODES_UPGRADED,      /* started again with a newer program */
+    SIM_STAT_NODES_UPGRADED, /* started again with a newer program */
+    SIM_STAT_OFFLINE_UPGRADES,
     SIM_STAT_LEVELS_RAISED,       /* feature levels of clusters */
     SIM_STAT_LEADER_CRASHES_TAIL, /* with entries nobody had committed */
     SIM_STAT_DISK_CRASHES,        /* in the middle of a disk job */

@@ -51,7 +51,7 @@ class Declaration:
 
     @property
     def level(self) -> int:
-        return int(self.choice("level", list("23456789"))) if "level" in self.tags else 1
+        return int(self.choice("level", [str(level) for level in range(2, 11)])) if "level" in self.tags else 1
 
     def fail(self, problem: str) -> NoReturn:
         raise SystemExit(f"{self.where}: error: {self.name}: {problem}")

@@ -3,7 +3,6 @@
 #include "base/patterns.h"
 #include "cli/access/cmd_token.h"
 #include "cli/call/field_options.h"
-#include "cli/call/job_level.h"
 #include "cli/must.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -103,10 +102,6 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     req.replace = v->replace;
     req.no_tokens = v->no_tokens;
     r = v->replace ? read_rules(&v->fields.common, &before) : 0;
-    if (r == 0 && v->no_tokens) /* an older node would ignore the field */
-        r = job_level_connect_and_require(&v->fields.common, "login-rule create",
-                                          SCHEMA_CREATE_LOGIN_RULE_REQUEST_NO_TOKENS_LEVEL,
-                                          "--no-tokens");
     if (r == 0)
         r = cli_request(&v->fields.common, "login-rule create", &req.base, &res);
     if (r == 0)

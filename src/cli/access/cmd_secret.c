@@ -1,7 +1,6 @@
 /* `chronos secret`: sets, lists and deletes secrets, and rotates their data key. */
 #include "base/utf8.h"
 #include "cli/commands.h"
-#include "cli/call/job_level.h"
 #include "cli/call/common.h"
 #include "cli/call/stranded.h"
 #include "platform/os/files.h"
@@ -143,8 +142,6 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     req.queues = (char **) (uintptr_t) v->queues.items; /* serializing does not modify them */
     req.n_queues = v->queues.count;
     req.binary_value.data = value;
-    if (req.n_queues != 1 || strcmp(req.queues[0], "*") != 0) /* every release accepts "*" alone */
-        r = job_level_require_patterns(&v->common, "secret set", req.queues, req.n_queues);
     if (r == 0 && !v->keep_value)
         r = read_value(v, req.name, value, &req.binary_value.len);
     if (r == 0)

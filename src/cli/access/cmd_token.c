@@ -2,7 +2,6 @@
 #include "cli/commands.h"
 #include "cli/access/cmd_token.h"
 #include "cli/call/field_options.h"
-#include "cli/call/job_level.h"
 #include "common/client/login_string.h"
 #include "core/fsm/fsm_limits.h"
 #include "platform/os/files.h"
@@ -30,25 +29,6 @@ struct create_values {
     struct table_options fields;
     bool login, idempotent;
 };
-
-/* Checks that all nodes support @req. An older node would ignore the kinds and create an unlimited
- * token, and would reject the right to run and patterns as invalid. Returns 0 or the exit code. */
-static int check_supported(const struct cli_common *common,
-                           const Chronos__V1__CreateTokenRequest *req) {
-    int r = job_level_require_patterns(common, "token create", req->queues, req->n_queues);
-
-    for (size_t i = 0; r == 0 && i < req->n_rights; i++)
-        if (req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_RUN)
-            r = job_level_connect_and_require(common, "token create", FSM_TEAMS_LEVEL,
-                                              "--allow run");
-        else if (req->rights[i] == CHRONOS__V1__EXTRA_RIGHT__EXTRA_RIGHT_APPROVE)
-            r = job_level_connect_and_require(common, "token create", FSM_APPROVAL_LEVEL,
-                                              "--allow approve");
-    if (r == 0 && req->n_kinds > 0)
-        r = job_level_connect_and_require(common, "token create",
-                                          SCHEMA_CREATE_TOKEN_REQUEST_KINDS_LEVEL, "--kind");
-    return r;
-}
 
 /* Stores the client addresses of the members in @out, as many as fit. Returns 0 or the exit code.
  */
@@ -209,8 +189,6 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     if (r == 0 && req.role == 0)
         r = cli_usage(
             "token create: --role is required: viewer, submitter, operator, admin or worker");
-    if (r == 0)
-        r = check_supported(&v->fields.common, &req);
     if (r == 0 && v->idempotent)
         r = find_existing(&v->fields.common, &req, &exists);
     if (r != 0)

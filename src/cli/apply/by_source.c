@@ -65,7 +65,7 @@ static bool is_own(const struct apply_request *request, const char *source) {
 static enum schedule_claim claim(void *arg, const Chronos__V1__Schedule *stored,
                                  const char *source) {
     const struct survey *s = arg;
-    const Chronos__V1__OwnerKind kind = schedule_owner_of(stored).kind;
+    const Chronos__V1__OwnerKind kind = stored->owner->kind;
     const char *old = source_of(stored);
 
     ASSERT(source_has_name(source));
@@ -134,7 +134,7 @@ static int note_defined(void *arg, const Chronos__V1__Schedule *stored) {
 /* Returns true if @stored, which has another owner, may have been defined by these files before. */
 static bool is_left_behind(const struct survey *s, const Chronos__V1__Schedule *stored) {
     const struct apply_request *request = s->round->request;
-    const Chronos__V1__OwnerKind kind = schedule_owner_of(stored).kind;
+    const Chronos__V1__OwnerKind kind = stored->owner->kind;
     const char *source = source_of(stored);
 
     if (has_entry(s->previous, source) ||

@@ -8,7 +8,7 @@
 #include <string.h>
 
 const char *owner_text(const Chronos__V1__Schedule *s, struct arena *arena) {
-    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(s);
+    const Chronos__V1__ScheduleOwner owner = *s->owner;
     const bool is_app = owner.kind == OWNER_KIND(APP);
     _cleanup_(freep) char *name = text_line(owner.name);
 
@@ -24,7 +24,7 @@ static void warn(const Chronos__V1__Schedule *s, const char *effect) {
     if (owner)
         fprintf(stderr, "warning: %s belongs to %s; %sits next %s will %s there\n", s->spec->name,
                 owner, schedule_spec_label(s->spec, LEFT_BY_LABEL)[0] ? "if that is in use, " : "",
-                schedule_owner_of(s).kind == OWNER_KIND(APP) ? "deployment" : "apply", effect);
+                s->owner->kind == OWNER_KIND(APP) ? "deployment" : "apply", effect);
 }
 
 void owner_warn_of_edit(const Chronos__V1__Schedule *s) {

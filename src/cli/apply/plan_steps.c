@@ -227,7 +227,7 @@ static const Chronos__V1__JobSpec *replaced_job(const Chronos__V1__ScheduleSpec 
 }
 
 /* Replaces the masked values of the step with the values of @stored, which is NULL for a new
- * schedule. The plan then shows no change for them, and nodes of older releases never get them. */
+ * schedule. The plan then shows no change for them. */
 static int unmask(struct plan *p, struct step *s, const Chronos__V1__ScheduleSpec *stored) {
     bool any = false;
     struct errtext why;

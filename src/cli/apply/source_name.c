@@ -6,7 +6,7 @@
 #include <string.h>
 
 const char *source_of(const Chronos__V1__Schedule *stored) {
-    const Chronos__V1__ScheduleOwner owner = schedule_owner_of(stored);
+    const Chronos__V1__ScheduleOwner owner = *stored->owner;
 
     return owner.kind == OWNER_KIND(FILE) || owner.kind == OWNER_KIND(PIPE) ? owner.name : "";
 }

@@ -63,6 +63,7 @@ int cli_connect(const struct cli_common *common, struct client **ret) {
         return cli_error("%s", why.s[0] ? why.s : err_name(r));
     if (!has_token)
         client_follow_token(*ret);
+    client_check_release(*ret);
     client_show_codes(*ret, common->output == CLI_JSON);
     client_report_absence(*ret, !address && common->output != CLI_JSON);
     return EXIT_CODE_OK;

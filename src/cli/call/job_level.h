@@ -9,18 +9,10 @@
 
 #include "chronos/v1/schedule.pb-c.h"
 
-struct cli_common;
-
 /* Checks that the cluster has the feature @level that @feature needs. Returns 0, or the exit code
  * after printing an error about @what. */
 int job_level_require(struct client *c, const char *what, uint32_t level,
                       const char *feature) _must_check_;
-/* Like job_level_require, on a connection of its own. */
-int job_level_connect_and_require(const struct cli_common *common, const char *what, uint32_t level,
-                                  const char *feature) _must_check_;
-/* Does the same for queue patterns, if one of @queues is a pattern. */
-int job_level_require_patterns(const struct cli_common *common, const char *what,
-                               char *const *queues, size_t count) _must_check_;
 
 /* Returns 0, or a gRPC code with *reterr filled if the cluster's feature level is too low or could
  * not be read. @spec may be NULL. */

@@ -51,8 +51,6 @@ int lost_report_search(struct lost_report *r, struct client *c, const char *name
     const struct lost_selector *s = &r->selector;
     const Chronos__V1__ListLostTicksResponse *res;
     const size_t before = r->count;
-    struct client_error ignored;
-    uint32_t level;
 
     for (size_t i = 0; pages.exit_code == 0 && i < length(s->labels); i++)
         pages.exit_code =
@@ -76,8 +74,6 @@ int lost_report_search(struct lost_report *r, struct client *c, const char *name
         r->from_ms = r->until_ms == 0 ? from_ms : MIN(r->from_ms, from_ms);
         r->until_ms = MAX(r->until_ms, until_ms);
     }
-    if (before == 0 && r->count > 0 && client_feature_level(c, &level, &ignored) == 0)
-        r->lacks_level = level < FSM_LOST_TICKS_LEVEL;
     return pages.exit_code;
 }
 
@@ -296,8 +292,6 @@ void lost_report_print(struct lost_report *r, size_t shown_max, FILE *out) {
     lost_report_print_unknown(r, out);
     if (t.runnable == 0 && !r->is_incomplete)
         return;
-    if (r->lacks_level)
-        fputs("The next command needs feature level 8. Until then, backfill each schedule.\n", out);
     if (t.undecided > 0)
         fputs("A tick can run when it has been recorded. The command is safe to repeat.\n", out);
     fprintf(out, "To run %s%s:\n",

@@ -18,7 +18,6 @@ struct lost_report {
     int64_t from_ms, until_ms;       /* likewise */
     int64_t deadline_ms;             /* of the search, or 0 */
     bool is_incomplete;
-    bool lacks_level; /* the cluster cannot run lost ticks yet */
     struct arena arena;
     struct lost_item {
         Chronos__V1__LostTicks ticks;

@@ -2,7 +2,6 @@
 #include "cli/call/pause_options.h"
 
 #include "cli/call/common.h"
-#include "cli/call/job_level.h"
 #include "core/fsm/fsm_limits.h"
 
 #include <stdio.h>
@@ -24,12 +23,6 @@ int pause_options_read(const struct pause_options *o, int64_t *ret_until_ms,
     *ret_until_ms = until_ms;
     *ret_rule = o->shorten ? RULE(SHORTEN) : o->keep_longer ? RULE(KEEP) : RULE(UNSPECIFIED);
     return 0;
-}
-
-int pause_options_require(struct client *c, const char *what, const struct pause_options *o) {
-    return o->keep_longer && o->until
-               ? job_level_require(c, what, FSM_KEEP_PAUSE_LEVEL, "--keep-longer")
-               : 0;
 }
 
 int64_t pause_options_end_ms(int64_t until_ms, const Chronos__V1__LongerPause *longer) {

@@ -24,10 +24,6 @@ struct pause_options {
 /* Converts @o to the fields of a request. Returns 0, or the exit code after printing an error. */
 int pause_options_read(const struct pause_options *o, int64_t *ret_until_ms,
                        Chronos__V1__LongerPauseRule *ret_rule) _must_check_;
-/* Checks that the cluster supports @o, because an older node would ignore --keep-longer. Returns 0,
- * or the exit code after printing an error about @what. */
-int pause_options_require(struct client *c, const char *what,
-                          const struct pause_options *o) _must_check_;
 /* Returns the end of the pause that is in force after a request to pause until @until_ms has met
  * @longer, which may be NULL. Returns 0 if that pause is indefinite. */
 int64_t pause_options_end_ms(int64_t until_ms, const Chronos__V1__LongerPause *longer);

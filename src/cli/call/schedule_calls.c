@@ -148,20 +148,11 @@ int schedule_try_pause(struct client *c, const char *name, bool paused, const ch
     return r;
 }
 
-/* Nodes up to release 0.5.0 report the scope of a pause only through a fixed @reason. */
-static bool has_scope(const Chronos__V1__Schedule *s, Chronos__V1__PauseScope scope,
-                      const char *reason) {
-    return s->pause_scope ? s->pause_scope == scope
-                          : strncmp(s->pause_reason, reason, strlen(reason)) == 0;
-}
-
 enum schedule_pause schedule_own_pause(const Chronos__V1__Schedule *s) {
-    if (!s->paused || has_scope(s, CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES,
-                                "all schedules are paused"))
+    if (!s->paused || s->pause_scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_SCHEDULES)
         return SCHEDULE_PAUSE_OFF;
-    return has_scope(s, CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK, "all work is paused")
-               ? SCHEDULE_PAUSE_UNSAID
-               : SCHEDULE_PAUSE_ON;
+    return s->pause_scope == CHRONOS__V1__PAUSE_SCOPE__PAUSE_SCOPE_ALL_WORK ? SCHEDULE_PAUSE_UNSAID
+                                                                            : SCHEDULE_PAUSE_ON;
 }
 
 /* ---- lists ------------------------------------------------------------------------------------

@@ -6,6 +6,7 @@
 #include "cli/call/schedule_calls.h"
 #include "cli/view/schedule_view.h"
 #include "cli/commands.h"
+#include "cli/cluster/cmd_cluster.h"
 #include "cli/must.h"
 #include "lib/diagnosis/verdict.h"
 #include "lib/schedule/health.h"
@@ -117,7 +118,7 @@ static void look_at_runs(struct check *c, const Chronos__V1__Schedule *s, const 
                              ? ""
                              : schedule_run_output(s->last_run);
 
-    c->last_success_ms = schedule_last_success_ms(s);
+    c->last_success_ms = s->last_success_ms;
     (void) snprintf(c->last_success, sizeof(c->last_success), "; last success: %s", success);
     if (schedule_is_stalled(s)) {
         c->broken++;
@@ -237,20 +238,14 @@ static void look_at_all(struct check *c) {
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
 /* Lists the causes of the verdict, except for the schedules, which need their own call. */
-static void look_at_verdict(struct check *c,
-                            const Chronos__V1__GetClusterStatusResponse *received) {
-    Chronos__V1__GetClusterStatusResponse s = *received;
+static void look_at_verdict(struct check *c, const Chronos__V1__GetClusterStatusResponse *s) {
     _cleanup_(arena_done) struct arena a = {.max_bytes = SIZE_MAX};
-    struct verdict storage;
 
-    must_do(alarms_upgrade(&s, cli_now_ms(), &a) ? 0 : -ENOMEM);
-    if (!s.verdict) /* the node is older */
-        verdict_attach(&storage, &s);
-    for (size_t i = 0; i < s.n_active_alarms; i++) {
-        const Chronos__V1__Alarm *x = s.active_alarms[i];
+    for (size_t i = 0; i < s->n_active_alarms; i++) {
+        const Chronos__V1__Alarm *x = s->active_alarms[i];
         const enum status status = x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING;
 
-        if (!verdict_counts_alarm(&s, x))
+        if (!verdict_counts_alarm(s, x))
             continue;
         if (alarm_is_of_idle_worker(x))
             add(c, status, must_have(arena_printf(&a, "worker %s", x->subject->id)), "%s",
@@ -259,14 +254,14 @@ static void look_at_verdict(struct check *c,
             add(c, status, alarm_queue(x)[0] ? "queues" : "cluster", "%s",
                 (char *) must_have(alarm_line(x, &a)));
         /* Without a leader, the text of that cause names the stalled disks. */
-        c->problems[c->count - 1].is_stall = s.leader_id != 0 && verdict_is_stall(x->name);
+        c->problems[c->count - 1].is_stall = s->leader_id != 0 && verdict_is_stall(x->name);
         if (alarm_kind_named(x->name) == ALARM_WORKER_LOST) {
             c->problems[c->count - 1].lost_worker = must_have(strdup(x->subject->id));
             c->problems[c->count - 1].has_jobs = !alarm_is_of_idle_worker(x);
         }
     }
-    for (size_t i = 0; i < s.verdict->n_causes; i++) {
-        const Chronos__V1__VerdictCause *x = s.verdict->causes[i];
+    for (size_t i = 0; i < s->verdict->n_causes; i++) {
+        const Chronos__V1__VerdictCause *x = s->verdict->causes[i];
 
         if (x->source == VERDICT_SOURCE(CLUSTER))
             add(c, x->severity == SEVERITY(CRITICAL) ? CRITICAL : WARNING, "cluster", "%s",
@@ -303,7 +298,7 @@ static bool ask_cluster(struct check *c) {
         return false;
     }
     look_at_cluster(c, res);
-    return res->leader_id != 0;
+    return cluster_serves_reads(res);
 }
 
 /* ---- output --------------------------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 /* `chronos cluster`: the cluster as its operators see it. */
 #include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
+#include "base/release.h"
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
@@ -183,7 +184,7 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
         const Chronos__V1__NodeStatus *n = s->nodes[i];
         const Chronos__V1__StateRepair *r = n->last_repair;
 
-        if (n->membership[0] && n->snapshot_percent >= 0) /* an older node reports neither */
+        if (n->snapshot_percent >= 0)
             text_fieldf("Snapshot", "sending to node %" PRIu64 ": %" PRId64 "%%", n->id,
                         n->snapshot_percent);
         if (n->is_indexing)
@@ -252,23 +253,17 @@ static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s, enum al
 }
 
 /* @unhealthy is NULL if the schedules could not be read. */
-static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
+static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
                          const Chronos__V1__ListSchedulesResponse *unhealthy, size_t alarms_max,
                          bool is_cut_off) {
-    Chronos__V1__GetClusterStatusResponse completed = *received, *s = &completed;
     _cleanup_(arena_done) struct arena a = {0};
     size_t alarms = 0, schedules = 0;
-    struct verdict storage;
     char when[32];
     bool ok;
 
     arena_init(&a, SIZE_MAX);
-    must_do(alarms_upgrade(s, cli_now_ms(), &a) ? 0 : -ENOMEM);
-    if (!s->verdict) /* the node is older */
-        verdict_attach(&storage, s);
     ok = !is_cut_off && s->verdict->n_causes == 0 && (!unhealthy || unhealthy->n_schedules == 0);
-    text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
-                        unhealthy || received->verdict ? "" : " (schedules not checked)");
+    text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention", "");
     if (is_cut_off)
         text_field("Problem", "this node cannot reach the leader, so its view may be out of date");
     print_alarms(s, GROUP_STALLS, alarms_max, &alarms, &a);
@@ -311,10 +306,12 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
     list.only_unwell = true;
     list.page_size = VERDICT_UNHEALTHY_MAX; /* the critical ones need not be the first */
     list.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
-    print_health(
-        s, s->leader_id > 0 && cli_try(c, &list.base, &unhealthy, &ignored) == 0 ? unhealthy : NULL,
-        v->verbose ? SIZE_MAX : ROWS_SHOWN,
-        !v->local && s->leader_id > 0 && s->answered_by != s->leader_id);
+    print_health(s,
+                 cluster_serves_reads(s) && cli_try(c, &list.base, &unhealthy, &ignored) == 0
+                     ? unhealthy
+                     : NULL,
+                 v->verbose ? SIZE_MAX : ROWS_SHOWN,
+                 !v->local && s->leader_id > 0 && s->answered_by != s->leader_id);
     if (s->leader_id > 0)
         text_fieldf("Leader", "node %" PRIu64, s->leader_id);
     text_fieldf("Jobs",
@@ -419,6 +416,10 @@ static const struct arg_command cmd_log = {
     ARG_OPTIONS(log_options, struct log_values),
     .run = run_log,
 };
+
+bool cluster_serves_reads(const Chronos__V1__GetClusterStatusResponse *s) {
+    return s->leader_id != 0 && (s->feature_level >= FEATURE_LEVEL_MIN || s->feature_level_pending);
+}
 
 static void print_finalized(const void *m) {
     const Chronos__V1__FinalizeUpgradeResponse *res = m;

@@ -29,3 +29,5 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s);
 
 /* A node id from the command line. Returns 0, or the exit code after printing why. */
 int cluster_parse_node(const char *text, uint64_t *ret) _must_check_;
+/* Returns false if @s shows that other reads would fail, for lack of a leader or of an upgrade. */
+bool cluster_serves_reads(const Chronos__V1__GetClusterStatusResponse *s);

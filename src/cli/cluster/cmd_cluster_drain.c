@@ -19,8 +19,6 @@
 #define UNDRAINED_MS 2000 /* a new leader can take this long to show a drain */
 #define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
 #define REPORT_MS 30000   /* for the last reports of a worker, after its jobs have exited */
-#define RESTART_LEVEL 7   /* from this level and release on, a stopped @reboot entry starts again */
-#define RESTART_RELEASE "0.7.0"
 
 struct drain_values {
     struct cli_common common;
@@ -270,25 +268,6 @@ static void print_drained(const struct drain_values *v, const Chronos__V1__SetDr
     cli_print_json(&b);
 }
 
-/* Checks that each ignored daemon would start again after the drain. Returns 0 or the exit code. */
-static int check_daemons(const struct drain_jobs *jobs) {
-    const Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
-    const int r = cli_call(jobs->client, "drain", &ask.base, &s);
-
-    for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
-        const Chronos__V1__WorkerStatus *w = s->workers[i];
-
-        if (drain_jobs_daemons(jobs, w->id) > 0 &&
-            (s->feature_level < RESTART_LEVEL || strverscmp(w->version, RESTART_RELEASE) < 0))
-            return cli_error(
-                "drain: --ignore-daemons needs feature level %d, and release " RESTART_RELEASE
-                " on worker %s, to start its @reboot entries again; upgrade, or omit the option",
-                RESTART_LEVEL, w->id);
-    }
-    return r;
-}
-
 /* The jobs are looked at on both sides of the order: before it some may still begin there, and
  * after it a short drain may be over. */
 static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
@@ -303,8 +282,6 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     jobs.client = c;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
-    if (r == EXIT_CODE_OK && v->ignore_daemons)
-        r = check_daemons(&jobs);
     if (r == EXIT_CODE_OK)
         r = cli_call(c, target_text(req, id), &req->base, &res);
     jobs.until_ms = cli_now_ms() + req->timeout_ms;

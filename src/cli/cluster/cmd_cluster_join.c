@@ -2,7 +2,6 @@
 #include "cli/cluster/cmd_cluster.h"
 
 #include "cli/call/common.h"
-#include "cli/call/job_level.h"
 #include "lib/args/edition.h"
 #include "common/config/config.h"
 #include "platform/crypto/join_token.h"
@@ -118,9 +117,6 @@ static int run_join_token(void *values, _unused_ char **rest, _unused_ size_t re
     r = cli_connect(&v->common, &c);
     if (r == 0 && v->replace > 0)
         r = check_replace(c, v->replace);
-    if (r == 0 && v->queues.count > 0) /* an older node would ignore the scope */
-        r = job_level_require(c, "cluster join-token",
-                              SCHEMA_CREATE_JOIN_TOKEN_REQUEST_QUEUES_LEVEL, "--queue");
     if (r != 0)
         return r;
     r = join_token_hash(t.secret, hash);

@@ -8,19 +8,17 @@
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
-#define BOOT_DEFERRAL_LEVEL 7
-
 struct pause_values {
     struct cli_common common;
     const char *reason;
 };
 
 /* An @reboot schedule has no next tick, so no later event would reveal that a boot was skipped.
- * @arg is the feature level. If it defers a migrated entry, a trigger would start that twice. */
-static int warn_of_skipped_boot(void *arg, const Chronos__V1__Schedule *s) {
+ * The cluster defers a migrated entry, which a trigger would start twice. */
+static int warn_of_skipped_boot(_unused_ void *arg, const Chronos__V1__Schedule *s) {
     if (s->spec->n_cron > 0 && cron_is_reboot(s->spec->cron[0]) && !s->paused && !s->finished &&
-        !(*(uint32_t *) arg >= BOOT_DEFERRAL_LEVEL && cron_entry_is_migrated(s->spec)) &&
-        s->last_tick && s->last_tick->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED)
+        !cron_entry_is_migrated(s->spec) && s->last_tick &&
+        s->last_tick->reason == CHRONOS__V1__TICK_REASON__TICK_REASON_PAUSED)
         text_warn(
             "%s did not run, because its host booted during a pause; to run it, use "
             "\"chronos schedule trigger %s\"",
@@ -31,8 +29,6 @@ static int warn_of_skipped_boot(void *arg, const Chronos__V1__Schedule *s) {
 static int set(const struct cli_common *common, const char *what,
                const Chronos__V1__SetWorkPauseRequest *req, const char *done, const char *already) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetWorkPauseResponse *res = NULL;
-    struct client_error e;
-    uint32_t level = 0;
     _cleanup_(client_freep) struct client *c = NULL;
     int r = cli_connect(common, &c);
 
@@ -45,11 +41,7 @@ static int set(const struct cli_common *common, const char *what,
     cron_hosts_await_pause(c, NULL, 0);
     lost_report_stop(c, common, (struct lost_selector){0}, res->stop, &res->base);
     (void) fflush(stdout);
-    if (!req->on && res->changed && !res->stop)
-        text_warn("this node is too old to list lost ticks; see \"chronos schedule missed NAME\"");
-    if (!req->on &&
-        (client_feature_level(c, &level, &e) != 0 ||
-         schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, &level) != 0))
+    if (!req->on && schedule_each(c, &(struct schedule_filter){0}, warn_of_skipped_boot, NULL) != 0)
         text_warn("cannot check whether an @reboot schedule was skipped during the pause");
     return EXIT_CODE_OK;
 }

@@ -18,12 +18,10 @@ static void print_rules(Chronos__V1__Retention *t) {
 
         if (*n > 0)
             schedule_field_print(f, &req.base, 0, NULL, &value);
-        if (*n > 0 || n != &t->max_keys) /* an older node does not report max_keys */
-            text_fieldf(f->label, "%.*s%s", (int) value.len,
-                        *n > 0 ? (const char *) value.data : "",
-                        *n > 0                      ? ""
-                        : f->kind == SCHEDULE_LIMIT ? "forever"
-                                                    : "none");
+        text_fieldf(f->label, "%.*s%s", (int) value.len, *n > 0 ? (const char *) value.data : "",
+                    *n > 0                      ? ""
+                    : f->kind == SCHEDULE_LIMIT ? "forever"
+                                                : "none");
     }
 }
 

@@ -12,11 +12,8 @@
 
 int cli_job_fail(const char *id, const struct client_error *e) {
     int r = cli_fail(id, e);
-    uint64_t seq;
 
-    if (e->code == RPC_INVALID_ARGUMENT &&
-        (cli_failed_field(e, "job_id") ||
-         (!e->field[0] && job_id_parse(id, &seq) != 0))) /* an older node names no field */
+    if (e->code == RPC_INVALID_ARGUMENT && cli_failed_field(e, "job_id"))
         return EXIT_CODE_NOT_FOUND;
     return r;
 }

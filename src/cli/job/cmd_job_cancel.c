@@ -314,8 +314,6 @@ static int cancel_by_filter(const struct cancel_values *v) {
         r = cli_usage("--cause: requires --waiting, because failed jobs cannot be cancelled");
     if (r == 0)
         r = cli_connect(&v->filter.common, &c);
-    if (r == 0 && list.n_waiting > 0)
-        r = job_filter_require(c, "cancel", 6, "the reason for waiting");
     if (r == 0)
         r = cancel_matching(c, v, &list);
     if (r == 0 && list.schedule[0])

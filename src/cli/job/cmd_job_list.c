@@ -196,11 +196,6 @@ static int run(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
     r = fill(&l);
     if (r == 0)
         r = cli_connect(&l.v->filter.common, &c);
-    if (r == 0)
-        r = job_filter_check(c, &l.req);
-    if (r == 0 && (l.v->by || l.req.n_params > 0))
-        r = job_filter_require(c, "list", SCHEMA_LIST_JOBS_REQUEST_PARAMS_LEVEL,
-                               "caller or parameter");
     if (r == 0 && l.v->group_by)
         r = cli_job_list_groups(c, &l.req, l.v->all ? UINT64_MAX : l.v->limit,
                                 l.v->filter.common.output);

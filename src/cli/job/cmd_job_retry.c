@@ -1,7 +1,6 @@
 /* `chronos job retry`: retries failed or cancelled jobs, selected by id or by filter. The cluster
  * retries each job at most once, so the command is safe to repeat. */
 #include "cli/call/field_options.h"
-#include "cli/call/job_level.h"
 #include "cli/call/schedule_calls.h"
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
@@ -222,8 +221,6 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
     req.page_size = PAGE_SIZE;
     req.oldest_first = true;
     r = job_filter_fill(&v->filter, &req, &texts);
-    if (r == 0)
-        r = job_filter_check(c, &req);
     while (r == 0 && (res = cli_next_page(&pages)))
         add_page(c, v, res, ids);
     for (size_t i = 0; pages.exit_code == 0 && i < ids->batches_count; i++)
@@ -329,13 +326,8 @@ static int retry_all(struct client *c, const struct retry_values *v, char **ids,
     struct outcome o = {.json = v->filter.common.output == CLI_JSON};
     _cleanup_(freep) char **todo = must_have(calloc(count + 1, sizeof(*todo)));
     size_t done = 0, some = 0;
-    int r = v->from_start
-                ? job_level_require(c, "retry", SCHEMA_RETRY_JOBS_REQUEST_FROM_START_LEVEL,
-                                    "--from-start")
-                : 0;
+    int r = 0;
 
-    if (r != 0)
-        return r;
     for (size_t i = 0; i < count; i++)
         todo[i] = ids[i];
     /* A node orders the jobs within one call. If several calls are needed, sort the ids here so

@@ -158,8 +158,6 @@ static int run(void *values, char **rest, size_t rest_count) {
     if (rest_count > 0 && v->queues.count > 0)
         return cli_usage("job ids cannot be combined with --queue");
     r = cli_connect(&v->common, &c);
-    if (r == 0 && v->queues.count > 0)
-        r = job_filter_require(c, "watch", 4, "queue");
     if (r == 0 && w.ids_count > 0)
         r = look_first(c, &w, v);
     if (r == 0 && !all_shown(&w))

@@ -3,7 +3,6 @@
 #include "cli/commands.h"
 #include "cli/call/cron_hosts.h"
 #include "cli/call/field_options.h"
-#include "cli/call/job_level.h"
 #include "cli/call/lost_report.h"
 #include "cli/call/pause_options.h"
 #include "cli/job/queue_metrics.h"
@@ -77,18 +76,6 @@ static const char *state_text(const Chronos__V1__Queue *q, char out[64]) {
     return out;
 }
 
-/* An older node omits the demand, which cannot be distinguished from 0. */
-static const char *demand_text(struct client *c, const Chronos__V1__Queue *q, char out[32]) {
-    struct client_error e;
-    uint32_t level = 0;
-
-    if (q->demand == 0 && q->running + q->pending > 0 &&
-        (client_feature_level(c, &level, &e) != 0 ||
-         level < SCHEMA_QUEUE_SETTINGS_SCALE_UP_WITHIN_MS_LEVEL))
-        return "unknown";
-    return q->demand == 0 ? "0" : limit_text(q->demand, out);
-}
-
 static void print_breaker(const Chronos__V1__Queue *q) {
     const Chronos__V1__Breaker *b = q->settings->breaker;
     char cooldown[UNITS_TEXT_BYTES_MAX], opened[32], probe[32];
@@ -112,7 +99,7 @@ static void print_breaker(const Chronos__V1__Queue *q) {
         text_fieldf("", "and %zu more", q->open_circuits - q->n_circuits);
 }
 
-static void print_queue(struct client *c, const Chronos__V1__Queue *q) {
+static void print_queue(const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q ? q->settings : NULL;
     char a[64];
 
@@ -125,7 +112,7 @@ static void print_queue(struct client *c, const Chronos__V1__Queue *q) {
                 s->max_running ? limit_text(s->max_running, a) : "unlimited");
     text_fieldf("Waiting", "%" PRIu64 " of %s", q->pending,
                 s->max_pending ? limit_text(s->max_pending, a) : "unlimited");
-    text_field("Demand", demand_text(c, q, a));
+    text_fieldf("Demand", "%" PRIu64, q->demand);
     text_field("Rate", s->rate ? rate_text(s->rate, a) : "unlimited");
     if (s->rate_per_key)
         text_field("Rate per key", rate_text(s->rate_per_key, a));
@@ -194,7 +181,7 @@ static int show(struct client *c, const ProtobufCMessage *response, const Chrono
     if (q && !period && text_terminal_columns(stdout) > 0) /* scripts get all settings */
         printf("%s updated, %s\n", q->name, state_text(q, (char[64]){""}));
     else
-        print_queue(c, q);
+        print_queue(q);
     if (q)
         queue_metrics_print(q, period ? period : period_names[0]);
     note_if_unused(c, q);
@@ -279,19 +266,6 @@ static int run_set(void *values, char **rest, _unused_ size_t rest_count) {
     r = field_options_set(&queue_table, o, &settings.base, &arena);
     if (r == 0)
         r = cli_connect(&o->common, &c);
-    if (r == 0 && settings.rate_per_key)
-        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_RATE_PER_KEY_LEVEL,
-                              "--rate-per-key");
-    if (r == 0 && settings.breaker)
-        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_BREAKER_LEVEL, "--breaker");
-    if (r == 0 && settings.scale_up_within_ms > 0)
-        r = job_level_require(c, rest[0], SCHEMA_QUEUE_SETTINGS_SCALE_UP_WITHIN_MS_LEVEL,
-                              "--scale-up-within");
-    if (r == 0 && settings.notify && settings.notify->n_output_to > 0)
-        r = job_level_require(c, rest[0], SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--notify-output-to");
-    if (r == 0 && settings.notify && settings.notify->queue_alarms != 0)
-        r = job_level_require(c, rest[0], SCHEMA_NOTIFY_RULE_QUEUE_ALARMS_LEVEL,
-                              "--notify-queue-alarms");
     if (r != 0)
         return r;
     return has_rule ? change_with_rule(c, o, &req, &arena)
@@ -334,8 +308,6 @@ static int change_each(const struct pause_values *v, const ProtobufCMessage *req
     int worst = cli_connect(&v->common, &c);
     bool has_changed = false;
 
-    if (worst == EXIT_CODE_OK)
-        worst = pause_options_require(c, "queue pause", &v->end);
     if (worst != EXIT_CODE_OK)
         return worst;
     for (size_t i = 0; i < count; i++) {
@@ -482,8 +454,7 @@ static const struct table_column columns[] = {
     {"DEMAND", TABLE_RIGHT, false},  {"KEY RATE", TABLE_RIGHT, false},
 };
 
-static void add_row(struct client *c, struct table *t, struct table *tasks,
-                    const Chronos__V1__Queue *q) {
+static void add_row(struct table *t, struct table *tasks, const Chronos__V1__Queue *q) {
     const Chronos__V1__QueueSettings *s = q->settings;
     char text[64];
     const char *state = state_text(q, text);
@@ -500,20 +471,20 @@ static void add_row(struct client *c, struct table *t, struct table *tasks,
     table_add(t, NULL, "%s", rate_text(s->rate, text));
     table_add(t, NULL, "%s", s->fair ? "yes" : "-");
     queue_metrics_add(t, q->activity);
-    table_add(t, NULL, "%s", demand_text(c, q, text));
+    table_add(t, NULL, "%" PRIu64, q->demand);
     table_add(t, NULL, "%s", rate_text(s->rate_per_key, text));
     queue_metrics_tasks_add(tasks, q);
 }
 
 /* Adds the queues of both lists of @page, in the order of their names. */
-static void add_page(struct client *c, struct table *t, struct table *tasks,
+static void add_page(struct table *t, struct table *tasks,
                      const Chronos__V1__ListQueuesResponse *page) {
     for (size_t i = 0, k = 0; i < page->n_queues || k < page->n_idle_queues;) {
         const bool is_idle =
             i == page->n_queues || (k < page->n_idle_queues &&
                                     strcmp(page->idle_queues[k]->name, page->queues[i]->name) < 0);
 
-        add_row(c, t, tasks, is_idle ? page->idle_queues[k++] : page->queues[i++]);
+        add_row(t, tasks, is_idle ? page->idle_queues[k++] : page->queues[i++]);
     }
 }
 
@@ -542,7 +513,7 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
         if (common->output == CLI_JSON)
             cli_print_message(&res->base);
         else
-            add_page(c, &t, &tasks, res);
+            add_page(&t, &tasks, res);
     }
     if (pages.exit_code == 0 && common->output != CLI_JSON) {
         table_print(&t, stdout);

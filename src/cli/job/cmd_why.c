@@ -38,13 +38,10 @@ static void print(const Chronos__V1__ExplainResponse *res, uint32_t output) {
         cli_print_message(&res->base);
         return;
     }
-    /* A server older than 0.4.0 sends only the one-line text. */
-    print_line("", res->headline[0] != '\0' ? res->headline : res->text, "");
+    print_line("", res->headline, "");
     for (size_t i = 0; i < res->n_details; i++)
         print_line("  ", res->details[i], "");
-    if (res->command[0] != '\0') /* an older server sends no actions */
-        print_action(res->command_purpose, res->command);
-    for (size_t i = 1; i < res->n_actions; i++)
+    for (size_t i = 0; i < res->n_actions; i++)
         print_action(res->actions[i]->text, res->actions[i]->command);
 }
 

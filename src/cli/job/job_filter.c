@@ -145,36 +145,10 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
     return 0;
 }
 
-int job_filter_require(struct client *c, const char *command, uint32_t level, const char *what) {
-    struct client_error e;
-    uint32_t reached = 0;
-
-    if (client_feature_level(c, &reached, &e) != 0)
-        return cli_fail(command, &e);
-    if (reached >= level)
-        return 0;
-    e = (struct client_error){.code = RPC_FAILED_PRECONDITION};
-    (void) snprintf(e.message, sizeof(e.message),
-                    "some nodes are too old to filter by %s; upgrade them first", what);
-    return cli_fail(command, &e);
-}
-
 void job_filter_explain_empty(const struct job_filter *f) {
     if (f->cause && f->waiting.count == 0 && f->common.output == CLI_TABLE)
         fputs(
             "--cause selects open failures. For retrying jobs, add --waiting retrying to \"chronos "
             "job list\", \"run-now\" or \"cancel\".\n",
             stderr);
-}
-
-int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) {
-    if (req->n_waiting > 0)
-        return job_filter_require(c, "list", 6, "the reason for waiting");
-    if (req->input_matches[0])
-        return job_filter_require(c, "list", 5, "input");
-    if (req->error_contains[0] || req->cause[0] || req->open_failures || req->group_by_error)
-        return job_filter_require(c, "list", 5, "failure");
-    if (req->task[0])
-        return job_filter_require(c, "list", 4, "task");
-    return req->n_labels > 0 ? job_filter_require(c, "list", 2, "label") : 0;
 }

@@ -40,11 +40,3 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
 /* Returns the filters of @list as a FailureFilter in @arena. */
 Chronos__V1__FailureFilter *job_filter_of_list(const Chronos__V1__ListJobsRequest *list,
                                                struct arena *arena);
-/* Checks that the cluster has reached the feature @level, because an older node would ignore the
- * filter by @what. @command names the command in errors. Returns 0, or the exit code after printing
- * the error. */
-int job_filter_require(struct client *c, const char *command, uint32_t level,
-                       const char *what) _must_check_;
-/* Checks that all nodes support the filters in @req. Returns 0, or the exit code after printing the
- * error. */
-int job_filter_check(struct client *c, const Chronos__V1__ListJobsRequest *req) _must_check_;

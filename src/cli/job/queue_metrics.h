@@ -14,7 +14,7 @@
         "BLOCKED", TABLE_RIGHT, false                                                              \
     }
 
-/* Adds the cells for @a, which is NULL if the node is of an older release. */
+/* Adds the cells for @a, which may be NULL. */
 void queue_metrics_add(struct table *t, const Chronos__V1__Activity *a);
 /* Returns the number of failing tasks in @q that are not paused. */
 size_t queue_metrics_failing(const Chronos__V1__Queue *q);

@@ -2,7 +2,6 @@
 #include "cli/commands.h"
 #include "cli/call/field_options.h"
 #include "cli/notify/notify_test.h"
-#include "cli/call/job_level.h"
 #include "platform/crypto/sender_sign.h"
 
 #include <errno.h>
@@ -405,9 +404,6 @@ static int set_rule(const struct rule_values *v, const ProtobufCMessage *list) {
 
     if (r == 0)
         r = cli_call(c, "notify rule", list, &now);
-    if (r == 0 && v->queue) /* an older node would replace the cluster's rule */
-        r = job_level_require(c, "notify rule", SCHEMA_SET_NOTIFY_RULE_REQUEST_QUEUE_LEVEL,
-                              "--queue");
     if (r != 0)
         return r;
     if (now->rule && !v->queue)
@@ -418,11 +414,6 @@ static int set_rule(const struct rule_values *v, const ProtobufCMessage *list) {
     req.queue = (char *) (uintptr_t) (v->queue ? v->queue : "");
     req.rule = &rule;
     r = field_options_set(&notify_rule_table, o, &req.base, &arena);
-    if (r == 0 && req.rule && req.rule->n_output_to > 0)
-        r = job_level_require(c, "notify rule", SCHEMA_NOTIFY_RULE_OUTPUT_TO_LEVEL, "--output-to");
-    if (r == 0 && req.rule && req.rule->queue_alarms != 0)
-        r = job_level_require(c, "notify rule", SCHEMA_NOTIFY_RULE_QUEUE_ALARMS_LEVEL,
-                              "--queue-alarms");
     return r == 0 ? cli_call(c, "notify rule", &req.base, &res) : r;
 }
 

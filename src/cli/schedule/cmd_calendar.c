@@ -1,5 +1,4 @@
 /* `chronos calendar`: sets, shows, lists and deletes the calendars that schedules skip. */
-#include "cli/call/job_level.h"
 #include "cli/commands.h"
 #include "cli/must.h"
 #include "cli/schedule/cli_schedule.h"
@@ -76,7 +75,7 @@ static int read_file(const char *path, bool allow_empty, struct calendar_file *f
     message = text_lines((const char *) file->notes.data);
     for (char *rest = message, *note; (note = strsep(&rest, "\n")) && note[0];)
         fprintf(stderr, "%s: %s\n", shown, note);
-    /* A cancellation adds no day, but release 0.8.0 accepts it without --allow-empty. */
+    /* A cancellation adds no day on purpose. */
     return file->has_days || file->is_cancellation || allow_empty
                ? 0
                : cli_usage("%s: has no days; if that is intended, use --allow-empty", shown);
@@ -203,16 +202,14 @@ static void compare_with_stored(struct cli_common common, char *name,
 static int add(const struct cli_common *common, const Chronos__V1__Calendar *c) {
     Chronos__V1__AddCalendarDaysRequest req = CHRONOS__V1__ADD_CALENDAR_DAYS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CalendarResponse *res = NULL;
-    int r = job_level_connect_and_require(common, "calendar add", FSM_LOST_TICKS_LEVEL,
-                                          "additions to a calendar");
+    int r;
 
     req.name = c->name;
     req.weekdays = c->weekdays;
     req.n_weekdays = c->n_weekdays;
     req.days = c->days;
     req.n_days = c->n_days;
-    if (r == 0)
-        r = cli_request(common, "calendar add", &req.base, &res);
+    r = cli_request(common, "calendar add", &req.base, &res);
     if (r == 0 && common->output == CLI_TABLE && res->calendar)
         printf("%s has %zu new upcoming day%s, and now %u date%s%s%.10s\n", c->name, res->n_added,
                res->n_added == 1 ? "" : "s", res->calendar->day_count,
@@ -234,12 +231,7 @@ static int store(const struct set_values *v, const Chronos__V1__Calendar *c) {
     req.days = c->days;
     req.n_days = c->n_days;
     req.sharing = (Chronos__V1__CalendarSharing) v->sharing;
-    r = v->sharing == 0
-            ? 0
-            : job_level_connect_and_require(common, "calendar set",
-                                            SCHEMA_SET_CALENDAR_REQUEST_SHARING_LEVEL, "--sharing");
-    if (r == 0)
-        r = cli_request(common, "calendar set", &req.base, &res);
+    r = cli_request(common, "calendar set", &req.base, &res);
     if (r == 0)
         schedule_print_warnings(c->name, res->warnings, res->n_warnings);
     if (r != 0 || common->output == CLI_JSON)

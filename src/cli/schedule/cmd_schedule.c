@@ -4,7 +4,6 @@
 #include "cli/commands.h"
 #include "cli/call/field_options.h"
 #include "cli/job/cli_job.h"
-#include "cli/call/job_level.h"
 #include "cli/call/lost_report.h"
 #include "cli/call/pause_options.h"
 #include "cli/workflow/cli_workflow.h"
@@ -175,11 +174,6 @@ static int pause_each(struct pausing *p, char **names, size_t count) {
     r = field_options_check_labels(f.labels);
     if (r == 0)
         r = cli_connect(&p->v->common, &p->client);
-    if (r == 0 && p->v->drop_buffered)
-        r = job_level_require(p->client, "schedule pause",
-                              SCHEMA_PAUSE_SCHEDULE_REQUEST_DROP_BUFFERED_LEVEL, "--drop-buffered");
-    if (r == 0)
-        r = pause_options_require(p->client, "schedule pause", &p->v->end);
     if (r != 0) {
         p->client = client_free(p->client);
         return r;
@@ -368,12 +362,6 @@ static int send_trigger(const struct trigger_values *v,
 
     if (r == 0 && waits)
         r = check_followable(c, req->name, v->follow ? "--follow" : "--wait", &workflow);
-    if (r == 0 && (req->n_env > 0 || req->n_args > 0))
-        r = job_level_require(c, req->name, SCHEMA_TRIGGER_SCHEDULE_REQUEST_ENV_LEVEL,
-                              "variables and arguments for a single run");
-    if (r == 0 && req->n_params > 0)
-        r = job_level_require(c, req->name, SCHEMA_TRIGGER_SCHEDULE_REQUEST_PARAMS_LEVEL,
-                              "declared parameters");
     if (r != 0)
         return r;
     if (cli_try(c, &req->base, &reply, &e) != 0)

@@ -2,7 +2,6 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/call/job_host.h"
-#include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "cli/view/job_view.h"
 #include "lib/schedule/health.h"
@@ -72,7 +71,7 @@ static void add_run(const struct listing *l, struct table *t, const Chronos__V1_
 
     add_age(l, t, r ? r->ended_at_ms : 0);
     table_add(t, NULL, "%s", schedule_took_text(r, took));
-    add_age(l, t, schedule_last_success_ms(s));
+    add_age(l, t, s->last_success_ms);
     if (r && (r->worker_id[0] || r->step[0])) /* this job is one of several */
         (void) snprintf(job, sizeof(job), " (%.32s)", r->job_id);
     if (schedule_is_stalled(s))
@@ -204,9 +203,6 @@ static int run_list(void *values, _unused_ char **rest, _unused_ size_t rest_cou
         r = cli_time("next-before", l.v->next_before, /* ahead= */ true, &f.next_before_ms);
     if (r == 0)
         r = cli_connect(&l.v->common, &c);
-    if (r == 0 && f.search)
-        r = job_level_require(c, "schedule list", SCHEMA_LIST_SCHEDULES_REQUEST_SEARCH_LEVEL,
-                              "--search");
     if (r != 0)
         return r;
     table_init(&l.table, list_columns, ARRAY_LEN(list_columns));

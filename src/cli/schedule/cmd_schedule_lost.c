@@ -2,7 +2,6 @@
 #include "cli/schedule/cli_schedule.h"
 
 #include "cli/call/field_options.h"
-#include "cli/call/job_level.h"
 #include "cli/call/lost_report.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -135,9 +134,6 @@ static int run_ticks(void *values, char **rest, size_t rest_count) {
     if (!v->from)
         return cli_usage("--from is required; \"chronos schedule lost\" prints the whole command");
     worst = search(v, rest, rest_count, &c, &r);
-    if (worst == 0) /* an older node would run all ticks of the range */
-        worst = job_level_require(c, "schedule run-lost",
-                                  SCHEMA_BACKFILL_SCHEDULE_REQUEST_ONLY_LOST_LEVEL, "lost ticks");
     if (worst != 0)
         return worst;
     for (size_t i = 0; i < r.count && worst != EXIT_CODE_UNAVAILABLE; i++) {

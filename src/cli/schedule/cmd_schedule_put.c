@@ -198,7 +198,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     done = schedule_spec_changes(before, p->spec, &p->arena) ? "updated" : "unchanged";
-    if (masked_restore(p->spec->job, before->job, &why) != 0) /* older nodes do not check */
+    if (masked_restore(p->spec->job, before->job, &why) != 0)
         return cli_usage("%s: job.%s", rest[0], why.s);
     if (p->spec->n_steps > 0)
         p->spec->job = NULL;

@@ -1,7 +1,6 @@
 /* `chronos schedule set-completed` and `acknowledge`: corrections of a schedule's state. */
 #include "cli/schedule/cli_schedule.h"
 
-#include "cli/call/job_level.h"
 #include "core/fsm/fsm_limits.h"
 
 #include <inttypes.h>
@@ -13,13 +12,11 @@ struct state_values {
 };
 
 /* Sends @request about the schedule @name. Returns 0 or the exit code. */
-static int call(const struct state_values *v, const char *name, const char *feature,
-                const ProtobufCMessage *request, void *ret_reply) {
+static int call(const struct state_values *v, const char *name, const ProtobufCMessage *request,
+                void *ret_reply) {
     _cleanup_(client_freep) struct client *c = NULL;
-    int r = cli_connect(&v->common, &c);
+    const int r = cli_connect(&v->common, &c);
 
-    if (r == 0)
-        r = job_level_require(c, name, FSM_TICK_TOOLS_LEVEL, feature);
     return r != 0 ? r : cli_call(c, name, request, ret_reply);
 }
 
@@ -43,7 +40,7 @@ static int run_set(void *values, char **rest, size_t rest_count) {
     if (!v->clear &&
         text_parse_time(rest[1], cli_now_ms(), /* ahead= */ false, &req.tick_ms, &why) != 0)
         return cli_usage("TIME: %s", why.s);
-    r = call(v, req.name, "schedule set-completed", &req.base, &res);
+    r = call(v, req.name, &req.base, &res);
     if (r != 0)
         return r;
     schedule_print_warnings(req.name, res->warnings, res->n_warnings);
@@ -105,7 +102,7 @@ static int run_acknowledge(void *values, char **rest, _unused_ size_t rest_count
 
     req.name = rest[0];
     req.reason = (char *) (uintptr_t) (v->reason ? v->reason : ""); /* only read */
-    r = call(v, req.name, "schedule acknowledge", &req.base, &res);
+    r = call(v, req.name, &req.base, &res);
     if (r == 0 && res->open_failures > 0)
         r = dismiss_runs(v, req.name, &dismissed);
     if (r != 0)

@@ -1,7 +1,6 @@
 /* `chronos schedule history`, `missed` and `backfill`: ticks in tables. */
 #include "cli/schedule/cli_schedule.h"
 
-#include "cli/call/job_level.h"
 #include "lib/cron/zones.h"
 
 #include "chronos/generated/schema_limits.h"
@@ -128,8 +127,6 @@ const struct arg_command cmd_schedule_missed = {
 /* ---- backfill ---------------------------------------------------------------------------------
  */
 
-#define BACKFILL_KEY_LEVEL 2 /* nodes below this feature level do not look at the key */
-
 struct backfill_values {
     struct cli_common common;
     const char *key;
@@ -235,20 +232,6 @@ static void warn_of_zone(struct client *c, const struct backfill_values *v,
         req->name, found.s, res->schedule->spec->time_zone);
 }
 
-/* Whether every node that may take the call honours the key. Otherwise the request goes without
- * one, and so is sent only once. */
-static int keys_are_known(struct client *c, const char *what, bool *ret) {
-    Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *res = NULL;
-    int r;
-
-    ask.local_only = true;
-    r = cli_call(c, what, &ask.base, &res);
-    if (r == 0)
-        *ret = res->feature_level >= BACKFILL_KEY_LEVEL;
-    return r;
-}
-
 /* For another try the range must be the same, so it is told in full. */
 static int fail_backfill(const Chronos__V1__BackfillScheduleRequest *req,
                          const struct client_error *e) {
@@ -271,8 +254,6 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     char key[CLI_KEY_BYTES];
     _cleanup_(cli_reply_freep) Chronos__V1__BackfillScheduleResponse *reply = NULL;
     struct client_error e;
-    bool with_key = false;
-    uint32_t level;
     int r = parse_bound("from", v->from, &req.from_ms);
 
     if (r == 0)
@@ -285,19 +266,7 @@ static int run_backfill(void *values, char **rest, _unused_ size_t rest_count) {
     req.ignore_overlap = v->ignore_overlap;
     req.dry_run = v->dry_run;
     req.only_missed = v->only_missed;
-    if (v->only_missed) /* an older node would run all */
-        r = job_level_require(c, rest[0], SCHEMA_BACKFILL_SCHEDULE_REQUEST_ONLY_MISSED_LEVEL,
-                              "--only-missed");
-    if (r == 0 && v->key && client_feature_level(c, &level, &e) != 0) /* waits for a new cluster */
-        r = cli_fail(rest[0], &e);
-    if (r == 0 && !v->dry_run)
-        r = keys_are_known(c, rest[0], &with_key);
-    if (r != 0)
-        return r;
-    if (v->key && !with_key && !v->dry_run)
-        return cli_usage(
-            "--idempotency-key: some nodes are too old to support it; upgrade them first");
-    if (with_key)
+    if (!v->dry_run)
         req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
     if (cli_try(c, &req.base, &reply, &e) != 0)
         return fail_backfill(&req, &e);

@@ -5,7 +5,7 @@
 
 #include "chronos/v1/schedule_service.pb-c.h"
 
-/* Returns the node's assessment. For a node older than 0.4.0, derives it from the other fields. */
+/* Returns the node's assessment. */
 Chronos__V1__HealthReason schedule_health(const Chronos__V1__Schedule *s);
 /* Returns true if the last run failed, or if due runs do not happen. */
 bool schedule_is_broken(const Chronos__V1__Schedule *s);
@@ -34,8 +34,6 @@ bool schedule_run_is_unreported(const Chronos__V1__RunOutcome *r);
 const char *schedule_late_text(const Chronos__V1__RunOutcome *r, char *out, size_t bytes);
 /* Which promises were broken: ", began late, took long"; "" = none. @p may be NULL. */
 const char *schedule_broken_text(const Chronos__V1__Promises *p, char out[64]);
-/* Returns when a run of @s last completed, or 0 if no success is known. */
-int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s);
 /* Returns that time as text, or "none". */
 const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]);
 /* Print the fields of `get` that describe the problems of @s, and its runs. */

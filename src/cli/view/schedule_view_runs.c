@@ -18,20 +18,11 @@ bool schedule_run_is_only_long(const Chronos__V1__RunOutcome *r) {
 }
 
 Chronos__V1__HealthReason schedule_health(const Chronos__V1__Schedule *s) {
-    struct health_facts facts = {.cannot_fire = s->alarm[0] != '\0',
-                                 .failed = s->consecutive_failures > 0,
-                                 .too_long = s->n_late_runs > 0,
-                                 .missed = s->missed > 0};
-
-    if (s->health)
-        return s->health->reason;
-    for (size_t i = 0; i < s->n_late_runs; i++)
-        facts.late = facts.late || !schedule_run_is_only_long(s->late_runs[i]);
-    return health_reason(&facts);
+    return s->health->reason;
 }
 
 bool schedule_is_broken(const Chronos__V1__Schedule *s) {
-    return s->health ? s->health->failing_since_ms != 0 : s->consecutive_failures > 0;
+    return s->health->failing_since_ms != 0;
 }
 
 bool schedule_is_stalled(const Chronos__V1__Schedule *s) {
@@ -157,16 +148,8 @@ static void print_recent(const Chronos__V1__Schedule *s) {
                 s->usual_duration_ms > 0 ? text_elapsed(s->usual_duration_ms, usual) : "");
 }
 
-int64_t schedule_last_success_ms(const Chronos__V1__Schedule *s) {
-    int64_t at_ms = s->last_success_ms;
-
-    for (size_t i = 0; at_ms == 0 && i < s->n_recent_runs; i++) /* an older node does not set it */
-        at_ms = s->recent_runs[i]->state == STATE(COMPLETED) ? s->recent_runs[i]->ended_at_ms : 0;
-    return at_ms;
-}
-
 const char *schedule_last_success_text(const Chronos__V1__Schedule *s, char out[32]) {
-    return schedule_last_success_ms(s) != 0 ? text_time(schedule_last_success_ms(s), out) : "none";
+    return s->last_success_ms != 0 ? text_time(s->last_success_ms, out) : "none";
 }
 
 void schedule_print_problems(const Chronos__V1__Schedule *s) {

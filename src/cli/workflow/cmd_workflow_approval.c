@@ -1,7 +1,6 @@
 /* `chronos workflow approvals`, `review`, `approve` and `reject`. */
 #include "cli/workflow/cli_workflow.h"
 
-#include "cli/call/job_level.h"
 #include "cli/specfile/task_input.h"
 #include "cli/view/job_view.h"
 #include "core/fsm/fsm_limits.h"
@@ -45,8 +44,6 @@ static int run_list(void *values, char **rest, size_t rest_count) {
     const Chronos__V1__ListApprovalsResponse *res;
 
     pages.exit_code = cli_connect(common, &c);
-    if (pages.exit_code == 0)
-        pages.exit_code = job_level_require(c, "approvals", FSM_APPROVAL_LEVEL, "approval steps");
     pages.client = c;
     req.schedule = rest_count > 0 ? rest[0] : req.schedule;
     while ((res = cli_next_page(&pages)))

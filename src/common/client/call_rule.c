@@ -55,8 +55,8 @@ bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *
     return false;
 }
 
-/* If the response has a reason, the reason decides. A response without one comes from an older node
- * or from the transport, so only the status code is available. After a broken connection, the
+/* If the response has a reason, the reason decides. A response without one needs none, or comes
+ * from the transport, so only the status code is available. After a broken connection, the
  * request may or may not have been executed. */
 bool call_rule_nothing_done(const struct call_answer *a) {
     if (a->reason != RPC_REASON_NONE)
@@ -66,7 +66,7 @@ bool call_rule_nothing_done(const struct call_answer *a) {
     case RPC_NOT_FOUND:
     case RPC_ALREADY_EXISTS:
     case RPC_PERMISSION_DENIED:
-    /* The request was too large or, if there is a retry delay, an older node is overloaded. */
+    /* The request was too large. */
     case RPC_RESOURCE_EXHAUSTED:
     case RPC_FAILED_PRECONDITION:
     case RPC_ABORTED:

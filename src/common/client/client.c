@@ -2,6 +2,7 @@
 
 #include "base/address.h"
 #include "base/base64.h"
+#include "base/release.h"
 #include "common/client/call_rule.h"
 #include "base/exit_code.h"
 #include "common/client/login.h"
@@ -65,6 +66,7 @@ struct client {
     bool reports_absence;
     bool surveys_reads;
     bool noticed;           /* "waiting" was printed */
+    bool checks_release;    /* see client_check_release(); false once the check has passed */
     uint32_t feature_level; /* 0 = not asked yet */
 };
 
@@ -181,6 +183,10 @@ void client_report_absence(struct client *c, bool on) {
 
 void client_survey_reads(struct client *c) {
     c->surveys_reads = true;
+}
+
+void client_check_release(struct client *c) {
+    c->checks_release = true;
 }
 
 void client_follow_token(struct client *c) {
@@ -570,7 +576,7 @@ static bool survey(struct client *c, const char *path, struct bytes *request, st
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 
-int client_call(struct client *c, const char *path, const ProtobufCMessage *request,
+static int call(struct client *c, const char *path, const ProtobufCMessage *request,
                 const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret_reply,
                 struct client_error *reterr) {
     const struct call_rule *rule = call_rule_of(path);
@@ -594,16 +600,67 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
     return 0;
 }
 
-int client_feature_level(struct client *c, uint32_t *ret, struct client_error *reterr) {
+static int ask_version(struct client *c, ProtobufCMessage **ret_reply,
+                       struct client_error *reterr) {
     Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
+
+    ask.only_version = ask.local_only = ask.omit_workers = true;
+    return call(c, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
+                &chronos__v1__get_cluster_status_response__descriptor, ret_reply, reterr);
+}
+
+/* Returns 0, or an error if the status @m shows that the cluster is too old for @request. */
+static int judge_release(struct client *c, const ProtobufCMessage *m,
+                         const ProtobufCMessage *request, struct client_error *reterr) {
+    const Chronos__V1__GetClusterStatusResponse *s = (const void *) m;
+    const int order = strverscmp(s->version, RELEASE_MIN);
+    /* A later release rejects such a call itself, and names the members that it waits for. */
+    const bool is_held =
+        order == 0 && s->feature_level < FEATURE_LEVEL_MIN && !s->feature_level_pending;
+
+    if (order >= 0 && !is_held)
+        c->checks_release = false;
+    else if (order < 0 ||
+             (request->descriptor != &chronos__v1__get_cluster_status_request__descriptor &&
+              request->descriptor != &chronos__v1__finalize_upgrade_request__descriptor))
+        *reterr = (struct client_error){.code = RPC_FAILED_PRECONDITION,
+                                        .message = RELEASE_CLUSTER_TOO_OLD,
+                                        .shows_code = c->shows_codes};
+    return (int) reterr->code;
+}
+
+int client_call(struct client *c, const char *path, const ProtobufCMessage *request,
+                const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret_reply,
+                struct client_error *reterr) {
+    const bool is_status = reply == &chronos__v1__get_cluster_status_response__descriptor;
+    ProtobufCMessage *status = NULL;
+    int r;
+
+    if (!c->checks_release)
+        return call(c, path, request, reply, ret_reply, reterr);
+    r = is_status ? call(c, path, request, reply, &status, reterr)
+                  : ask_version(c, &status, reterr);
+    if (r == 0)
+        r = judge_release(c, status, request, reterr);
+    if (r == 0 && is_status) {
+        *ret_reply = status;
+        return 0;
+    }
+    if (status)
+        protobuf_c_message_free_unpacked(status, NULL);
+    /* The credentials of a worker cannot read the status, but may allow the call. */
+    if (!is_status && (r == 0 || r == RPC_PERMISSION_DENIED))
+        return call(c, path, request, reply, ret_reply, reterr);
+    return r;
+}
+
+int client_feature_level(struct client *c, uint32_t *ret, struct client_error *reterr) {
     struct mono deadline = mono_add_ms(now_mono(), c->timeout_ms);
 
-    ask.local_only = ask.omit_workers = true;
     while (c->feature_level == 0) {
         const Chronos__V1__GetClusterStatusResponse *res;
         ProtobufCMessage *reply = NULL;
-        int r = client_call(c, "/chronos.v1.ClusterService/GetClusterStatus", &ask.base,
-                            &chronos__v1__get_cluster_status_response__descriptor, &reply, reterr);
+        int r = ask_version(c, &reply, reterr);
 
         if (r != 0)
             return r;

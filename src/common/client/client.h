@@ -49,6 +49,9 @@ void client_report_absence(struct client *c, bool on);
  * always does. Such a request also asks the other nodes before it accepts that there is no leader.
  */
 void client_survey_reads(struct client *c);
+/* Makes the first call fail if the cluster is older than RELEASE_MIN, because its nodes would
+ * ignore the fields that they do not know. The check costs one round trip. */
+void client_check_release(struct client *c);
 /* Makes every later request use the current token of login_token(). */
 void client_follow_token(struct client *c);
 

@@ -14,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+/* A token's alarm starts this long before the expiry, but not before its last quarter. */
 #define WARN_MS_MAX (7LL * 24 * 3600 * 1000)
 #define LOOK_EACH_MS 1000
 /* The limit for each name, so that certificates cannot displace tokens. Further credentials get

@@ -54,9 +54,7 @@ static void iterate(struct replica *r) {
                   "period of their rate",
                   FSM_RATE_KEYS_MAX);
     if (drops_keys_early(r, /* automatic= */ false, FSM_IDEMPOTENCY_KEEP_MS, &max, age))
-        alarm_set(&k->alarm,
-                  ALARM_KEYS_FULL,
-                  "",
+        alarm_set(&k->alarm, ALARM_KEYS_FULL, "",
                   "idempotency keys last only %s instead of 24 hours, because the limit of %" PRIu64
                   " keys is reached",
                   age, max);

@@ -93,8 +93,8 @@ static void iterate(struct replica *r) {
     uint64_t seqs[ITEMS_MAX], plan = 0;
     size_t count = 0;
 
-    if (!w->looking || !replica_leads(r) ||
-        replica_wall_steps(r) || w->in_flight >= IN_FLIGHT_MAX ||
+    if (!w->looking || !replica_leads(r) || replica_wall_steps(r) ||
+        w->in_flight >= IN_FLIGHT_MAX ||
         ticks_of(r)->load_from != TICKS_LOADED) /* the ticker is still loading schedules */
         return;
     if (w->at == 0 && w->found && w->in_flight > 0)

@@ -141,10 +141,8 @@ static struct reporters choose_reporters(struct replica *r) {
 static void list_member(struct replica *r, uint64_t id, const struct reporters *reporters,
                         const struct alarm_sink *out) {
     const struct peer *p = peer_find(r, id);
-    struct section s = {.out = out,
-                        .node_id = id,
-                        .reporters = reporters,
-                        .is_down = !peer_is_alive(r, id)};
+    struct section s = {
+        .out = out, .node_id = id, .reporters = reporters, .is_down = !peer_is_alive(r, id)};
     struct alarm x;
 
     if (id == r->o.id)

@@ -112,7 +112,8 @@ static int check_unbound(struct replica *r, const struct replica_hello *h, struc
     return 0;
 }
 
-/* The rejection is not final, so that older nodes keep running for as long as they have a quorum. */
+/* The rejection is not final, so that older nodes keep running for as long as they have a quorum.
+ */
 static int check_release(struct replica *r, const struct replica_hello *h, struct errtext *reterr) {
     struct peer *p = peer_find(r, h->node_id);
     const bool is_too_old = !features_accept_release(r, h->version);
@@ -122,8 +123,8 @@ static int check_release(struct replica *r, const struct replica_hello *h, struc
     if (!is_too_old)
         return 0;
     return errtext_fail(reterr, ERR_FOREIGN,
-                        "node %llu runs release %.32s, but node %llu works only with "
-                        RELEASE_MIN " or later; stop all nodes, upgrade them, and start them",
+                        "node %llu runs release %.32s, but node %llu works only with " RELEASE_MIN
+                        " or later; stop all nodes, upgrade them, and start them",
                         (unsigned long long) h->node_id, h->version, (unsigned long long) r->o.id);
 }
 

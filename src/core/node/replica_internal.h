@@ -24,7 +24,7 @@
 #define ARENA_BYTES_MAX (64UL * 1024 * 1024)
 #define FORWARD_SEEN_MAX 16384
 #define PROPOSE_BATCH 128
-#define FORWARDED_MAX 4096   /* proposals a follower may have handed to a leader unanswered */
+#define FORWARDED_MAX 4096 /* proposals a follower may have handed to a leader unanswered */
 
 /* ---- proposals (proposals.c) -------------------------------------------------------------------
  *
@@ -224,7 +224,7 @@ struct pending_read {
     uint64_t context; /* 0 = not yet handed to raft */
     bool confirmed;
     bool skips_apply; /* see replica_confirm_leader() */
-    uint64_t index; /* confirmed: answer once applied */
+    uint64_t index;   /* confirmed: answer once applied */
     replica_read_fn done;
     void *arg;
 };
@@ -336,7 +336,7 @@ struct replica {
     uint64_t apply_target;
     uint64_t applied_term;
     bool was_leader;
-    bool led_work; /* as replica_is_leader() */
+    bool led_work;         /* as replica_is_leader() */
     struct arena rx_arena; /* the peer message being handled */
     uint64_t bad_messages; /* dropped from peers */
 };

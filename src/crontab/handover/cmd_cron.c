@@ -199,22 +199,11 @@ static int check(struct mirror *x) {
                 ? cli_error("cron enable: %s", why.s)
                 : cron_handover_check_clock("cron enable", before_ms, cluster_ms);
 
-    for (const struct import_entry *e = x->m.entries; e < x->m.entries + x->m.count; e++)
-        if (mirror_lacks_level(x, e->spec))
-            r = cli_error("cron enable: %s: " MIRROR_LACKS_LEVEL, e->place);
     x->problems.len = 0;
     mirror_find_disagreements(x, /* is_switch= */ true);
     if (x->problems.len > 0)
         r = cli_error("cron enable: migrated entries disagree with their schedules:\n%.*s",
                       (int) x->problems.len - 1, (const char *) x->problems.data);
-    if (x->users_missing && !x->cache.new_entry)
-        r = cli_error(
-            "cron enable: with an older release in the cluster, worker.users must allow the users "
-            "of the crontabs. Upgrade all nodes and this worker, or set this in "
-            "/etc/chronos/chronos.yaml, and run \"systemctl restart "
-            "chronos-worker\":\n\n"
-            "  worker:\n    users: \"*,root\"\n\n"
-            "Every admin token can then run any command as root on this host.");
     return r;
 }
 

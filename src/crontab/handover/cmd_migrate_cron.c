@@ -51,8 +51,6 @@ static int check_worker(struct import *m) {
     if (strcmp(w->state, "live") != 0)
         return cli_error(COMMAND ": worker %s is %s; see \"systemctl status chronos-worker\"",
                          w->id, w->state);
-    if (m->is_old)
-        return cli_error(COMMAND ": upgrade all nodes and this host's worker first");
     return import_users_allowed(m) ? 0 : EXIT_CODE_FAILED;
 }
 

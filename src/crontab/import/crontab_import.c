@@ -325,11 +325,13 @@ static void drop_boot_entries(struct import *m) {
     size_t kept = 0;
 
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
-        if (!cron_is_reboot(e->spec->cron[0]) || (e->spec->job->host[0] && !m->is_old))
+        if (!cron_is_reboot(e->spec->cron[0]) || e->spec->job->host[0])
             m->entries[kept++] = *e;
         else
-            fprintf(stderr, "%s: @reboot: the entry was skipped, because %s\n", e->place,
-                    m->is_old ? "it needs release 0.4.0" : "it needs a worker; use --worker ID");
+            fprintf(
+                stderr,
+                "%s: @reboot: the entry was skipped, because it needs a worker; use --worker ID\n",
+                e->place);
     }
     m->count = kept;
 }
@@ -337,8 +339,6 @@ static void drop_boot_entries(struct import *m) {
 static void complete_entries(struct import *m) {
     print_worker(m);
     for (struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
-        if (m->is_old)
-            e->spec->job->like_cron = e->spec->job->leave_running = false;
         if (e->stored)
             match_keep_overrides(m, e);
         set_worker(m, e->spec->job);
@@ -372,7 +372,7 @@ static const Chronos__V1__WorkerStatus *rejecting_worker(const struct import *m,
 
         if (job->host[0] && strcmp(job->host, w->id) != 0)
             continue;
-        if (allows(w, job->user) || (!w->host[0] && w->n_users == 0)) /* old nodes omit both */
+        if (allows(w, job->user))
             return NULL;
         found = w;
     }
@@ -431,27 +431,15 @@ static int check_empty_input(struct import *m) {
     return 0;
 }
 
-static int check_versions(struct import *m) {
+static void read_capabilities(struct import *m) {
     const Chronos__V1__WorkerStatus *w = import_worker(m);
-    struct client_error e;
-    uint32_t level = 0;
 
-    if (client_feature_level(m->client, &level, &e) != 0)
-        return cli_fail(m->command, &e);
-    m->is_old = level < FSM_CRON_LEVEL || (w && !w->host[0]);
-    m->has_sendmail = level >= FSM_HOSTS_LEVEL && w && w->has_mail;
-    if (m->count > 0 && m->is_old)
-        fprintf(stderr,
-                "The %s is older than release 0.4.0. The entries get no PAM session, their "
-                "background processes are killed, and their output is not mailed. Import again "
-                "after the upgrade.\n",
-                level < FSM_CRON_LEVEL ? "cluster" : "worker");
-    else if (m->count > 0 && w && !w->has_pam)
+    m->has_sendmail = w && w->has_mail;
+    if (m->count > 0 && w && !w->has_pam)
         fprintf(stderr,
                 "Worker %s does not run as root, so the entries get no PAM session: "
                 "/etc/environment, the default locale and limits.conf do not apply.\n",
                 w->id);
-    return 0;
 }
 
 /* Returns a key for detecting copies of a crontab entry. The key consists of the cron expression
@@ -507,10 +495,9 @@ int import_prepare(struct import *m) {
         r = job_hosts_fetch(&m->hosts, m->client);
     if (r == 0)
         r = choose_worker(m);
-    if (r == 0)
-        r = check_versions(m);
     if (r != 0)
         return r;
+    read_capabilities(m);
     complete_entries(m);
     warn_about_copies(m);
     import_warn_about_passwords(m);
@@ -542,8 +529,7 @@ static void find_changes(struct applying *a) {
     for (const struct import_entry *e = m->entries; e < m->entries + m->count; e++) {
         const bool is_renamed = e->stored && strcmp(e->stored->name, e->spec->name) != 0;
 
-        /* An old cluster cannot rename, so the schedule is replaced. */
-        if (!e->stored || (is_renamed && m->is_old))
+        if (!e->stored)
             continue;
         (void) bytesmap_del(&a->doomed, slice_of_text(e->stored->name));
         if (is_renamed)

@@ -70,10 +70,8 @@ struct import {
     const char *installation;
     struct job_hosts hosts;
     const char *worker; /* the id of the worker that runs new entries; NULL = any */
-    /* The cluster or the worker is too old for like_cron, @reboot and the output event. */
-    bool is_old;
-    bool has_repeats;  /* see crontab_without_repeats() */
-    bool has_sendmail; /* the cluster and the worker support JobSpec.mail_to */
+    bool has_repeats;   /* see crontab_without_repeats() */
+    bool has_sendmail;  /* the worker supports JobSpec.mail_to */
 };
 
 /* Initializes @m. Call import_done() even if this fails. */

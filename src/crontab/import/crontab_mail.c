@@ -148,21 +148,20 @@ static void add(struct receivers *r, Chronos__V1__ScheduleSpec *spec, const char
 static Chronos__V1__NotifyRule rule_of(struct receivers *r, const Chronos__V1__ScheduleSpec *spec) {
     Chronos__V1__ScheduleSpec fresh = CHRONOS__V1__SCHEDULE_SPEC__INIT;
     const char *rest = crontab_recipients(spec), *word;
-    const bool sends_output = !r->m->is_old;
 
     fresh.name = spec->name;
     while ((word = next_word(&rest, &r->m->arena))) {
         const bool is_address = strchr(word, '@');
-        const char *addresses = is_address ? word : sends_output ? addresses_of(r, word) : "";
+        const char *addresses = is_address ? word : addresses_of(r, word);
 
         /* Without a mail server, a notifier that the crontab did not ask for would only fail. */
-        if (addresses[0] && sends_output && !r->there->has_mail_server) {
+        if (addresses[0] && !r->there->has_mail_server) {
             r->io->lacks_server = true;
             addresses = is_address ? addresses : "";
         }
         if (is_address)
             add(r, &fresh, "notify_to", word);
-        while (sends_output && (word = next_word(&addresses, &r->m->arena)))
+        while ((word = next_word(&addresses, &r->m->arena)))
             add(r, &fresh, "notify_output_to", word);
     }
     return fresh.notify ? *fresh.notify : (Chronos__V1__NotifyRule) CHRONOS__V1__NOTIFY_RULE__INIT;
@@ -197,11 +196,9 @@ static void take(struct receivers *r, const struct import_entry *e) {
 /* Fetches the existing notifiers. Returns false after printing the error. */
 static bool fetch(struct receivers *r) {
     Chronos__V1__ListNotifiersRequest req = CHRONOS__V1__LIST_NOTIFIERS_REQUEST__INIT;
-    struct client_error e = {.message = "some nodes are too old to support notifications"};
-    uint32_t level = 0;
+    struct client_error e;
 
-    if (client_feature_level(r->m->client, &level, &e) == 0 && level >= FSM_NOTICES_LEVEL &&
-        cli_try(r->m->client, &req.base, &r->there, &e) == 0)
+    if (cli_try(r->m->client, &req.base, &r->there, &e) == 0)
         return true;
     fprintf(stderr,
             "chronos: MAILTO: could not set up email, so notification settings are unchanged: %s\n",

@@ -1,7 +1,7 @@
 /* Converts the recipients of cron's mail, which are MAILTO or else the entry's user.
  *
  * Normally the job's host mails the output, and the recipients become JobSpec.mail_to. With
- * --mail-domain, for workers before release 0.5.0, or for an address in MAILTO on a host without
+ * --mail-domain, without a worker, or for an address in MAILTO on a host without
  * sendmail, the cluster mails it: each address then maps to an email notifier that receives the
  * output event. An address that MAILTO names in full then also receives the schedule's failures.
  * Thread: the caller's. */

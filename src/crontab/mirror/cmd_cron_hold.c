@@ -22,9 +22,7 @@ static int hold(_unused_ struct mirror *x, const struct cron_values *v) {
     if (worker_dir_cron_mode(v->data_dir) != CRON_MODE_MIRROR)
         return cli_error("cron hold: Chronos does not run the crontabs of this host");
     if (access(worker_dir_cron_path(v->data_dir, "claim", path), F_OK) < 0)
-        return cli_error(
-            "cron hold: the worker has no entries, or is of an older release; "
-            "restart it after an upgrade");
+        return cli_error("cron hold: the worker has no entries");
     (void) snprintf(text, sizeof(text), "%lld\nRemove this file with \"chronos cron release\".\n",
                     (long long) cli_now_ms());
     r = worker_dir_is_held() ? 0 : files_replace(CRON_HELD_FILE, text);

@@ -31,9 +31,7 @@ struct mirror {
     int lock_fd;              /* owned; -1 unless the pass holds the lock */
     struct buf problems;      /* one on each line, with the file and the line number */
     struct buf lost;          /* the problems that keep an entry of cron from running */
-    uint32_t feature_level;   /* of the cluster; 0 if it is unknown or below 7 */
     struct errtext rejection; /* the first entry that the cluster has rejected, or "" */
-    bool users_missing;       /* worker.users lacks the user of an entry that needs it */
     bool is_disconnected;     /* mirror_list() has failed because the worker knows no node yet */
     bool lacks_notifier;      /* the cluster has none */
     bool ignores_rename;      /* an earlier host name does not make a schedule out of date */
@@ -92,9 +90,6 @@ enum mirror_action mirror_action_of(const struct import_entry *e);
 struct schedule_list mirror_removed(struct mirror *x);
 /* Checks that the host's entries could run, and stores the cluster's time in *ret_ms. */
 int mirror_check(struct mirror *x, int64_t *ret_ms, struct errtext *reterr) _must_check_;
-/* Returns true if a node might store @spec without its day_match, and run it on other days. */
-bool mirror_lacks_level(const struct mirror *x, const Chronos__V1__ScheduleSpec *spec);
-#define MIRROR_LACKS_LEVEL "these days need feature level 7; upgrade all nodes and finalize"
 /* Applies the differences. An entry that the cluster rejects is added to x->problems. Migrated
  * lines are skipped unless @with_migrated is true. */
 int mirror_apply(struct mirror *x, bool with_migrated, struct errtext *reterr) _must_check_;

@@ -69,9 +69,8 @@ int mirror_init(struct mirror *x, const char *dir, struct errtext *reterr) {
         return errtext_fail(
             reterr, 1,
             "%.200s/connection: %s. To set up this host, run \"chronos cron enable\" or see "
-            "\"chronos setup --help\". Otherwise, this needs a worker of release 0.5.0 "
-            "or later "
-            "that runs as root; name its directory with --data-dir",
+            "\"chronos setup --help\". Otherwise, this needs a worker that runs as root; name its "
+            "directory with --data-dir",
             dir, err_name(r));
     chronos__v1__cron_host__init(&x->host);
     x->host.worker_id = x->worker.id;

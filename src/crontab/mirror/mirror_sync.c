@@ -27,8 +27,7 @@ static int fail(const struct client_error *e, struct errtext *reterr) {
                             "nodes is running and reachable",
                             e->message);
     return errtext_fail(
-        reterr, 1, "%.400s%s",
-        e->code == RPC_UNIMPLEMENTED ? "upgrade all nodes first" : e->message,
+        reterr, 1, "%.400s%s", e->message,
         e->reason == RPC_REASON_UNSENT ? "; see \"systemctl status chronos\" on the node" : "");
 }
 
@@ -116,26 +115,20 @@ static Chronos__V1__Schedule *trim(struct mirror *x, const Chronos__V1__Schedule
     return must_have(arena_memdup(&x->m.arena, &t, sizeof(t)));
 }
 
-/* An older node may reject the request. It does not let hosts start entries anyway. */
 static int read_new_entry(struct mirror *x, struct errtext *reterr) {
     Chronos__V1__CheckCronHostRequest req = CHRONOS__V1__CHECK_CRON_HOST_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__CheckCronHostResponse *res = NULL;
     struct client_error e;
-    bool is_old;
 
     req.host = &x->host;
     req.allow_held = true;
-    if (call(x, &req.base, &res, &e) == 0) {
-        x->cache.new_entry = copy_start(x, res->new_entry);
-        x->feature_level = res->feature_level;
-        x->lacks_notifier = res->lacks_notifier;
-        return 0;
+    if (call(x, &req.base, &res, &e) != 0) {
+        x->cache.new_entry = NULL;
+        return fail(&e, reterr);
     }
-    is_old = e.code == RPC_FAILED_PRECONDITION || e.code == RPC_INVALID_ARGUMENT;
-    for (size_t i = 0; i < x->cache.n_schedules; i++)
-        is_old = is_old && !x->cache.schedules[i]->cron_start;
-    x->cache.new_entry = NULL;
-    return is_old ? 0 : fail(&e, reterr);
+    x->cache.new_entry = copy_start(x, res->new_entry);
+    x->lacks_notifier = res->lacks_notifier;
+    return 0;
 }
 
 int mirror_list(struct mirror *x, struct errtext *reterr) {
@@ -216,9 +209,8 @@ static void check_user(struct mirror *x, const struct import_entry *e) {
     problem = must_have(arena_printf(
         &x->m.arena, "the worker may not run jobs as %.64s; add that user to worker.users\n",
         spec->job->user));
-    if (!x->users_missing || !memmem(x->problems.data, x->problems.len, problem, strlen(problem)))
+    if (!memmem(x->problems.data, x->problems.len, problem, strlen(problem)))
         must_print(&x->problems, "%s: %s", e->place, problem);
-    x->users_missing = true;
 }
 
 void mirror_compare(struct mirror *x) {
@@ -317,21 +309,12 @@ static char *next_name(struct mirror *x, const struct import_entry *e, const cha
                                                 number > NUMBERS_TRIED ? 6 : 0, digest, number));
 }
 
-bool mirror_lacks_level(const struct mirror *x, const Chronos__V1__ScheduleSpec *spec) {
-    return cron_entry_sets_day_match(spec) && x->feature_level < CRON_ENTRY_DAYS_LEVEL;
-}
-
 /* Names are unique in the cluster, and the host knows only those of its own schedules. */
 static int put(struct mirror *x, const struct import_entry *e, struct client_error *reterr) {
     const char *old = e->stored ? e->stored->name : "", *wanted = e->spec->name;
     const char *what = e->stored ? "updated" : "created";
     int r;
 
-    if (mirror_lacks_level(x, e->spec)) {
-        *reterr =
-            (struct client_error){.code = RPC_FAILED_PRECONDITION, .message = MIRROR_LACKS_LEVEL};
-        return RPC_FAILED_PRECONDITION;
-    }
     r = change(x, CHANGE(PUT), old, e->spec, what, reterr);
     if (r == RPC_ALREADY_EXISTS && e->named)
         import_set_label(&x->m, e->spec, IMPORT_NAME_LABEL, wanted);

@@ -171,7 +171,7 @@ const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e)
     const Chronos__Internal__V1__HostEntry *line = mirror_line(x, e);
 
     if (!line->start)
-        return x->cache.new_entry ? "a pending takeover" : "an older release";
+        return "a pending takeover";
     return line->start->needs_cluster[0] ? line->start->needs_cluster
                                          : cron_entry_needs_cluster(line->spec);
 }

@@ -1,5 +1,5 @@
 /* The verdict on health, and its causes (ADR-0101). A node derives the cluster status and the
- * metrics from it. The CLI derives one only for an older node. Pure. Thread: any. */
+ * metrics from it. Pure. Thread: any. */
 #pragma once
 
 #include "lib/diagnosis/alarm.h"

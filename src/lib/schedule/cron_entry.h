@@ -11,7 +11,6 @@
 #define CRONTAB_MAILTO_LABEL "crontab.mailto"
 /* Marks a schedule whose day_match comes from its entry, and is not an override. */
 #define CRONTAB_DAYS_LABEL "crontab.day_match"
-#define CRON_ENTRY_DAYS_LEVEL 7 /* from this feature level on, every node obeys that label */
 /* The origin of an entry. Schedules that releases before 0.3.0 imported lack these two. */
 #define CRONTAB_HOST_LABEL "crontab.host"
 #define CRONTAB_FILE_LABEL "crontab.file"

@@ -42,10 +42,6 @@ Chronos__V1__ScheduleOwner schedule_owner_derive(const Chronos__V1__ScheduleSpec
     return o;
 }
 
-Chronos__V1__ScheduleOwner schedule_owner_of(const Chronos__V1__Schedule *s) {
-    return s->owner ? *s->owner : schedule_owner_derive(s->spec);
-}
-
 bool schedule_owner_is_mark(const char *key) {
     return strstr(key, CRONTAB_LABEL_PREFIX) == key || strcmp(key, APP_LABEL) == 0 ||
            strcmp(key, SDK_LABEL) == 0 || strcmp(key, PROGRAM_LABEL) == 0 ||

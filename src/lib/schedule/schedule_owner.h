@@ -16,8 +16,6 @@
 
 /* Returns the owner of @spec, without its labels. The strings are borrowed from @spec. */
 Chronos__V1__ScheduleOwner schedule_owner_derive(const Chronos__V1__ScheduleSpec *spec);
-/* Returns the owner that the node reported for @s. Derives it if the node is too old for that. */
-Chronos__V1__ScheduleOwner schedule_owner_of(const Chronos__V1__Schedule *s);
 /* Returns true if the label @key marks a schedule as belonging to some owner. */
 bool schedule_owner_is_mark(const char *key);
 /* Returns true if @source names a file or a --source. */

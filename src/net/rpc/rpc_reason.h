@@ -18,7 +18,7 @@
 #define RPC_FIELD_BYTES_MAX 200
 
 enum rpc_reason {
-    RPC_REASON_NONE,        /* no detail is needed, or the node is too old to send one */
+    RPC_REASON_NONE,        /* no detail is needed */
     RPC_REASON_BUSY,        /* too many requests are pending */
     RPC_REASON_DISK_FULL,   /* not enough disk space */
     RPC_REASON_NO_MEMORY,   /* no memory for the request or the response */

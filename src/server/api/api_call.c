@@ -1,6 +1,7 @@
 #include "server/api/api_call.h"
 
 #include "server/api/access/client_certificates.h"
+#include "lib/diagnosis/alarm.h"
 #include "server/api/access/access.h"
 #include "server/api/api_impl.h"
 #include "server/api/access/audit.h"

@@ -3,29 +3,15 @@
 
 #include "lib/cron/civil.h"
 #include "server/api/api_impl.h"
-#include "server/api/validate/validate_job.h"
 
-#define RULE(x) CHRONOS__V1__LONGER_PAUSE_RULE__LONGER_PAUSE_RULE_##x
+bool timed_pause_check(struct api_call *call, int64_t until_ms) {
+    return until_ms == 0 || until_ms > replica_wall(call->api->replica).ms ||
+           api_fail(call, RPC_INVALID_ARGUMENT,
+                    "until_ms: must be in the future, or 0 to pause until resumed");
+}
 
-enum timed_pause_plan timed_pause_plan(struct api_call *call, int64_t until_ms,
-                                       Chronos__V1__LongerPauseRule rule) {
-    const struct api *a = call->api;
-
-    if (until_ms != 0 && until_ms <= replica_wall(a->replica).ms) {
-        api_fail(call, RPC_INVALID_ARGUMENT,
-                 "until_ms: must be in the future, or 0 to pause until resumed");
-        return TIMED_PAUSE_RETURN;
-    }
-    if (until_ms == 0 || rule == RULE(SHORTEN))
-        return TIMED_PAUSE_REPLACE;
-    if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_KEEP_PAUSE_LEVEL)
-        return TIMED_PAUSE_KEEP;
-    if (rule == RULE(UNSPECIFIED))
-        return api_look_again(call) ? TIMED_PAUSE_RETURN : TIMED_PAUSE_CHECK;
-    if (!api_await_level(call))
-        api_fail(call, RPC_FAILED_PRECONDITION,
-                 "if_longer: LONGER_PAUSE_RULE_KEEP is " VALIDATE_TOO_NEW);
-    return TIMED_PAUSE_RETURN;
+bool timed_pause_keeps_longer(int64_t until_ms, Chronos__V1__LongerPauseRule rule) {
+    return until_ms != 0 && rule != CHRONOS__V1__LONGER_PAUSE_RULE__LONGER_PAUSE_RULE_SHORTEN;
 }
 
 Chronos__V1__LongerPause *timed_pause_report(const char *name, int64_t until_ms,

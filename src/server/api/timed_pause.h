@@ -6,19 +6,10 @@
 
 #include "chronos/v1/pause.pb-c.h"
 
-enum timed_pause_plan {
-    TIMED_PAUSE_RETURN,  /* the call has failed, or will be restarted */
-    TIMED_PAUSE_REPLACE, /* propose the pause without keep_longer */
-    TIMED_PAUSE_KEEP,    /* propose it with keep_longer */
-    /* The feature level lacks keep_longer. The local state includes all earlier writes, and the
-     * handler must look for a longer pause there. If another pause is committed between that check
-     * and the proposal, the response reports that it was shortened. */
-    TIMED_PAUSE_CHECK,
-};
-
-/* Validates the end @until_ms of a pause, and applies the request's @rule. */
-enum timed_pause_plan timed_pause_plan(struct api_call *call, int64_t until_ms,
-                                       Chronos__V1__LongerPauseRule rule) _must_check_;
+/* Fails the call and returns false unless @until_ms is 0 or in the future. */
+bool timed_pause_check(struct api_call *call, int64_t until_ms) _must_check_;
+/* Returns true if a pause until @until_ms must leave a longer pause in force. */
+bool timed_pause_keeps_longer(int64_t until_ms, Chronos__V1__LongerPauseRule rule);
 
 struct timed_pause_report {
     Chronos__V1__LongerPause message;

@@ -24,10 +24,11 @@ void checker_init(struct checker *c) {
 }
 
 void checker_done(struct checker *c) {
-    struct u64map *maps[] = {&c->leader_of_term, &c->votes,     &c->digests,      &c->entry_content,
-                             &c->entry_chain,    &c->contested, &c->unrepeatable, &c->applied_at,
-                             &c->events_hash,    &c->started,   &c->candidates,   &c->job_state,
-                             &c->voters,         &c->configs,   &c->declarations};
+    struct u64map *maps[] = {
+        &c->leader_of_term, &c->votes,       &c->digests,      &c->entry_content,
+        &c->entry_chain,    &c->contested,   &c->unrepeatable, &c->old_terms,
+        &c->applied_at,     &c->events_hash, &c->started,      &c->candidates,
+        &c->job_state,      &c->voters,      &c->configs,      &c->declarations};
     struct u64map_slot *s;
     size_t pos = 0;
 
@@ -493,6 +494,8 @@ void checker_node(struct world *w, struct sim_node *n) {
 
     if (w->failed)
         return;
+    if (raft_role(r) == RAFT_LEADER && n->feature_max < FEATURE_LEVEL_MIN)
+        (void) checker_remember(w, &w->checker.old_terms, raft_term(r), 1);
     check_monotonic(w, n);
     check_disk_stall(w, n);
     check_log(w, n);

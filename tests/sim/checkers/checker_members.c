@@ -189,6 +189,9 @@ void checker_hello(struct world *w, struct sim_node *n, const struct sim_node *o
 
     if (rc == 0 && known && known->removed)
         sim_fail(w, "node %u lets node %u in, which was removed", n->slot + 1, other->slot + 1);
+    if (rc == 0 && n->feature_max >= FEATURE_LEVEL_MIN && other->feature_max < FEATURE_LEVEL_MIN)
+        sim_fail(w, "node %u lets node %u in, whose release is too old", n->slot + 1,
+                 other->slot + 1);
     if (rc == 0 && other_disk)
         sim_fail(w, "node %u lets node %u in with another disk than its own", n->slot + 1,
                  other->slot + 1);

@@ -138,12 +138,15 @@ static bool was_accepted(const struct job_model *m, uint64_t index) {
     return o->results == 0;
 }
 
-/* Work may run under the rules of feature level 1 only in a cluster that has older members. */
-static void check_formed(struct world *w, const Chronos__Internal__V1__LogCommand *c) {
-    if (w->checker.model->jobs->level == 1 && !w->rolling &&
-        (c->body_case == SIM_BODY(SUBMIT_JOB) || c->body_case == SIM_BODY(PUT_SCHEDULE) ||
-         c->body_case == SIM_BODY(REGISTER_WORKER)))
-        sim_fail(w, "a new cluster accepts work before it has raised its feature level");
+/* Below FEATURE_LEVEL_MIN, today's program adds only what the rise of the level needs. */
+static void check_working(struct world *w, const Chronos__Internal__V1__LogCommand *c,
+                          uint64_t term) {
+    const uint32_t level = w->checker.model->jobs->level;
+
+    if (level < FEATURE_LEVEL_MIN && !u64map_get(&w->checker.old_terms, term) &&
+        c->body_case != SIM_BODY(SET_NODE) && c->body_case != SIM_BODY(STEP_CLOCK) &&
+        c->body_case != SIM_BODY(SET_FEATURE_LEVEL) && c->body_case != SIM_BODY(SET_FIRST_LEVEL))
+        sim_fail(w, "the cluster does work at feature level %u", level);
 }
 
 /* R28: a forwarded proposal is applied at most once, unless it is REPLICA_RETRY_SAFE. */
@@ -179,7 +182,7 @@ static void advance(struct world *w) {
         if (b && !command)
             sim_fail(w, "entry %llu: malformed command", (unsigned long long) index);
         if (command) {
-            check_formed(w, command);
+            check_working(w, command, term);
             check_once(w, get_le64(b->data + 8), index);
         }
         w->checker.schedules->term = term;

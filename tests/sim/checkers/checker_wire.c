@@ -226,7 +226,7 @@ static void sent_raft(struct world *w, struct sim_node *n, const wire_message *m
         sent_snapshot_answer(w, n, m);
 }
 
-/* R28: notes the proposals that may be applied only once. An older leader would ignore a fence. */
+/* R28: notes the proposals that may be applied only once. */
 static void sent_proposal(struct world *w, struct sim_node *n,
                           const Chronos__Internal__V1__ForwardProposal *m) {
     const struct proposal *p = u64map_get(&n->replica->proposals.by_origin, m->id);
@@ -234,8 +234,6 @@ static void sent_proposal(struct world *w, struct sim_node *n,
     sim_count(w, m->attempt > 1 ? SIM_STAT_FORWARDED_AGAIN : SIM_STAT_FORWARDED);
     if (p && !(p->flags & REPLICA_RETRY_SAFE))
         (void) checker_remember(w, &w->checker.unrepeatable, m->id, 1);
-    if (m->term != 0 && fsm_feature_level(replica_fsm(n->replica)) < FORWARD_TERM_LEVEL)
-        sim_fail(w, "node %u relies on a fence below its feature level", n->slot + 1);
 }
 
 bool checker_sent(struct world *w, struct sim_node *n, struct slice payload) {

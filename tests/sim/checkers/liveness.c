@@ -226,8 +226,11 @@ void liveness_heal(struct world *w) {
     sim_trace(w, "healing after %llu events", (unsigned long long) w->result->events);
     w->healing = true;
     w->healed_seq = w->checker.model->jobs->next_seq;
+    faults_upgrade_all(w);
     liveness_end_faults(w);
-    if (!w->failed && rng_chance(&w->rng, CORE_PERMILLE))
+    /* Until the level has risen, progress needs every member. */
+    if (!w->failed && rng_chance(&w->rng, CORE_PERMILLE) &&
+        (!w->has_replaced_all || w->checker.model->jobs->level >= FEATURE_LEVEL_MIN))
         break_for_good(w);
 }
 

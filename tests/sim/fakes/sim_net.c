@@ -121,8 +121,11 @@ void sim_net_on_down(struct world *w, const struct sim_event *e) {
 /* What @n says when it connects or is connected to. */
 static struct replica_hello hello_of(struct sim_node *n, char address[SIM_ADDRESS_BYTES]) {
     sim_net_address(n, address);
-    return (struct replica_hello){
-        .node_id = n->slot + 1, .peer_address = address, .client_address = address, .disk = {0}};
+    return (struct replica_hello){.node_id = n->slot + 1,
+                                  .version = n->version,
+                                  .peer_address = address,
+                                  .client_address = address,
+                                  .disk = {0}};
 }
 
 /* Does @n let @other in? A refusal for good ends the other. */

@@ -23,8 +23,8 @@ static bool has_fault(const struct sim_poller *p, uint32_t permille) {
 }
 
 static bool accepts_calls(const struct world *w, const struct sim_node *n) {
-    return n->up && !n->paused && n->joined && !n->broken && sim_level(n) >= FSM_TASKS_LEVEL &&
-           (!w->healing || sim_world_counts(w, n));
+    return n->up && !n->paused && n->joined && !n->broken && replica_is_working(n->replica) &&
+           sim_level(n) >= FSM_TASKS_LEVEL && (!w->healing || sim_world_counts(w, n));
 }
 
 static void restart(struct sim_poller *p) {

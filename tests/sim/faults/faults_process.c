@@ -7,13 +7,14 @@
  * Thread: one. */
 #include "sim/sim_internal.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
 #define WRITES_BOTH_ONE_IN 16
 #define WRITE_BACK_ONE_IN 32
 #define CRASH_WORLDS_PERMILLE 250
 #define ROLLING_WORLDS_PERMILLE 250
-#define OLDEST_LEVEL 3       /* of a release from which a rolling upgrade is supported */
+#define OLDEST_LEVEL 3
 #define UPGRADE_PERMILLE 600 /* of the starts of an old node */
 
 void faults_process_draw(struct world *w) {
@@ -22,7 +23,8 @@ void faults_process_draw(struct world *w) {
     w->rolling = rng_chance(&w->rng, ROLLING_WORLDS_PERMILLE);
     w->first_level = FSM_FEATURE_LEVEL_MAX - (uint32_t) rng_range(&w->rng, 1, 2);
     if (w->o.seed % 8 == 0)
-        w->first_level = OLDEST_LEVEL;
+        w->first_level =
+            OLDEST_LEVEL + (uint32_t) (w->o.seed / 8 % (FEATURE_LEVEL_MIN - OLDEST_LEVEL));
 }
 
 /* ---- crashes --------------------------------------------------------------------------------- */
@@ -73,6 +75,8 @@ void faults_after(struct world *w, const struct sim_event *e) {
     struct sim_node *n = node_of(w, e);
     uint64_t one_in = w->crash_one_in;
 
+    if (w->upgrade_at != 0 && w->now_ns >= w->upgrade_at)
+        faults_upgrade_all(w);
     if (n && n->up)
         pause_write_back(w, n);
     if (one_in > 0 && n && n->up && fsm_write_back_is_paused(replica_fsm(n->replica)))
@@ -221,20 +225,46 @@ void faults_pause_killed(struct sim_node *n) {
 
 /* Members of the first configuration begin with the older program and are upgraded one by one when
  * they start again. Who comes later has the newer one. */
+static uint32_t draw_program(struct sim_node *n) {
+    struct world *w = n->world;
+
+    if (!w->rolling || n->fresh || n->wiped || w->has_replaced_all)
+        return FSM_FEATURE_LEVEL_MAX;
+    if (n->life <= 1)
+        return w->first_level;
+    return sim_faultless(w) || rng_chance(&w->rng, UPGRADE_PERMILLE) ? FSM_FEATURE_LEVEL_MAX
+                                                                     : n->feature_max;
+}
+
+/* An older program is today's code with a lower maximum level. Below FEATURE_LEVEL_MIN, the two
+ * cannot be peers, so the operator replaces the remaining ones soon after the first. */
 uint32_t faults_feature_max(struct sim_node *n) {
     struct world *w = n->world;
-    uint32_t newest = FSM_FEATURE_LEVEL_MAX;
+    const uint32_t level = draw_program(n);
 
-    if (!w->rolling || n->fresh || n->wiped)
-        return n->feature_max = newest;
-    if (n->life <= 1) {
-        n->feature_max = w->first_level;
-    } else if (sim_faultless(w) || rng_chance(&w->rng, UPGRADE_PERMILLE)) {
-        if (n->feature_max != newest)
-            sim_count(w, SIM_STAT_NODES_UPGRADED);
-        n->feature_max = newest;
+    if (n->feature_max != 0 && level > n->feature_max)
+        sim_count(w, SIM_STAT_NODES_UPGRADED);
+    if (w->rolling && w->first_level < FEATURE_LEVEL_MIN && level > w->first_level &&
+        w->upgrade_at == 0 && !w->has_replaced_all)
+        w->upgrade_at = w->now_ns + rng_range(&w->rng, 1, 2 * NS_PER_S);
+    (void) snprintf(n->version, sizeof(n->version), "0.%u.0", level);
+    return n->feature_max = level;
+}
+
+void faults_upgrade_all(struct world *w) {
+    if (!w->rolling || w->first_level >= FEATURE_LEVEL_MIN || w->has_replaced_all)
+        return;
+    sim_trace(w, "all nodes are upgraded");
+    sim_count(w, SIM_STAT_OFFLINE_UPGRADES);
+    w->upgrade_at = 0;
+    w->has_replaced_all = true;
+    for (struct sim_node *n = w->nodes; n < w->nodes + w->nodes_count; n++) {
+        if (!n->up || n->feature_max >= FEATURE_LEVEL_MIN)
+            continue;
+        sim_node_crash(n, /* power_cut= */ false);
+        sim_push(w, rng_range(&w->rng, 1, NS_PER_S / 2), SIM_NODE_RESTART, n->slot, 0, n->life,
+                 NULL);
     }
-    return n->feature_max;
 }
 
 bool faults_upgrade_late_founder(struct sim_node *n) {

@@ -172,8 +172,7 @@ static int propose(struct poll *p, int rc, struct bytes *command, replica_propos
 }
 
 static struct reporter reporter_of(const struct poll *p) {
-    return (struct reporter){.incarnation = p->cursor.incarnation,
-                             .runs_tasks = true};
+    return (struct reporter){.incarnation = p->cursor.incarnation, .runs_tasks = true};
 }
 
 /* The reports of one log entry. */

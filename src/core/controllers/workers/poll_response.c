@@ -272,7 +272,8 @@ static bool is_stale(const struct poll *p, const struct fsm_worker *w,
            (!j || j->worker != w || j->fencing_token != a->ref.fencing_token);
 }
 
-/* A node that lags behind the cursor must not undo what the worker has learned from another node. */
+/* A node that lags behind the cursor must not undo what the worker has learned from another node.
+ */
 bool poll_misses_drain(const struct poll *p, const struct fsm_worker *w) {
     const struct fsm *f = replica_fsm(p->replica);
 

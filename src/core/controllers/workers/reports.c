@@ -60,8 +60,7 @@ static void take_result(const char *result, struct arena *arena,
 
 /* Returns true if @r may have been delayed. Only such a report takes its times into the log. */
 static bool is_late(const Chronos__V1__AttemptReport *r, const struct reporter *from) {
-    return !from->runs_tasks && r->started_at_ms > 0 &&
-           r->started_at_ms <= r->finished_at_ms &&
+    return !from->runs_tasks && r->started_at_ms > 0 && r->started_at_ms <= r->finished_at_ms &&
            r->finished_at_ms <= from->now_ms - FSM_LATE_REPORT_MS;
 }
 
@@ -98,14 +97,14 @@ int report_convert(const Chronos__V1__AttemptReport *r, const struct reporter *f
         if (r->outcome == OUTCOME(FAILED) && r->reason == REASON(UNSPECIFIED))
             ret->reason = REASON(ERROR);
     }
-        ret->incarnation = from->incarnation;
-        ret->retry_after_ms = r->retry_after_ms;
-        ret->final = r->final;
-        /* A command has succeeded, and its worker has rejected its result. */
-        if (r->reason == REASON(EXIT_CODE) && (r->exit_code == 0 || !from->runs_tasks) && r->final)
-            ret->reason = REASON(ERROR);
-        if (r->outcome == OUTCOME(COMPLETED) && r->result[0] != '\0')
-            take_result(r->result, arena, ret);
+    ret->incarnation = from->incarnation;
+    ret->retry_after_ms = r->retry_after_ms;
+    ret->final = r->final;
+    /* A command has succeeded, and its worker has rejected its result. */
+    if (r->reason == REASON(EXIT_CODE) && (r->exit_code == 0 || !from->runs_tasks) && r->final)
+        ret->reason = REASON(ERROR);
+    if (r->outcome == OUTCOME(COMPLETED) && r->result[0] != '\0')
+        take_result(r->result, arena, ret);
     if (!from->runs_tasks && r->result_error[0] != '\0')
         ret->result_error = arena_printf(
             arena, "%.*s", (int) utf8_cut(slice_of_text(r->result_error), FSM_MESSAGE_BYTES_MAX),

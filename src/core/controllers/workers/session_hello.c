@@ -300,15 +300,15 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
     item.ephemeral = h->ephemeral;
     item.max_jobs = h->max_jobs;
     item.jobs_taken = h->jobs_taken;
-        item.directory = h->directory;
-        item.start = h->start;
-        item.tells_gone = h->tells_gone;
-        item.others_gone = h->others_gone;
-        item.abilities = s->abilities;
-        if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
-            return -ENOMEM;
-        item.boot_id = h->boot_id;
-        item.uptime_ms = h->uptime_ms;
+    item.directory = h->directory;
+    item.start = h->start;
+    item.tells_gone = h->tells_gone;
+    item.others_gone = h->others_gone;
+    item.abilities = s->abilities;
+    if (!name_attempts(&s->arena, h->gone, h->n_gone, &item.gone, &item.n_gone))
+        return -ENOMEM;
+    item.boot_id = h->boot_id;
+    item.uptime_ms = h->uptime_ms;
     /* An applied_index of 0 marks an entry from an older release, so use at least 1. For a node
      * that has applied nothing, 1 is as good as 0, because log entry 1 is the initial Raft
      * configuration and never a registration. */

@@ -65,7 +65,7 @@ struct worker_session {
     size_t proposals_in_flight; /* that name this session */
     char *worker_id;            /* owned; NULL before hello */
     uint64_t incarnation;
-    uint64_t directory; /* said in hello; 0: not told */
+    uint64_t directory;  /* said in hello; 0: not told */
     bool is_own_program; /* see worker_session_mark_own() */
     bool ephemeral;
     bool has_reports; /* its hello lists reports that were not acknowledged */

@@ -394,8 +394,7 @@ static void sessions_iterate(struct replica *r) {
         session_cron_flush(s);
         if (s->forgotten && s->state == SESSION_ACTIVE)
             worker_session_end_moved(s, NULL);
-        if (s->state == SESSION_ACTIVE &&
-            (s->assign_count > 0 || s->batches))
+        if (s->state == SESSION_ACTIVE && (s->assign_count > 0 || s->batches))
             worker_session_make_due(s);
     }
 }

@@ -306,8 +306,7 @@ static bool shares_expiring_token(struct api_call *call, const struct usage *u,
     size_t count;
 
     for (const struct fsm_token *t = fsm_token_first(f); t; t = t->next)
-        if (t->expires_ms != 0 && t->revoked_ms == 0 &&
-            strstr(m->cause, t->id) &&
+        if (t->expires_ms != 0 && t->revoked_ms == 0 && strstr(m->cause, t->id) &&
             (access_split(t->queues, ' ', &call->api->scratch, &queues, &count) < 0 ||
              shares_queue(u, queues, count)))
             return true;

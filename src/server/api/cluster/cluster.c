@@ -82,12 +82,26 @@ static void on_entries(void *arg, enum replica_status status, struct slice bytes
         api_reply(arg, bytes_copy(bytes.data, bytes.len));
 }
 
+static void answer_version(struct api_call *call) {
+    Chronos__V1__GetClusterStatusResponse s = CHRONOS__V1__GET_CLUSTER_STATUS_RESPONSE__INIT;
+    char version[] = CHRONOS_VERSION;
+
+    s.version = version;
+    s.feature_level = fsm_feature_level(replica_fsm(call->api->replica));
+    s.feature_level_pending = replica_level_is_pending(call->api->replica);
+    api_answer(call, &s.base);
+}
+
 void handle_get_cluster_status(struct api_call *call, void *request) {
     const Chronos__V1__GetClusterStatusRequest *req = request;
     const unsigned flags = (req->local_only ? REPLICA_VIEW_LOCAL : 0U) |
                            (req->omit_workers ? REPLICA_VIEW_NO_WORKERS : 0U);
     int r;
 
+    if (req->only_version) {
+        answer_version(call);
+        return;
+    }
     call->with_verdict = req->with_verdict;
     r = replica_cluster_status(call->api->replica, flags, call->deadline, on_status,
                                api_wait(call));

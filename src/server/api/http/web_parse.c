@@ -85,17 +85,16 @@ static int parse_in_background(struct web_call *w, const struct http_request *q,
 
     if (!t)
         return -ENOMEM;
-    *t = (struct parse_task){.task = {.run = parse_run, .done = parse_done, .free = parse_free},
-                             .then = then,
-                             .body = bytes_ref(w->call->kept),
-                             .headers.max = q->headers->len,
-                             .method = strdup(q->method),
-                             .path = strdup(q->path),
-                             .query = strdup(q->query),
-                             .parsed = {.route = w->route,
-                                        .jobs_max = w->jobs_max,
-                                        .said = w->said,
-                                        .wait_end = w->wait_end}};
+    *t = (struct parse_task){
+        .task = {.run = parse_run, .done = parse_done, .free = parse_free},
+        .then = then,
+        .body = bytes_ref(w->call->kept),
+        .headers.max = q->headers->len,
+        .method = strdup(q->method),
+        .path = strdup(q->path),
+        .query = strdup(q->query),
+        .parsed = {
+            .route = w->route, .jobs_max = w->jobs_max, .said = w->said, .wait_end = w->wait_end}};
     t->task.bytes = t->body->len;
     buf_init(&t->parsed.request, w->request.max);
     if (t->method && t->path && t->query &&

@@ -163,8 +163,7 @@ static void propose(struct cancel_page *p) {
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(CANCEL_JOB, cancel_job, &body);
     Chronos__Internal__V1__CancelJobItem items[PAGE_JOBS_MAX], *pointers[PAGE_JOBS_MAX];
     /* A job can start before the command is applied. */
-    const bool only_pending =
-        !(p->jobs.filter.states >> RUNNING & 1U);
+    const bool only_pending = !(p->jobs.filter.states >> RUNNING & 1U);
 
     for (size_t i = 0; i < p->count; i++) {
         chronos__internal__v1__cancel_job_item__init(&items[i]);

@@ -187,40 +187,13 @@ static bool reject_dot_name(struct api_call *call, const char *name) {
     return true;
 }
 
-/* Responds to the call if the local state has a longer pause than its target. Returns true if it
- * has done so. */
-static bool answer_if_longer(struct api_call *call) {
-    const struct target *t = call->data;
-    struct api *a = call->api;
-    const struct fsm_queue *q = fsm_queue_find(replica_fsm(a->replica), t->queue);
-    const struct fsm_backlog *b =
-        q && t->task[0] ? bytesmap_get(&q->tasks, slice_of_text(t->task)) : NULL;
-    struct fsm_longer_pause longer = {.kept = true};
-    struct view v;
-    int r = view_of(a, t->queue, /* circuits_max= */ 0, &v);
-
-    if (r < 0) {
-        api_fail_read(call, "a queue", r);
-        return true;
-    }
-    if (t->task[0] ? !b || !b->paused : !v.queue.paused)
-        return false;
-    longer.until_ms = b ? b->paused_until_ms : v.queue.paused_until_ms;
-    longer.reason = b ? b->pause_reason : v.queue.pause_reason;
-    if (!fsm_pause_is_longer(longer.until_ms, t->until_ms, replica_wall(a->replica).ms))
-        return false;
-    answer(call, replica_applied(a->replica), /* has_changed= */ true, &longer, /* stop= */ NULL);
-    return true;
-}
-
 /* @if_longer matters only for a timed pause. */
 static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body,
                     Chronos__V1__LongerPauseRule if_longer) {
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SET_QUEUE, set_queue, body);
-    const enum timed_pause_plan plan = timed_pause_plan(call, body->paused_until_ms, if_longer);
     struct target *t;
 
-    if (plan == TIMED_PAUSE_RETURN || reject_dot_name(call, body->name))
+    if (!timed_pause_check(call, body->paused_until_ms) || reject_dot_name(call, body->name))
         return;
     call->data = t = calloc(1, sizeof(*t));
     call->data_free = free;
@@ -232,9 +205,7 @@ static void propose(struct api_call *call, Chronos__Internal__V1__SetQueue *body
     (void) snprintf(t->task, sizeof(t->task), "%s", body->task);
     t->until_ms = body->paused_until_ms;
     t->pauses_queue = body->paused && body->task[0] == '\0';
-    if (plan == TIMED_PAUSE_CHECK && answer_if_longer(call))
-        return;
-    body->keep_longer = plan == TIMED_PAUSE_KEEP;
+    body->keep_longer = timed_pause_keeps_longer(body->paused_until_ms, if_longer);
     /* The proposal is not retried, because a duplicate could undo another client's later change. */
     api_propose(call, &cmd, 0, on_changed);
 }

@@ -296,7 +296,8 @@ void handle_submit_job(struct api_call *call, void *request) {
 
 /* ---- SubmitJobs ------------------------------------------------------------------------------ */
 
-/* Specifies when a malformed or forbidden job fails the whole call. The names are those of the header "Prefer: handling=..." (RFC 7240). */
+/* Specifies when a malformed or forbidden job fails the whole call. The names are those of the
+ * header "Prefer: handling=..." (RFC 7240). */
 enum handling {
     HANDLING_DEFAULT, /* if no job is accepted */
     HANDLING_STRICT,  /* always, and no job is submitted */
@@ -554,8 +555,7 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
         return refuse_item(b, i, RPC_INVALID_ARGUMENT, e.s);
     if (r != 0)
         return r;
-    item->key_in_any_scope =
-        req->keys_in_any_scope && req->jobs[i]->idempotency_key[0] != '\0';
+    item->key_in_any_scope = req->keys_in_any_scope && req->jobs[i]->idempotency_key[0] != '\0';
     b->submitted++;
     b->jobs[i].note = unique_note_of(item->spec);
     b->jobs[i].unused = unused_option_of_job(item->spec);

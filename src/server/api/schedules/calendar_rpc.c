@@ -327,7 +327,8 @@ static void reply_change(struct api_call *call, uint64_t index) {
     if (resp.n_removed > NAMED_MAX)
         (void) snprintf(end, 32, " and %zu more", resp.n_removed - NAMED_MAX);
     errtext_set(&warning,
-                "these upcoming days were removed%s: %s; if they still apply, add them again with \"chronos "
+                "these upcoming days were removed%s: %s; if they still apply, add them again with "
+                "\"chronos "
                 "calendar add %s FILE\"",
                 now->users != 0 ? ", so schedules no longer skip them" : "", named, old->name);
     resp.warnings = (char *[]){warning.s};

@@ -67,9 +67,6 @@ void handle_delete_schedule(struct api_call *call, void *request) {
 struct pause_request {
     char name[SCHEMA_SCHEDULE_SPEC_NAME_BYTES_MAX + 1];
     int64_t until_ms;
-    /* With TIMED_PAUSE_CHECK: the longer pause, which the command repeats. */
-    struct fsm_longer_pause kept;
-    char kept_reason[FSM_SCHEDULE_REASON_BYTES_MAX + 1];
 };
 
 /* Returns the record of the schedule @name if it exists and the caller may see it, or NULL. */
@@ -115,7 +112,6 @@ static void answer_pause(struct api_call *call, Chronos__V1__PauseScheduleRespon
 static void on_paused(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__PauseScheduleResponse resp = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
     const struct fsm_result *result = schedule_rpc_result(call, res, "name");
-    const struct pause_request *p = call->data; /* NULL for a resume */
     Chronos__Internal__V1__ScheduleRecord *rec;
     Chronos__V1__Stop stop;
 
@@ -130,8 +126,7 @@ static void on_paused(struct api_call *call, const struct replica_proposed *res)
     resp.index = res->index;
     resp.changed = result->changed;
     resp.dropped_ticks = (uint32_t) result->ordinals;
-    answer_pause(call, resp,
-                 res->output->longer_pause.reason || !p ? res->output->longer_pause : p->kept);
+    answer_pause(call, resp, res->output->longer_pause);
 }
 
 static void propose_pause(struct api_call *call, Chronos__Internal__V1__PauseSchedule *body) {
@@ -160,44 +155,12 @@ static int check_target(struct api_call *call, const char *name) {
     return 0;
 }
 
-/* Sets p->kept if the local state has a longer pause than @p. Returns 0 or a negative error. */
-static int find_longer(struct api *a, struct pause_request *p) {
-    struct fsm *f = replica_fsm(a->replica);
-    Chronos__Internal__V1__ScheduleRecord *rec;
-    struct fsm_schedules_pause current;
-    const struct fsm_schedule *s;
-
-    fsm_schedules_pause(f, &current);
-    if (p->name[0]) {
-        int r = fsm_schedule_find(f, slice_of_text(p->name), &s);
-
-        if (r == 0)
-            r = fsm_read_schedule(f, s->seq, &a->scratch, &rec);
-        if (r != 0)
-            return MIN(r, 0); /* the command reports a missing schedule */
-        current = (struct fsm_schedules_pause){
-            .paused = s->paused, .until_ms = s->paused_until_ms, .reason = rec->pause_reason};
-    }
-    if (current.paused &&
-        fsm_pause_is_longer(current.until_ms, p->until_ms, replica_wall(a->replica).ms)) {
-        (void) snprintf(p->kept_reason, sizeof(p->kept_reason), "%s", current.reason);
-        p->kept = (struct fsm_longer_pause){p->kept_reason, current.until_ms, .kept = true};
-    }
-    return 0;
-}
-
 void handle_pause_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PauseScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
-    Chronos__V1__PauseScheduleResponse unchanged = CHRONOS__V1__PAUSE_SCHEDULE_RESPONSE__INIT;
-    enum timed_pause_plan plan;
     struct pause_request *p;
-    int r;
 
-    if (check_target(call, req->name) != 0)
-        return;
-    plan = timed_pause_plan(call, req->until_ms, req->if_longer);
-    if (plan == TIMED_PAUSE_RETURN)
+    if (check_target(call, req->name) != 0 || !timed_pause_check(call, req->until_ms))
         return;
     if (req->drop_buffered && req->name[0] == '\0') {
         api_fail(call, RPC_INVALID_ARGUMENT, "drop_buffered: requires the name of a schedule");
@@ -211,22 +174,12 @@ void handle_pause_schedule(struct api_call *call, void *request) {
     }
     (void) snprintf(p->name, sizeof(p->name), "%s", req->name);
     p->until_ms = req->until_ms;
-    r = plan == TIMED_PAUSE_CHECK ? find_longer(call->api, p) : 0;
-    if (r < 0) {
-        api_fail_read(call, "a schedule", r);
-        return;
-    }
-    if (p->kept.kept && !req->drop_buffered) {
-        unchanged.index = replica_applied(call->api->replica);
-        answer_pause(call, unchanged, p->kept);
-        return;
-    }
     body.name = req->name;
     body.on = true;
     body.drop_buffered = req->drop_buffered;
-    body.until_ms = p->kept.kept ? p->kept.until_ms : req->until_ms;
-    body.reason = p->kept.kept ? p->kept_reason : req->reason;
-    body.keep_longer = plan == TIMED_PAUSE_KEEP;
+    body.until_ms = req->until_ms;
+    body.reason = req->reason;
+    body.keep_longer = timed_pause_keeps_longer(req->until_ms, req->if_longer);
     propose_pause(call, &body);
 }
 

@@ -302,9 +302,7 @@ void handle_set_secret(struct api_call *call, void *request) {
             return;
         }
     }
-    if ((req->n_queues == 1 && strcmp(req->queues[0], "*") == 0) ||
-        access_allows_patterns(call, req->queues, req->n_queues))
-        secret_key_await(call, request, set);
+    secret_key_await(call, request, set);
 }
 
 static void on_deleted(struct api_call *call, const struct replica_proposed *res) {

@@ -59,7 +59,8 @@ static void test_wiped_disk(void **state) {
 static void test_first_heard(void **state) {
     struct node_world *c = cluster_new(1);
     struct replica *r = c->nodes[0].replica;
-    struct replica_hello h = {.node_id = 7, .disk = {1}, .peer_address = "n7:7"};
+    struct replica_hello h = {
+        .node_id = 7, .version = RELEASE_MIN, .disk = {1}, .peer_address = "n7:7"};
     struct errtext why = {0};
     bool final = true;
 

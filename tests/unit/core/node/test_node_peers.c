@@ -177,7 +177,8 @@ static void test_late_answers(void **state) {
 static void test_binding_not_applied(void **state) {
     struct node_world *c = cluster_new(1);
     struct replica *r = c->nodes[0].replica;
-    struct replica_hello h = {.node_id = 7, .disk = {2}, .peer_address = "n7:7"};
+    struct replica_hello h = {
+        .node_id = 7, .version = RELEASE_MIN, .disk = {2}, .peer_address = "n7:7"};
     struct answer answers[2];
     struct errtext why = {0};
     uint8_t disk[16] = {1};

@@ -238,7 +238,8 @@ static void hold_in_install(struct node_world *w, struct node_world_node *n) {
 /* Goal: a peer's hello during an install looks at no entry that the snapshot stands for. After a
  * restore there are 10^14 of those. Method: replica_command_at() aborts at such an entry. */
 static void test_hello_in_install(void **state) {
-    struct replica_hello h = {.node_id = 7, .disk = {1}, .peer_address = "n7:7"};
+    struct replica_hello h = {
+        .node_id = 7, .version = RELEASE_MIN, .disk = {1}, .peer_address = "n7:7"};
     struct errtext why = {0};
     struct node_world_node *n;
     struct node_world w;

@@ -607,8 +607,11 @@ static void test_read_during_install(void **state) {
 /* Goal: the hello of an unknown node is checked while a snapshot is being installed. The check
  * searches the unapplied entries, and those that follow the old state are no longer in the log. */
 static void test_hello_during_install(void **state) {
-    struct replica_hello hello = {
-        .node_id = 9, .disk = {1}, .peer_address = "n9:7", .client_address = ""};
+    struct replica_hello hello = {.node_id = 9,
+                                  .version = RELEASE_MIN,
+                                  .disk = {1},
+                                  .peer_address = "n9:7",
+                                  .client_address = ""};
     struct errtext why = {0};
     struct node_world w;
     bool final = false;
