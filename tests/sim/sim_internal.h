@@ -571,6 +571,8 @@ void sim_operator_start(struct world *w);
 void sim_operator_act(struct world *w);
 /* Too few disks are left for some configuration a node goes by: nothing can be promised. */
 bool sim_operator_quorum_lost(const struct world *w);
+/* Draws a member, and asks for its removal if its disk is lost. */
+void sim_operator_remove_lost(struct world *w);
 
 /* checker_wire.c */
 /* True when an AppendEntries is inside. */

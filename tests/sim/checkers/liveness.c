@@ -221,6 +221,29 @@ void liveness_end_faults(struct world *w) {
     }
 }
 
+static bool any_works(const struct world *w) {
+    for (const struct sim_node *n = w->nodes; n < w->nodes + w->nodes_count; n++)
+        if (n->up && replica_is_working(n->replica))
+            return true;
+    return false;
+}
+
+/* After an offline upgrade, the level must rise once the operator has removed the lost members. */
+static void await_rise(struct world *w) {
+    const uint64_t until = w->now_ns + HEAL_NS;
+    uint64_t look_at = w->now_ns;
+
+    while (sim_world_may_step(w) && !any_works(w) && !sim_operator_quorum_lost(w)) {
+        if (w->now_ns >= until)
+            sim_fail(w, "liveness: the feature level does not rise after an offline upgrade");
+        if (w->now_ns >= look_at) {
+            look_at = w->now_ns + TIMEOUT_NS;
+            sim_operator_remove_lost(w);
+        }
+        sim_world_step(w);
+    }
+}
+
 /* From here on progress is required. */
 void liveness_heal(struct world *w) {
     sim_trace(w, "healing after %llu events", (unsigned long long) w->result->events);
@@ -228,9 +251,9 @@ void liveness_heal(struct world *w) {
     w->healed_seq = w->checker.model->jobs->next_seq;
     faults_upgrade_all(w);
     liveness_end_faults(w);
-    /* Until the level has risen, progress needs every member. */
-    if (!w->failed && rng_chance(&w->rng, CORE_PERMILLE) &&
-        (!w->has_replaced_all || w->checker.model->jobs->level >= FEATURE_LEVEL_MIN))
+    if (w->has_replaced_all)
+        await_rise(w);
+    if (!w->failed && rng_chance(&w->rng, CORE_PERMILLE))
         break_for_good(w);
 }
 

@@ -430,6 +430,15 @@ static uint64_t erased_member(const struct world *w, const struct raft_config *c
     return 0;
 }
 
+void sim_operator_remove_lost(struct world *w) {
+    const struct raft_config *c = checker_config(w);
+    struct sim_node *n = any_member(w);
+    const uint64_t id = c ? draw_member(w, c, 0) : 0;
+
+    if (n && id != 0 && erased(w, id) && w->changes_pending == 0)
+        simple(w, n, REPLICA_CHANGE_REMOVE, id);
+}
+
 static void change_members(struct world *w, struct sim_node *n, const struct raft_config *c) {
     uint64_t dice = rng_below(&w->rng, 100), id = erased_member(w, c);
 
