@@ -11,7 +11,7 @@
     "this cluster serves only release " RELEASE_MIN " or later; upgrade this program"
 #define RELEASE_CLUSTER_TOO_OLD                                                                    \
     "the cluster is too old for this program; upgrade its nodes to release " RELEASE_MIN           \
-    " or later, and end any hold with \"chronos cluster finalize\""
+    " or later, and end any hold with chronos cluster finalize"
 
 /* The user agent of the CLI and of the command worker starts with this text. From release 0.10.0
  * on, the version follows. The releases from 0.5.0 to 0.9.0 all append "2", and earlier ones omit

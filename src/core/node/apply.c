@@ -19,8 +19,6 @@ static void apply_output(struct replica *r, uint64_t index, const struct fsm_out
         r->events.added = true; /* listeners must check their streams */
     }
     controllers_applied(r, out);
-    if (out->nodes_changed) /* the feature level may have risen */
-        replica_note_leadership(r);
 }
 
 static int apply_entry(struct replica *r, const struct raft_entry *e) {
@@ -110,6 +108,6 @@ void apply_committed(struct replica *r) {
         if (apply_entry(r, e) < 0)
             return;
     }
-    if (!r->failed)
-        (void) replica_step(r, &ev, NULL);
+    if (!r->failed && replica_step(r, &ev, NULL) == 0)
+        replica_note_leadership(r); /* it depends on the feature level */
 }

@@ -172,7 +172,7 @@ bool leader_is_ready(const struct replica *r) {
 }
 
 bool replica_leads(const struct replica *r) {
-    return r->led_work && leader_is_ready(r);
+    return r->led_work && leader_is_ready(r) && replica_is_working(r);
 }
 
 struct mono replica_iteration_at(const struct replica *r) {

@@ -85,8 +85,9 @@ struct controller {
 void *controller_state(const struct replica *r, const struct controller *controller);
 const struct env *replica_env(const struct replica *r);
 const struct replica_options *replica_settings(const struct replica *r);
-/* Returns true if this node is the leader, and replica_is_working(). Until then, the controllers of
- * a leader behave like those of a follower, so no lease or timeout runs. */
+/* Returns true if this node is the leader, unless it has found that the cluster does no work at its
+ * feature level. Its controllers then behave like those of a follower, so no lease or timeout runs.
+ */
 bool replica_is_leader(const struct replica *r);
 /* Returns the monotonic time of the current event-loop iteration. */
 struct mono replica_iteration_at(const struct replica *r);

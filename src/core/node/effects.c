@@ -538,7 +538,9 @@ static int load_start(struct replica *r, const struct raft_load *load) {
 
 void replica_note_leadership(struct replica *r) {
     const bool leads = raft_role(r->raft) == RAFT_LEADER && !replica_is_quarantined(r);
-    const bool leads_work = leads && replica_is_working(r), has_won = leads && !r->was_leader;
+    const bool has_won = leads && !r->was_leader;
+    /* Until it is ready, a leader does not know the cluster's level, because it may lag. */
+    const bool leads_work = leads && (replica_is_working(r) || !leader_is_ready(r));
 
     r->was_leader = leads;
     if (has_won)

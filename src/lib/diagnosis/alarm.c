@@ -36,7 +36,7 @@ static const struct alarm_type {
 } types[ALARM_KINDS] = {
     [ALARM_NONE] = {.name = "", .subject = "node"},
     [ALARM_FOREIGN] = {.name = "", .subject = "node", .lasting = true},
-    [ALARM_UNUSED] = {.name = "", .subject = "node"},
+    [ALARM_UNUSED] = {.name = "", .subject = ""},
     [ALARM_UPGRADE_WAITS] = {"upgrade", "cluster", .critical = true,
                              .advice = {MANUAL("Start the new release on those nodes"),
                                         MANUAL("If a node is permanently lost, run \"chronos "

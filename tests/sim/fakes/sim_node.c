@@ -132,6 +132,8 @@ static int open_replica(struct sim_node *n, struct errtext *reterr) {
     o.id = o.raft.id = n->slot + 1;
     o.raft.seed = rng_next(&w->rng);
     o.fsm.feature_level_max = faults_feature_max(n);
+    if (n->feature_max < FSM_SECRETS_LEVEL)
+        env.cipher.seal = NULL;
     o.bootstrap = n->fresh || n->wiped ? NULL : &config;
     o.join = !o.bootstrap;
     o.hints = &hints;

@@ -1,5 +1,7 @@
 #include "unit/worker/worker_node.h"
 
+#include "base/release.h"
+
 #include "unit/platform/os_test.h"
 #include "platform/os/log_sink.h"
 #include "worker/worker_main.h"
@@ -38,6 +40,7 @@ static void send_welcome(struct node *n) {
     Chronos__V1__NodeMessage m = CHRONOS__V1__NODE_MESSAGE__INIT;
     char *addresses[1] = {(char *) (uintptr_t) n->other_address};
 
+    w.level = FEATURE_LEVEL_MIN;
     w.node_id = 1;
     w.lease_ms = n->lease_ms;
     w.heartbeat_interval_ms = n->heartbeat_ms;

@@ -157,9 +157,17 @@ static void leases_reset(struct replica *r) {
     if (!replica_is_leader(r))
         return;
     ls->before_over = ls->check_at = before_over(r);
-    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
-        if ((!w->lost || w->running > 0) && !lease_start(r, w))
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next) {
+        struct lease *l;
+
+        if (w->lost && w->running == 0)
+            continue;
+        l = lease_start(r, w);
+        if (!l)
             replica_fail(r, -ENOMEM, "leases: out of memory");
+        else if (replica_leads(r)) /* the level has just risen, and no worker was served before */
+            l->is_new = true;
+    }
 }
 
 /* Frees the leases of removed workers, once they outnumber the others. Every process of an

@@ -309,10 +309,7 @@ static int register_encode(struct worker_session *s, const Chronos__V1__WorkerHe
         return -ENOMEM;
     item.boot_id = h->boot_id;
     item.uptime_ms = h->uptime_ms;
-    /* An applied_index of 0 marks an entry from an older release, so use at least 1. For a node
-     * that has applied nothing, 1 is as good as 0, because log entry 1 is the initial Raft
-     * configuration and never a registration. */
-    item.applied_index = MAX(fsm_applied_index(replica_fsm(s->replica)), 1);
+    item.applied_index = fsm_applied_index(replica_fsm(s->replica));
     body.items = items;
     body.n_items = 1;
     return command_encode(&cmd, ret);
@@ -475,7 +472,7 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
                            "hello must be the first message and must be sent only once");
         return;
     }
-    if (s->is_own_program && strverscmp(h->version, RELEASE_MIN) < 0) {
+    if (s->is_own_program && h->version[0] && strverscmp(h->version, RELEASE_MIN) < 0) {
         worker_session_end(s, CODE_FAILED_PRECONDITION, RELEASE_CLIENT_TOO_OLD);
         return;
     }

@@ -2,7 +2,6 @@
 #include "common/client/client.h"
 
 #include "base/exit_code.h"
-#include "cli/call/job_level.h"
 #include "cli/job/cli_job.h"
 #include "unit/platform/os_test.h"
 
@@ -42,6 +41,7 @@ struct server {
     enum script script;
     const char *leader; /* for SCRIPT_HINT_LEADER */
     unsigned calls;
+    const char *version;
     uint32_t feature_level;
     unsigned status_calls;
     char address[32];
@@ -126,6 +126,7 @@ static void on_status(void *ctx, struct rpc_call *call, struct slice request) {
 
     (void) request;
     s->status_calls++;
+    res.version = (char *) (uintptr_t) s->version;
     res.feature_level = s->feature_level;
     reply(call, &res.base);
 }
@@ -403,53 +404,37 @@ static void test_stream(void **state) {
     server_stop(&s);
 }
 
-/* Goal: a job that a node of the release before would take without its user is not sent while there
- * may be such a node; the cluster is asked once, and not at all for other jobs. */
-static void test_job_level(void **state) {
-    Chronos__V1__JobSpec plain = CHRONOS__V1__JOB_SPEC__INIT, spec = CHRONOS__V1__JOB_SPEC__INIT;
-    char user[] = "backup";
+/* Goal: the first call checks the cluster's release, and only a cluster that is too old gets no
+ * request. */
+static void test_release(void **state) {
+    static const struct {
+        const char *version;
+        uint32_t level;
+        bool is_too_old;
+    } cases[] = {{"0.8.0", 8, true}, {"0.9.0", 8, true}, {"0.9.0", 9, false}, {"0.10.0", 8, false}};
+    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
 
     (void) state;
-    spec.user = user;
-    for (uint32_t level = 1; level <= 2; level++) {
-        struct client_error e = {.code = RPC_OK};
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
         struct server s;
         struct client *c;
 
-        server_start(&s, SCRIPT_OK, NULL);
-        s.feature_level = level;
+        server_start(&s, SCRIPT_NOT_FOUND, NULL);
+        s.version = cases[i].version;
+        s.feature_level = cases[i].level;
         c = connect_to(s.address, 10000);
-        assert_int_equal(job_level_check(c, &plain, &e), 0);
-        assert_int_equal(s.status_calls, 0);
-        for (int i = 0; i < 2; i++)
-            assert_int_equal(job_level_check(c, &spec, &e),
-                             level < 2 ? RPC_FAILED_PRECONDITION : RPC_OK);
-        assert_int_equal(s.status_calls, 1);
-        assert_true(level == 2 || strstr(e.message, "user"));
-        (void) client_free(c);
-        server_stop(&s);
-    }
-}
+        client_check_release(c);
+        for (int k = 0; k < 2; k++) {
+            ProtobufCMessage *reply = NULL;
+            struct client_error e;
 
-/* Goal: a workflow is not sent to a cluster that would ignore its steps. */
-static void test_level_of_steps(void **state) {
-    Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
-    Chronos__V1__Step step = CHRONOS__V1__STEP__INIT, *steps[] = {&step};
-
-    (void) state;
-    spec.steps = steps;
-    spec.n_steps = ARRAY_LEN(steps);
-    for (uint32_t level = 3; level <= 4; level++) {
-        struct client_error e = {.code = RPC_OK};
-        struct server s;
-        struct client *c;
-
-        server_start(&s, SCRIPT_OK, NULL);
-        s.feature_level = level;
-        c = connect_to(s.address, 10000);
-        assert_int_equal(job_level_check_schedule(c, &spec, &e),
-                         level < 4 ? RPC_FAILED_PRECONDITION : RPC_OK);
-        assert_true(level == 4 || strstr(e.message, "spec.steps: some nodes are too old"));
+            assert_int_equal(client_call(c, "/chronos.v1.JobService/GetJob", &req.base,
+                                         &chronos__v1__get_job_response__descriptor, &reply, &e),
+                             cases[i].is_too_old ? RPC_FAILED_PRECONDITION : RPC_NOT_FOUND);
+            assert_true(!cases[i].is_too_old || strstr(e.message, "the cluster is too old"));
+        }
+        assert_int_equal(s.calls, cases[i].is_too_old ? 0 : 2);
+        assert_int_equal(s.status_calls, cases[i].is_too_old ? 2 : 1);
         (void) client_free(c);
         server_stop(&s);
     }
@@ -501,7 +486,6 @@ int main(void) {
         cmocka_unit_test(test_goes_on),        cmocka_unit_test(test_repetition),
         cmocka_unit_test(test_garbage),        cmocka_unit_test(test_gives_up),
         cmocka_unit_test(test_stream),         cmocka_unit_test(test_addresses),
-        cmocka_unit_test(test_level_of_steps), cmocka_unit_test(test_job_level),
         cmocka_unit_test(test_failed_field),
     };
 

@@ -73,13 +73,11 @@ static void connect_remote(struct node_world *w, struct stream *s, uint64_t hell
  * a job or all nodes are drained, and it is accepted if it returns. */
 static void test_remote_worker(void **state) {
     static const struct {
-        uint32_t level;
         uint64_t lost_after_s;
         bool all_drained, moves;
-    } cases[] = {{FSM_REMOTE_LEVEL, 120, false, true},
-                 {FSM_REMOTE_LEVEL - 1, 120, false, true},
-                 {FSM_REMOTE_LEVEL, 15, false, false},
-                 {FSM_REMOTE_LEVEL, 120, true, false}};
+    } cases[] = {{120, false, true},
+                 {15, false, false},
+                 {120, true, false}};
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -89,7 +87,6 @@ static void test_remote_worker(void **state) {
         struct stream s;
 
         node_world_init(&w, 3);
-        w.options.fsm.feature_level_max = cases[i].level;
         w.options.worker_lost_after_ns = cases[i].lost_after_s * NS_PER_S;
         node_world_open(&w);
         (void) node_world_lead(&w);
@@ -108,7 +105,7 @@ static void test_remote_worker(void **state) {
         assert_null(stream_last(&s, CHRONOS__V1__NODE_MESSAGE__BODY_DRAIN));
         k = fsm_worker_find(replica_fsm(w.nodes[0].replica), "w");
         assert_int_equal(k->running, 1);
-        assert_int_equal(k->draining, cases[i].level < FSM_REMOTE_LEVEL);
+        assert_false(k->draining);
         stream_close(&s);
         node_world_close(&w);
     }

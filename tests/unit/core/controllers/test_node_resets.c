@@ -79,24 +79,18 @@ static void run_with_heartbeats(struct scene *s, unsigned seconds) {
     }
 }
 
-static void scene_begin_at(struct scene *s, uint32_t level) {
+static void scene_begin(struct scene *s) {
     *s = (struct scene){0};
     node_world_init(&s->w, NODES);
-    s->w.options.fsm.feature_level_max = level;
     s->w.options.heartbeat_url = "http://monitor.invalid/";
     node_world_open(&s->w);
     s->slot = node_world_lead(&s->w);
     s->leader = s->w.nodes[s->slot].replica;
     s->leader->env.sender = (struct env_sender){.send = hold_send, .ctx = &s->sender};
     node_world_run(&s->w, 5000);
-    assert_int_equal(fsm_feature_level(replica_fsm(s->leader)), level);
     stream_open(&s->worker, s->leader);
     stream_hello(&s->worker, "w", 1, 4);
     node_world_settle(&s->w);
-}
-
-static void scene_begin(struct scene *s) {
-    scene_begin_at(s, FSM_FEATURE_LEVEL_MAX);
 }
 
 static void depose(struct scene *s) {
@@ -177,13 +171,14 @@ static void test_lost_proposals(void **state) {
     scene_end(&s);
 }
 
-static void check_follower(uint32_t level) {
+/* A follower that forwards proposals and heartbeats ends up with nothing left over either. */
+static void test_follower(_unused_ void **state) {
     struct stream worker;
     struct answer a;
     struct scene s;
     unsigned follower;
 
-    scene_begin_at(&s, level);
+    scene_begin(&s);
     follower = (s.slot + 1) % NODES;
     stream_open(&worker, s.w.nodes[follower].replica);
     stream_hello(&worker, "v", 1, 1);
@@ -197,14 +192,6 @@ static void check_follower(uint32_t level) {
     assert_int_equal(a.status, REPLICA_OK); /* it was forwarded again, to the new leader */
     stream_close(&worker);
     scene_end(&s);
-}
-
-/* A follower that forwards proposals and heartbeats ends up with nothing left over either. Below
- * FORWARD_TERM_LEVEL, only the flag REPLICA_RETRY_SAFE lets it forward the proposal again. */
-static void test_follower(void **state) {
-    (void) state;
-    check_follower(FORWARD_TERM_LEVEL - 1);
-    check_follower(FSM_FEATURE_LEVEL_MAX);
 }
 
 /* The reports of a worker's process do not apply to its successor. */

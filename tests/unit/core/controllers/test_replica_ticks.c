@@ -399,7 +399,7 @@ static void test_silent_before_upgrade(void **state) {
     node_world_run(&w, 30000);
     n = history(leader(), "old", lines);
     assert_true(lines[n - 1].tick_s > wall_s() + 86400);
-    w.options.fsm.feature_level_max = 2;
+    w.options.fsm.feature_level_max = FSM_FEATURE_LEVEL_MAX;
     for (unsigned i = 0; i < 3; i++) {
         node_world_crash(&w, i, SIM_DISK_KEEP_ALL, 1000);
         node_world_restart(&w, i);

@@ -221,7 +221,7 @@ int node_world_start(struct node_world *w, unsigned slot, struct errtext *reterr
 /* @from says hello to @to. Without servers only a node that nobody has added yet hears it. */
 static bool hello_accepted(struct node_world_node *from, struct node_world_node *to) {
     struct replica_hello h = {.node_id = from->id,
-                              .version = replica_settings(from->replica)->version,
+                              .version = from->replica->version,
                               .peer_address = from->address,
                               .client_address = ""};
     struct errtext why = {0};

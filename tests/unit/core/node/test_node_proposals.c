@@ -42,8 +42,7 @@ static void test_channel_full_and_no_leader(void **state) {
     (void) state;
     node_world_init(&w, 3);
     w.options.pending_proposals_max = 4;
-    w.options.fsm.feature_level_max =
-        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
+    w.options.fsm.feature_level_max = 1; /* accepts work before it has formed */
     node_world_open(&w);
     for (unsigned i = 0; i < 3; i++)
         for (unsigned k = 0; k < 3; k++)
@@ -246,22 +245,19 @@ static void test_answer_lost(void **state) {
     }
 }
 
-/* Goal: after the loss of the leader, a proposal is applied once and within a second. Below the
- * level of the fence, only one that may be applied twice is sent again. Method: the leader is cut
+/* Goal: after the loss of the leader, a proposal is applied once and within a second. 
+ * Method: the leader is cut
  * off with both on the way. */
-static void leader_lost(uint32_t level) {
-    const bool is_fenced = level >= FORWARD_TERM_LEVEL;
+static void test_leader_lost(_unused_ void **state) {
     struct node_world w;
     struct answer once, again;
     unsigned leader, follower;
 
     node_world_init(&w, 3);
-    w.options.hold_level = is_fenced ? 0 : level;
     node_world_open(&w);
     leader = node_world_lead(&w);
     follower = (leader + 1) % 3;
     node_world_run(&w, 1000);
-    assert_int_equal(fsm_feature_level(w.nodes[follower].replica->fsm), level);
     node_world_cut_off(&w, leader, true);
     assert_int_equal(node_world_submit(&w, follower, "", 0, MONO_NEVER, &once), 0);
     assert_int_equal(node_world_submit(&w, follower, "key", REPLICA_RETRY_SAFE, MONO_NEVER, &again),
@@ -269,18 +265,12 @@ static void leader_lost(uint32_t level) {
     node_world_run(&w, 1000);
     assert_int_equal(again.count, 1);
     assert_int_equal(again.status, REPLICA_OK);
-    assert_int_equal(once.count, is_fenced);
+    assert_int_equal(once.count, 1);
     node_world_run(&w, 4100);
     assert_int_equal(once.count, 1);
-    assert_int_equal(once.status, is_fenced ? REPLICA_OK : REPLICA_UNKNOWN);
-    assert_int_equal(fsm_next_seq(replica_fsm(w.nodes[follower].replica)), 2 + is_fenced);
+    assert_int_equal(once.status, REPLICA_OK);
+    assert_int_equal(fsm_next_seq(replica_fsm(w.nodes[follower].replica)), 3);
     node_world_close(&w);
-}
-
-static void test_leader_lost(void **state) {
-    (void) state;
-    leader_lost(FSM_FEATURE_LEVEL_MAX);
-    leader_lost(FORWARD_TERM_LEVEL - 1);
 }
 
 /* Goal: a "no" that another try may still turn into a "yes" is no answer. Method: there is no such
@@ -492,8 +482,7 @@ static void test_stopping(void **state) {
 
     (void) state;
     node_world_init(&w, 3);
-    w.options.fsm.feature_level_max =
-        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
+    w.options.fsm.feature_level_max = 1; /* accepts work before it has formed */
     node_world_open(&w);
     assert_int_equal(node_world_submit(&w, 0, "", 0, MONO_NEVER, &a), 0);
     node_world_close(&w);

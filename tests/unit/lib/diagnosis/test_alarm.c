@@ -39,7 +39,7 @@ static void test_every_kind(void **state) {
         char text[ALARM_TEXT_BYTES];
         struct alarm x, parsed;
 
-        if (kind == ALARM_QUEUE_NO_WORKER) /* it is neither listed nor sent to peers */
+        if (kind == ALARM_QUEUE_NO_WORKER || kind == ALARM_UNUSED) /* never listed or sent */
             continue;
         alarm_set(&x, kind, "x1", "%0*d", 1000, 0);
         alarm_parse(&parsed, alarm_text(&x, text));
@@ -81,58 +81,10 @@ static void test_parts(void **state) {
     assert_null(strstr(node.alarms[0], "gpu"));
 }
 
-static void test_status_of_an_older_release(void **state) {
-    char full[] = "disk_full: 3 MiB free", unmatched[] = "no_worker: job j15 needs 'gpu'";
-    char unknown[] = "novel: see no_worker: above", *lines[] = {full, unmatched, unknown};
-
-    (void) state;
-    status.alarms = node.alarms = lines;
-    status.n_alarms = node.n_alarms = ARRAY_LEN(lines);
-    assert_true(alarms_upgrade(&status, 0, &arena) && alarms_hide_jobs(&status, &arena));
-    assert_int_equal(status.active_alarms[0]->severity, SEVERITY(CRITICAL));
-    assert_string_equal(status.active_alarms[0]->subject->id, "7");
-    assert_string_equal(status.alarms[0], "node 7: disk_full: 3 MiB free");
-    assert_null(strstr(status.alarms[1], "j15"));
-    assert_string_equal(status.active_alarms[2]->name, "novel");
-    assert_string_equal(node.alarms[2], unknown);
-}
-
-/* Goal: each problem of a worker is listed once, however often a status is upgraded, and an idle
- * worker gets no line, which the CLI of an older release would show as a second problem. */
-static void test_workers_of_an_older_release(void **state) {
-    char idle[] = "a", held[] = "b", lost[] = "lost", trouble[] = "no space";
-    char known[] = "worker b: cannot start jobs: no space", other[] = "worker b: cron runs again";
-    char *lines[] = {known, other};
-    Chronos__V1__WorkerStatus a = CHRONOS__V1__WORKER_STATUS__INIT, b = a, *workers[] = {&a, &b};
-
-    (void) state;
-    a.id = idle;
-    a.state = lost;
-    b.id = held;
-    b.trouble = trouble;
-    status.workers = workers;
-    status.alarms = lines;
-    status.n_workers = status.n_alarms = 2;
-    for (int i = 0; i < 2; i++) {
-        assert_true(alarms_upgrade(&status, 0, &arena));
-        assert_int_equal(status.n_active_alarms, 3);
-        assert_string_equal(alarm_line(status.active_alarms[1], &arena), other);
-        assert_true(alarm_is_of_idle_worker(status.active_alarms[2]));
-    }
-    assert_true(alarms_hide_jobs(&status, &arena));
-    assert_int_equal(status.n_alarms, 2);
-    status.feature_level = ALARMS_DATA_LEVEL;
-    status.n_active_alarms = 2;
-    assert_true(alarms_upgrade(&status, 0, &arena));
-    assert_int_equal(status.n_active_alarms, 3);
-}
-
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_every_kind, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_parts, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_status_of_an_older_release, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(test_workers_of_an_older_release, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -11,18 +11,17 @@
 #include <cmocka.h>
 
 static Chronos__V1__GetClusterStatusResponse status;
-static Chronos__V1__WorkerStatus worker, *workers[] = {&worker};
+static Chronos__V1__WorkerCounts counts;
 static Chronos__V1__Alarm alarms[3], *alarm_list[ARRAY_LEN(alarms)];
 static struct verdict verdict;
 
 /* Describes a healthy cluster with one worker. */
 static int set_up(_unused_ void **state) {
     chronos__v1__get_cluster_status_response__init(&status);
-    chronos__v1__worker_status__init(&worker);
-    worker.is_alive = true;
+    chronos__v1__worker_counts__init(&counts);
+    counts.alive = 1;
     status.leader_id = 1;
-    status.workers = workers;
-    status.n_workers = 1;
+    status.worker_counts = &counts;
     status.active_alarms = alarm_list;
     return 0;
 }
@@ -66,7 +65,7 @@ static void test_problems_of_one_kind_are_counted(_unused_ void **state) {
 }
 
 static void test_workers(_unused_ void **state) {
-    worker.is_alive = false;
+    counts.alive = 0;
     expect(SEVERITY(CRITICAL), "no_live_worker=1 ");
     status.scaling = true;
     expect(SEVERITY(INFO), "");
@@ -75,13 +74,13 @@ static void test_workers(_unused_ void **state) {
 static void test_no_leader_is_the_only_cause(_unused_ void **state) {
     status.leader_id = 0;
     status.work_paused = true;
-    worker.is_alive = false;
+    counts.alive = 0;
     raise_alarm("dead", SEVERITY(WARNING));
     expect(SEVERITY(CRITICAL), "no_leader=1 ");
 }
 
 static void test_stalls_are_first_of_their_severity(_unused_ void **state) {
-    worker.is_alive = false;
+    counts.alive = 0;
     raise_alarm("worker_lost", SEVERITY(WARNING));
     raise_alarm("disk_stalled", SEVERITY(WARNING));
     raise_alarm("commit_stalled", SEVERITY(CRITICAL));

@@ -134,7 +134,7 @@ static void test_feature_levels(void **state) {
     assert_false(field_rules_find_newer(&rules_schedule_spec, &spec.base, 3, &path));
 }
 
-/* Goal: the jitter of a retry policy is rejected while a node of level 6 may apply the job. */
+/* Goal: the level of a field in a nested message counts. */
 static void test_level_of_a_nested_field(void **state) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Retry retry = CHRONOS__V1__RETRY__INIT;
@@ -142,10 +142,10 @@ static void test_level_of_a_nested_field(void **state) {
 
     (void) state;
     spec.retry = &retry;
-    assert_false(field_rules_find_newer_in_job(&spec, 6, &path));
+    assert_false(field_rules_find_newer(&rules_job_spec, &spec.base, 6, &path));
     retry.jitter_milli = 500;
-    assert_true(field_rules_find_newer_in_job(&spec, 6, &path));
-    assert_false(field_rules_find_newer_in_job(&spec, 7, &path));
+    assert_true(field_rules_find_newer(&rules_job_spec, &spec.base, 6, &path));
+    assert_false(field_rules_find_newer(&rules_job_spec, &spec.base, 7, &path));
 }
 
 static void test_json(void **state) {

@@ -177,7 +177,8 @@ static void check_no_leader(uint32_t feature_level_max, int rejected) {
 
     assert_int_equal(health(w), 2);
     get(w, "j11", CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE, 5000, &a);
-    assert_int_equal(a.code, RPC_NOT_FOUND);
+    /* A node that has never had a leader is still at level 1, and has no state to read. */
+    assert_int_equal(a.code, rejected > 0 ? RPC_NOT_FOUND : RPC_UNAVAILABLE);
     noop_request(&req, &spec, &noop);
     for (size_t i = 0; i < ARRAY_LEN(pending); i++)
         start_call(w, "/chronos.v1.JobService/SubmitJob", &req.base, 20000, &pending[i]);
@@ -201,7 +202,7 @@ static void check_no_leader(uint32_t feature_level_max, int rejected) {
 
 static void test_no_leader(void **state) {
     (void) state;
-    check_no_leader(FSM_FOUNDING_LEVEL - 1, /* rejected= */ 4);
+    check_no_leader(1, /* rejected= */ 4); /* this program works before the cluster has formed */
     check_no_leader(FSM_FEATURE_LEVEL_MAX, /* rejected= */ 0); /* the calls wait for a barrier */
 }
 

@@ -22,12 +22,10 @@
 
 static struct node_world w;
 
-static void begin(uint32_t level) {
+static void begin(void) {
     node_world_init(&w, NODES);
-    w.options.fsm.feature_level_max = level;
     node_world_open(&w);
     node_world_run(&w, 5000);
-    assert_int_equal(fsm_feature_level(replica_fsm(w.nodes[node_world_lead(&w)].replica)), level);
 }
 
 static struct replica *follower(unsigned i) {
@@ -83,7 +81,7 @@ static void test_goodbye(void **state) {
     struct stream s;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    begin();
     propose(cmd_set_notifier(FSM_NOTIFIER_CREATE, "ops", NULL, 0));
     greet(&s, 1, "");
     send_goodbye(&s);
@@ -97,24 +95,21 @@ static void test_goodbye(void **state) {
     node_world_close(&w);
 }
 
-/* Goal: a goodbye is ignored at level 4, and at level 5 while the worker has an attempt. */
+/* Goal: a goodbye is ignored while the worker has an attempt. */
 static void test_goodbye_is_ignored(void **state) {
-    (void) state;
-    for (uint32_t level = FSM_HOSTS_LEVEL - 1; level <= FSM_HOSTS_LEVEL; level++) {
-        struct stream s;
+    struct stream s;
 
-        begin(level);
-        greet(&s, 1, "");
-        stream_beat(&s, 1);
-        if (level == FSM_HOSTS_LEVEL)
-            propose(log_submit((struct slice){0}, ""));
-        assert_int_equal(worker()->running, level == FSM_HOSTS_LEVEL);
-        send_goodbye(&s);
-        assert_int_equal(s.end_code, 0);
-        assert_false(worker()->lost);
-        stream_close(&s);
-        node_world_close(&w);
-    }
+    (void) state;
+    begin();
+    greet(&s, 1, "");
+    stream_beat(&s, 1);
+    propose(log_submit((struct slice){0}, ""));
+    assert_int_equal(worker()->running, 1);
+    send_goodbye(&s);
+    assert_int_equal(s.end_code, 0);
+    assert_false(worker()->lost);
+    stream_close(&s);
+    node_world_close(&w);
 }
 
 /* Goal: a new process replaces the old one at once if it has the same place. With another place, it
@@ -123,7 +118,7 @@ static void test_place(void **state) {
     struct stream s, copy;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    begin();
     greet(&s, 1, "host:a place:1");
     stream_close(&s);
     greet(&s, 2, "host:a place:1");
@@ -149,7 +144,7 @@ static void test_ephemeral(void **state) {
     struct stream s;
 
     (void) state;
-    begin(FSM_ELASTIC_LEVEL);
+    begin();
     for (int i = 0; i < 2; i++)
         propose(log_submit((struct slice){0}, ""));
     late.worker_id = pb_text("w");
@@ -186,7 +181,7 @@ static void test_failover(void **state) {
         struct stream s;
         unsigned old;
 
-        begin(FSM_ELASTIC_LEVEL);
+        begin();
         old = node_world_lead(&w);
         greet(&s, 1, "");
         if (!is_connected)
@@ -213,7 +208,7 @@ static void test_failover_during_hello(void **state) {
     unsigned old;
 
     (void) state;
-    begin(FSM_ELASTIC_LEVEL);
+    begin();
     old = node_world_lead(&w);
     propose(log_submit((struct slice){0}, ""));
     stream_open(&s, follower(0));
@@ -265,7 +260,7 @@ static void test_mail_server(void **state) {
     unsigned first;
 
     (void) state;
-    begin(FSM_HOSTS_LEVEL);
+    begin();
     propose(cmd_set_notifier(FSM_NOTIFIER_CREATE, "hook", NULL, 0));
     assert_mail_alarms(false);
     propose(cmd_email_notifier("mail"));

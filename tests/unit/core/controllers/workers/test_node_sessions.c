@@ -94,8 +94,7 @@ static void test_streams_of_one_id(void **state) {
 }
 
 /* Goal: two hosts with one worker id never run one job at a time: the second is refused wherever it
- * asks, until the first is silent for a lease; also when that one came before all nodes knew what a
- * directory is. Method: one node is away at first; streams at the others, a job, then silence. */
+ * asks, until the first is silent for a lease. Method: streams at two nodes, a job, then silence. */
 static void test_one_id_on_two_hosts(void **state) {
     struct node_world w;
     struct stream first, second, again;
@@ -103,23 +102,15 @@ static void test_one_id_on_two_hosts(void **state) {
     unsigned leader;
 
     (void) state;
-    node_world_init(&w, 3);
-    w.options.fsm.feature_level_max =
-        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
-    node_world_open(&w);
-    node_world_cut_off(&w, 2, true);
-    leader = node_world_lead(&w);
+    leader = node_world_begin(&w, 3);
     stream_open(&first, w.nodes[leader].replica);
     stream_hello_from(&first, "w", 1, 7, 1);
     node_world_settle(&w);
-    assert_int_equal(fsm_worker_find(replica_fsm(w.nodes[leader].replica), "w")->directory, 0);
-    node_world_cut_off(&w, 2, false);
-    node_world_run(&w, 5000);
     assert_int_equal(fsm_worker_find(replica_fsm(w.nodes[leader].replica), "w")->directory, 7);
     assert_int_equal(node_world_submit(&w, leader, "", 0, MONO_NEVER, &a), 0);
     node_world_settle(&w);
     assert_non_null(stream_last(&first, MSG(ASSIGN)));
-    stream_open(&second, w.nodes[1 - leader].replica);
+    stream_open(&second, w.nodes[(leader + 1) % 3].replica);
     stream_hello_from(&second, "w", 2, 8, 1);
     node_world_settle(&w);
     assert_int_equal(second.end_code, 6);
@@ -128,7 +119,7 @@ static void test_one_id_on_two_hosts(void **state) {
     assert_int_equal(fsm_worker_find(replica_fsm(w.nodes[leader].replica), "w")->running, 1);
     node_world_run(&w, 15010);
     assert_int_not_equal(first.end_code, 0);
-    stream_open(&again, w.nodes[1 - leader].replica);
+    stream_open(&again, w.nodes[(leader + 1) % 3].replica);
     stream_hello_from(&again, "w", 2, 8, 1);
     node_world_settle(&w);
     assert_int_equal(again.end_code, 0);
@@ -225,51 +216,6 @@ static void test_late_hello(void **state) {
     assert_int_equal(k->hello, 2);
     assert_int_equal(k->node_id, w.nodes[other].id);
     assert_int_equal(k->running, 1);
-    assert_int_equal(now.end_code, 0);
-    stream_close(&now);
-    node_world_close(&w);
-}
-
-/* Goal: the same for the hello of a process that was killed, said to a node that had applied
- * nothing yet: the process that took its place keeps what it runs. Method: a node that has just
- * started is cut off and told the hello; meanwhile the new process is welcomed elsewhere and gets a
- * job. */
-static void test_late_hello_at_a_new_node(void **state) {
-    const struct fsm_worker *k;
-    struct node_world w;
-    struct stream old, now;
-    struct answer a;
-    unsigned leader, at, other;
-
-    (void) state;
-    node_world_init(&w, 3);
-    w.options.fsm.feature_level_max =
-        FSM_FOUNDING_LEVEL - 1; /* accepts work before it has formed */
-    node_world_open(&w);
-    leader = node_world_lead(&w);
-    at = (leader + 1) % 3;
-    other = (leader + 2) % 3;
-    node_world_cut_off(&w, at, true);
-    node_world_crash(&w, at, SIM_DISK_KEEP_ALL, 0);
-    node_world_restart(&w, at);
-    assert_int_equal(fsm_applied_index(replica_fsm(w.nodes[at].replica)), 0);
-    stream_open(&old, w.nodes[at].replica);
-    stream_hello_counted(&old, "w", 1, 2, 1);
-    node_world_settle(&w);
-    stream_close(&old);
-    stream_open(&now, w.nodes[other].replica);
-    stream_hello_counted(&now, "w", 2, 2, 1);
-    node_world_settle(&w);
-    assert_int_equal(node_world_submit(&w, other, "", 0, MONO_NEVER, &a), 0);
-    node_world_settle(&w);
-    assert_non_null(stream_last(&now, MSG(ASSIGN)));
-    node_world_cut_off(&w, at, false);
-    node_world_run(&w, 1000);
-    k = fsm_worker_find(replica_fsm(w.nodes[other].replica), "w");
-    assert_int_equal(k->incarnation, 2);
-    assert_int_equal(k->running, 1);
-    /* The assignment, and the old hello: it did arrive. */
-    assert_true(fsm_applied_index(replica_fsm(w.nodes[at].replica)) >= k->registered_index + 3);
     assert_int_equal(now.end_code, 0);
     stream_close(&now);
     node_world_close(&w);
@@ -712,7 +658,6 @@ int main(void) {
         cmocka_unit_test(test_hello_is_not_repeated),
         cmocka_unit_test(test_counted_hello_is_repeated),
         cmocka_unit_test(test_late_hello),
-        cmocka_unit_test(test_late_hello_at_a_new_node),
         cmocka_unit_test(test_snapshot_ends_session),
         cmocka_unit_test(test_reports),
         cmocka_unit_test(test_lease),

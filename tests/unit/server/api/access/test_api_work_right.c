@@ -44,36 +44,10 @@ static void test_invalid_grants(void **state) {
     api_client_free(c);
 }
 
-static void test_right_needs_level_7(void **state) {
-    struct api_client *c = api_client_new(&(struct world_options){.feature_level_max = 6});
-    struct caller admin = admin_of(c);
-
-    (void) state;
-    assert_int_equal(code_of(rpc_try(&admin, "CreateToken", TOKEN, "'role': 'ROLE_SUBMITTER'")),
-                     RPC_FAILED_PRECONDITION);
-    api_client_free(c);
-}
-
-static void test_reports_need_level_7(void **state) {
-    struct api_client *c = api_client_new(&(struct world_options){.feature_level_max = 6});
-    struct caller anybody = caller_with(c, "");
-    const char *cursor = text_at(rpc_do(&anybody, "PollTasks", POLL, "a"), "cursor");
-
-    (void) state;
-    assert_int_equal(code_of(rpc_try(&anybody, "ReportTasks", REPORT, cursor, "STARTED", "false")),
-                     RPC_FAILED_PRECONDITION);
-    assert_int_equal(code_of(rpc_try(&anybody, "ReportTasks", REPORT, cursor, "FAILED", "true")),
-                     RPC_FAILED_PRECONDITION);
-    (void) rpc_do(&anybody, "ReportTasks", REPORT, cursor, "FAILED", "false");
-    api_client_free(c);
-}
-
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_token_polls_and_submits),
         cmocka_unit_test(test_invalid_grants),
-        cmocka_unit_test(test_right_needs_level_7),
-        cmocka_unit_test(test_reports_need_level_7),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -29,6 +29,8 @@ static const struct alarm_case {
     const char *queue;
     bool critical;
 } cases[ALARM_KINDS] = {
+    [ALARM_UPGRADE_WAITS] = {"upgrade", .subject = "", .critical = true},
+    [ALARM_UPGRADE_HELD] = {"upgrade", .subject = "", .critical = true},
     [ALARM_DEAD] = {"dead", .subject = "node 1"},
     [ALARM_DISK_FULL] = {"disk_full", .subject = "node 1", .critical = true},
     [ALARM_SCRUB] = {"scrub", .subject = "node 1"},
@@ -50,7 +52,6 @@ static const struct alarm_case {
     [ALARM_IDLE_WORKER_LOST] = {"worker_lost", .subject = "worker x"},
     [ALARM_NO_WORKER] = {"no_worker", .subject = ""},
     [ALARM_KEYS_FULL] = {"keys_full", .subject = ""},
-    [ALARM_KEYS_SHARED] = {"keys_full", .subject = ""},
     [ALARM_RETENTION_EXCEEDED] = {"retention", .subject = ""},
     [ALARM_RETENTION_BEHIND] = {"retention", .subject = ""},
     [ALARM_NOTIFY] = {"notify", .subject = NULL},
@@ -278,6 +279,8 @@ static void raise_alarm(enum alarm_kind kind, const char *object) {
 
 static void test_every_kind(_unused_ void **state) {
     for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++) {
+        if (kind == ALARM_UNUSED)
+            continue;
         if (!cases[kind].name)
             fail_msg("the alarm %s has no case", alarm_kind_name(kind));
         if (kind == ALARM_QUEUE_NO_WORKER) /* it is not listed; see test_node_alarms.c */

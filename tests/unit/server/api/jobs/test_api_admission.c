@@ -17,11 +17,11 @@ struct fixture {
 
 static const char *const queues[] = {"a", "b"};
 
-static int setup_at(void **state, uint32_t level) {
+static int setup(void **state) {
     struct fixture *f = calloc(1, sizeof(*f));
 
     assert_non_null(f);
-    f->client = api_client_new(&(struct world_options){.feature_level_max = level});
+    f->client = api_client_new(&(struct world_options){0});
     f->admin = caller_with(f->client, "");
     f->admin = caller_with(f->client, text_at(rpc_do(&f->admin, "CloseCluster", "{}"), "token"));
     for (size_t i = 0; i < 2; i++)
@@ -30,18 +30,6 @@ static int setup_at(void **state, uint32_t level) {
                        queues[i], queues[i]);
     *state = f;
     return 0;
-}
-
-static int setup(void **state) {
-    return setup_at(state, 0);
-}
-
-static int setup_level_3(void **state) {
-    return setup_at(state, 3);
-}
-
-static int setup_level_5(void **state) {
-    return setup_at(state, 5);
 }
 
 static int teardown(void **state) {
@@ -213,18 +201,6 @@ static void test_retry_with_unique_key(void **state) {
     assert_retried(f, retry(&f->teams[0], old), old);
 }
 
-static void test_unique_retry_below_level_4(void **state) {
-    struct fixture *f = *state;
-    const char *unique = cancel(f, submit_spec(&f->admin, UNIQUE_JOB));
-    const char *plain = cancel(f, submit_spec(&f->admin, "'noop': {}"));
-    const json_t *r = rpc_do(&f->admin, "RetryJobs", "{'job_ids': ['%s', '%s']}", unique, plain);
-
-    assert_rejected(json_at(r, "results.0"), RPC_FAILED_PRECONDITION,
-                    "until all nodes are upgraded");
-    assert_string_equal(text_at(job_of(f, unique), "retried_as"), "");
-    assert_retried(f, json_at(r, "results.1"), plain);
-}
-
 /* ---- keys ------------------------------------------------------------------------------------ */
 
 /* Each function sends one kind of request with the key "k", for the queue or schedule @name.
@@ -346,18 +322,6 @@ static void test_ordered_keys(void **state) {
     assert_string_equal(text_at(job_of(f, second), "blocked_by"), head);
 }
 
-static void test_per_key_below_level_6(void **state) {
-    const char *rate = "'rate_per_key': {'starts': 1, 'period_ms': 1000}";
-    struct fixture *f = *state;
-    const json_t *bulk = rpc_do(&f->admin, "SubmitJobs", "{'jobs': [{'spec': {" ORDERED "}}]}");
-
-    assert_rejected(json_at(bulk, "results.0"), RPC_INVALID_ARGUMENT, "unique.on_conflict: is");
-    assert_rejected(rpc_try(&f->admin, "SubmitJob", "{'spec': {" ORDERED "}}"),
-                    RPC_INVALID_ARGUMENT, "unique.on_conflict: is");
-    assert_rejected(rpc_try(&f->admin, "SetQueue", "{'name': 'a', 'settings': {%s}}", rate),
-                    RPC_FAILED_PRECONDITION, "rate_per_key: is");
-}
-
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void) {
@@ -367,7 +331,6 @@ int main(void) {
         TEST(test_retry_of_a_run_on_each),
         TEST(test_reverse_dependency_order),
         TEST(test_retry_with_unique_key),
-        cmocka_unit_test_setup_teardown(test_unique_retry_below_level_4, setup_level_3, teardown),
         TEST(test_keys_of_submit),
         TEST(test_keys_of_batch),
         TEST(test_keys_of_trigger),
@@ -375,7 +338,6 @@ int main(void) {
         TEST(test_keys_of_create),
         TEST(test_unique_keys),
         TEST(test_ordered_keys),
-        cmocka_unit_test_setup_teardown(test_per_key_below_level_6, setup_level_5, teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

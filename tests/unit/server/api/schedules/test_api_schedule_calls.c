@@ -51,7 +51,8 @@ static void create(struct world *w, const char *name) {
 /* Goal: bounded and in the right words: a write was not submitted, a read has no leader; what is
  * wrong with a definition is said all the same. */
 static void test_no_leader(void **state) {
-    struct world *w = world_new(3, 1000, 256);
+    struct world *w = world_open(&(struct world_options){
+        .members = 3, .feature_level_max = 1}); /* so that it works before the cluster has formed */
     Chronos__V1__GetScheduleRequest get_request = CHRONOS__V1__GET_SCHEDULE_REQUEST__INIT;
     struct request r;
     struct answer a;

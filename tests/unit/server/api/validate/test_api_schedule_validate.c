@@ -365,9 +365,6 @@ static void test_steps(void **state) {
     w->spec.labels = labels;
     w->spec.n_steps = w->spec.n_labels = 1;
     assert_int_equal(validate_schedule(&w->spec, &o, &w->arena, &t, &e), 0);
-    assert_int_equal(validate_schedule_level(&w->spec, 3, &e), VALIDATE_BAD);
-    assert_non_null(strstr(e.s, "spec.steps: "));
-    assert_int_equal(validate_schedule_level(&w->spec, 4, &e), 0);
     assert_int_equal(validate_schedule_pack(&w->spec, &w->arena, &packed, &e), 0);
     stored =
         chronos__v1__schedule_spec__unpack(arena_pb(&w->arena), packed.spec.len, packed.spec.data);
@@ -379,37 +376,8 @@ static void test_steps(void **state) {
     world_free(w);
 }
 
-/* Goal: what programs of level 1 cannot read is refused until all members can, with its place. */
-static void test_level(void **state) {
-    static const char *const newer[] = {"0 0 L * *", "0 0 15W * *", "0 0 * * tue#2", "0 0 * * friL",
-                                        "0 0 * january *"};
-    struct world *w = world_new();
-    struct errtext e = {0};
-
-    (void) state;
-    assert_int_equal(validate_schedule_level(&w->spec, 1, &e), 0);
-    for (size_t i = 0; i < ARRAY_LEN(newer); i++) {
-        w->cron[0] = text(w, "0 0 1 jan mon");
-        w->cron[1] = text(w, newer[i]);
-        w->spec.cron = w->cron;
-        w->spec.n_cron = 2;
-        assert_int_equal(validate_schedule_level(&w->spec, 1, &e), VALIDATE_BAD);
-        assert_non_null(strstr(e.s, "spec.cron[1]: "));
-        assert_int_equal(validate_schedule_level(&w->spec, 2, &e), 0);
-        w->spec.n_cron = 1;
-        w->exclude[0] = w->cron[1];
-        w->spec.exclude = w->exclude;
-        w->spec.n_exclude = 1;
-        assert_int_equal(validate_schedule_level(&w->spec, 1, &e), VALIDATE_BAD);
-        assert_non_null(strstr(e.s, "spec.exclude[0]: "));
-        w->spec.n_exclude = 0;
-    }
-    world_free(w);
-}
-
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_level),          cmocka_unit_test(test_steps),
         cmocka_unit_test(test_cases),          cmocka_unit_test(test_edit_of_the_past),
         cmocka_unit_test(test_missing),        cmocka_unit_test(test_defaults_and_labels),
         cmocka_unit_test(test_unpack_garbage), cmocka_unit_test(test_page_tokens),

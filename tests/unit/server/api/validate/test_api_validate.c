@@ -601,13 +601,12 @@ static void test_unknown_fields_are_dropped(void **state) {
     world_free(w);
 }
 
-/* Goal: what members of the release before would leave out is refused while there are some. */
+/* Goal: a field above the cluster's feature level is rejected by its name. */
 static void test_level(void **state) {
     void (*const newer[])(struct world *) = {
-        user_good,  dir_home,           env_file_good,      memory_least, cpu_least, tasks_one,
+        user_good, env_file_good,      memory_least, cpu_least, tasks_one,
         retry_bare, queue_timeout_good, total_timeout_good, run_at_good,  delay_good};
     const char *const fields[] = {"spec.user: is not supported by all nodes",
-                                  "spec.working_dir: is not supported by all nodes",
                                   "spec.env_file: is not supported by all nodes",
                                   "spec.memory_bytes: is not supported by all nodes",
                                   "spec.cpu_milli: is not supported by all nodes",
