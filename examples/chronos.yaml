@@ -1,4 +1,4 @@
-# A configuration shared by all three nodes of a cluster, with every setting at its default in edition 2.
+# A configuration shared by all three nodes of a cluster, with every setting at its default.
 #
 #   chronos server --config examples/chronos.yaml --node.id 1 --node.data_dir ./data/1 --bootstrap
 #   chronos server --config examples/chronos.yaml --node.id 2 --node.data_dir ./data/2 --bootstrap
@@ -8,8 +8,6 @@
 #   chronos server --config examples/chronos.yaml --print-config
 # docs/reference/configuration.md describes each setting. Durations: 150ms, 5s, 1h30m. Sizes: 64KiB, 10MB.
 
-edition: 2                       # selects the defaults; see docs/reference/editions.md
-
 node:
   id: 1                          # this node's id in cluster.members
   data_dir: ./chronos-data       # log, vote, state and worker files; never reuse it for another node
@@ -17,8 +15,6 @@ node:
   # peer_listen: 127.0.0.1:7402  # default: this member's address
   # advertise: 127.0.0.1:7400    # address given to clients; default: this member's client_address
   # advertise_peer: 127.0.0.1:7402 # address given to peers; default: peer_listen
-  bootstrap_once: true           # a packaged node that has lost its data refuses to start
-  keep_longer_pauses: true       # a timed pause does not shorten another pause
 
 cluster:
   name: chronos                  # the cluster id is derived from it at --bootstrap

@@ -5,6 +5,7 @@
 PREFIX=@PREFIX@
 GLIBC=@GLIBC@
 UNITS='chronos-worker.service chronos.service'
+SETTINGS=/etc/chronos/chronos.yaml
 TARBALL_FILES=/usr/local/lib/chronos/installed-files
 PATH=$PATH:/usr/sbin:/sbin
 
@@ -49,7 +50,62 @@ create_users() {
     done
 }
 
-# Refuses a system on which the program would not start, and a second kind of installation. It changes nothing.
+# Prints FILE:LINE for each line of the files $2... that matches the expression $1. A line itself can contain a token.
+places() {
+    expression=$1
+    shift
+    grep -HinsE -e "$expression" "$@" | cut -d : -f 1,2 | tr '\n' ' '
+}
+
+# Does the same for all files that configure the services, without their comments.
+configured() {
+    places "^[^#]*$1" $SETTINGS /etc/chronos/server.env /etc/chronos/worker.env \
+        /etc/systemd/system/chronos*.service /etc/systemd/system/chronos*.service.d/*.conf \
+        /run/systemd/system/chronos*.service.d/*.conf
+}
+
+# Rejects the settings with which this release does not start. The new program cannot check them, because a package has
+# not unpacked it yet.
+check_settings() {
+    quote="[\"']?"
+    remedy='Follow "Before you upgrade" in the changelog of release 0.10.0, remove the setting, and install again.'
+    # A deeper key of that name is a label.
+    top=$(sed -n '/^ *[^ #].*:/{s/[^ ].*//p;q;}' $SETTINGS 2>/dev/null) || top=
+    found=$(places "^$top\{? ?${quote}edition$quote *: *${quote}1\b" $SETTINGS)
+    found=$found$(configured "(CHRONOS_(SERVER|WORKER)_EDITION=|--edition[= ]+)${quote}1\b")
+    [ -z "$found" ] || fail "${found% }: edition 1 no longer exists; nothing was changed. $remedy"
+    for setting in bootstrap_once keep_longer_pauses; do
+        found=$(configured "$setting$quote *[:=] *${quote}false")
+        [ -z "$found" ] || fail "${found% }: node.$setting must not be false; nothing was changed. $remedy"
+    done
+}
+
+# Runs the installed program without a saved login or variables, so that it finds only the node of this host.
+installed() { env -i -C / XDG_CONFIG_HOME=/nonexistent "$PREFIX/bin/chronos" "$@" 2>/dev/null; }
+level_in() { sed -n 's/.*"feature_level": *\([0-9]*\).*/\1/p' | head -n 1; }
+
+# Rejects a node whose cluster is held below feature level 9. This release would do no work until the level has risen,
+# and only the owner may end the way back to the old release. At level 9, a lower hold counts as a hold at 9.
+check_hold() {
+    [ -x "$PREFIX/bin/chronos" ] || return 0
+    data=$(installed server --config $SETTINGS --bootstrap --print-config | sed -n 's/^  data_dir: "\(.*\)"/\1/p' | head -n 1)
+    data=${data:-/var/lib/chronos}
+    [ -e "$data/meta" ] || return 0
+    status=$(installed status --timeout 5s --output json) || true
+    holds=$(configured "hold_level[\"']? *[:= ] *[\"']?[1-8]\b")
+    if echo "$status" | grep -q '"hold_level": *[1-8]\b'; then holds="$holds(see \"chronos status\")"; fi
+    [ -n "$holds" ] || return 0
+    level=$(echo "$status" | level_in)
+    [ -n "$level" ] || level=$(installed inspect state "$data" --output json | level_in)
+    [ -n "$level" ] || fail "this node has a hold, and its feature level cannot be read; nothing was changed." \
+        "Start or stop the node, or remove the hold: ${holds% }"
+    [ "$level" -ge 9 ] ||
+        fail "the cluster is held at feature level $level, at which this release does no work; nothing was changed." \
+            'If "chronos status" shows an upgrade that you want to keep, first run "chronos cluster finalize".' \
+            "Otherwise, or if the level is then still below 9, remove the hold from every node: ${holds% }"
+}
+
+# Refuses a system or a node on which the program would not work, and a second kind of installation. It changes nothing.
 before_install() {
     found=$(getconf GNU_LIBC_VERSION 2>/dev/null) || found=
     if [ "$(printf '%s\n' "$GLIBC" "${found#glibc }" | sort -t . -k 1,1n -k 2,2n | head -n 1)" != "$GLIBC" ]; then
@@ -62,6 +118,8 @@ before_install() {
     if [ "$PREFIX" != /usr ] && [ -e /usr/bin/chronos ]; then
         fail 'a package has installed /usr/bin/chronos. Upgrade that package, or remove it first.'
     fi
+    check_settings
+    check_hold
 }
 
 # Runs when the new files are in place, also in an upgrade. Only running services are restarted: a node transfers
@@ -71,8 +129,8 @@ after_install() {
     reload_units
     services try-restart
     if [ ! -e /etc/chronos/worker.env ]; then
-        echo 'Chronos is installed but not yet configured. To replace cron on a single server, run: chronos cron enable --edition 2'
-        echo 'On the first machine of a cluster, run: chronos setup first --edition 2'
+        echo 'Chronos is installed but not yet configured. To replace cron on a single server, run: chronos cron enable'
+        echo 'On the first machine of a cluster, run: chronos setup first'
         echo 'On the others, run "chronos setup node TOKEN" with a token from "chronos cluster join-token".'
     elif systemd_runs && ! systemctl is-active --quiet chronos-worker.service; then
         echo 'Chronos is configured but not running. To start it, run: systemctl enable --now chronos-worker'
@@ -80,35 +138,14 @@ after_install() {
     fi
 }
 
-return_crontabs() {
-    "$PREFIX/bin/chronos" cron disable --if-enabled ||
-        warn 'the return of the crontabs to cron is incomplete. Unless cron is running, install and start it.'
-}
-
-migrated_crontabs() { grep -rls '^#chronos# ' /etc/crontab /etc/cron.d /var/spool/cron | tr '\n' ' '; }
-
-# Runs before a release that cannot mirror crontabs replaces this one. The crontabs are not changed to match a backup,
-# because it is not known here which backup will be restored, if any.
-before_downgrade() {
-    return_crontabs
-    if [ -n "$(migrated_crontabs)" ]; then
-        warn 'if you restore a backup, the migrated crontab entries of this host may lack their schedules.' \
-            'After the restore, run: chronos migrate-cron'
-    elif has cron || has crond; then
-        warn 'if you restore a backup in which crontab entries of this host were migrated, they will run twice,' \
-            'under cron and as schedules. To prevent that, keep chronos-worker stopped during the restore, and then run:'
-        echo "  chronos schedule pause -l crontab.host=$(uname -n)" >&2
-        echo 'Wait 60 seconds, and then run: systemctl start chronos-worker' >&2
-    fi
-}
-
 # Runs while the files still exist, and not in an upgrade.
 before_removal() {
     # The worker is still needed to end the schedules of mirrored crontabs.
-    return_crontabs
+    "$PREFIX/bin/chronos" cron disable --if-enabled ||
+        warn 'the return of the crontabs to cron is incomplete. Unless cron is running, install and start it.'
     services stop
     # The entries are not restored automatically, because their schedules may have moved or been deleted.
-    files=$(migrated_crontabs)
+    files=$(grep -rls '^#chronos# ' /etc/crontab /etc/cron.d /var/spool/cron | tr '\n' ' ')
     if [ -n "$files" ]; then
         warn 'cron does not run the entries that were migrated to Chronos. To enable them again, run:'
         echo "  sed -i --follow-symlinks 's/^#chronos# //' $files" >&2

@@ -56,9 +56,9 @@ def package_tests(steps: Steps) -> Iterator[Task]:
         yield dataclasses.replace(task, name=f"{task.name}.newest", timeout_s=5400,
                                   command=["tests/package/with_newest_ansible.py", *task.command])
     yield from (service("cron"), service("runbooks"), service("reboot_cleanup"),
-                service("hold_cluster", previous), service("hold_single", previous), service("downgrade", "0.4.0"),
+                service("hold_cluster", previous), service("hold_single", previous), service("plain_host", previous),
                 service("deb_debian12", previous), service("deb_debian13"), service("rpm_debian12"),
-                service("tar_debian13"), service("clones"), service("hints"))
+                service("tar_debian13"), service("clones"))
     yield from map(root, ("debian12", "debian13", "with_rpm"))
     yield dataclasses.replace(root("oldest"), targets=("chronos", "test_sender"))
     yield from (root("too_old", Load.COMPUTE), root("repack", Load.COMPUTE))

@@ -33,7 +33,7 @@ show() { # print the command as one would type it, then run it
 }
 
 say "Starting a cluster of three nodes"
-"$chronos" dev --edition 2 --base-port "$base" >"$work/banner" &
+"$chronos" dev --base-port "$base" >"$work/banner" &
 dev=$!
 until grep -qs Ctrl-C "$work/banner"; do
     kill -0 "$dev" 2>/dev/null || { echo "the cluster did not start" >&2; exit 1; }

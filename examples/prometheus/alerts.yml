@@ -65,7 +65,7 @@ groups:
             Check whether large packets pass between its host and the nodes. "chronos worker list" shows its state.
 
       # These two follow the verdict of "chronos check", so they cover every problem that it reports. The later rules name
-      # single objects. The first term finds the problems that belong to a queue, if the leader runs 0.8.0 or later.
+      # single objects. The first term finds the problems that belong to a queue.
       # The reason of a schedule changes during one incident, so these two rules combine the reasons into one cause.
       - alert: ChronosHealthCritical
         expr: >-
@@ -116,12 +116,11 @@ groups:
             "chronos status" lists them. Restart them, or replace one that is permanently lost with
             "chronos cluster join-token --replace ID".
 
-      # The join adds the label queue, for routing. The last line covers a leader that is older than 0.6.0.
+      # The join adds the label queue, for routing.
       - alert: ChronosScheduleBroken
         expr: >-
           (max by (job, schedule) (chronos_schedule_broken_since_timestamp_seconds) > 0)
             * on (job, schedule) group_left (queue) topk by (job, schedule) (1, chronos_schedules_info)
-          or on (job, schedule) max by (job, schedule) (chronos_schedule_broken_since_timestamp_seconds) > 0
         keep_firing_for: 30s
         labels: {severity: warning}
         annotations:
@@ -135,7 +134,6 @@ groups:
         expr: >-
           (max by (job, schedule) (chronos_schedule_late) == 1)
             * on (job, schedule) group_left (queue) topk by (job, schedule) (1, chronos_schedules_info)
-          or on (job, schedule) max by (job, schedule) (chronos_schedule_late) == 1
         keep_firing_for: 30s
         labels: {severity: warning}
         annotations:

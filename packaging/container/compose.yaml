@@ -1,6 +1,5 @@
 # Three nodes and a worker, with TLS and tokens. See docs/operations/containers.md.
 #
-#   echo CHRONOS_EDITION=2 >.env
 #   docker compose up -d
 #   docker compose exec node1 cat /etc/chronos/credentials/admin-token    # for https://localhost:7400/
 name: chronos
@@ -8,13 +7,12 @@ name: chronos
 x-service: &service
   image: ${CHRONOS_IMAGE:-chronos:0.10.0}
   restart: unless-stopped
-  stop_grace_period: 45s
+  stop_grace_period: 50s  # This must be longer than CHRONOS_WORKER_DRAIN plus CHRONOS_WORKER_GRACE.
   depends_on:
     credentials:
       condition: service_completed_successfully
 
 x-node-settings: &node-settings
-  CHRONOS_SERVER_EDITION: ${CHRONOS_EDITION:-}
   CHRONOS_SERVER_BOOTSTRAP: "true"
   CHRONOS_SERVER_MEMBER: 1=node1:7402,node1:7400 2=node2:7402,node2:7400 3=node3:7402,node3:7400
   CHRONOS_SERVER_NODE_LISTEN: 0.0.0.0:7400
@@ -67,12 +65,12 @@ services:
     <<: *service
     command: [worker]
     environment:
-      CHRONOS_WORKER_EDITION: ${CHRONOS_EDITION:-}
       CHRONOS_TLS_CA: /etc/chronos/credentials/ca.crt
       CHRONOS_WORKER_TOKEN_FILE: /etc/chronos/credentials/worker-token
       CHRONOS_WORKER_NODE: node1:7400,node2:7400,node3:7400
       CHRONOS_WORKER_ID: worker1
       CHRONOS_WORKER_DRAIN: 30s
+      CHRONOS_WORKER_GRACE: 15s
     volumes: ["worker:/data", "worker-credentials:/etc/chronos/credentials:ro"]
 
 volumes:

@@ -4,7 +4,7 @@
 # The option --dev selects the node for development.
 set -eu
 [ "${1:-}" != dev ] || echo "Note: \"dev\" listens only on the container's loopback address. To connect through a" \
-    "published port, start the image with \"--dev --edition 2\" instead." >&2
+    "published port, start the image with \"--dev\" instead." >&2
 data=${CHRONOS_SERVER_NODE_DATA_DIR:-chronos-data}
 
 # Prepares the volume for a node without --dev.
@@ -18,17 +18,6 @@ prepare_volume() {
     rm -f "$data/admin-token" "$data/worker-token" "$data/development"
 }
 
-# Prints the edition that the options $@ and the variables select, unless they are invalid.
-name_edition() {
-    for word; do
-        shift
-        [ "$word" = --dev ] || set -- "$@" "$word"
-    done
-    edition=$(chronos server --print-config "$@" 2>/dev/null | sed -n 's/^edition: //p')
-    [ -z "$edition" ] || echo "Chronos uses the defaults of edition $edition."
-    [ "$edition" != 1 ] || echo 'For safer defaults, start the container with -e CHRONOS_SERVER_EDITION=2.'
-}
-
 [ "${1:-}" != server ] || prepare_volume
 case ${1:--} in
 -h | --help | --version | [!-]*) exec chronos "$@" ;;
@@ -38,10 +27,7 @@ engine=docker
 [ "${container:-}" != podman ] || engine=podman
 name=$(uname -n)
 for option; do
-    if [ "$option" = --dev ]; then
-        name_edition "$@"
-        exec chronos-development "$data" "$engine exec $name" "$@"
-    fi
+    [ "$option" != --dev ] || exec chronos-development "$data" "$engine exec $name" "$@"
 done
 prepare_volume
 
@@ -63,7 +49,7 @@ Starting Chronos with one node and a worker. If you published port 7400:
 
 To use the command line: $engine exec $name chronos status
 
-$(name_edition "$@")
+To stop it without killing jobs that clean up: $engine stop -t 30 $name
 
 TEXT
 exec chronos server "$@"

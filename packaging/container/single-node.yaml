@@ -4,4 +4,4 @@ node:
   advertise: 127.0.0.1:7400
   peer_listen: 127.0.0.1:7402
 worker:
-  drain_timeout: 5s  # Docker and Podman kill a container 10 seconds after they ask it to stop.
+  drain_timeout: 5s  # The stop timeout of the container must exceed this time plus the kill_grace of the jobs.

@@ -44,8 +44,8 @@ spec:
         restartPolicy: Never
         automountServiceAccountToken: false
         enableServiceLinks: false
-        # This must be longer than CHRONOS_WORKER_DRAIN plus the jobs' kill grace period.
-        terminationGracePeriodSeconds: 90
+        # This must be longer than CHRONOS_WORKER_DRAIN plus CHRONOS_WORKER_GRACE.
+        terminationGracePeriodSeconds: 100
         securityContext:
           runAsNonRoot: true
           runAsUser: 7400
@@ -56,8 +56,6 @@ spec:
           - name: worker
             image: chronos:0.10.0
             args: [worker]
-            envFrom:
-              - configMapRef: {name: chronos-edition, optional: true}
             env:
               - name: CHRONOS_WORKER_ID
                 valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -66,6 +64,7 @@ spec:
               - {name: CHRONOS_WORKER_SLOTS, value: "4"}
               - {name: CHRONOS_WORKER_EXIT_WHEN_IDLE, value: 30s}
               - {name: CHRONOS_WORKER_DRAIN, value: 60s}
+              - {name: CHRONOS_WORKER_GRACE, value: 30s}
               - {name: CHRONOS_WORKER_FORWARD_OUTPUT, value: stdout}
               - {name: CHRONOS_WORKER_TOKEN_FILE, value: /etc/chronos/credentials/worker-token}
               - {name: CHRONOS_TLS_CA, value: /etc/chronos/credentials/ca.crt}

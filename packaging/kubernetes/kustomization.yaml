@@ -1,5 +1,4 @@
 # `kubectl apply -k` applies both files with the image that is named here. See docs/operations/kubernetes.md.
-# For a new cluster, first create the ConfigMap chronos-edition with CHRONOS_SERVER_EDITION=2 and CHRONOS_WORKER_EDITION=2.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

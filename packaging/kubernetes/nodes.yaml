@@ -84,8 +84,6 @@ spec:
                   exec chronos server --node.id "$id" --join chronos:7400
               fi
               exec chronos server --node.id "$((${POD##*-} + 1))" --bootstrap
-          envFrom:
-            - configMapRef: {name: chronos-edition, optional: true}
           env:
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -14,8 +14,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # This must be longer than CHRONOS_WORKER_DRAIN plus the jobs' kill grace period.
-      terminationGracePeriodSeconds: 90
+      # This must be longer than CHRONOS_WORKER_DRAIN plus CHRONOS_WORKER_GRACE.
+      terminationGracePeriodSeconds: 100
       securityContext:
         runAsNonRoot: true
         runAsUser: 7400
@@ -26,14 +26,13 @@ spec:
         - name: worker
           image: chronos:0.10.0
           args: [worker]
-          envFrom:
-            - configMapRef: {name: chronos-edition, optional: true}
           env:
             - name: CHRONOS_WORKER_ID
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - {name: CHRONOS_WORKER_NODE, value: "chronos:7400"}
             - {name: CHRONOS_WORKER_SLOTS, value: "8"}
             - {name: CHRONOS_WORKER_DRAIN, value: 60s}
+            - {name: CHRONOS_WORKER_GRACE, value: 30s}
             - {name: CHRONOS_WORKER_FORWARD_OUTPUT, value: stdout}
             - {name: CHRONOS_WORKER_TOKEN_FILE, value: /etc/chronos/credentials/worker-token}
             - {name: CHRONOS_TLS_CA, value: /etc/chronos/credentials/ca.crt}

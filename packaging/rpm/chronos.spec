@@ -11,7 +11,7 @@ AutoReqProv: no
 Requires: libssl.so.3(OPENSSL_3.0.0)(64bit), libcrypto.so.3(OPENSSL_3.0.0)(64bit)
 Requires: libcurl.so.4()(64bit), libpam.so.0(LIBPAM_1.4)(64bit), tzdata
 Requires: glibc >= @GLIBC@
-Requires(pre): glibc >= @GLIBC@, /usr/bin/getconf, /usr/bin/sort
+Requires(pre): glibc >= @GLIBC@, /usr/bin/getconf, /usr/bin/sort, /usr/bin/sed, /usr/bin/grep
 Requires(post): /usr/sbin/useradd, /usr/bin/sed, /usr/bin/grep
 Recommends: ca-certificates
 

@@ -4,7 +4,7 @@ set -eu
 . packaging/lifecycle.sh
 
 [ $# -eq 0 ] || fail "install.sh takes no arguments. It installs Chronos in $PREFIX; chronos-uninstall removes it."
-[ "$(id -u)" -eq 0 ] || fail 'only root can install Chronos. Use sudo, or try it without installing: ./chronos dev --edition 2'
+[ "$(id -u)" -eq 0 ] || fail 'only root can install Chronos. Use sudo, or try it without installing: ./chronos dev'
 machine=@MACHINE@
 [ "$(uname -m)" = $machine ] || fail "this download is for $machine, but this machine is $(uname -m). Use its download."
 before_install

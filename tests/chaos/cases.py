@@ -338,7 +338,7 @@ def slow_disk(w):
 
 def declare_lost(w, node):
     """A job that may begin only once is waited for until somebody says that its host is gone."""
-    w.check(poll_for(lambda: w.cluster.cli("cluster", "declare-lost", node.worker_id)[0] == 0, 10, 0.2),
+    w.check(poll_for(lambda: w.cluster.cli("worker", "declare-lost", node.worker_id)[0] == 0, 10, 0.2),
             f"the worker of node {node.id} cannot be declared lost")
 
 

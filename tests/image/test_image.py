@@ -91,7 +91,7 @@ def test_compose(c):
     version = run(*compose, "version", "--short")
     c.require("Compose has version 2 or later, as in Debian 13 or conda-forge",
               not re.match(r"FAILED|v?1\.", version), version)  # conda-forge's build reports "dev".
-    os.environ.update(COMPOSE_PROJECT_NAME=NAME, CHRONOS_EDITION="2",
+    os.environ.update(COMPOSE_PROJECT_NAME=NAME,
                       COMPOSE_FILE=str(ROOT / "packaging/container/compose.yaml"))
     if not IS_DOCKER:
         socket = pathlib.Path(temporary_directory(), "podman.sock")

@@ -162,7 +162,7 @@ def test_drained_host(c):
 def test_lost_connection(c):
     lose = {"ansible.builtin.ping": None, "when": "inventory_hostname == 'one'"}
     for playbook in "patch.yml", "upgrade.yml", "downgrade.yml":
-        play = load(EXAMPLE / playbook)[0]
+        play = next(play for play in load(EXAMPLE / playbook) if "serial" in play)
         found = run([{**play, "order": "sorted", "tasks": [lose, *play["tasks"]]}], {"one": {}, "two": {}},
                     "-e", "chronos_package=x.deb")
         c.check(f"{playbook} does not continue with the next host",
@@ -200,6 +200,16 @@ def test_older_node(c):
     c.equal("but can join during a hold", found["held"], "accepted")
 
 
+def test_upgrade_level(c: checks.Checks) -> None:
+    """The survey needs a node, so the inventory supplies its result."""
+    check = load(ROLE / "tasks/check_level.yml")[-1]
+    found = run([{"hosts": "all", "gather_facts": False, "tasks": [check, {"ansible.builtin.ping": None}]}],
+                {f"level{level}": {"chronos_surveyed": {"level": level}, "chronos_members": [{"id": 1}]}
+                 for level in (8, 9)})
+    c.check("a rolling upgrade from below level 9 is rejected", "stop all hosts" in found["level8"], found)
+    c.equal("and one from level 9 is accepted", found["level9"], ACCEPTED)
+
+
 if __name__ == "__main__":
     checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host,
-               test_lost_connection, test_partial_finalize, test_failed_wait, test_older_node)
+               test_lost_connection, test_partial_finalize, test_failed_wait, test_older_node, test_upgrade_level)

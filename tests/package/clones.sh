@@ -55,7 +55,7 @@ next_minute() { sleep $((68 - EPOCHSECONDS % 60)); }
 
 new_host 1
 new_host 2
-ok "the node starts" on 1 'chronos setup first --edition 2 && systemctl enable --now chronos chronos-worker'
+ok "the node starts" on 1 'chronos setup first && systemctl enable --now chronos chronos-worker'
 within 30 on 1 chronos status
 ok "a worker host joins" on 2 "chronos setup worker - <<<$(token) && systemctl enable --now chronos-worker"
 ok "no process shows the token" no on 2 'ps axww | grep "chronos-[j]oin"'

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Goal: at a reboot, a crontab entry of a host with edition 2 has as long to clean up as under cron, and a command has
-# its whole kill_grace. The node stays up until their results are recorded.
+# Goal: at a reboot, a crontab entry has as long to clean up as under cron, and a command has its whole kill_grace.
+# The node stays up until their results are recorded.
 # Method: host 1 keeps cron, and host 2 replaces it. Both reboot while the same entries run, which write to a ledger in
 # /shared. The cleanups outlast the stop timeouts in the unit files. The hosts' network must be prepared with
 # `tools/hosts.sh init DEB cron`. Usage: reboot_cleanup.sh
@@ -41,9 +41,8 @@ note cleaned
 SCRIPT
 
 tools/hosts.sh up 1 2
-ok "host 2 replaces cron" on 2 'dpkg -i /root/*.deb && chronos cron enable --edition 2 --yes'
-ok "it has edition 2" says '"edition": 2' on 2 'chronos status -o json'
-ok "an identical setup changes nothing" says 'nothing was changed' on 2 'chronos setup first --edition 2 --address 127.0.0.1'
+ok "host 2 replaces cron" on 2 'dpkg -i /root/*.deb && chronos cron enable --yes'
+ok "an identical setup changes nothing" says 'nothing was changed' on 2 'chronos setup first --address 127.0.0.1'
 for n in 1 2; do
     on $n 'printf "# chronos: %s\n* * * * * root /shared/backup %s\n" slow "slow 70" stuck "stuck 900" >/etc/cron.d/backup'
 done

@@ -225,11 +225,7 @@ independent() {
     ok "the entries run" next_minute 12 chronos
     ok "while the node still waits" says 'chronos.service' on 12 'systemctl list-jobs | grep waiting'
     on 12 'find /var/lib/chronos -mindepth 1 -delete; systemctl restart chronos-worker; systemctl disable -q --now blocker'
-    ok "a node that has lost its data mails root" is_mailed 12 'node on server12 has lost its data'
-    ok "the entries run in the new cluster" next_minute 12 chronos
-    on 12 'systemctl stop chronos; find /var/lib/chronos -mindepth 1 -delete
-        sed -i "s/^node:$/&\n  bootstrap_once: true/" /etc/chronos/chronos.yaml; systemctl start --no-block chronos'
-    ok "with node.bootstrap_once, it fails" within 60 on 12 systemctl is-failed chronos
+    ok "a node that has lost its data fails" within 60 on 12 systemctl is-failed chronos
     ok "and names the remedy" says 'remove /etc/chronos/chronos.yaml.started' on 12 journalctl -u chronos
     ok "the entries still run" next_minute 12 chronos
     ok "and root gets a mail" is_mailed 12 'node on server12 has failed'

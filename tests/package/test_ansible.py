@@ -75,11 +75,11 @@ def test_install(c, w):
     play = w.play(install)
     c.require("the role installs the fleet", play.succeeded, play)
     status = ask("status")
-    c.equal("there are three voters with edition 2", [(n["membership"], n["edition"]) for n in status["nodes"]],
-            [("voter", 2)] * 3)
-    c.equal("and four workers", sorted((x["id"], x["state"], x["edition"], "deploy" in x["users"])
+    c.equal("there are three voters", [n["membership"] for n in status["nodes"]], ["voter"] * 3)
+    c.equal("and four workers", sorted((x["id"], x["state"], "deploy" in x["users"])
                                        for x in status["workers"]),
-            [(f"worker-server{host}", "live", 2, True) for host in FLEET])
+            [(f"worker-server{host}", "live", True) for host in FLEET])
+    c.check("a new host has no edition", "edition" not in on(1, "cat /etc/chronos/chronos.yaml"))
     c.equal("the role has tested the notifier", len(w.receiver.of(HOOK)), 1)
 
     before = len(lines("calls"))

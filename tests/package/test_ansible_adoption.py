@@ -42,7 +42,7 @@ def test_single_servers(c, w):
         w.new_host(host)
     for host in SINGLES:
         on(host, "dpkg -i /root/*.deb")
-    hold(7)  # The release of this level does not know editions.
+    hold(FEATURE_LEVEL - 1)
     for host in SINGLES:
         on(host, "chronos cron enable --yes")
     w.cluster = ask("status", 1)["cluster_id"]
@@ -67,20 +67,17 @@ def test_adoption(c, w):
     on(1, "\n".join(command for command in growth if "join-token" not in command))
     join("Joining a cluster as a node", 2)
     join("Joining a cluster as a worker", 4)
-    play = w.play(f"{INSTALL} --limit server1")
-    c.check("the role reports that a release without editions could not return",
-            play.succeeded and play.reports('writes "edition: 2" on server1'), play)
-
-    hold(FEATURE_LEVEL - 1)
-    checks.wait_for(lambda: ask("status").get("feature_level") == FEATURE_LEVEL - 1, 60, 1)
+    on(2, "echo 'edition: 2' >>/etc/chronos/chronos.yaml")
     w.variables["chronos_settings"]["notify"]["sendmail"] = True
     play = w.play(INSTALL)
     c.require("the role adopts the servers", play.succeeded, play)
     status = ask("status", 3)
-    c.equal("they are in the first server's cluster, with edition 2",
-            (status["cluster_id"], [(x["membership"], x["edition"]) for x in status["nodes"]],
-             [(x["state"], x["edition"]) for x in status["workers"]]),
-            (w.cluster, [("voter", 2)] * 3, [("live", 2)] * 4))
+    c.equal("they are in the first server's cluster",
+            (status["cluster_id"], [x["membership"] for x in status["nodes"]],
+             [x["state"] for x in status["workers"]]),
+            (w.cluster, ["voter"] * 3, ["live"] * 4))
+    c.equal("each server keeps its edition for a downgrade, and the new host gets the safe one",
+            [host for host in FLEET if "edition: 2" in on(host, "cat /etc/chronos/chronos.yaml")], [2, 3])
     c.equal("which has kept its history", ask(f"job get {w.early_job}")["state"], "JOB_STATE_COMPLETED")
     c.equal("the new node has joined with the hold", status["nodes"][-1]["hold_level"], FEATURE_LEVEL - 1)
     play = w.play(INSTALL)

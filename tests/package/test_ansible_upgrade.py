@@ -77,6 +77,14 @@ def test_install(c, w):
                     "sh -c 'until test -e /shared/finish; do sleep 1; done'").strip() for host in (1, 4)]
 
 
+def test_rejected_upgrade(c: checks.Checks, w: World) -> None:
+    on(4, "cp /etc/chronos/chronos.yaml /root; sed -i 's/^edition: 2/edition: 1/' /etc/chronos/chronos.yaml")
+    play = w.play(UPGRADE)
+    c.check("a setting of the last host stops the upgrade", play.fails_with("edition 1 no longer exists"), play)
+    c.equal("before any host is changed", play.changed, dict.fromkeys(FLEET, 0))
+    on(4, "cp /root/chronos.yaml /etc/chronos")
+
+
 def test_failed_upgrade(c, w):
     play = w.play(f"{UPGRADE} --check --limit server1")
     c.check("--check predicts an upgrade", play.succeeded and play.changed[1], play)
@@ -104,6 +112,8 @@ def test_upgrade_and_return(c, w):
     play = play_with_lock(w, UPGRADE)
     c.require("the upgrade waits for dpkg's lock, and succeeds", play.succeeded, play)
     c.equal("all hosts have the new release, and the level is held", releases(), everywhere(NEW, OLD_LEVEL))
+    play = w.play("ansible-playbook site.yml")
+    c.check("site.yml keeps the settings that the old release needs", play.changed_nothing(*FLEET), play)
     c.equal("apt's hold is kept", [on(host, "apt-mark showhold") for host in (3, 4)], ["", "chronos\n"])
     c.equal("there is a backup for the old release", backup_level("before-upgrade"), OLD_LEVEL)
     times = [on(host, "systemctl show --value --property=Active{Exit,Enter}TimestampMonotonic chronos-worker chronos")
@@ -147,9 +157,7 @@ def patch_night(c, w, drain_timeout, run=World.play):
 
 
 def test_old_patch_night(c, w):
-    has_option = "--ignore-daemons" in on(1, "chronos worker drain --help")
-    play = patch_night(c, w, "3s", play_with_lock)
-    c.equal("the playbook reports if it must wait for daemons", play.reports("cannot ignore @reboot"), not has_option)
+    patch_night(c, w, "1d", play_with_lock)
 
 
 def test_new_patch_night(c, w):
@@ -205,5 +213,5 @@ def test_ledger(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_install, test_failed_upgrade, test_upgrade_and_return, test_old_patch_night,
-                            test_new_patch_night, test_finalize, test_ledger))
+    checks.run(*checks.bind(World(), test_install, test_rejected_upgrade, test_failed_upgrade, test_upgrade_and_return,
+                            test_old_patch_night, test_new_patch_night, test_finalize, test_ledger))

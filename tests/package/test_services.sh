@@ -83,12 +83,10 @@ ansible_adoption() { fleet "Ansible adopts single servers" tests/package/test_an
 ansible_hosts() { fleet "Ansible handles unusual hosts" tests/package/test_ansible_hosts.py; }
 ansible_upgrade() { fleet "Ansible upgrades a fleet" tests/package/test_ansible_upgrade.py "$old"/*.deb; }
 
-# 0.4.0 is the last release that cannot mirror crontabs, so a downgrade to it must return them to cron.
-downgrade() {
-    tools/hosts.sh init "$old"/*.deb cron
-    cp "$new"/*.deb tests/package/{checks,downgrade}.sh "$CHRONOS_HOSTS/shared/"
-    tools/hosts.sh up 1
-    suite "the crontabs survive a downgrade" tools/hosts.sh run 1 'bash /shared/downgrade.sh /root/*.deb /shared/*.deb'
+plain_host() {
+    tools/hosts.sh init "$old"/*.deb cron python3
+    cp "$new"/*.deb "$CHRONOS_HOSTS/shared/"
+    suite "a host with the old defaults is upgraded" tests/package/plain_host.sh
 }
 
 hold() { # HOST_NUMBER...
@@ -107,10 +105,6 @@ cron() {
 clones() {
     tools/hosts.sh init "$new"/*.deb cron
     suite "clones are reported and repaired" tests/package/clones.sh
-}
-
-hints() {
-    tools/hosts.sh init "$new"/*.deb cron
 }
 
 reboot_cleanup() {

@@ -296,7 +296,7 @@ tests:
       - {series: 'chronos_schedules_info{job="c", instance="b", schedule="x", queue="billing"}', values: '1x120'}
       - {series: 'chronos_schedules_omitted{job="c", instance="a"}', values: '16x120'}
       - {series: 'chronos_schedule_missed_ticks{job="c", instance="a", schedule="x", queue="billing"}', values: '2x120'}
-      # An older leader reports no queue.
+      - {series: 'chronos_schedules_info{job="c", instance="a", schedule="y", queue="billing"}', values: '1x120'}
       - {series: 'chronos_schedule_late{job="c", instance="a", schedule="y"}', values: '_x100 1x20'}
       - {series: 'chronos_ticks_total{job="c", outcome="skipped", reason="missed"}', values: '0x110 4x10'}
       - {series: 'chronos_queue_oldest_pending_timestamp_seconds{job="c", queue="q"}', values: '3000x120'}

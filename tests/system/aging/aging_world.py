@@ -33,7 +33,7 @@ PYTHON_APPLICATION = [sys.executable, "-B", str(HERE / "application.py")]
 NODE_APPLICATION = ["node", str(HERE / "application.mjs"), str(node_sdk.SDK / "dist/index.mjs")]
 NEW_KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes")
 # The small limits let the files reach their bounds early. The long timeouts avoid elections on a loaded machine.
-SETTINGS = ("--edition", "2", "--worker.drain_timeout", "1s", "--notify.alarm_delay", "1s",
+SETTINGS = ("--worker.drain_timeout", "1s", "--notify.alarm_delay", "1s",
             "--notify.allow_addresses", "127.0.0.1",
             "--cluster.raft.heartbeat_timeout", "150ms", "--cluster.raft.election_timeout", "500ms",
             "--wal.segment_bytes", "1MiB", "--cluster.raft.log_bytes_kept", "0",
@@ -246,7 +246,7 @@ class Site:
 
     def start_worker(self, name: str, variables: dict[str, str], *options: str) -> Daemon:
         return Daemon(self, name, [
-            BIN, "worker", "--edition", "2", "--id", name, "--label", f"name={name}", "--data-dir", self.path(name),
+            BIN, "worker", "--id", name, "--label", f"name={name}", "--data-dir", self.path(name),
             "--output-keep", "1MiB", *options], variables)
 
     def start_application(self, name: str, argv: list[str], variables: dict[str, str],

@@ -194,7 +194,7 @@ def test_schedule_series(c, w):
 
 
 def test_closed(c, w):
-    code, out, err = w.cluster.cli("cluster", "close")
+    code, out, err = w.cluster.cli("auth", "enable")
     admin = re.search(r"chr_\w+", out)
     c.require("the cluster is closed", code == 0 and admin, (code, out, err))
     node = w.cluster.live()[0]

@@ -109,7 +109,7 @@ def file_of(w, text):
 
 def definition(w):
     name = w.name("s")
-    return name, file_of(w, f"schedules:\n  - name: {name}\n    cron: '0 0 * * *'\n"
+    return name, file_of(w, f"source: {name}\nschedules:\n  - name: {name}\n    cron: '0 0 * * *'\n"
                             "    job: {command: [/bin/true]}\n")
 
 

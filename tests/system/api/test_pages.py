@@ -76,7 +76,7 @@ def test_buttons(c):
 
 
 def test_pauses(c: checks.Checks) -> None:
-    run_script(c, "test_pauses.js", flags=("--edition", "2"))
+    run_script(c, "test_pauses.js")
 
 
 def test_checkpoints(c: checks.Checks) -> None:

@@ -272,7 +272,7 @@ def test_standard_files(c, dev):
                 code == 1 and "standard output: " in err, (code, err))
         code, out, _ = without((0, 2), *args, address=a)
         c.check(f"{what}: with the other two closed it works", code == 0 and out, (code, out))
-    code, _, err = without((0,), "schedule", "apply", "-f", "-", address=a)
+    code, _, err = without((0,), "schedule", "apply", "--source=test", "-", address=a)
     c.check("a standard input that is closed is named", code == 2 and "standard input: " in err,
             (code, err))
     said = processes.run(["sh", "-c", f"{BIN} completion bash | head -c 1"])

@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""Every suggestion in the banner of `chronos dev` works, and --private keeps other users out.
+"""Every suggestion in the banner of `chronos dev` works, and other users cannot connect.
 
 The test runs the banner's commands in a new shell. For --private, it connects to the cluster's ports as another user,
 and listens as that user on the port of a node that it has killed.
@@ -50,7 +50,7 @@ def receive(connection: socket.socket) -> bytes:
 
 
 def test_banner(c: checks.Checks) -> None:
-    dev = Dev("--private")
+    dev = Dev()
     c.check("the banner fits on a screen", len(dev.banner.splitlines()) <= 22, dev.banner)
     script = "\n".join(re.findall(r"^  ([a-z].*)", dev.banner, re.M))
     code, output, errors = processes.run(["bash", "-ec", script], env={"PATH": "/usr/bin:/bin"}, cwd="/")
@@ -62,27 +62,15 @@ def test_banner(c: checks.Checks) -> None:
     with opener.open(re.findall(r"^Dashboard: (\S+)", dev.banner, re.M)[0] + "v1/cluster", timeout=30) as response:
         c.equal("the dashboard's node still responds", response.status, 200)
     dev.stop()
-    dev = Dev("--nodes", "1")
-    c.check("the default names the risk, and one node has no failover",
+    dev = Dev("--nodes", "1", "--private=false")
+    c.check("an open cluster names the risk, and one node has no failover",
             "Other local users can submit jobs" in dev.banner and "kill" not in dev.banner, dev.banner)
-    c.check("it names edition 1, a drawback and the remedy",
-            re.search(r"of edition 1.*--edition 2.*\n.*2 seconds to clean up", dev.banner), dev.banner)
     dev.stop()
-
-
-def test_edition(c: checks.Checks) -> None:
-    for options, is_private in ((), True), (("--private=false",), False):
-        dev = Dev("--nodes", "1", "--edition", "2", *options)
-        c.equal(f"whether edition 2 is private with {options}", "can connect" in dev.banner, is_private)
-        c.check("the banner names it", "uses the defaults of edition 2.\n" in dev.banner, dev.banner)
-        status = cli("status", "--json", address=f"127.0.0.1:{dev.port}")[1]
-        c.check("its node has that edition", '"edition": 2' in status, status)
-        dev.stop()
 
 
 def test_private(c: checks.Checks) -> None:
     checks.need_root("act as another user")
-    dev = Dev("--private")
+    dev = Dev()
     for uid in (0, NOBODY):
         with socket_of(uid) as s:
             s.connect(("127.0.0.1", dev.port))
@@ -123,7 +111,7 @@ def test_private_http_job(c: checks.Checks) -> None:
         return code, out + errors
 
     checks.need_root("start a helper that switches to another user")
-    dev = Dev("--edition", "2")
+    dev = Dev()
     for site in f"127.0.0.1:{dev.port}", f"localhost:{dev.port + 10}", f"127.0.0.1:{dev.port + 20}":
         code, text = request(site)
         c.check(f"a request to {site} names the cause and the remedy",
@@ -147,4 +135,4 @@ def test_slow_rejection(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_banner, test_edition, test_private, test_private_http_job, test_slow_rejection)
+    checks.run(test_banner, test_private, test_private_http_job, test_slow_rejection)

@@ -266,7 +266,7 @@ def test_repeated_filters(c, w):
                "--error-contains a --error-contains b")
     for line in (*(f"job cancel {f}" for f in (*filters, "--worker a --worker b")),
                  *(f"job retry --failed {f}" for f in filters), f"schedule pause {labels}",
-                 f"schedule resume {labels}", f"schedule apply -f - --prune {labels}",
+                 f"schedule resume {labels}", f"schedule apply --source=test - --prune {labels}",
                  "cluster drain --worker a --worker b", "cluster undrain --worker a --worker b"):
         code, _, err = w.cli(*line.split(), stdin=b"schedules: []\n")
         c.equal(f"{line} is a usage error", (code, "only one value" in err, w.changed()), (2, True, []))
@@ -297,7 +297,7 @@ def test_explicit_all(c, w):
 
 def test_empty_files(c, w):
     for text in (b"", b"\n", b"# nothing\n", b"---\n", b"schedules:\n", b"{}", b"null"):
-        code = w.cli("schedule", "apply", "--prune", "-f", "-", stdin=text)[0]
+        code = w.cli("schedule", "apply", "--source=test", "--prune", "-f", "-", stdin=text)[0]
         c.equal(f"apply --prune rejects {text!r}", (code, w.changed()), (2, []))
     directory = w.home / "cron.d"
     directory.mkdir()
@@ -322,8 +322,10 @@ def test_empty_files(c, w):
     imported(file, entry)
     c.equal("a file of comments is not empty", imported(file, b"# 0 0 1 1 * /bin/true\n", "--prune"),
             (0, False, 404))
-    w.must("schedule", "apply", "--prune", "--all", "-f", "-", stdin=b"schedules: []\n")
-    c.equal("an explicit empty list deletes all schedules", w.get("/v1/schedules")["schedules"], [])
+    apply = "schedule", "apply", "--source=test", "-"
+    w.must(*apply, "--take-over", stdin=w.must("schedule", "export").encode())
+    w.must(*apply, "--prune", "--prune-whole-source", "--prune-paused", stdin=b"schedules: []\n")
+    c.equal("an explicit empty list deletes all schedules of its source", w.get("/v1/schedules")["schedules"], [])
 
 
 if __name__ == "__main__":

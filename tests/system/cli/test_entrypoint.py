@@ -5,7 +5,6 @@ The test runs the script with the real program, and needs no image. tests/image 
 """
 import os
 import pathlib
-import re
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import BIN, ROOT, temporary_directory
@@ -33,15 +32,5 @@ def test_server(c: checks.Checks) -> None:
     c.equal("another command changes nothing", start(files, "worker", "--help")[2], files)
 
 
-def test_edition(c: checks.Checks) -> None:
-    script = (ROOT / "packaging/container/entrypoint.sh").read_text(encoding="utf-8")
-    command = re.findall(r"^name_edition\(\) \{.*?^\}", script, re.M | re.S)[0] + '; name_edition "$@"'
-    for options, variable, edition in ((), "", 1), ((), "2", 2), (("--dev", "--edition", "2"), "", 2):
-        env = {"PATH": PATH, "CHRONOS_SERVER_EDITION": variable}
-        output = processes.run(["sh", "-euc", command, "sh", *options], env=env)[1]
-        c.equal(f"the banner names edition {edition}, and suggests only a later one",
-                (f"of edition {edition}." in output, "CHRONOS_SERVER_EDITION=2" in output), (True, edition == 1))
-
-
 if __name__ == "__main__":
-    checks.run(test_server, test_edition)
+    checks.run(test_server)

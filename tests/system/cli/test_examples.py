@@ -21,13 +21,12 @@ WORKER = "builder-1"
 
 
 class Shell:
-    """A reader's terminal, connected to a new cluster of edition 2."""
+    """A reader's terminal, connected to a new cluster."""
 
     def __init__(self, starts_cluster):
         self.directory = temporary_directory()
         self.receiver = Receiver()
         self.cluster = None if starts_cluster else Cluster(1, flags=[
-            "--edition", "2",
             "--notify.allow_addresses", "127.0.0.1", "--worker.labels", "host=web1", "--worker.slots", "8",
             "--worker.heartbeat_interval", "500ms", "--worker.lease", "5s", "--worker.http_allow", "127.0.0.1"])
         self.port = self.cluster.base_port if self.cluster else free_base_port()

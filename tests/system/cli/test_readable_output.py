@@ -164,7 +164,7 @@ def test_notes(c, w):
     out = on_terminal(w, "audit")
     c.check("a terminal gets their labels", "Pause all work" in out and "SetWorkPause" not in out, out)
     file = "schedules: [{name: a-workflow-with-a-long-name, cron: '@manual', steps: [{name: a, job: {shell: 'true'}}]}]"
-    w.cli("schedule", "apply", "-f", "-", stdin=file.encode())
+    w.cli("schedule", "apply", "--source=test", "-", stdin=file.encode())
     w.must("schedule", "trigger", "a-workflow-with-a-long-name", "--follow")
     out = on_terminal(w, "workflow", "list")
     c.check("a list of runs does not wrap times", re.search(r"-\d\d \d\d:\d\d:\d\d UTC", out), out)
@@ -341,7 +341,7 @@ def test_errors(c, w):
         c.check(command, code == want and text in err and not API_TERMS.search(err), (code, err))
     for job, text in (("run_timeout: 400d", ":1: y: run_timeout: must be"), ("timeout: 1m", "use run_timeout")):
         file = f"schedules: [{{name: y, cron: '@daily', job: {{shell: x, {job}}}}}]"
-        code, _, err = w.cli("schedule", "apply", "-f", "-", stdin=file.encode())
+        code, _, err = w.cli("schedule", "apply", "--source=test", "-", stdin=file.encode())
         c.check(f"a file with {job}", code == 2 and text in err and not API_TERMS.search(err), err)
     err = w.cli("job", "submit", "--follow", "--", "echo hi")[2]
     c.check("a quoted command line suggests --shell", err.count("could not start") == 1 and "use --shell" in err, err)

@@ -138,8 +138,8 @@ def test_again(c, w):
     """A machine that is configured stays as it is, until somebody says otherwise."""
     etc = w.etc(1)
     before = {p.name: p.read_bytes() for p in etc.iterdir()}
-    code, _, err = w.run(1, "chronos setup first")
-    c.check("refused, with the way out", code == 1 and "--replace" in err, (code, err))
+    code, _, err = w.run(1, "chronos setup first --users backup,deploy")
+    c.check("refused, with the way out", code == 1 and "edit chronos.yaml" in err, (code, err))
     c.equal("nothing has changed", {p.name: p.read_bytes() for p in etc.iterdir()}, before)
     code, _, err = w.run(1, "chronos setup first --replace --users backup,deploy")
     c.equal("--replace does it", code, 0)
@@ -180,7 +180,7 @@ def test_single_server(c, w):
         return sorted(line.split()[3] for line in w.run(5, "ss -Hltn")[1].splitlines())
 
     c.require("it is set up", "single server" in w.run(5, "chronos setup first --address 127.0.0.1")[1])
-    c.equal("but only once", w.run(5, "chronos setup first --address 127.0.0.1")[0], 1)
+    c.check("but only once", "nothing was changed" in w.run(5, "chronos setup first --address 127.0.0.1")[1])
     w.type(5, "systemctl start chronos")
     c.equal("it listens on loopback", listeners(), ["127.0.0.1:7400", "127.0.0.1:7402"])
     c.equal("root needs no token", w.run(5, "chronos schedule create kept --cron @yearly -- true")[0], 0)
@@ -196,7 +196,7 @@ def test_single_server(c, w):
 
 
 def test_lost_data(c, w):
-    """The service creates a cluster in an emptied directory and reports that, or else only on request."""
+    """The service creates a cluster in an emptied directory only on request."""
     def lose_data():
         w.stop(5, "chronos")
         shutil.rmtree(w.data(5))
@@ -209,11 +209,6 @@ def test_lost_data(c, w):
         code, out, _ = w.run(5, "chronos schedule list")
         return code == 0 and "kept" not in out
 
-    w.stop(5, "chronos")
-    shutil.rmtree(w.data(5))
-    c.check("by default, it creates a cluster", is_new())
-    c.check("and logs an error", re.search(r"ERROR this node has run before.*node.bootstrap_once", w.log(5)), w.log(5))
-    w.run(5, r"sed -i 's/^node:$/&\n  bootstrap_once: true/' /etc/chronos/chronos.yaml")
     c.check("server.env is unchanged", '"--bootstrap"' in (w.etc(5) / "server.env").read_text())
     lose_data()
     (w.etc(5) / MARKER).unlink()

@@ -37,6 +37,12 @@ grep '^ExecStart=/usr/local/bin/chronos server' /usr/local/lib/systemd/system/ch
 /usr/local/bin/chronos setup first --address 192.0.2.1
 setpriv --reuid chronos --regid chronos --clear-groups cat /etc/chronos/chronos.yaml
 
+echo 'edition: 1' >>/etc/chronos/chronos.yaml
+rm /usr/local/bin/chronos
+./install.sh 2>&1 | grep 'chronos.yaml:[0-9]*: edition 1 no longer exists'
+test ! -e /usr/local/bin/chronos
+sed -i '/^edition/d' /etc/chronos/chronos.yaml
+
 touch /usr/local/share/doc/chronos/obsolete /usr/local/bin/other
 echo share/doc/chronos/obsolete >>/usr/local/lib/chronos/installed-files
 ./install.sh

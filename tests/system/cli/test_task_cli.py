@@ -162,7 +162,7 @@ def test_schedules(c, w):
     file = pathlib.Path(w.directory, "schedules.yaml")
     file.write_text("schedules:\n- name: purge\n  cron: '@yearly'\n  job:\n    input:\n      zip: 007\n"
                     "      days: 30\n      dry: [true, no, ~, '1']\n    task: purge\n", encoding="utf-8")
-    must(w, "schedule", "apply", "-f", str(file))
+    must(w, "schedule", "apply", "--source=test", "-f", str(file))
     with worker(w, "purge") as app:
         must(w, "schedule", "trigger", "purge")
         c.equal("the YAML value reaches the worker", app.finish("COMPLETED")["input"],

@@ -55,7 +55,7 @@ def test_reversed_range(c: checks.Checks, w: Warnings) -> None:
 
 def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
     definition = "schedules:\n- {name: retired, cron: '@yearly', labels: {team: a}, paused: true, job: {noop: true}}\n"
-    w.warnings("schedule", "apply", "-f", "-", stdin=definition)
+    w.warnings("schedule", "apply", "--source=test", "-", stdin=definition)
     for pause in (("schedule", "pause", "retired"), ("schedule", "pause", "--label", "team=a"),
                   ("schedule", "pause", "--all"),
                   ("queue", "pause", "mail"), ("queue", "pause", "mail", "--task", "send")):
@@ -72,9 +72,10 @@ def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
         w.cli(wider, "resume", *option)
     for options in (), ("--check",):
         has(c, "a file that pauses a schedule whose pause will end",
-            w.warnings("schedule", "apply", "-f", "-", *options, stdin=definition), "chronos schedule pause retired")
+            w.warnings("schedule", "apply", "--source=test", "-", *options,
+                       stdin=definition), "chronos schedule pause retired")
     lacks(c, "the advised command", w.warnings("schedule", "pause", "retired"), "paused")
-    lacks(c, "the file afterwards", w.warnings("schedule", "apply", "-f", "-", stdin=definition), "paused")
+    lacks(c, "the file afterwards", w.warnings("schedule", "apply", "--source=test", "-", stdin=definition), "paused")
 
 
 def test_retries(c: checks.Checks, w: Warnings) -> None:
@@ -99,7 +100,7 @@ def test_environment(c: checks.Checks, w: Warnings) -> None:
         has(c, f"a missing program shows the PATH ({command[0]})", w.why(*command), "PATH was /usr/local/sbin:")
     lacks(c, "a job's own PATH and directory are not blamed",
           w.why("--env", "PATH=/bin", "--cwd", "/", "--shell", "no-such-program"), "PATH", "--cwd")
-    w.warnings("schedule", "apply", "-f", "-",
+    w.warnings("schedule", "apply", "--source=test", "-",
                stdin="schedules: [{name: own-path, cron: '@manual', "
                      "steps: [{name: a, job: {shell: no-such-program}}]}]")
     step = w.cli("schedule", "trigger", "own-path", "--env", "PATH=/bin").strip()
@@ -120,7 +121,7 @@ def test_time_zone(c: checks.Checks, w: Warnings) -> None:
     def apply(extra: str) -> str:
         text = "schedules:\n" + "".join(f"- {{name: {name}, cron: '@daily', {extra}job: {{shell: 'true'}}}}\n"
                                         for name in ("file1", "file2"))
-        return w.warnings("schedule", "apply", "--dry-run", "-f", "-", zone="Asia/Tokyo", stdin=text)
+        return w.warnings("schedule", "apply", "--source=test", "--dry-run", "-f", "-", zone="Asia/Tokyo", stdin=text)
 
     has(c, "a schedule without a zone, on a host that has one", create("zone1", "0 9 * * *"), "in UTC", "--tz")
     c.equal("no warning with a zone, on a host in UTC, or if the zone does not matter", [
@@ -146,7 +147,7 @@ def test_overlap(c: checks.Checks, w: Warnings) -> None:
 
 def test_old_definitions(c: checks.Checks, w: Warnings) -> None:
     def apply(line: str) -> None:
-        w.cli("schedule", "apply", "-f", "-", stdin=(
+        w.cli("schedule", "apply", "--source=test", "-", stdin=(
             f"schedules:\n- {{name: single, cron: '@manual', job: {{shell: '{line}'}}}}\n"
             f"- {{name: flow, cron: '@manual', steps: [{{name: one, job: {{shell: '{line}'}}}}]}}\n").encode())
 

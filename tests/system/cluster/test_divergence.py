@@ -267,7 +267,7 @@ def rewrite(c):
         for n in w.nodes:
             restart(w, n)
         for n in w.nodes:
-            checks.wait_for(lambda w=w, n=n: w.cli("cluster", "forget-worker", n.worker_id)[0] == 0, 30, 0.5)
+            checks.wait_for(lambda w=w, n=n: w.cli("worker", "forget", n.worker_id)[0] == 0, 30, 0.5)
         c.require(f"{name}: no worker is left", not w.leader().status().workers)
         for n, job in zip(victims, failed):
             run(w, "queue", "pause", f"q{n.id}")

@@ -25,7 +25,7 @@ class Host:
         self.file = self.etc / ("server.env" if role == "node" else "worker.env")
         self.etc.mkdir()
         (self.etc / "chronos.yaml").write_text(
-            f"edition: 2\n{role}:\n  data_dir: {self.data}\n", encoding="utf-8")
+            f"{role}:\n  data_dir: {self.data}\n", encoding="utf-8")
 
     def setup(self, token: str) -> bool | str:
         """Returns whether the command has changed anything, or its error."""
@@ -83,7 +83,7 @@ def test_objects(c: checks.Checks, w: Machines) -> None:
 def test_joining(c: checks.Checks, w: Machines) -> None:
     """The workers connect while the cluster has one node."""
     w.worker("beside", "--beside", str(w.root / "node1/chronos-data"), "--await-node")
-    w.expect(c, "the worker of the first host connects", {"beside": 1})
+    w.expect(c, "the worker of the first host connects", {"beside": 2})
     for host, flags, name in ((Host(w, "worker", "joined"), ["--id=joined"], "joined"),
                               (Host(w, "node", "node2"), node_flags(w, 2), 2),
                               (Host(w, "node", "node3"), node_flags(w, 3), 3)):
@@ -156,5 +156,5 @@ def test_new_address(c: checks.Checks, _w: Machines) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(Machines("--edition=2", "--worker.enabled=false", "--worker.heartbeat_interval=500ms"),
+    checks.run(*checks.bind(Machines("--worker.enabled=false", "--worker.heartbeat_interval=500ms"),
                             test_objects, test_joining, test_finding, test_new_address))

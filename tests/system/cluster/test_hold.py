@@ -15,7 +15,7 @@ from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.task_worker import post
 
 HELD = 6  # The last level without the pause of a task and the jitter of retries.
-HOLD = ["--cluster.hold_level", str(HELD), "--edition", "1"]
+HOLD = ["--cluster.hold_level", str(HELD)]
 
 
 def held_cluster(size, disk_mib=0):
@@ -47,8 +47,6 @@ def test_finalize(c):
     job = cluster.must("run", "true").strip()
     c.equal("the hold of one member is enough", level(cluster), HELD)
     wait_for(lambda: "node 3 holds" in cluster.must("status"), 10, 0.1)
-    c.check("the status names a setting that the old release rejects",
-            "remove: cluster.hold_level edition" in cluster.must("status"))
     wait_for(lambda: not first.status().feature_level_pending, 10)
     for args in ("queue", "pause", "q", "--task", "t"), ("run", "--retry", "1", "--retry-jitter", "0.5", "true"):
         code, _, err = cli(*args, address=first.address)

@@ -171,8 +171,6 @@ def test_install_and_resize(c, w):
     w.procedure(c, INSTALL, "Installing a cluster", [1, 2, 3], new_cluster=True)
     w.procedure(c, INSTALL, "Adding a worker host", [1, 2, 3])
     w.wait_for_worker(c, 7)
-    status = w.status(1)
-    c.equal("every host has inherited edition 2", {x["edition"] for x in status["nodes"] + status["workers"]}, {2})
     for host in (1, 2, 7):
         w.run(host, """sed -i 's/users: ""/users: daemon/' /etc/chronos/chronos.yaml""")
         w.type(host, "systemctl restart chronos-worker")

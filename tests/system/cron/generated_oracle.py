@@ -7,7 +7,7 @@ Allowed   When Chronos starts an entry, the line is in its file, cron is stopped
 Complete  A tick that nothing hinders starts if cron or the worker runs in its minute. Each @reboot line starts for each
           boot, when its stops have ended.
 Triggered A trigger starts its entry once. It waits only for a drain, or a pause of its queue or of all work.
-Gentle    In edition 2, an entry that a drain or shutdown stops can finish its cleanup, as under cron.
+Gentle    An entry that a drain or shutdown stops can finish its cleanup, as under cron.
 Honest    The history, `check` and `why` agree with the ledger and the stops, `cron disable` names the stops that it
           ends, a pause names a longer one that it meets, and `check` returns to OK.
 
@@ -33,7 +33,6 @@ START_S = 20  # A due entry starts within this time.
 CATCH_UP_S = 10  # Like cron, the worker takes this long for each minute that it catches up.
 LATE_S = 120  # The command of a line can start for this long after the line has changed.
 BOOT_ALARM_S = 200  # The host reports within this time that the cluster has not started an @reboot entry.
-OLD_GRACE_S = 2  # In edition 1, SIGKILL follows SIGTERM after this time.
 AMNESIA = "restored", "rolled back", "replaced"  # These events lose results.
 CONTACT = {"worker", "link", "node"}
 HOST_STOPS = {"hold", *CLUSTER_STOPS}
@@ -42,10 +41,9 @@ EXITED = {"COMPLETED", "FAILED"}  # These outcomes state that the command has ru
 RUN_STATES = EXITED | {"RUNNING", "PENDING", "LOST", "CANCELLED"}
 
 
-def pause_end(edition: int, option: str, current: float, requested: float) -> float:
-    """Returns the end of a pause after a request for another end. Only edition 1 shortens a pause by default."""
-    shortens = option == "--shorten" or (edition == 1 and option != "--keep-longer")
-    return requested if shortens else max(current, requested)
+def pause_end(option: str, current: float, requested: float) -> float:
+    """Returns the end of a pause after a request for another end."""
+    return requested if option == "--shorten" else max(current, requested)
 
 
 def with_terms(m: Moment) -> Moment:
@@ -463,11 +461,8 @@ class Oracle(Timeline):
             if s.terminated is None or s.ended is None or self.moments[s.ended].event == "power lost":
                 continue
             seconds = self.times[s.ended] - self.times[s.terminated]
-            if self.record.edition == 2 and not s.cleaned:
+            if not s.cleaned:
                 yield "a cleanup was killed", f"{self.describe(s)}, and was killed {seconds:.0f} s after SIGTERM"
-            elif self.record.edition == 1 and s.cleaned and self.was_drained(s) and \
-                    "worker" in self.moments[s.terminated].facts:  # Otherwise a shutdown has sent the signal.
-                yield f"a cleanup had more than {OLD_GRACE_S} seconds in edition 1", self.describe(s)
 
     def honest(self):
         for output in self.record.overlaps:

@@ -104,7 +104,6 @@ class Inspection:
 
 @dataclasses.dataclass
 class Record:
-    edition: int = 1
     moments: list[Moment] = dataclasses.field(default_factory=list)
     starts: list[Start] = dataclasses.field(default_factory=list)
     triggers: list[Trigger] = dataclasses.field(default_factory=list)

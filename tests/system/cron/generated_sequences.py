@@ -3,8 +3,7 @@
 An episode is an operation and those that end it. A sequence consists of scenes, in each of which a few episodes begin,
 time passes, and the episodes end in any order. Some episodes last into later scenes, or until the end of the sequence.
 
-The seed also chooses the edition, unless the variable EDITION sets it. With CRONTAB=large, the host has dozens of
-further entries, and a seed draws another sequence.
+With CRONTAB=large, the host has dozens of further entries, and a seed draws another sequence.
 """
 import os
 import random
@@ -102,8 +101,7 @@ def passage(rng):
 
 
 def generate(rng):
-    edition = rng.choice("12")
-    sequence, unfinished = [f"edition {os.environ.get('EDITION', edition)}", *cleanups(rng)], []
+    sequence, unfinished = cleanups(rng), []
     further = sorted(rng.sample(list(FURTHER), rng.randint(24, 72))) if os.environ.get("CRONTAB") == "large" else []
     sequence += [f"crontab {' '.join(further)}"] * bool(further)
     if rng.random() < 0.35:  # Many hosts have had a daemon since their boot.

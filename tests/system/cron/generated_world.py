@@ -164,13 +164,11 @@ class Machine:
 
 
 class World:
-    def __init__(self, machine, edition):
+    def __init__(self, machine):
         machine.reset()
         self.machine, self.clock = machine, machine.clock
-        self.record, self.trace = Record(edition), []
-        # Release 0.7.0 ignores these variables, so the rules of edition 2 can be applied to it.
-        self.editions = {"node": {"CHRONOS_SERVER_EDITION": "2"}, "worker": {"CHRONOS_WORKER_EDITION": "2"}
-                         } if edition == 2 else {}
+        self.record, self.trace = Record(), []
+        self.variables = {"node": {}}  # further variables of each program
         self.facts, self.boots, self.event = {"link"}, 0, ""
         self.first_ms, self.stride_ms = self.clock.monotonic, 250
         self.programs: dict = {"node": None, "worker": None}
@@ -399,10 +397,6 @@ class World:
             self.end_boot_failures()
 
     @operation
-    def edition(self, _: str) -> None:
-        """Does nothing, because the edition applies from the start of the sequence."""
-
-    @operation
     def crontab(self, *_: str) -> None:
         """Does nothing, because the host has these further entries from the start of the sequence."""
 
@@ -480,7 +474,7 @@ class World:
         requested = (self.clock.wall + int(seconds) * 1000) / 1000
         current = self.pause_ends.get(fact, math.inf) if fact in self.facts else -math.inf
         self.facts.add(fact)
-        if (end := generated_oracle.pause_end(self.record.edition, option, current, requested)) < math.inf:
+        if (end := generated_oracle.pause_end(option, current, requested)) < math.inf:
             self.pause_ends[fact] = end
         self.last_pause_end = max(self.last_pause_end, requested)
         pause = SETTINGS[fact.removesuffix(name).strip()][0].format(name)
@@ -564,7 +558,7 @@ class World:
             "worker": [BIN, "worker", "--node", RELAY, "--id", "web1", "--data-dir", WORKER_DIR, "--slots", "16",
                        "--keep-jobs", "--drain", "30s"]}[name]
         with open(STATE / f"{name}.log", "ab") as log:
-            process = processes.start(arguments, stdout=log, stderr=log, env=ENVIRONMENT | self.editions.get(name, {}))
+            process = processes.start(arguments, stdout=log, stderr=log, env=ENVIRONMENT | self.variables.get(name, {}))
         self.machine.children.append(process)
         if name != "cron":
             self.programs[name] = process

@@ -1,10 +1,9 @@
 #!/usr/bin/env tools/python
-"""In edition 2, a drain lets a crontab entry clean up for longer than its kill_grace, and `why` shows the stop.
+"""A drain lets a crontab entry clean up for longer than its kill_grace, and `why` shows the stop.
 
 Method: a host in private namespaces starts the entry itself. Its cleanup lasts until the test ends it.
 """
 import json
-import os
 import time
 
 from tests.system.cron.test_cron_offline import World
@@ -19,13 +18,7 @@ while :; do sleep 0.2; done
 
 
 def test_enable(c: checks.Checks, w: World) -> None:
-    """The command does not change the edition of a host that is set up, and does not ignore the option either."""
-    c.require("the host's edition is accepted",
-              checks.poll_for(lambda: w.cron("enable", "--edition", "2", "--yes")[0] == 0, 60, 0.1))
-    for edition, code, says in ("1", 1, "its worker has edition 2"), ("3", 2, "use a number from 1 to 2"):
-        result = w.cron("enable", "--dry-run", "--edition", edition)
-        c.check(f"--edition {edition} is rejected", result[0] == code and says in result[2], result)
-        c.check("without a hold, no downgrade is mentioned", "downgrade" not in result[2], result)
+    c.require("the host replaces cron", checks.poll_for(lambda: w.cron("enable", "--yes")[0] == 0, 60, 0.1))
 
 
 def test_drain(c: checks.Checks, w: World) -> None:
@@ -42,14 +35,13 @@ def test_drain(c: checks.Checks, w: World) -> None:
     w.must("worker", "undrain", "web1")
     c.check("also for the schedule, and after an undrain", "is stopping it" in w.must("why", "backup"),
             w.must("why", "backup"))
-    time.sleep(3)  # This outlasts the limit of edition 1.
+    time.sleep(3)  # This outlasts the kill_grace.
     (OUT / "end").touch()
     c.check("the cleanup finishes", checks.poll_for((OUT / "cleaned").exists, 20))
 
 
 def main() -> None:
     cron_host.enter()
-    os.environ["CHRONOS_WORKER_EDITION"] = "2"
     w = World()
     w.set_second(5)
     write(OUT / "runs", "", 0o666)

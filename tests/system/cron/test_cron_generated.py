@@ -85,7 +85,7 @@ FIXED = [
 
 
 def execute(machine, sequence):
-    world, failures = generated_world.World(machine, 2 if "edition 2" in sequence else 1), []
+    world, failures = generated_world.World(machine), []
     try:
         world.set_up([name for text in sequence if text.startswith("crontab ") for name in text.split()[1:]])
         for operation in sequence:

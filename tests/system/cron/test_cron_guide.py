@@ -21,8 +21,8 @@ class World(cron_host.Host):
         self.ids = {}  # documented job id -> actual job id
         cron_host.write("/etc/crontab", "# no entries\n")
         os.environ.update(self.clock.environment)
-        self.cluster = Cluster(1, workers=False, flags=("--edition", "2"))
-        self.cluster.start_worker("worker-web1", "--edition", "2", "--users", "*,root",
+        self.cluster = Cluster(1, workers=False)
+        self.cluster.start_worker("worker-web1", "--users", "*,root",
                                   data_dir="/var/lib/chronos-worker")
         os.environ.update(PATH=f"{os.path.dirname(BIN)}:{os.environ['PATH']}", CHRONOS_TIMES="utc",
                           CHRONOS_ADDRESS=self.cluster.addresses)

@@ -28,7 +28,7 @@ def perform(w: World, sequence: str) -> None:
 
 
 def mirrored_host(machine: Machine) -> World:
-    w = World(machine, 2)
+    w = World(machine)
     w.set_up([])
     perform(w, "until 10")
     return w
@@ -177,9 +177,9 @@ def test_drain_of_node_and_worker(c: checks.Checks, machine: Machine) -> None:
 
 def daemon_host(machine: Machine, *commands: str, hold_level: int = 0) -> World:
     """Returns a host that runs `daemon`. The commands precede its boot."""
-    w = World(machine, 2)
+    w = World(machine)
     if hold_level:
-        w.editions["node"]["CHRONOS_SERVER_CLUSTER_HOLD_LEVEL"] = str(hold_level)
+        w.variables["node"]["CHRONOS_SERVER_CLUSTER_HOLD_LEVEL"] = str(hold_level)
     w.set_up([])
     perform(w, "remove slow; add daemon; wait 5")
     for command in commands:
@@ -228,7 +228,7 @@ def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
     """The copy lists a job of the cluster as running, so the worker kills the daemon."""
     for kind in "triggered", "started by the cluster":
         if kind == "triggered":
-            w = World(machine, 2)
+            w = World(machine)
             w.set_up([])
             perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6")
         else:
@@ -240,7 +240,7 @@ def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
         perform(w, "trigger daemon; wait 10")
         c.equal("until it is triggered", (daemons(w), alarms(w)), ((2, 1), ""))
     for remedy in "acknowledge", "enable":
-        w = World(machine, 2)
+        w = World(machine)
         w.set_up([])
         perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6; disable; snapshot; rollback; wait 40")
         c.check("after cron disable, check reports it",
@@ -389,7 +389,7 @@ def test_disable_after_cron(c: checks.Checks, machine: Machine) -> None:
 
 def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
     """The worker is stopped before it has noticed the first handover, and directly after a later one."""
-    w = World(machine, 2)
+    w = World(machine)
     w.write_crontab("plain", True)
     perform(w, "start node; boot; wait 3; freeze worker")
     w.take_over()

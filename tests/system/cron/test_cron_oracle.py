@@ -125,9 +125,9 @@ def test_answers(c):
 
 
 def test_timed_pauses(c: checks.Checks) -> None:
-    for edition, option, wanted in (1, "", 5), (1, "--keep-longer", math.inf), (2, "", math.inf), (2, "--shorten", 5):
-        c.equal(f"a shorter pause in edition {edition} {option}", pause_end(edition, option, math.inf, 5), wanted)
-        c.equal("a longer one", pause_end(edition, option, 5, 9), 9)
+    for option, wanted in ("", math.inf), ("--keep-longer", math.inf), ("--shorten", 5):
+        c.equal(f"a shorter pause {option}", pause_end(option, math.inf, 5), wanted)
+        c.equal("a longer one", pause_end(option, 5, 9), 9)
     # The host learns of a timed pause, and is then cut off. The cluster may still extend the pause.
     for name, known_end, end, starts, wanted in (
             ("a host that is cut off ends a pause", 50, 50, [(60, 60)], None),
@@ -161,14 +161,12 @@ def test_triggers(c: checks.Checks) -> None:
 
 
 def test_cleanups(c: checks.Checks) -> None:
-    for name, edition, is_cleaned, event, wanted in (
-            ("a cleanup finishes", 2, True, "", None),
-            ("it is killed", 2, False, "", "a cleanup was killed"),
-            ("the host crashes", 2, False, "power lost", None),
-            ("edition 1 kills it", 1, False, "", None),
-            ("edition 1 lets it finish", 1, True, "", "a cleanup had more than 2 seconds in edition 1")):
+    for name, is_cleaned, event, wanted in (
+            ("a cleanup finishes", True, "", None),
+            ("it is killed", False, "", "a cleanup was killed"),
+            ("the host crashes", False, "power lost", None)):
         record = history("plain", {65: "+worker_drain"}, [(60, 60, 1, None)])
-        record.edition, record.moments[90].event = edition, event
+        record.moments[90].event = event
         record.starts[0].terminated, record.starts[0].ended, record.starts[0].cleaned = 85, 90, is_cleaned
         c.equal(name, violations(record), [f"Gentle: {wanted}"] if wanted else [])
 

@@ -45,7 +45,7 @@ class Ledger:
             if kind == "celery":
                 env |= {"BROKER": self.broker(nodes), "C_FORCE_ROOT": "1"}
             argv = {
-                "command": [self.w.worker_program, "worker", "--edition", "2", "--node", first.address, "--id", worker,
+                "command": [self.w.worker_program, "worker", "--node", first.address, "--id", worker,
                             "--slots", "4", "--data-dir", data_dir or self.w.directory / worker],
                 "python": [sys.executable, "-m", "chronos_tasks", "ledger_app:app", "--processes", "2"],
                 "typescript": ["node", HERE / "ledger_app.cjs", sdks / "typescript"],

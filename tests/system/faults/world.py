@@ -51,7 +51,7 @@ class World:
 
     def start(self, size=3, freezable=(), leader=1, embedded=False, flags=(), room=0, programs=()):
         """Starts the cluster. The nodes in `freezable` get their own file systems. Jobs are submitted to the leader."""
-        self.cluster = Cluster(size, ["--edition", "2", *flags], start=False, workers=embedded, room=room)
+        self.cluster = Cluster(size, list(flags), start=False, workers=embedded, room=room)
         self.nodes, self.directory = self.cluster.nodes, pathlib.Path(self.cluster.directory)
         self.ledger = Ledger(self)
         for group in *range(1, size + 1), FAR:

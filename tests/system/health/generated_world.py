@@ -408,7 +408,7 @@ class World:
             self.pass_time(20)  # The worker may have to connect first.
             return self.command(f"cron enable --yes --data-dir {cron_world.WORKER_DIR}")
         write(STATE / f"{name}.yaml", json.dumps({"schedules": [{"name": name, **DEFINITIONS[name]}]}))
-        return self.command(f"schedule apply -f {STATE}/{name}.yaml")
+        return self.command(f"schedule apply --source=test {STATE}/{name}.yaml")
 
     @operation
     def trigger(self, name, day="today"):

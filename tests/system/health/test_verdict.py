@@ -49,7 +49,7 @@ def test_many_unhealthy_schedules(c):
     path = w.dir / "schedules.yaml"
     path.write_text(json.dumps({"schedules": [{"name": f"s{i}", "cron": "@manual", "job": {"shell": "true"}}
                                               for i in range(1001)]}))
-    w.cli("schedule", "apply", "-f", str(path))
+    w.cli("schedule", "apply", "--source=test", "-f", str(path))
 
     def trigger(i):
         request = urllib.request.Request(f"http://{w.node.address}/v1/schedules/s{i}/trigger", b"{}",

@@ -168,7 +168,7 @@ def test_failover(c, w):
 
 def test_tokens(c, w):
     own, foreign = backlog(w, "own", 3), backlog(w, "foreign", 1)
-    w.token = must(w, "cluster", "close").strip()
+    w.token = must(w, "auth", "enable").strip()
     for node in w.nodes:
         node.forget_client()
     team = must(w, "token", "create", "team", "--role", "submitter", "--queue", "own").strip()

@@ -233,7 +233,7 @@ def test_variables(c, w):
         ["podman", "inspect", "--latest", "--format", "{{.Config.CreateCommand}}"])[1].count("c4nary"), 0)
     w.cluster.cli("job", "cancel", job_id)
     c.equal("the job is cancelled", w.end(job_id).state, rpc.CANCELLED)
-    w.cluster.must("schedule", "apply", "-f", w.write("params.yaml", f"""schedules:
+    w.cluster.must("schedule", "apply", "--source=test", "-f", w.write("params.yaml", f"""schedules:
       - {{name: params, cron: "@manual", params: [{{name: FILE}}],
          job: {{image: "{w.image}", no_network: true, env_file: {env_file}, shell: echo $FILE}}}}"""))
     job = w.end(w.cluster.must("schedule", "trigger", "params", "--param", "FILE=given").strip())
@@ -532,7 +532,7 @@ def test_definitions(c, w):
     file = w.write("s.yaml",
                    f"schedules:\n- name: s\n  cron: '@manual'\n  job:\n    image: {w.image}\n    pull: never\n"
                    f"    no_network: true\n    mounts: ['{w.dir}/data:/d:ro']\n")
-    c.equal("a schedule file is applied", w.cluster.cli("schedule", "apply", "-f", file)[0], 0)
+    c.equal("a schedule file is applied", w.cluster.cli("schedule", "apply", "--source=test", "-f", file)[0], 0)
     exported = w.cluster.cli("schedule", "export")[1]
     c.check("the export has the same keys",
             all(k in exported for k in (w.image, "pull: never", "no_network: true", ":/d:ro")), exported)

@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""A drain or shutdown gives a job its kill_grace, up to worker.drain_grace, which the edition selects."""
+"""A drain or shutdown gives a job its kill_grace, up to worker.drain_grace."""
 import json
 import pathlib
 import shlex
@@ -13,7 +13,7 @@ from tests.system.lib.cluster import BIN, Cluster, cli
 
 WARNING = "raise worker.drain_grace"
 HOUR_MS = 3_600_000
-SLOW = "sleep 5; touch $FILE"  # It outlasts the default grace period, and the time that a server then waits.
+SLOW = "sleep 5; touch $FILE"  # It outlasts the shortest drain_grace, and the time that a server then waits.
 ENDLESS = "touch $FILE; sleep 3000"
 
 
@@ -31,43 +31,10 @@ def drain(w, worker, *flags):
     return w.cli("worker", "drain", worker, "--timeout", "1ms", "--wait", *flags, seconds=120)
 
 
-def test_default(c):
-    w = Cluster(1)
-    start(w, ENDLESS)
-    code, out, err = drain(w, w.nodes[0].worker_id)
-    c.check("by default, a long cleanup is cut short", code == 1 and "waiting for a worker" in out, out + err)
-    checks.wait_for(lambda: WARNING in w.nodes[0].log(), 30)
-    w.stop()
-
-
-def check_cleanup(c, is_shutdown):
-    w = Cluster(1, flags=["--worker.drain_grace=1h", "--worker.drain_timeout=0s"])
-    node = w.nodes[0]
-    cleaned = start(w, SLOW)
-    start(w, ENDLESS, kill_grace_ms=100)
-    if is_shutdown:
-        node.process.send_signal(signal.SIGTERM)
-        c.equal("the server stops", node.process.wait(120), 0)
-    else:
-        code, out, _ = drain(w, node.worker_id)
-        c.equal("the jobs are requeued", (code, out.count("waiting for a worker")), (1, 2))
-    c.check("the cleanup has finished by then", cleaned.exists(), node.log())
-    c.equal("only the job with a short kill_grace was killed", node.log().count(WARNING), 1)
-    w.stop()
-
-
-def test_drain(c):
-    check_cleanup(c, is_shutdown=False)
-
-
-def test_shutdown(c):
-    check_cleanup(c, is_shutdown=True)
-
-
 def test_impatient(c):
     w = Cluster(1, workers=False)
     config = pathlib.Path(w.directory, "worker.yaml")
-    config.write_text("worker: {drain_grace: 1h, drain_timeout: 0s}\n", encoding="utf-8")
+    config.write_text("worker: {drain_timeout: 0s}\n", encoding="utf-8")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
         manager.bind(f"\0{w.name}")
         manager.settimeout(30)
@@ -89,8 +56,8 @@ def test_impatient(c):
     w.stop()
 
 
-def check_edition(c: checks.Checks, is_shutdown: bool) -> None:
-    w = Cluster(1, flags=["--edition=2", "--worker.drain_timeout=0s"])
+def check_cleanup(c: checks.Checks, is_shutdown: bool) -> None:
+    w = Cluster(1, flags=["--worker.drain_timeout=0s"])
     node = w.nodes[0]
     command = start(w, SLOW)
     entry = start(w, SLOW, kill_grace_ms=100, like_cron=True)
@@ -106,19 +73,19 @@ def check_edition(c: checks.Checks, is_shutdown: bool) -> None:
     w.stop()
 
 
-def test_edition_drain(c: checks.Checks) -> None:
-    check_edition(c, is_shutdown=False)
+def test_drain(c: checks.Checks) -> None:
+    check_cleanup(c, is_shutdown=False)
 
 
-def test_edition_shutdown(c: checks.Checks) -> None:
-    check_edition(c, is_shutdown=True)
+def test_shutdown(c: checks.Checks) -> None:
+    check_cleanup(c, is_shutdown=True)
 
 
 def test_overrides(c: checks.Checks) -> None:
-    """Explicit settings override the edition, and the cluster's limit for an attempt still holds."""
+    """Explicit settings override the defaults, and the cluster's limit for an attempt still holds."""
     for flag, fields in (("--worker.drain_grace=2s", {}), ("--worker.cron_grace=0s", {}),
                          ("--worker.cron_grace=1h", {"run_timeout_ms": 8000})):
-        w = Cluster(1, flags=["--edition=2", flag])
+        w = Cluster(1, flags=[flag])
         start(w, ENDLESS, kill_grace_ms=100, like_cron=True, **fields)
         code, out, err = drain(w, w.nodes[0].worker_id, "--wait-extra", "60s")
         c.check(f"{flag} {fields} ends an endless cleanup", code in (0, 1) and "of 1 jobs" in out, out + err)
@@ -127,8 +94,8 @@ def test_overrides(c: checks.Checks) -> None:
 
 def test_why(c: checks.Checks) -> None:
     """Every node shows the stop, also after the drain has ended. The default of --wait-extra covers the cleanup."""
-    w = Cluster(3, flags=["--edition=2"], workers=False)
-    w.start_worker("slow", "--edition=2")
+    w = Cluster(3, workers=False)
+    w.start_worker("slow")
     path = start(w, 'until test -e $FILE; do sleep 0.2; done')
     job = w.must("job", "list").splitlines()[1].split()[0]
 
@@ -142,7 +109,7 @@ def test_why(c: checks.Checks) -> None:
     c.check("why shows the stop", shown_by_all("is being stopped on worker slow"), w.must("why", job))
     c.check("which is no progress", "rogress" not in w.must("job", "get", job))
     time.sleep(33)
-    c.check("--wait outlasts the 30 seconds of edition 1", waiting.poll() is None)
+    c.check("--wait outlasts the 30 seconds for reports", waiting.poll() is None)
     w.must("worker", "undrain", "slow")
     c.check("and an undrain does not hide it", shown_by_all("does not undo that"), w.must("why", job))
     c.equal("--wait then has only the 30 seconds, which are over", waiting.wait(20), 4)
@@ -160,7 +127,7 @@ def test_why(c: checks.Checks) -> None:
 
 
 def test_undrain_during_cleanup(c: checks.Checks) -> None:
-    w = Cluster(1, flags=["--edition=2"])
+    w = Cluster(1)
     path = start(w, 'until test -e $FILE; do sleep 0.2; done', max_attempts=1)
     job, node = w.must("job", "list").splitlines()[1].split()[0], w.nodes[0]
     w.must("worker", "drain", node.worker_id, "--timeout=1ms")
@@ -191,7 +158,7 @@ def test_undrain_during_wait(c: checks.Checks) -> None:
 
 
 def test_cancel_during_cleanup(c: checks.Checks) -> None:
-    w = Cluster(1, flags=["--edition=2"])
+    w = Cluster(1)
     path = start(w, 'until test -e $FILE; do sleep 0.2; done')
     job = w.must("job", "list").splitlines()[1].split()[0]
     waiting = processes.start([BIN, "worker", "drain", w.nodes[0].worker_id, "--timeout=1ms", "--wait", "-a",
@@ -212,7 +179,7 @@ def test_cancel_during_cleanup(c: checks.Checks) -> None:
 
 
 def test_complete_after_stop(c: checks.Checks) -> None:
-    w = Cluster(1, flags=["--edition=2", "--worker.complete_after_stop"])
+    w = Cluster(1, flags=["--worker.complete_after_stop"])
     jobs = []
     for code in 0, 3:
         ready = pathlib.Path(w.directory, f"ready{code}")
@@ -227,6 +194,5 @@ def test_complete_after_stop(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_default, test_drain, test_shutdown, test_impatient, test_edition_drain, test_edition_shutdown,
-               test_overrides, test_why, test_undrain_during_cleanup, test_undrain_during_wait,
-               test_cancel_during_cleanup, test_complete_after_stop)
+    checks.run(test_drain, test_shutdown, test_impatient, test_overrides, test_why, test_undrain_during_cleanup,
+               test_undrain_during_wait, test_cancel_during_cleanup, test_complete_after_stop)

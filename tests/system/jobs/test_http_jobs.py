@@ -290,7 +290,7 @@ def test_dependents(c, w):
     step = f"{{name: a, job: {{queue: held, http: '{w.server.url}/step'}}}}"
     flow = f"schedules: [{{name: page, cron: '@manual', steps: [{step}]}}]"
     w.cluster.cli("queue", "pause", "held")
-    w.cluster.cli("schedule", "apply", "-f", "-", stdin=flow.encode())
+    w.cluster.cli("schedule", "apply", "--source=test", "-", stdin=flow.encode())
     run = json.loads(w.cluster.cli("schedule", "trigger", "page", "-o", "json")[1])["outcome"]["job_id"]
     waiter = w.node.client.submit(rpc.shell("true", after_run=[run])).job_id
     w.cluster.cli("queue", "resume", "held")
@@ -454,13 +454,14 @@ def test_schedules(c, w):
     cli("update", "ping", "--method", "PUT")
     exported = cli("export")
     c.check("an export applies without changes",
-            "1 unchanged" in cli("apply", "-f", "-", stdin=exported.encode()), exported)
+            "1 unchanged" in cli("apply", "--source=test", "-", stdin=exported.encode()), exported)
     cli("trigger", "ping")
     got = checks.wait_for(lambda: w.of("/tick"), 5)[0]
     c.equal("a run names its schedule", (got["method"], got["body"], got["headers"]["Chronos-Schedule"]),
             ("PUT", b"1\n2", "ping"))
     c.check("and its tick", got["headers"]["Chronos-Tick"].endswith("Z"), got["headers"])
-    code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", stdin=(exported + "      shell: ls\n").encode())
+    code, _, err = w.cluster.cli("schedule", "apply", "--source=test", "-",
+                                 stdin=(exported + "      shell: ls\n").encode())
     c.check("two kinds in one job are rejected", code != 0 and "only one of" in err, err)
     w.server.scripts["/tick"] = [(502, b"<html>\n<h1>Bad Gateway</h1>\n</html>\n")]
     w.wait(got["headers"]["Chronos-Job-Id"])
@@ -566,7 +567,7 @@ def test_level_6_workflows(c):
         steps = [{"name": "get", "job": {"http": server.url + path, "queue": name, **options}},
                  {"name": "use", "after": ["get"], "job": {"shell": 'cat "$CHRONOS_INPUTS"'}}]
         schedule = {"name": name, "cron": "@manual", "description": description, "steps": steps}
-        code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", *flags,
+        code, _, err = w.cluster.cli("schedule", "apply", "--source=test", "-", *flags,
                                      stdin=json.dumps({"schedules": [schedule]}).encode())
         assert code == 0, err
         return "ends the rule of release 0.6.0" in err

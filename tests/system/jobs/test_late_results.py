@@ -32,7 +32,7 @@ def test_stopped_worker(c: checks.Checks) -> None:
         c.check(f"{name} excludes the outage", 0 < duration_ms <= ended_ms - started_ms - EXCLUDED_MS,
                 (duration_ms, started_ms, ended_ms))
 
-    w.cli("schedule", "apply", "-", stdin=json.dumps({"schedules": [
+    w.cli("schedule", "apply", "--source=test", "-", stdin=json.dumps({"schedules": [
         {"name": "plain", "cron": "@manual", "job": {"shell": command("plain")}},
         {"name": "flow", "cron": "@manual", "steps": [{"name": "a", "job": {"shell": command("flow")}}]}]}).encode())
     jobs = [w.cli("schedule", "trigger", name).split()[0] for name in ("plain", "flow")]

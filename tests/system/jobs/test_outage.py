@@ -103,22 +103,22 @@ def test_shown(c, w):
 def test_declared(c, w):
     client = w.nodes[0].client
     jobs = [j.id for j in client.list() if j.worker_id == "web1" and j.state == rpc.RUNNING]
-    code, out, err = w.cli("cluster", "declare-lost", "web1")
+    code, out, err = w.cli("worker", "declare-lost", "web1")
     c.check("declared: it says how many jobs that cost", code == 0 and "with 1 job." in out,
             (code, out, err))
     job = client.get(jobs[0])
     c.check("declared: the job failed with its worker", job.state == rpc.FAILED and
             job.failure_reason == rpc.job_pb.FAILURE_REASON_WORKER_LOST and
             "web1 was declared lost" in job.failure_message, job)
-    code, out, _ = w.cli("cluster", "declare-lost", "web1", "-o", "json")
+    code, out, _ = w.cli("worker", "declare-lost", "web1", "-o", "json")
     c.check("declared: again it costs nothing", code == 0 and not int(json.loads(out)["jobs"]),
             (code, out))
     c.equal("declared: it is only lost now", worker(client, "web1").state, "lost")
-    code, _, err = w.cli("cluster", "declare-lost", "nobody")
+    code, _, err = w.cli("worker", "declare-lost", "nobody")
     c.check("declared: an unknown worker", code == 3, (code, err))
     ghost = Ghost(client, "web2")
     ghost.until("welcome")
-    code, _, err = w.cli("cluster", "declare-lost", "web2")
+    code, _, err = w.cli("worker", "declare-lost", "web2")
     c.check("declared: not one that is in touch", code == FAILED_PRECONDITION and "is connected" in err,
             (code, err))
     leave(client, ghost, "web2")
@@ -149,7 +149,7 @@ def test_host_anew(c, w):
     name = client.get(old).worker_id
     c.check("anew: that one is shown beside it", name.startswith("web5~") and
             worker(client, name).state == "unreachable", name)
-    code, _, err = w.cli("cluster", "declare-lost", name)
+    code, _, err = w.cli("worker", "declare-lost", name)
     c.check("anew: and can be given up", code == 0 and client.get(old).state == rpc.FAILED and
             worker(client, name) is None, err)
     c.equal("anew: the new one is untouched", worker(client, "web5").state, "live")

@@ -155,7 +155,7 @@ def test_queue(c, w):
 def test_worker(c, w):
     ghost = Ghost(w.client, "gone-for-good", slots=1)
     ghost.until("welcome")
-    code, _, err = w.command("cluster", "forget-worker", "gone-for-good")
+    code, _, err = w.command("worker", "forget", "gone-for-good")
     c.check("a worker that is in touch is not forgotten", code == 1 and "is connected" in err, (code, err))
     ghost.leave()
 
@@ -163,7 +163,7 @@ def test_worker(c, w):
         return next((x.state for x in w.client.status().workers if x.id == "gone-for-good"), None)
 
     c.require("it is lost", checks.poll_for(lambda: state() == "lost", 30), state())
-    code, _, err = w.command("cluster", "forget-worker", "gone-for-good")
+    code, _, err = w.command("worker", "forget", "gone-for-good")
     c.check("a lost one is", code == 0, err)
     c.equal("it is off the list", state(), None)
 

@@ -49,7 +49,7 @@ def test_tried_again(c, w):
         out = w.cluster.cli("job", "submit", *options, "--retry-delay", "1ms", "--wait", "-o", "json", "--", "false")[1]
         c.equal(f"the attempts with a delay and {options}", json.loads(out)["attempt"], attempts)
     text = b"schedules:\n- {name: zero, cron: '@manual', job: {shell: 'false', retry: 0, retry_delay: 1s}}\n"
-    for args in (("apply", "-f", "-"), ("update", "zero", "--retry", "3", "--retry-delay", "1s"),
+    for args in (("apply", "--source=test", "-"), ("update", "zero", "--retry", "3", "--retry-delay", "1s"),
                  ("update", "zero", "--retry", "0")):
         code = w.cluster.cli("schedule", *args, stdin=text)[0]
         c.equal(f"the policy after {args}", (code, "retry" in w.cluster.cli("schedule", "export", "zero")[1]),

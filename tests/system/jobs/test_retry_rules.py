@@ -118,10 +118,10 @@ def test_hidden_upstream(c, world):
             (status, out, err))
     path = pathlib.Path(world.directory, "schedules.yaml")
     path.write_text(out, "utf-8")
-    status, out, err = world.cli("schedule", "apply", "-f", str(path), env=env)
+    status, out, err = world.cli("schedule", "apply", "--source=test", "-f", str(path), env=env)
     c.check("the unchanged file can be applied", status == 0, (out, err))
     path.write_text(path.read_text("utf-8").replace("true", "false"), "utf-8")
-    status, out, err = world.cli("schedule", "apply", "-f", str(path), env=env)
+    status, out, err = world.cli("schedule", "apply", "--source=test", "-f", str(path), env=env)
     c.check("a change is rejected with the reason", status != 0 and "outside the scope" in err, (out, err))
     c.check("the dependency remains", "secret" in must(world, "schedule", "export"))
 

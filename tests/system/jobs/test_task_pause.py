@@ -84,7 +84,7 @@ def test_pause(c: Checks, w: Teams) -> None:
         submit(w, "send_invoice", "--in", batch)
         path = pathlib.Path(w.cluster.directory, "flow.yaml")
         path.write_text(WORKFLOW, "ascii")
-        w.must("schedule", "apply", "-f", str(path))
+        w.must("schedule", "apply", "--source=test", "-f", str(path))
         w.must("schedule", "trigger", "flow")
         passes_over(c, w, app, "a retry, a job, a member and a step wait, and the other task runs")
         elsewhere = w.must("job", "submit", "--task", "send_invoice")

@@ -1,4 +1,4 @@
-"""The rules by which test_deploy_generated.py judges each `schedule apply` of edition 2. They have no exceptions.
+"""The rules by which test_deploy_generated.py judges each `schedule apply`. They have no exceptions.
 
 A schedule belongs to the source that applied it last. A prune *removes* the schedules of its source that its files do
 not define, and with --label only those that have the label.
@@ -8,7 +8,9 @@ Isolated  Nothing else changes, and no pause ends.
 Guarded   An apply is rejected if it lacks an option that it needs, and the error names such an option:
             --take-over           if the files define a schedule of another source
             --prune-paused        if it removes a paused schedule
-            --prune-whole-source  if it removes a schedule, and the files define none of the source's schedules
+            --prune-whole-source  if it removes a schedule, and the files define none of the source's schedules; or if
+                                  the command has only single files, and it removes a schedule of a file that it
+                                  lacks, and of whose schedules it defines none
 Accepted  Every other apply succeeds.
 Atomic    A rejected apply changes nothing.
 Reported  An apply that takes schedules from another source names those that remain with it.
@@ -38,6 +40,8 @@ class Command:
     name: str  # of the source
     schedules: frozenset[str]  # those that the files define
     options: frozenset[str]
+    files: dict[str, str]  # the file of each schedule, which is "" for a pipe
+    passed: frozenset[str] | None  # the single files, or None for a directory or a pipe
 
     @property
     def prune(self) -> bool:
@@ -56,6 +60,7 @@ def mentions(output: str, schedule: str) -> bool:
 class Oracle:
     def __init__(self) -> None:
         self.sources: dict[str, str] = {}  # A schedule that was created by hand has none.
+        self.files: dict[str, str] = {}  # the file that has applied each schedule last
         self.violations: list[Violation] = []
 
     def fail(self, kind: str, detail: str) -> None:
@@ -76,11 +81,17 @@ class Oracle:
         return {s for s in self.owned_by(command.name) - command.schedules
                 if command.prune and ("--label" not in command.options or has_label(s))}
 
+    def omits_file(self, command: Command) -> bool:
+        kept = {self.files[s] for s in self.owned_by(command.name) & command.schedules}
+        return command.passed is not None and bool(
+            {self.files[s] for s in self.removed(command)} - kept - command.passed - {""})
+
     def missing_options(self, command: Command, stored: Cluster) -> list[str]:
         removed = self.removed(command)
         needs = {"--take-over": self.other_sources(command),
                  "--prune-paused": any(stored[s].paused for s in removed),
-                 "--prune-whole-source": removed and not self.owned_by(command.name) & command.schedules}
+                 "--prune-whole-source": removed and (not self.owned_by(command.name) & command.schedules
+                                                      or self.omits_file(command))}
         return [option for option, is_needed in needs.items() if is_needed and option not in command.options]
 
     def judge_rejection(self, command: Command, output: str, before: Cluster, after: Cluster) -> None:
@@ -114,6 +125,7 @@ class Oracle:
         self.fail_for("Reported: left a schedule behind silently", (s for s in left if not mentions(output, s)))
         self.sources = {s: owner for s, owner in self.sources.items() if s in after}
         self.sources |= dict.fromkeys(command.schedules, command.name)
+        self.files |= command.files
 
     def judge_check(self, command: Command, code: int, output: str, stored: Cluster) -> None:
         """Takes the exit code and output of --check, and the stored schedules."""

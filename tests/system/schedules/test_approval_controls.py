@@ -52,7 +52,7 @@ def test_definitions(c: Checks, w: People) -> None:
         w.rejects(c, text, "schedule", "apply", "-", stdin=definition)
     w.define("exported", BUILD, gate(second_person=True, on_reject="skip"))
     for form in (), ("--json",):
-        exported = w.must("schedule", "export", "exported", *form)
+        exported = w.must("schedule", "export", "exported", "--source", "exported", *form)
         c.check(f"export {form} is complete", "second_person" in exported and "skip" in exported
                 and "unchanged" in w.must("schedule", "apply", "-", stdin=exported), exported)
     plan = w.attempt("schedule", "apply", "--dry-run", "-", stdin=file_of("exported", BUILD, gate()))[1]

@@ -28,7 +28,7 @@ def gate(after: str = "build", **approval: Any) -> Json:
 
 
 def file_of(name: str, *steps: Json, **keys: Any) -> str:
-    return json.dumps({"schedules": [{"name": name, "cron": "@manual", "steps": steps} | keys]})
+    return json.dumps({"source": name, "schedules": [{"name": name, "cron": "@manual", "steps": steps} | keys]})
 
 
 class World(Teams):
@@ -100,7 +100,7 @@ def test_definitions(c: Checks, w: World) -> None:
     steps = gate("", timeout="30d", prompt="Pay: 5 €?", notify_to="none"), {"name": "bare", "approval": {}}
     w.define("exported", *steps)
     for form in (), ("--json",):
-        exported = w.must("schedule", "export", "exported", *form)
+        exported = w.must("schedule", "export", "exported", "--source", "exported", *form)
         c.check(f"export {form} is complete", "unchanged" in w.must("schedule", "apply", "-", stdin=exported), exported)
     edited = file_of("exported", gate("", timeout="7d"), steps[1])
     plan = w.attempt("schedule", "apply", "--dry-run", "-", stdin=edited)[1]
@@ -338,7 +338,7 @@ def test_variables(c: Checks, w: World) -> None:
 
 
 def test_deletion(c: Checks, w: World) -> None:
-    source = {"edition": 2, "source": "pruned"}
+    source = {"source": "pruned"}
     prune = "schedule", "apply", "-", "--prune", "--prune-whole-source"
     for args, warns in ((prune + ("--dry-run",), True), (prune, True), (("schedule", "delete", "gone"), True),
                         (("schedule", "delete", "gone", "--cancel-open-runs"), False)):

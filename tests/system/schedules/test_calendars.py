@@ -145,7 +145,7 @@ def test_holidays(c: checks.Checks, w: World) -> None:
     w.cli("schedule", "pause", "paused-after")
     edited = w.cli("schedule", "export", "dropped").replace("on_skipped_day: next", "on_skipped_day: skip").encode()
     for args, warns in ((("update", "retimed", "--cron", "0 11 * * fri"), False),
-                        (("apply", "-f", "-", "--dry-run"), True),
+                        (("apply", "--source=test", "-", "--dry-run"), True),
                         (("update", "dropped", "--on-skipped-day", "skip"), True)):
         code, _, err = w.cluster.cli("schedule", *args, stdin=edited)
         c.check(f"{args} warns only if it drops the postponed run",

@@ -20,7 +20,7 @@ COVERED = "already covered"
 
 
 def file_of(name: str, **keys: Any) -> str:
-    return json.dumps({"schedules": [{"name": name, "cron": "@manual"} | keys]})
+    return json.dumps({"source": name, "schedules": [{"name": name, "cron": "@manual"} | keys]})
 
 
 class World(Teams):

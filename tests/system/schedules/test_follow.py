@@ -86,17 +86,17 @@ def test_command_line(c):
 
 def test_files(c):
     w = Cluster(1)
-    out = w.cli("schedule", "apply", "-f", "-", stdin=PIPELINE.encode())
+    out = w.cli("schedule", "apply", "--source=test", "-", stdin=PIPELINE.encode())
     c.equal("what others follow is made before them", out[0], 0)
     exported = w.cli("schedule", "export")[1]
     c.check("an export is the same again", "3 unchanged" in w.cli(
-        "schedule", "apply", "-f", "-", stdin=exported.encode())[1], exported)
+        "schedule", "apply", "--source=test", "-", stdin=exported.encode())[1], exported)
     w.cli("schedule", "trigger", "z-backup")
     c.require("a fan-in runs when all have ended", checks.poll_for(
         lambda: history(w, "a-report"), 20))
     c.equal("once", [t["fired"] for t in history(w, "a-report")], [True])
     circle = PIPELINE.replace('cron: "@manual"', "after: a-report")
-    out = w.cli("schedule", "apply", "-f", "-", stdin=circle.encode())
+    out = w.cli("schedule", "apply", "--source=test", "-", stdin=circle.encode())
     c.check("a circle is refused in words", out[0] == 2 and "dependency cycle: " in out[2] and
             "which runs after" in out[2], out)
     w.cli("schedule", "update", "z-backup", "-l", "old=yes")
@@ -109,10 +109,10 @@ def test_files(c):
         text = "schedules:\n- {name: first, cron: '@manual', job: {shell: 'true'}}\n" + "".join(
             f"- {{name: {name}, after: {after}, job: {{shell: 'true'}}}}\n" for name, after in entries)
         for dry in ((), ("--dry-run",)):
-            out = w.cli("schedule", "apply", "-f", "-", *options, *dry, stdin=text.encode())
+            out = w.cli("schedule", "apply", "--source=test", "-", *options, *dry, stdin=text.encode())
             c.check(f"a conflict with stored schedules changes nothing {dry}: {expected}",
                     out[0] == 2 and expected in out[2] and w.cli("schedule", "export")[1] == before, out)
-    out = w.cli("schedule", "apply", "--prune", "--all", "-f", "-", stdin=b"schedules: []\n")
+    out = w.cli("schedule", "apply", "--source=test", "--prune", "--prune-whole-source", "-", stdin=b"schedules: []\n")
     c.check("and goes after them", out[0] == 0 and "3 to delete" in out[1], out)
     c.equal("all of them", json.loads(w.cli("schedule", "list", "-o", "json")[1])["schedules"], [])
     w.stop()

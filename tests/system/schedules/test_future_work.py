@@ -148,8 +148,8 @@ def test_deletions(c: Checks, w: World) -> None:
     yearly = {"cron": "@yearly"}
     w.cli("schedule", "apply", "-f", "-", stdin=files(kept=yearly, pruned=yearly).encode())
     w.cli("schedule", "pause", "pruned", "--reason", "pays twice")
-    w.says(c, "schedule apply -f - --prune", "- pruned", "paused: pays twice", r"~ kept  cron; next run .* -> ",
-           stdin=files(kept={"cron": "0 0 2 7 *"}))
+    w.says(c, "schedule apply -f - --prune --prune-paused", "- pruned", "paused: pays twice",
+           r"~ kept  cron; next run .* -> ", stdin=files(kept={"cron": "0 0 2 7 *"}))
 
 
 def test_completed_ticks(c: Checks, w: World) -> None:
@@ -158,7 +158,8 @@ def test_completed_ticks(c: Checks, w: World) -> None:
     w.says(c, "schedule set-completed export 2020-01-05", "skip the time from the beginning to 2020-01-05")
     w.says(c, "schedule set-completed export 2020-01-03", "repeat the time from 2020-01-03.* to 2020-01-05")
     for option in " --dry-run", "":
-        w.says(c, "schedule apply -f - --prune" + option, "warning: export: .*discards the last completed tick",
+        w.says(c, "schedule apply -f - --prune --prune-paused" + option,
+               "warning: export: .*discards the last completed tick",
                "set-completed NEW_NAME 2020-01-03T00:00:00Z", stdin=files(kept=daily, renamed=daily))
 
 

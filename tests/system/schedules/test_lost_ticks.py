@@ -100,7 +100,7 @@ def test_cluster_pause(c: Checks, w: World) -> None:
     w.create("plain", "--overlap", "allow")
     w.create("off", "--paused")
     steps = [{"name": "a", "job": {"noop": True}}, {"name": "b", "after": ["a"], "job": {"shell": w.job("flow")}}]
-    w.cli("schedule", "apply", "-f", "-",
+    w.cli("schedule", "apply", "--source=test", "-",
           stdin=json.dumps({"schedules": [{"name": "flow", "cron": "0 * * * *", "steps": steps}]}).encode())
     w.names.append("flow")
     w.cli("cluster", "pause")
@@ -228,7 +228,7 @@ def test_timed_pause(c: Checks, w: World) -> None:
 def test_apply(c: Checks, w: World) -> None:
     def apply(paused):
         schedule = {"name": "filed", "cron": "0 * * * *", "paused": paused, "job": {"shell": w.job("filed")}}
-        return w.report("schedule", "apply", "-f", "-", stdin=json.dumps({"schedules": [schedule]}).encode())
+        return w.report("schedule", "apply", "--source=test", "-", stdin=json.dumps({"schedules": [schedule]}).encode())
     apply(True)
     w.names.append("filed")
     hours = w.advance(3)

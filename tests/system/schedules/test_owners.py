@@ -31,8 +31,8 @@ app.syncSchedules().catch((error) => { console.log(error.code); process.exitCode
 """
 
 # A cell is the owner after the writer has acted. "=" is the same owner, "no" a rejection and "gone" a deletion. For a
-# copy, it is the copy's owner after the original's owner has removed the original. A writer that ends in 2 uses
-# edition 2.
+# copy, it is the copy's owner after the original's owner has removed the original. Only earlier releases created the
+# kind "pipe".
 TABLE = """
 writer           none   file   pipe   app    import mirror external
 edit             =      =      =      =      =      =      none
@@ -40,17 +40,9 @@ rename           =      =      =      =      =      =      =
 rollback         =      =      =      =      =      =      none
 copy_by_api      none   none   none   none   none   none   none
 copy_by_file     file   file   file   file   file   no     file
-copy_by_pipe     pipe   pipe   pipe   pipe   pipe   no     pipe
-apply            file   no     file   no     file   =      file
-apply_by_pipe    pipe   =      =      =      =      =      pipe
+apply            file   no     no     no     file   =      file
 take_over        file   file   file   file   file   =      file
 prune            =      =      =      =      =      =      =
-prune_all        gone   =      gone   =      gone   =      gone
-prune_everything gone   gone   gone   gone   gone   =      gone
-apply_2          file   no     no     no     file   =      file
-take_over_2      file   file   file   file   file   =      file
-prune_2          =      =      =      =      =      =      =
-pipe_then_remove gone   gone   gone   gone   gone   gone   gone
 import_name      import =      =      =      no     no     import
 import_nothing   =      =      =      =      =      =      =
 sync_name        app    no     no     no     no     no     app
@@ -112,9 +104,10 @@ class World(Fixture):
         """Lets the owner create the schedule, or remove it."""
         text = json.dumps({"schedules": [{"name": NAME, "cron": NEVER, "job": {"task": "work"}}] * defines})
         if kind == "file":
-            return self.apply_file("ours", text, "--prune")
-        if kind == "pipe":  # An empty pipe has nothing that identifies its earlier schedules.
-            return self.schedule(*(["apply", "-f", "-", "--prune"] if defines else ["delete", NAME]), stdin=text)
+            return self.apply_file("ours", text, "--prune", "--prune-whole-source")
+        if kind == "pipe" and defines:
+            spec = {"name": NAME, "cron": [NEVER], "job": {"task": {"name": "work"}}, "source": "pipe://0123"}
+            return bool(self.client.schedule("CreateSchedule", spec=spec, response="ScheduleResponse"))
         if kind == "app":
             return self.sync("shop", *[NAME] * defines)
         if kind == "import":
@@ -149,24 +142,16 @@ class World(Fixture):
         return self.schedule("rollback", NAME, str(self.stored()[NAME].revision - 1))
 
     def writers(self) -> dict[str, Callable[[], bool]]:
-        empty = "schedules: []"
         return {
             "edit": lambda: self.schedule("update", NAME, "-l", "k=v"),
             "rename": lambda: self.schedule("rename", NAME, COPY) and self.schedule("rename", COPY, NAME),
             "rollback": self.roll_back,
             "copy_by_api": self.copy_by_api,
             "copy_by_file": lambda: self.apply_file("theirs", self.export(COPY)),
-            "copy_by_pipe": lambda: self.schedule("apply", "-f", "-", stdin=self.export(COPY)),
             "apply": lambda: self.apply_file("theirs", self.export()),
-            "apply_by_pipe": lambda: self.schedule("apply", "-f", "-", stdin=self.export()),
-            "pipe_then_remove": lambda: self.schedule("apply", "-f", "-", stdin=self.export()),
             "take_over": lambda: self.apply_file("theirs", self.export(), "--take-over"),
-            "prune": lambda: self.apply_file("theirs", empty, "--prune"),
-            "prune_all": lambda: self.apply_file("theirs", empty, "--prune", "--all"),
-            "prune_everything": lambda: self.apply_file("theirs", empty, "--prune", "--all", "--take-over"),
-            "apply_2": lambda: self.apply_file("theirs", f"edition: 2\n{self.export()}"),
-            "take_over_2": lambda: self.apply_file("theirs", f"edition: 2\n{self.export()}", "--take-over"),
-            "prune_2": lambda: self.apply_file("theirs", f"edition: 2\n{empty}", "--prune", "--take-over"),
+            "prune": lambda: self.apply_file("theirs", "schedules: []", "--prune", "--prune-whole-source",
+                                             "--take-over"),
             "import_name": lambda: self.import_crontab("web3", ENTRY),
             "import_nothing": lambda: self.import_crontab("web3", ""),
             "sync_name": lambda: self.sync("blog", NAME),
@@ -191,8 +176,6 @@ def outcome(w: World, kind: str, writer: str) -> str:
         if (kind in ("app", "import") and not w.deploy(kind, True)) or not w.deploy(kind, False):
             return "the owner failed"
         return "original remains" if NAME in w.stored() else kind_of(w.stored()[COPY]) if w.stored() else "gone"
-    if writer == "pipe_then_remove" and not w.deploy(kind, False):
-        return "the owner failed"
     if not (after := w.stored().get(NAME)):
         return "gone"
     return "=" if (after.owner.kind, after.owner.name) == (before.owner.kind, before.owner.name) else kind_of(after)

@@ -1,24 +1,31 @@
 #!/usr/bin/env tools/python
-"""Named sources, moved deployments and simultaneous applies in edition 1.
+"""The sources of schedule files, the guards of a prune, and simultaneous applies.
 
-Goal: docs/edition-1/schedule-files.md holds, also in the cases that test_deploy_generated.py permits either
-way, such as a deletion after a move.
+Goal: "Sources" in docs/reference/schedule-file.md holds in the cases that test_deploy_generated.py does not draw, such
+as JSON, tokens, and the sources and labels that earlier releases have stored.
 Method: the CLI against one node with authentication. Each case starts without schedules.
 """
 import concurrent.futures
+import fcntl
 import json
+import os
 import shutil
 
-from tests.system.lib import checks
+from tests.system.lib import checks, processes
+from tests.system.lib.cluster import BIN
 from tests.system.lib.fixture import Fixture
 
 LABEL = "chronos.left-by"
 JOB = {"task": "work"}
+SHOP = {"source": "shop"}
+PAUSED, WHOLE, LEFT = "--prune-paused", "--prune-whole-source", "--fail-if-left-behind"
+UNNAMED = ("web1:/etc/s.yaml", "shop:/s.yaml", "example.com/acme/ops:s.yaml", "pipe://0123456789abcdef",
+           "standard input", "long path 0123456789abcdef")
 
 
-def document(names, source=None, edition=None, **keys):
+def document(names, source=None, **keys):
     definition = keys if "steps" in keys else {"job": JOB, **keys}
-    return json.dumps({**({"source": source} if source else {}), **({"edition": edition} if edition else {}),
+    return json.dumps({**({"source": source} if source else {}),
                        "schedules": [{"name": name, "cron": "@manual", **definition} for name in names]})
 
 
@@ -39,8 +46,14 @@ class World(Fixture):
         for name in self.stored():
             self.client.schedule("DeleteSchedule", name=name)
         shutil.rmtree(self.tree, ignore_errors=True)
-        for repository in ("git", "fork"):
-            self.write(f"{repository}/.git/config", f'[remote "origin"]\nurl = https://example.com/{repository}\n')
+        self.tree.mkdir()
+
+    def store(self, names: str, source: str, labels: dict[str, str] | None = None) -> None:
+        """Creates schedules with a source or labels that the CLI does not write."""
+        for name in names:
+            spec = {"name": name, "cron": ["@manual"], "job": {"task": {"name": "work"}}, "source": source,
+                    "labels": labels}
+            self.client.schedule("CreateSchedule", spec=spec, response="ScheduleResponse")
 
     def write(self, path, text):
         (self.tree / path).parent.mkdir(parents=True, exist_ok=True)
@@ -62,255 +75,256 @@ def expect(c, name, result, code, *parts):
     c.check(name, result[0] == code and all(part in result[1] for part in parts), result)
 
 
-# Each case has the earlier path, the present path, whether the earlier file is removed, and the necessary options.
-MOVES = [("v1/s.yaml", "v2/s.yaml", False, ()),
-         ("git/old.yaml", "git/new.yaml", True, ()),
-         ("tmp.abc/s.yaml", "tmp.xyz/s.yaml", True, ()),
-         ("releases/41/s.yaml", "releases/42/s.yaml", True, ("--take-over",)),
-         ("\u00e9/s.yaml", "new/s.yaml", True, ("--take-over",)),
-         ("git/s.yaml", "fork/s.yaml", False, ("--take-over",)),
-         ("-", "-", False, ()),
-         ("-", "s.yaml", False, ())]
+def report(w: World, path: str, *options: str) -> tuple[int, bool, list[tuple[str, str, bool]], list[str]]:
+    """Returns the exit code, and the rejection, risks and left-behind schedules in the JSON."""
+    code, out, err = w.cluster.cli("schedule", "apply", path, "-o", "json", *options, cwd=w.tree,
+                                   env={"CHRONOS_TOKEN": w.cluster.token})
+    if not out:
+        raise checks.Abort(f"exit code {code}: {err}")
+    plan = json.loads(out)
+    return (code, plan["rejected"], [(r["name"], r["option"], r["permitted"]) for r in plan["risks"]],
+            [s["name"] for s in plan["left_behind"]])
 
 
-def test_moves(c, w):
-    for old, new, is_removed, options in MOVES:
-        for defined, remaining in (("abc", "abcz"), ("ab", "abcdz")):
-            w.clear()
-            w.deploy("-", "z", "--prune")
-            w.deploy(old, "abcd", "--prune")
-            if is_removed:
-                (w.tree / old).unlink()
-            code, text = w.deploy(new, defined, "--prune", *options)
-            c.equal(f"{old} becomes {new}, and defines {defined} of abcd", (code, w.names(), "source: NAME" in text),
-                    (0, remaining, True))
-        expect(c, "a later apply names the rest", w.deploy(new, "ab"), 0, "left behind", "  c (", "  d (")
-        expect(c, "it is drift", w.deploy(new, "ab", "--check"), 1, "  c (", "drift: 2")
-        w.cli("schedule", "delete", "c")
-        w.deploy(new, "abd", "--prune", *options)
-        expect(c, "until it is deleted or adopted", w.deploy(new, "abd", "--check"), 0)
-
-
-def test_existing_files(c, w):
-    """A file that still exists at an unrelated path keeps its schedules, even if most of them move away."""
-    for old, new in (("ops/s.yaml", "billing/jobs.yaml"), ("releases/41/s.yaml", "releases/42/s.yaml"),
-                     ("\u00e9/s.yaml", "git/s.yaml"), ("ops/s.yaml", "-")):
-        w.clear()
-        w.deploy(old, "abc", "--prune")
-        expect(c, f"{new} keeps and names the rest of {old}", w.deploy(new, "ab", "--prune", "--take-over"), 0,
-               "0 to delete", "  c (")
-        expect(c, "which is no drift", w.deploy(new, "ab", "--check"), 0)
-        expect(c, "and still belongs to its file", w.deploy(old, "c", "--prune"), 0, "1 unchanged")
-
-
-def test_fail_if_left_behind(c, w):
-    option = "--fail-if-left-behind"
-    for old, before, new, after, options in (("-", "ab", "-", "ac", ()), ("-", "b", "-", "c", ()),
-                                             ("ops/s.yaml", "abc", "new/s.yaml", "ac", ("--take-over",))):
-        w.clear()
-        w.deploy(old, before)
-        stored = w.stored()
-        for mode in (("--prune",), ("--prune", "--dry-run"), ("--check",)):
-            expect(c, f"{before} of {old} becomes {after} of {new} with {mode}",
-                   w.deploy(new, after, option, *mode, *options), 2, " b (", option)
-        c.equal("nothing has changed", w.stored(), stored)
-        w.cli("schedule", "delete", "b")
-        expect(c, "the prune succeeds without that schedule", w.deploy(new, after, option, "--prune", *options), 0)
-    expect(c, "a deletion leaves nothing behind", w.deploy("new/s.yaml", "a", option, "--prune"), 0, "- c")
-    expect(c, "the option needs a prune", w.deploy("-", "x", option), 2, "requires --prune")
-
-
-def test_similar_paths(c, w):
-    """Only these need no --take-over as directories."""
-    for old, new, code in (("v1", "v2", 0), ("app-1.9/etc", "app-1.10/etc", 0), ("3f2a9c1", "b07e44d", 0),
-                           ("app-v1.9", "app-v2.0", 0), ("20260101120000", "20260102093000", 0), ("r1", "r2", 0),
-                           ("api-v1", "api-v2", 2), ("red", "blue", 2), ("tenants/1001", "tenants/1002", 2),
-                           ("10.0.0.1", "10.0.0.2", 2), ("us-east-1", "us-east-2", 2), ("git/v1", "git/v2", 2)):
-        w.clear()
-        w.deploy(f"{old}/s.yaml", "abc")
-        w.write(f"{new}/s.yaml", document("ab"))
-        c.equal(f"{old} becomes {new}", (w.apply(new, "--prune")[0], w.names()), (code, "abc" if code else "ab"))
-
-
-def test_unrelated_files(c, w):
+def test_source_is_required(c: checks.Checks, w: World) -> None:
     w.clear()
-    w.deploy("red/s.yaml", "abc", labels={"env": "prod"})
-    before = {name: s.spec.source for name, s in w.stored().items()}
-    for options in ((), ("--label", "env=prod")):
-        expect(c, f"--prune {options} names the rest", w.deploy("blue/s.yaml", "ab", "--prune", *options), 0, "  c (")
-        c.equal("and neither takes nor deletes", {name: s.spec.source for name, s in w.stored().items()}, before)
-    expect(c, "the key adopts nothing there", w.deploy("blue/s.yaml", "ab", source="blue"), 2, "--take-over")
-    w.deploy("git/billing.yaml", "mnop")
-    w.cli("schedule", "update", "p", "-l", "env=prod")
-    (w.tree / "git/billing.yaml").unlink()
-    expect(c, "--label does not change the count", w.deploy("git/ops.yaml", "mn", "--prune", "-l", "env=prod"), 0,
-           "0 to delete", "! o", "! p")
-    report = json.loads(w.cli("schedule", "apply", str(w.tree / "git/ops.yaml"), "--dry-run", "-o", "json"))
-    c.equal("the JSON has the marks", [(s["name"], s["gets_label"]) for s in report["left_behind"]],
-            [("o", False), ("p", False)])
-    w.cli("schedule", "delete", "p")
-    expect(c, "a mark is no drift for its owner", w.deploy("git/billing.yaml", "o", "--check"), 0)
-    w.deploy("git/billing.yaml", "o")
-    w.cli("schedule", "rollback", "o", "2")
-    c.check("whose apply removes it, also for a rollback", LABEL not in w.stored()["o"].spec.labels)
-
-
-def test_directories(c, w):
-    w.clear()
-    for path, names in (("v1/sub/a.yaml", "abcd"), ("v1/\u00e9.yaml", "ef"), ("v1/c.yaml", "g"),
-                        ("v2/sub/a.yaml", "abcd"), ("v2/\u00e9.yaml", "")):
-        w.write(path, document(names))
-    w.apply("v1", "--prune")
-    w.cli("schedule", "pause", "f")
-    expect(c, "a moved directory can be applied without --prune", w.apply("v2"), 0, "  e (")
-    expect(c, "its emptied file is drift", w.apply("v2", "--check"), 1, "- e")
-    expect(c, "and is pruned like a removed file, except for a paused schedule", w.apply("v2", "--prune"),
-           0, "- e", "- g", "2 to delete", ", paused)", "! f")
-    w.write("git/ops/a.yaml", document("abcd"))
-    w.apply("git/ops", "--take-over")
-    expect(c, "which is still named after the next move", w.apply("git/ops", "--check"), 1, "  f (")
-    w.cli("schedule", "delete", "f")
-    w.write("git/ops/a.yaml", document("d"))
-    w.write("git/billing/a.yaml", document("abc"))
-    expect(c, "a file that is still in the checkout keeps its rest", w.apply("git/billing", "--prune", "--take-over"),
-           0, "0 to delete")
-    for path in ("git/billing", "git/ops"):
-        expect(c, f"and {path} has no drift", w.apply(path, "--check"), 0)
-    expect(c, "a path with only new schedules names those of a similar one",
-           w.deploy("v1/x.yaml", "x")[0] or w.deploy("v2/x.yaml", "y", "--check"), 1, "  x (", "drift: 1")
-    for names, summary in (("hi", "2 to create"), ("h", "- i")):
-        expect(c, f"a path that is too long for a source prunes: {summary}",
-               w.deploy("/".join(["e" * 100] * 3), names, "--prune"), 0, summary)
-
-
-def test_schedules_of_older_releases(c, w):
-    w.clear()
-    for name in "abc":
-        w.cli("schedule", "create", name, "--cron", "@manual", "--task", "work")
-    expect(c, "those without an owner are kept", w.deploy("s.yaml", "ab", "--prune"), 0, "0 to delete", "schedule: c.")
-    for path, source in (("s.yaml", None), ("-", None), ("-", "shop")):
-        w.clear()
-        w.deploy("-", "abcxy")
-        for s in w.stored().values():
-            s.spec.source = "standard input"
-            w.client.schedule("UpdateSchedule", spec=s.spec, response="ScheduleResponse")
-        expect(c, f"{path} of {source} keeps the rest of all pipes", w.deploy(path, "abc", "--prune", source=source), 0,
-               "0 to delete", "! x")
-        expect(c, "which is drift", w.deploy(path, "abc", "--check", source=source), 1, "  x (")
-        w.deploy("-", "xy")
-        expect(c, "until its own pipe is applied", w.deploy(path, "abc", "--check", source=source), 0)
-
-
-def test_adding_the_key(c, w):
-    steps = [{"name": "first", "job": JOB}]
-    for old, new in (("git/s.yaml", "git/s.yaml"), ("v1/s.yaml", "v2/s.yaml"), ("-", "-")):
-        w.clear()
-        w.deploy(old, "abc", steps=steps)
-        w.cli("schedule", "trigger", "a")
-        w.cli("schedule", "pause", "a")
-        before = w.stored()["a"]
-        expect(c, f"{old} gets a name as {new}", w.deploy(new, "ab", "--prune", source="shop", steps=steps), 0,
-               "2 to change, 0 to delete", "  c (")
-        after = w.stored()["a"]
-        c.equal("its schedules keep their state",
-                (after.spec.source.split(":")[0], after.paused, after.revision, after.last_tick, after.open_job_ids),
-                ("shop", True, 1, before.last_tick, before.open_job_ids))
-        expect(c, "the name prunes from any path", w.deploy("fork/x.yaml", "", "--prune", source="shop"), 0, "- a",
-               "2 to delete", "  c (")
-
-
-def test_replaced_directories(c, w):
-    """The old directory is gone, and its files may have been separate deployments."""
-    for name, file, names, kept in (("a file that the new directory lacks", "big.yaml", "abcde", "xyz"),
-                                    ("most of one file, but not of its directory", "s.yaml", "xy", "abcdez")):
-        w.clear()
-        w.write("git/old/big.yaml", document("abcde"))
-        w.write("git/old/ops.yaml", document("xyz"))
-        w.apply("git/old")
-        shutil.rmtree(w.tree / "git/old")
-        w.write(f"git/new/{file}", document(names))
-        expect(c, f"nothing is deleted for {name}", w.apply("git/new", "--prune"), 0, "0 to delete", f"  {kept[-1]} (")
-        c.equal("and all schedules remain", sorted(w.names()), sorted(names + kept))
-    w.clear()
-    for path, names in (("git/old/big.yaml", "abcde"), ("git/old/ops.yaml", "xyz")):
-        w.deploy(path, names)
-    shutil.rmtree(w.tree / "git/old")
-    w.write("git/new/big.yaml", document("abcde"))
-    w.write("git/new/ops.yaml", document("q"))
-    expect(c, "nor for a file that only has the same name", w.apply("git/new", "--prune"), 0, "0 to delete", "  x (")
-
-
-def test_omitted_files(c, w):
-    w.clear()
-    for path, names in (("s/a.yaml", "a"), ("s/sub/b.yaml", "bc"), ("s/sub/d.yaml", "d")):
-        w.write(path, document(names, "shop"))
-    w.apply("s")
-    for paths in (["s/sub/b.yaml"], ["s/sub"], ["s/a.yaml", "s/sub/b.yaml"]):
-        expect(c, f"a prune of only {paths} is rejected", w.apply(*paths, "--prune"), 2, "not passed")
-    w.write("s/sub/b.yaml", document("b", "shop"))
-    expect(c, "other arguments can cover the same files", w.apply("s/a.yaml", "s/sub", "--prune"), 0, "- c",
-           "1 to delete")
-    w.write("t.yaml", document("t", "blog"))
-    c.check("no hint advises deleting another name", "--all" not in w.apply("t.yaml", "--prune", "--take-over")[1])
-
-
-def test_names(c, w):
-    w.clear()
-    w.deploy("s.yaml", "abc", source="shop")
-    for keys in ({"source": "blog"}, {}):
-        expect(c, f"the same path with {keys} is another source", w.deploy("s.yaml", "ab", description="x", **keys), 2,
-               "belongs to shop:s.yaml")
-    w.deploy("blog.yaml", "x", source="blog")
-    w.deploy("blog.yaml", "xa", "--prune", "--take-over", source="blog")
-    expect(c, "an established name leaves nothing behind", w.deploy("blog.yaml", "xa", "--check", source="blog"), 0)
-    expect(c, "a name loses only what is taken over", w.deploy("s.yaml", "ab", "--prune", "--take-over"), 0,
-           "0 to delete")
-    expect(c, "a new deployment is reminded of the rest", w.deploy("s.yaml", "ab", "--check"), 1, "  c (")
-    expect(c, "--source alone adopts nothing", w.deploy("s.yaml", "ab", "--source", "shop"), 2, "--take-over")
-    expect(c, "it must equal the key", w.deploy("s.yaml", "c", "--source", "blog", source="shop"), 2, "differs from")
+    for path in ("s.yaml", "-"):
+        expect(c, f"{path} needs a source", w.deploy(path, "a"), 2, "source: is required", "--source", "--take-over")
+    w.write("d/a.yaml", document("a", **SHOP))
+    w.write("d/b.yaml", document("b"))
+    expect(c, "so does each file of a directory", w.apply("d"), 2, "d/b.yaml: source: is required")
+    c.equal("nothing was created", w.names(), "")
+    expect(c, "--source can supply it", w.apply("d", "--source", "shop"), 0, "2 to create")
+    expect(c, "it must equal the key", w.apply("d", "--source", "blog"), 2, "source: shop differs from")
+    expect(c, "another source cannot change them", w.deploy("d/a.yaml", "a", source="blog"), 2,
+           "belongs to shop:a.yaml")
     for value in ("", "~", "''", "a b", "a:b", "[a]", "a\nsource: a", "x" * 255):
         expect(c, f"source: {value[:12]!r} is rejected",
                w.apply("-f", "-", stdin=f"source: {value}\nschedules: [{{name: a, cron: '@manual', job: {JOB}}}]"), 2,
                "standard input:" if len(value) < 255 else "255 bytes", "source")
-    w.write("d/a.yaml", document("c", "shop"))
-    for other in ("blog", None):
-        w.write("d/b.yaml", document("d", other))
-        expect(c, f"a directory has one name, not also {other}", w.apply("d"), 2, "d/a.yaml", "d/b.yaml")
-    expect(c, "--source names its other files", w.apply("d", "--source", "shop"), 0, "1 to create")
-    w.write("d/b.yaml", document("d", "shop"))
-    expect(c, "a prune needs all files of the name", w.apply("d/a.yaml", "--prune"), 2, "shop:b.yaml", "not passed")
-    expect(c, "except with --source alone", w.deploy("d/a.yaml", "c", "--prune", "--dry-run", "--source", "shop"), 0,
-           "- d")
-    for options in ((), ("-o", "json")):
-        text = w.cli("schedule", "export", "c", "d", "--source", "shop", *options)
-        expect(c, f"export {options} writes the name", w.apply("-f", "-", "--check", stdin=text), 0, "2 unchanged")
-        expect(c, "as the key", w.apply("-f", "-", "--source", "blog", stdin=text), 2, "source: shop differs")
+    for option in PAUSED, WHOLE, LEFT:
+        expect(c, f"{option} needs a prune", w.deploy("s.yaml", "a", option, **SHOP), 2, "requires --prune")
 
 
-def test_label(c, w):
+def test_several_sources(c: checks.Checks, w: World) -> None:
     w.clear()
-    token = w.cli("token", "create", "team", "--role", "submitter", "--queue", "default").strip()
-    w.write("v1/s.yaml", json.dumps({"schedules": [
-        {"name": name, "cron": "@manual", "job": job}
-        for name, job in (("a", JOB), ("b", JOB), ("c", {"shell": "true"}), ("d", {**JOB, "queue": "private"}))]}))
-    w.apply("v1")
-    expect(c, "a token reports a label that it may not write", w.deploy("v2/s.yaml", "a", "--prune", token=token), 0,
-           "0 to delete", "c: was not marked", "--allow shell")
-    c.equal("and marks the others in its scope", [n for n, s in w.stored().items() if LABEL in s.spec.labels], ["b"])
-    w.write("git/b.yaml", w.cli("schedule", "export", "b"))
-    w.apply("git/b.yaml", "--take-over")
-    c.check("adopting an export removes the label", LABEL not in w.stored()["b"].spec.labels)
+    w.write("d/a.yaml", document("a", **SHOP))
+    w.write("d/b.yaml", document("bc", "blog"))
+    expect(c, "a directory has one source", w.apply("d"), 2, "d/a.yaml", "d/b.yaml")
+    expect(c, "separate arguments can have several", w.apply("d/a.yaml", "d/b.yaml", "--prune"), 0, "3 to create")
+    w.write("d/b.yaml", document("x", "blog"))
+    c.equal("and each source is guarded separately", report(w, "d/a.yaml", "d/b.yaml", "--prune"),
+            (2, True, [("b", WHOLE, False), ("c", WHOLE, False)], []))
+
+
+def test_options(c: checks.Checks, w: World) -> None:
+    for option, names, deleted in ((PAUSED, "ac", "b"), (WHOLE, "c", "ab")):
+        for words, is_permitted in (((), False), ((option,), True), ((f"{option}=false",), False)):
+            w.clear()
+            w.deploy("s.yaml", "ab", **SHOP)
+            if option == PAUSED:
+                w.cli("schedule", "pause", "b", "--reason", "pays twice")
+            before, case = w.stored(), f"{option} with {words}"
+            w.write("s.yaml", document(names, **SHOP))
+            risks = [(name, option, is_permitted) for name in deleted]
+            for mode, code in ((("--prune", "--dry-run"), 0), (("--check",), 1)):
+                c.equal(f"{case}: {mode}", report(w, "s.yaml", *mode, *words),
+                        (code if is_permitted else 2, not is_permitted, risks, []))
+            expect(c, f"{case}: the prune", w.apply("s.yaml", "--prune", *words), 0 if is_permitted else 2,
+                   "warning: " if is_permitted else "nothing was changed", option,
+                   "b (shop:s.yaml, paused: pays twice)" if option == PAUSED else "a (shop:s.yaml)")
+            c.check(f"{case}: the result", w.names() == names if is_permitted else w.stored() == before, w.names())
+
+
+def test_cluster_pause(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.deploy("s.yaml", "ab", **SHOP)
+    w.cli("cluster", "pause")
+    expect(c, "a pause of the cluster may hide that of a schedule", w.deploy("s.yaml", "a", "--prune", **SHOP), 2,
+           "may hide", PAUSED)
+    w.cli("cluster", "resume")
+    expect(c, "the prune succeeds after it", w.deploy("s.yaml", "a", "--prune", **SHOP), 0, "- b")
+
+
+def test_pause_after_the_plan(c: checks.Checks, w: World) -> None:
+    """The plan exceeds the capacity of the pipe, so the command waits between its plan and its changes."""
+    w.clear()
+    w.deploy("s.yaml", "ab", **SHOP)
+    w.write("s.yaml", document(["a", *(f"{'n' * 60}{i}" for i in range(90))], **SHOP))
+    reader, writer = os.pipe()
+    fcntl.fcntl(writer, fcntl.F_SETPIPE_SZ, 4096)
+    command = processes.start([BIN, "schedule", "apply", "s.yaml", "--prune", "-a", w.cluster.addresses], cwd=w.tree,
+                              env={"CHRONOS_TOKEN": w.cluster.token}, stdout=writer, stderr=writer)
+    os.close(writer)
+    with open(reader, "rb", buffering=0) as output:
+        output.read(1)
+        w.cluster.must("schedule", "pause", "b")
+        text = output.readall().decode()
+    expect(c, "the prune reports the pause", (command.wait(30), text[-500:]), 1, "paused after the plan", PAUSED)
+    c.check("and keeps the schedule", "b" in w.stored())
+
+
+def test_copy_without_prune(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.deploy("red/s.yaml", "ab", **SHOP)
+    expect(c, "a copy that joins a source gets a warning", w.deploy("blue/s.yaml", "x", **SHOP), 0,
+           "already has schedules", "  a (shop:s.yaml)", "  b (")
+    c.check("but only once", "warning" not in w.deploy("blue/s.yaml", "xy", **SHOP)[1])
+
+
+def test_omitted_file(c: checks.Checks, w: World) -> None:
+    def deploy_directory() -> None:
+        w.clear()
+        for path, names in (("d/a.yaml", "ax"), ("d/sub/a.yaml", "by"), ("d/c.yaml", "c")):
+            w.write(path, document(names, **SHOP))
+        w.apply("d")
+
+    deploy_directory()
+    before = w.stored()
+    for paths, omitted in ((["d/a.yaml", "d/sub/a.yaml"], "c"), (["d/a.yaml", "d/c.yaml"], "by"),
+                           (["d/sub/a.yaml", "d/c.yaml"], "ax"), (["d/c.yaml"], "abxy")):
+        for mode in ("--prune",), ("--prune", "--dry-run"), ("--check",):
+            c.equal(f"{paths} with {mode} is rejected", report(w, *paths, *mode),
+                    (2, True, [(name, WHOLE, False) for name in omitted], []))
+    expect(c, "the error names the file and the remedies", w.apply("d/a.yaml", "--prune"), 2, "not passed",
+           "  b (shop:sub/a.yaml)", "their directory", WHOLE, "nothing was changed")
+    c.equal("nothing has changed", w.stored(), before)
+    expect(c, "a part can be applied without a prune", w.apply("d/a.yaml"), 0, "2 unchanged")
+    expect(c, "the option confirms the prune", w.apply("d/a.yaml", "--prune", WHOLE), 0, "3 to delete", "warning")
+    for name, files, paths, remaining in (
+            ("all files are passed", {"d/sub/a.yaml": "b"}, ["d/a.yaml", "d/sub/a.yaml", "d/c.yaml"], "abcx"),
+            ("a file is emptied", {"d/sub/a.yaml": ""}, ["d/a.yaml", "d/sub/a.yaml", "d/c.yaml"], "acx"),
+            ("all schedules of a file are new", {"d/c.yaml": "n"}, ["d/a.yaml", "d/sub/a.yaml", "d/c.yaml"], "abnxy"),
+            ("a file is renamed", {"d/new.yaml": "c"}, ["d/a.yaml", "d/sub/a.yaml", "d/new.yaml"], "abcxy"),
+            ("the files are merged", {"all.yaml": "abcxy"}, ["all.yaml"], "abcxy"),
+            ("a directory lacks files", {"e/a.yaml": "a"}, ["e"], "a"),
+            ("a pipe lacks them", {}, ["-"], "a")):
+        deploy_directory()
+        for path, names in files.items():
+            w.write(path, document(names, **SHOP))
+        code, text = w.apply(*paths, "--prune", stdin=document("a", **SHOP))
+        c.equal(f"{name}: the prune needs no option", (code, w.names(), "warning" in text), (0, remaining, False))
+    w.deploy("-", "ab", **SHOP)
+    expect(c, "nor does a file that replaces a pipe", w.deploy("s.yaml", "a", "--prune", **SHOP), 0, "- b")
+    deploy_directory()
+    expect(c, "a renamed file that also drops a schedule gets a warning", w.deploy("n.yaml", "abcx", "--prune", **SHOP),
+           0, "has not read", "  y (shop:sub/a.yaml)")
+
+
+def test_label(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.deploy("s.yaml", "ab", labels={"env": "prod"}, **SHOP)
+    w.deploy("t.yaml", "t", labels={"env": "prod"}, source="blog")
+    w.deploy("s.yaml", "ac", **SHOP)
+    w.cli("schedule", "create", "m", "--cron", "@manual", "--task", "work", "-l", "env=prod")
+    w.write("s.yaml", document("a", **SHOP))
+    c.equal("--label names the schedule without an owner",
+            report(w, "s.yaml", "--prune", "--take-over", "-l", "env=prod"), (0, False, [], ["m"]))
+    c.equal("and deletes only from its own source", w.names(), "acmt")
+
+
+def test_fail_if_left_behind(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.deploy("s.yaml", "abc", source="old")
+    stored = w.stored()
+    for mode in (("--prune",), ("--prune", "--dry-run"), ("--check",)):
+        expect(c, f"a renamed source with {mode}", w.deploy("s.yaml", "ac", LEFT, "--take-over", *mode, **SHOP), 2,
+               " b (", LEFT)
+    c.equal("nothing has changed", w.stored(), stored)
+    w.cli("schedule", "delete", "b")
+    expect(c, "the prune succeeds without that schedule",
+           w.deploy("s.yaml", "ac", LEFT, "--prune", "--take-over", **SHOP), 0)
+    expect(c, "a deletion leaves nothing behind", w.deploy("s.yaml", "a", LEFT, "--prune", **SHOP), 0, "- c")
+
+
+def test_stored_paths(c: checks.Checks, w: World) -> None:
+    """Files that had no source get one, and remove the schedule c in the same commit."""
+    for source in UNNAMED:
+        w.clear()
+        w.store("abc", source)
+        w.cli("schedule", "trigger", "a")
+        w.cli("schedule", "pause", "a")
+        before = w.stored()["a"]
+        expect(c, f"{source} still owns its schedules", w.deploy("s.yaml", "ab", "--prune", **SHOP), 2, "--take-over",
+               "nothing was changed")
+        expect(c, "a take-over names the rest", w.deploy("s.yaml", "ab", "--prune", "--take-over", **SHOP), 0,
+               "0 to delete", "keep running", "  c (")
+        after = w.stored()["a"]
+        c.equal("the schedules keep their state",
+                (after.spec.source, after.paused, after.revision, after.last_tick, after.open_job_ids),
+                ("shop:s.yaml", True, 1, before.last_tick, before.open_job_ids))
+    w.clear()
+    w.store("a", "web1:/d/a.yaml")
+    w.store("b", "web1:/d/b.yaml")
+    w.write("new.yaml", document("x", **SHOP))
+    c.equal("a new source names the schedules that have none", report(w, "new.yaml"), (0, False, [], ["a", "b"]))
+    c.equal("but only once", report(w, "new.yaml", "--prune"), (0, False, [], []))
+    w.write("new.yaml", document("ax", **SHOP))
+    c.equal("a take-over names those of other files", report(w, "new.yaml", "--take-over"), (0, False, [], ["b"]))
+    c.check("and gives them no label", LABEL not in w.stored()["b"].spec.labels)
+
+
+def test_stored_label(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.deploy("s.yaml", "a", **SHOP)
+    w.store("b", "blog:t.yaml", {LABEL: "shop:s.yaml"})
+    expect(c, "the source in the label is reminded", w.deploy("s.yaml", "a", "--prune", **SHOP), 0, "  b (")
+    expect(c, "the label is no drift for the owner", w.deploy("t.yaml", "b", "--check", source="blog"), 0)
+    w.apply("-f", "-", stdin=w.cli("schedule", "export", "b", "--source", "blog"))
+    c.check("whose apply removes it, also from an export", LABEL not in w.stored()["b"].spec.labels)
+    w.cli("schedule", "rollback", "b", "1")
+    c.check("a rollback does not restore it", LABEL not in w.stored()["b"].spec.labels)
+
+
+def test_workflows_and_calendars(c: checks.Checks, w: World) -> None:
+    w.clear()
+    keys = {"steps": [{"name": "first", "job": JOB}], "cron": "0 3 29 2 *", "skip_days": ["holidays"], **SHOP}
+    expect(c, "a missing calendar stops the apply", w.deploy("s.yaml", "ab", "--prune", **keys), 1, "holidays")
+    w.write("days.txt", "2099-12-25\n")
+    w.cli("calendar", "set", "holidays", str(w.tree / "days.txt"))
+    w.deploy("s.yaml", "ab", "--prune", **keys)
+    w.cli("schedule", "pause", "b")
+    expect(c, "a workflow is guarded like any schedule", w.deploy("s.yaml", "", "--prune", **keys), 2, PAUSED, WHOLE)
+    expect(c, "one permission is not enough", w.deploy("s.yaml", "", "--prune", WHOLE, **keys), 2, PAUSED)
+    expect(c, "both delete the whole source", w.deploy("s.yaml", "", "--prune", WHOLE, PAUSED, **keys), 0, "2 to del")
+    c.check("a prune deletes no calendar", "holidays" in w.cli("calendar", "list"))
+
+
+def test_scoped_tokens(c: checks.Checks, w: World) -> None:
+    w.clear()
+    deploy, review = (w.cli("token", "create", role, "--role", role, "--queue", "default").strip()
+                      for role in ("submitter", "viewer"))
+    w.deploy("s.yaml", "ab", **SHOP)
+    w.deploy("s.yaml", "p", job={**JOB, "queue": "private"}, **SHOP)
+    for token, options in ((review, ("--dry-run",)), (deploy, ())):
+        code, text = w.deploy("s.yaml", "x", "--prune", *options, token=token, **SHOP)
+        c.check(f"the guard {options} names only schedules in the scope",
+                code == 2 and WHOLE in text and "  a (" in text and "  p (" not in text, text)
+    w.deploy("s.yaml", "x", "--prune", WHOLE, token=deploy, **SHOP)
+    c.equal("and the prune deletes only those", w.names(), "px")
+
+
+def test_export(c: checks.Checks, w: World) -> None:
+    w.clear()
+    w.deploy("s.yaml", "ab", **SHOP)
+    source = "--source", "shop"
+    for form in ((), ("-o", "json")):
+        for exporting, applying in (source, ()), ((), source):
+            text = w.cli("schedule", "export", *form, *exporting)
+            expect(c, f"export {form} {exporting} can be applied", w.apply("-", "--check", *applying, stdin=text), 0,
+                   "2 unchanged")
 
 
 def test_simultaneous(c, w):
     """Each pair starts from a third state, and has creations, changes, pauses and deletions."""
+    w.clear()
     files = {"one": "abcdefghijklmnop", "two": "ijklmnopqrstuvwx"}
     for name, names in files.items():
         w.write(f"{name}/s.yaml", document(names, "shop", description=name, paused=name == "one"))
     for n in range(5):
-        w.deploy("-", "aeimquyz", "--prune", "--all", "--take-over", source="shop")
+        w.deploy("-", "aeimquyz", "--prune", PAUSED, WHOLE, source="shop")
         with concurrent.futures.ThreadPoolExecutor(2) as pool:
-            results = list(pool.map(lambda name: w.apply(name, "--prune"), files))
+            results = list(pool.map(lambda name: w.apply(name, "--prune", PAUSED), files))
         state = {name: (s.spec.description, s.paused) for name, s in w.stored().items()}
         is_whole = any(state == dict.fromkeys(names, (name, name == "one")) for name, names in files.items())
         gave_up = [code == 1 and "repeat this command" in text for code, text in results]
@@ -319,7 +333,7 @@ def test_simultaneous(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(World(), test_moves, test_existing_files, test_fail_if_left_behind, test_similar_paths,
-                            test_unrelated_files, test_directories, test_schedules_of_older_releases,
-                            test_replaced_directories, test_omitted_files, test_adding_the_key, test_names, test_label,
-                            test_simultaneous))
+    checks.run(*checks.bind(World(), test_source_is_required, test_several_sources, test_options, test_cluster_pause,
+                            test_pause_after_the_plan, test_copy_without_prune, test_omitted_file, test_label,
+                            test_fail_if_left_behind, test_stored_paths, test_stored_label,
+                            test_workflows_and_calendars, test_scoped_tokens, test_export, test_simultaneous))

@@ -348,7 +348,7 @@ FILE = """schedules:
 
 
 def apply(world, path, *args):
-    code, out, err = world.cli("schedule", "apply", "-f", path, "-o", "json", *args)
+    code, out, err = world.cli("schedule", "apply", "--source=test", "-f", path, "-o", "json", *args)
     plan = json.loads(out)["plan"] if out else []
     return code, {s["name"]: s["action"] for s in plan}, plan, err
 
@@ -363,7 +363,7 @@ def test_apply(c, world):
     c.check("apply --dry-run: plans", code == 0 and actions == {"night": "create", "day": "create"},
             (actions, err))
     c.equal("apply --dry-run: does nothing", world.cli("schedule", "get", "day")[0], 3)
-    code, out, err = world.cli("schedule", "apply", "-f", path)
+    code, out, err = world.cli("schedule", "apply", "--source=test", "-f", path)
     c.check("apply: creates", code == 0 and "+ night" in out and "+ day  next run" in out and
             "2 to create, 0 to change, 0 to delete, 0 unchanged" in out, (out, err))
     c.equal("apply again: unchanged", apply(world, path)[1],
@@ -386,27 +386,26 @@ def test_apply(c, world):
     c.check("apply: a change moves the next run", actions["day"] == "update" and
             step["changes"] == "cron" and step["next_run_before_ms"] != step["next_run_after_ms"] > 0,
             step)
-    code, out, _ = world.cli("schedule", "apply", "-f", path, "--prune", "-l", "team=billing")
+    world.cli("schedule", "apply", "--source=test", "-", stdin=world.cli("schedule", "export", "third")[1].encode())
+    code, out, _ = world.cli("schedule", "apply", "--source=test", "-f", path, "--prune", "-l", "team=billing")
     c.check("apply --prune -l: only those with the label", code == 0 and "~ day  cron; next run" in
             out and "- third" in out and "- other" not in out and
             world.cli("schedule", "get", "third")[0] == 3 and
             world.cli("schedule", "get", "other")[0] == 0, out)
-    code, out, err = world.cli("schedule", "apply", "-f", path, "--prune")
-    c.check("apply --prune keeps what no file defined", code == 0 and "0 to delete" in out and "--all" in err, err)
-    code, out, _ = world.cli("schedule", "apply", "-f", path, "--prune", "--all")
-    c.check("apply --prune --all: all others", code == 0 and "- other" in out and
-            world.cli("schedule", "get", "other")[0] == 3, out)
+    code, out, err = world.cli("schedule", "apply", "--source=test", "-f", path, "--prune")
+    c.check("apply --prune keeps what no file defined", code == 0 and "0 to delete" in out, err)
+    world.cli("schedule", "delete", "other")
     bad = directory / "bad.yaml"
     bad.write_text(changed + "  - {name: x, cron: '61 * * * *', job: {noop: true}}\n",
                    encoding="utf-8")
-    code, out, err = world.cli("schedule", "apply", "-f", str(bad))
+    code, out, err = world.cli("schedule", "apply", "--source=test", "-f", str(bad))
     c.check("apply: a bad expression is refused before anything is done", code == 2 and
             "column" in err and world.cli("schedule", "get", "x")[0] == 3, (code, err))
     bad.write_text("schedules:\n  - name: x\n    crom: y\n", encoding="utf-8")
-    code, _, err = world.cli("schedule", "apply", "-f", str(bad))
+    code, _, err = world.cli("schedule", "apply", "--source=test", "-f", str(bad))
     c.check("apply: a mistake has its line", code == 2 and "bad.yaml:3: crom" in err and
             "did you mean cron" in err, err)
-    code, out, _ = world.cli("schedule", "apply", "-f", "-", stdin=b"schedules: []\n")
+    code, out, _ = world.cli("schedule", "apply", "--source=test", "-", stdin=b"schedules: []\n")
     c.check("apply -f -: nothing to do", code == 0 and "0 to create" in out, out)
     world.cli("schedule", "delete", "night", "day")
 
@@ -421,7 +420,7 @@ def test_refused(c, world):
         for i, job in enumerate(jobs)) +
         "  - {name: past, cron: '@daily', end: 2020-01-01, job: {noop: true}}\n", encoding="utf-8")
     for args in (("--dry-run",), ()):
-        code, out, err = world.cli("schedule", "apply", "-f", str(path), *args)
+        code, out, err = world.cli("schedule", "apply", "--source=test", "-f", str(path), *args)
         c.check(f"apply {args}: all that is refused has its line", code == 2 and out == "" and all(
             f"{path}:{line}: {text}" in err for line, text in (
                 (2, "r0: memory:"), (3, "r1: kill_grace:"),
@@ -604,7 +603,7 @@ KEPT = """schedules:
 def test_repository(c, world):
     """Pauses and scripts come back as they were written, and plans name values."""
     def applied(text):
-        return world.cli("schedule", "apply", "-f", "-", "--prune", "-l", "repo=one",
+        return world.cli("schedule", "apply", "--source=test", "-", "--prune", "-l", "repo=one",
                          stdin=text.encode())
     applied(KEPT)
     c.equal("export: the pause and the block", world.cli("schedule", "export", "kept")[1], KEPT)

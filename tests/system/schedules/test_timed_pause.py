@@ -1,9 +1,8 @@
 #!/usr/bin/env tools/python
-"""In edition 2, a timed pause never shortens another pause unless the request says so.
+"""A timed pause never shortens another pause unless the request says so.
 
-Method: each part pauses a schedule, all schedules, a queue and a task twice, on three nodes of which the last has
-edition 1. The cluster is first held at the previous feature level, and then finalized. A follower that is behind is
-one that was frozen during the first pause, and finds the second request waiting at its port.
+Method: each part pauses a schedule, all schedules, a queue and a task twice, on three nodes. A follower that is
+behind is one that was frozen during the first pause, and finds the second request waiting at its port.
 """
 import dataclasses
 import datetime
@@ -16,10 +15,7 @@ from typing import Any
 from tests.system.cluster.test_behind import ask
 from tests.system.lib import checks
 from tests.system.lib.cluster import Cluster, Node, cli
-from tests.system.lib.task_worker import post
 
-KEEP_LEVEL = 8
-HOLD = ["--cluster.hold_level", str(KEEP_LEVEL - 1)]
 Json = dict[str, Any]
 
 
@@ -43,17 +39,13 @@ TARGETS = [Target("schedule {} report", "schedules/report/pause"), Target("sched
 
 class World(Cluster):
     def __init__(self) -> None:
-        super().__init__(3, start=False, workers=False)
-        self.old = self.nodes[2]
-        for node in self.nodes:
-            node.flags = HOLD + ([] if node is self.old else ["--edition", "2"])
-        self.start()
+        super().__init__(3, workers=False)
         for name in "report", "other":
             self.must("schedule", "create", name, "--cron", "@yearly", "--label", "team=a", "--", "true")
 
-    def run(self, *args: str, node: Node | None = None) -> tuple[str, str]:
-        """Returns the output and the warnings of a command that a node of edition 2 receives by default."""
-        code, out, err = cli(*args, address=(node or self.nodes[0]).address)
+    def run(self, *args: str) -> tuple[str, str]:
+        """Returns the output and the warnings of a command."""
+        code, out, err = cli(*args, address=self.nodes[0].address)
         if code != 0:
             raise checks.Abort(f"{args}: {code} {out} {err}")
         return out, err
@@ -98,8 +90,6 @@ def test_longer_pause_stays(c: checks.Checks, w: World) -> None:
         c.check("the command for lost ticks covers that pause", end.timestamp() > time.time() + 5400, err)
         _, err = w.run(*t.args(), "--until", "3h", "--reason", "extended")
         c.check("a later end applies", w.stored(t) == (False, "extended") and "already" not in err, err)
-        _, err = w.run(*t.args(), "--until", "1h", "--reason", "old", node=w.old)
-        c.check("a node of edition 1 shortens it", w.stored(t) == (False, "old") and "now ends" in err, err)
         w.run(*t.args("resume"))
 
 
@@ -112,15 +102,14 @@ def test_several_schedules(c: checks.Checks, w: World) -> None:
 
 
 def test_follower_behind(c: checks.Checks, w: World) -> None:
-    for late, is_kept in (w.nodes[1], True), (w.old, False):
-        for t in TARGETS:
-            w.lead(w.nodes[0])
-            (status, text), = ask(late, [t.request(1, reason="routine")],
-                                  lambda t=t: w.run(*t.args(), "--reason", "incident"))
-            c.require(f"{t.path} succeeds on node {late.id}", status == 200, text)
-            c.equal("it reports the longer pause", json.loads(text)["longer_pause"]["kept"], is_kept)
-            c.equal("and has that effect", w.stored(t), (is_kept, "incident" if is_kept else "routine"))
-            w.run(*t.args("resume"))
+    for t in TARGETS:
+        w.lead(w.nodes[0])
+        (status, text), = ask(w.nodes[1], [t.request(1, reason="routine")],
+                              lambda t=t: w.run(*t.args(), "--reason", "incident"))
+        c.require(f"{t.path} succeeds", status == 200, text)
+        c.equal("it reports the longer pause", json.loads(text)["longer_pause"]["kept"], True)
+        c.equal("which is unchanged", w.stored(t), (True, "incident"))
+        w.run(*t.args("resume"))
 
 
 def pause_concurrently(w: World, t: Target) -> tuple[bool, str]:
@@ -131,36 +120,24 @@ def pause_concurrently(w: World, t: Target) -> tuple[bool, str]:
     return has_stayed, text
 
 
-def test_held(c: checks.Checks, w: World) -> None:
-    for t in TARGETS:
-        code, _, err = w.cli(*t.args(), "--until", "1h", "--keep-longer")
-        c.check(f"{t.path}: --keep-longer names the remedy", code == 1 and "chronos cluster finalize" in err, err)
-        status, body = post(w.nodes[0].address, t.path, t.request(1, if_longer="LONGER_PAUSE_RULE_KEEP")[2])
-        c.check("so does the API", status == 409 and "chronos cluster finalize" in str(body), (status, body))
-        has_stayed, text = pause_concurrently(w, t)
-        c.check("a concurrent pause is not shortened silently", has_stayed or "now ends" in text, text)
-
-
-def test_finalize(c: checks.Checks, w: World) -> None:
-    w.must("cluster", "finalize")
-    checks.wait_for(lambda: all(n.status().feature_level >= KEEP_LEVEL for n in w.nodes), 30)
+def test_concurrent_pauses(c: checks.Checks, w: World) -> None:
     for t in TARGETS:
         c.check(f"{t.path}: a concurrent pause is not shortened", *pause_concurrently(w, t))
         w.run(*t.args(), "--reason", "incident")
-        w.run(*t.args(), "--until", "1h", "--keep-longer", node=w.old)
-        c.equal("--keep-longer overrides edition 1", w.stored(t), (True, "incident"))
+        w.run(*t.args(), "--until", "1h", "--keep-longer")
+        c.equal("--keep-longer is the default", w.stored(t), (True, "incident"))
         first, second = w.must("audit", "-o", "json").splitlines()[-2:]
         c.check("the audit trail says so", "longer_pause" not in first and "longer_pause=kept" in second, second)
         w.run(*t.args("resume"))
 
 
 def test_restart(c: checks.Checks, w: World) -> None:
-    """The node of edition 1 replays what a node of edition 2 has proposed."""
-    w.old.kill(signal.SIGKILL)
+    """A node replays the pauses that it has missed."""
+    w.nodes[2].kill(signal.SIGKILL)
     w.await_ready()
     w.run("queue", "pause", "mail", "--reason", "incident")
     w.run("queue", "pause", "mail", "--until", "1h")
-    w.old.start()
+    w.nodes[2].start()
     w.await_ready()
     c.check("the nodes agree", w.digests_equal())
     c.equal("the pause is unchanged", w.stored(TARGETS[2]), (True, "incident"))
@@ -176,6 +153,5 @@ def test_usage(c: checks.Checks, w: World) -> None:
 
 if __name__ == "__main__":
     world = World()
-    at_both_levels = test_longer_pause_stays, test_several_schedules, test_follower_behind
-    checks.run(*checks.bind(world, test_usage, test_held, *at_both_levels, test_finalize, *at_both_levels,
-                            test_restart), on_failure=world.print_logs)
+    checks.run(*checks.bind(world, test_usage, test_longer_pause_stays, test_several_schedules, test_follower_behind,
+                            test_concurrent_pauses, test_restart), on_failure=world.print_logs)

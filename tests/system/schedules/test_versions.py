@@ -9,21 +9,19 @@ import os
 import pathlib
 import shlex
 import signal
-import socket
 
 from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import BIN, Cluster, cli
 from tests.system.lib.fixture import Fixture
 
-PIPE = "pipe://"
 GUIDE = "docs/guide/schedules-in-git.md"
 NEVER = "0 3 29 2 *"
 Result = tuple[int, str]  # the exit code, and both output streams
 
 
-def document(*names: str, more: str = "", job: str = "command: [/bin/true]") -> str:
+def document(*names: str, more: str = "", job: str = "command: [/bin/true]", source: str = "") -> str:
     items = ", ".join(f"{{name: {name}, cron: '{NEVER}', job: {{{job}}}, {more}}}" for name in names)
-    return f"schedules: [{items}]\n"
+    return f"schedules: [{items}]\n" + f"source: {source}\n" * bool(source)
 
 
 class World(Fixture):
@@ -72,7 +70,7 @@ def test_revisions(c: checks.Checks, w: World) -> None:
         w.cli("schedule", *args)
     w.schedule("update", "r", "-e", "A=second", token=bob)
     c.equal("only changes are revisions, and each has its author", w.revisions("r"), [(2, "bob"), (1, "ann")])
-    expect(c, "the list names the changed keys", w.schedule("versions", "r"), 0, "job.env")
+    expect(c, "the list names the changed keys", w.schedule("revisions", "r"), 0, "job.env")
     expect(c, "diff shows the values", w.schedule("diff", "r"), 0, "1 -> 2", "job.env.A: first -> second")
     c.equal("export prints an old revision", w.schedule("export", "r", "--revision", "1"), original)
     w.cli("job", "cancel", job)
@@ -101,9 +99,10 @@ def test_all_keys(c: checks.Checks, w: World) -> None:
              ("skip_days: [days], on_skipped_day: next", ("skip_days", "days", "on_skipped_day", "next"))]
     for n, (more, parts) in enumerate(cases):
         name = f"k{n}"
-        expect(c, f"a schedule has {parts[0]}", w.schedule("apply", "-f", "-", stdin=document(name, more=more)), 0)
+        expect(c, f"a schedule has {parts[0]}",
+               w.schedule("apply", "-", "--source", name, stdin=document(name, more=more)), 0)
         original = w.schedule("export", name)
-        w.schedule("apply", "-f", "-", stdin=document(name))
+        w.schedule("apply", "-", "--source", name, stdin=document(name))
         expect(c, f"diff shows the removal of {parts[0]}", w.schedule("diff", name), 0, *parts)
         expect(c, "a rollback reports its return", w.schedule("rollback", name, "1"), 0, *parts)
         c.equal("and restores it", w.schedule("export", name), original)
@@ -117,7 +116,8 @@ def test_all_keys(c: checks.Checks, w: World) -> None:
 def test_limit_and_restore(c: checks.Checks, w: World) -> None:
     """The definitions are so large that the list needs several responses."""
     for n in range(1, 13):
-        w.schedule("apply", "-f", "-", stdin=document("big", job=f"task: t, input: [{n}, {'x' * 200000}]"))
+        w.schedule("apply", "-", "--source", "big",
+                   stdin=document("big", job=f"task: t, input: [{n}, {'x' * 200000}]"))
     kept = w.json("schedule", "revisions", "big")
     c.equal("the last ten are kept", [(r["revision"], r["spec"]["job"]["task"]["input"][0]) for r in kept["revisions"]],
             [(n, n) for n in range(12, 2, -1)])
@@ -149,9 +149,9 @@ def test_permissions(c: checks.Checks, w: World) -> None:
     expect(c, "nor by a viewer", w.schedule("rollback", "p", "3", token=viewer), 1, "submitter")
     expect(c, "another team's revisions are not found", w.schedule("revisions", "big", token=viewer), 3)
 
-    w.write("mixed/own.yaml", "schedules: [{name: p-own, after: p-classified, "
+    w.write("mixed/own.yaml", "source: mixed\nschedules: [{name: p-own, after: p-classified, "
                               "job: {command: [/bin/true], queue: team, env: {KEY: classified}}}]")
-    w.write("mixed/other.yaml", document("p-classified"))
+    w.write("mixed/other.yaml", document("p-classified", source="mixed"))
     expect(c, "a directory has two teams' schedules", w.schedule("apply", "mixed"), 0, "2 to create")
     (w.dir / "mixed/other.yaml").unlink()
     result = w.schedule("apply", "mixed", "--check", token=viewer)
@@ -162,59 +162,42 @@ def test_permissions(c: checks.Checks, w: World) -> None:
 
 
 def test_source_names(c: checks.Checks, w: World) -> None:
+    def apply(*args: str) -> Result:
+        return w.schedule("apply", "--source", "ops", *args)
+
     w.write("one/s/a.yaml", document("n-a"))
     w.write("one/s/\u00fc/b.YML", document("n-b"))
     w.write("one/s/README.md", "not a schedule")
     w.write("one/s/.hidden/c.yaml", document("n-c"))
-    w.git("init one", "-C one add .", "-C one commit -m first", "clone one two", "-C two worktree add ../three")
-    w.schedule("apply", "one/s", "--prune")
-    for path in ("two/s/", "three/s", "two/../one/s/a.yaml"):
-        expect(c, f"{path} is the same source", w.schedule("apply", path, "--check"), 0)
-    w.git("-C one remote add origin git@Example.com:acme/ops.git")
-    expect(c, "a new remote is another source", w.schedule("apply", "one/s"), 2, "belongs to", "--take-over",
-           "--source")
-    expect(c, "which can take over", w.schedule("apply", "one/s", "--take-over"), 0, "2 to change", "source: ")
-    c.equal("the sources name the remote and the file", w.sources("n-"),
-            {"n-a": "example.com/acme/ops:s/a.yaml", "n-b": "example.com/acme/ops:s/%C3%BC/b.YML"})
+    w.git("init one", "-C one add .", "-C one commit -m first", "clone one two")
+    w.schedule("apply", "one/s", "--source", "first")
+    expect(c, "a new name is another source", apply("one/s"), 2, "belongs to first:a.yaml", "--take-over")
+    expect(c, "which can take over", apply("one/s", "--take-over"), 0, "2 to change", "source: ")
+    c.equal("the sources name the file", w.sources("n-"), {"n-a": "ops:a.yaml", "n-b": "ops:%C3%BC/b.YML"})
     c.equal("a change of the owner is no revision", len(w.revisions("n-a")), 1)
-    for url in ("https://ci:password@example.com/acme/ops", "ssh://git@example.com:2222/acme/ops.git/",
-                "https://ci:pa?s/s@example.com/acme/ops", "https://example.com/acme/ops.git?user=a@b&token=secret"):
-        w.git(f"-C two remote set-url origin {url}")
-        expect(c, f"{url} is the same remote", w.schedule("apply", "three/s", "--check"), 0)
-    w.write("two/.git/config", '[remote "origin"]\n\turl = https://example.com/acme/ops.git  # ci@old: secret\n')
-    expect(c, "a comment is not part of the remote", w.schedule("apply", "three/s", "--check"), 0)
-    w.schedule("apply", "one/s/.hidden")
-    w.write("one/s/d.conf", document("n-d"))
-    expect(c, "a file can have any name", w.schedule("apply", "-f", "one/s/d.conf"), 0, "1 to create")
+    expect(c, "another checkout is the same source", apply("two/s/", "--check"), 0)
     (w.dir / "one/s/a.yaml").rename(w.dir / "one/s/moved.yaml")
-    expect(c, "files can move, and those that are not read are separate", w.schedule("apply", "one/s", "--prune"), 0,
-           "0 to change, 0 to delete")
-    c.equal("the source follows the file", w.sources("n-a"), {"n-a": "example.com/acme/ops:s/moved.yaml"})
-    for path in ("copy1", "copy2"):
-        w.write(f"{path}/a.yaml", document("n-copy"))
-        expect(c, f"--source names {path}", w.schedule("apply", path, "--source", "copies"), 0, "0 to change")
+    expect(c, "files can move", apply("one/s", "--prune"), 0, "0 to change, 0 to delete")
+    c.equal("the source follows the file", w.sources("n-a"), {"n-a": "ops:moved.yaml"})
+    w.write("d.conf", document("n-d"))
+    expect(c, "a single file can have any name", apply("-f", "d.conf"), 0, "1 to create")
 
 
 def test_ownership(c: checks.Checks, w: World) -> None:
     w.cli("schedule", "create", "o-manual", "--cron", NEVER, "--", "true")
     w.cli("schedule", "create", "o-app", "--cron", NEVER, "-l", "chronos.app=shop", "-l", "k=v", "--", "true")
     for team in ("red", "blue"):
-        w.write(f"{team}/s/a.yaml", document(f"o-{team}", f"o-{team}2", more="labels: {k: v}"))
+        w.write(f"{team}/s/a.yaml", document(f"o-{team}", f"o-{team}2", more="labels: {k: v}", source=team))
         expect(c, f"{team} prunes nobody else", w.schedule("apply", f"{team}/s", "--prune"), 0, "0 to delete")
-    expect(c, "--source does not own the files of a host with its name",
-           w.schedule("apply", "-f", "-", "--source", socket.gethostname(), "--prune", stdin=document()), 0,
-           "0 to delete")
-    expect(c, "nor a label", w.schedule("apply", "red/s", "--prune", "-l", "k=v"), 0, "0 to delete", "Kept 3")
-    code, text = w.schedule("apply", "red/s", "--prune", "--all", "--dry-run")
-    c.check("--all adds only schedules without an owner",
-            code == 0 and "- o-manual" in text and "o-blue" not in text and "o-app" not in text, text)
+    expect(c, "nor a label", w.schedule("apply", "red/s", "--prune", "-l", "k=v"), 0, "0 to delete")
     before = w.sources("")
     (w.dir / "empty").mkdir()
-    expect(c, "an empty directory is an error", w.schedule("apply", "empty", "--prune", "--all"), 2, "has no .yaml")
-    expect(c, "so is a missing one", w.schedule("apply", "red/t", "--prune", "--all"), 2, "red/t: No such file")
-    for what, text, parts in (("a name in two files", document("o-red"), ("red/s/a.yaml:1", "red/s/b.yaml:1")),
-                              ("another source's name", document("o-blue", "o-new"), ("blue/s/a.yaml",)),
-                              ("an application's name", document("o-app"), ("the app shop",)),
+    expect(c, "an empty directory is an error", w.schedule("apply", "empty", "--prune"), 2, "has no .yaml")
+    expect(c, "so is a missing one", w.schedule("apply", "red/t", "--prune"), 2, "red/t: No such file")
+    for what, text, parts in (("a name in two files", document("o-red", source="red"),
+                               ("red/s/a.yaml:1", "red/s/b.yaml:1")),
+                              ("another source's name", document("o-blue", "o-new", source="red"), ("blue:a.yaml",)),
+                              ("an application's name", document("o-app", source="red"), ("the app shop",)),
                               ("an empty file", "", ("red/s/b.yaml",))):
         w.write("red/s/b.yaml", text)
         expect(c, f"and {what}", w.schedule("apply", "red/s", "--prune"), 2, *parts)
@@ -224,46 +207,31 @@ def test_ownership(c: checks.Checks, w: World) -> None:
         expect(c, f"and a link to {target}", w.schedule("apply", "red/s", "--prune"), 2, "red/s/link")
         (w.dir / "red/s/link").unlink()
     c.equal("none of that changed a schedule or its owner", w.sources(""), before)
-    expect(c, "an export of all owners can be applied",
-           w.schedule("apply", "-f", "-", stdin=w.cli("schedule", "export")), 0, "0 to change")
-    c.equal("it adopts only the schedules without an owner",
-            {name: source[:len(PIPE)] for name, source in w.sources("").items() if source != before[name]},
-            {name: PIPE for name, source in before.items() if not source and name != "o-app"})
-    w.write("temporary.yaml", document("o-blue", more="description: edited"))
-    expect(c, "a local file can edit the schedule of another", w.schedule("apply", "-f", "temporary.yaml"), 0, "undo")
-    w.write("temporary.yaml", document("n-a", more="description: edited"))
-    expect(c, "but not that of a repository", w.schedule("apply", "-f", "temporary.yaml"), 2, "--take-over")
-    w.write("red/s/a.yaml", document("o-manual"))
-    expect(c, "a source prunes its own schedules", w.schedule("apply", "red/s", "--prune"), 0, "2 to delete")
-    c.equal("and adopts one without an owner", {name: source.split("/")[-3] for name, source in w.sources("o-").items()
-                                                if source}, {"o-blue": "blue", "o-blue2": "blue", "o-manual": "red"})
+    w.write("red/s/a.yaml", document("o-manual", "o-red2", source="red"))
+    expect(c, "a source prunes its own schedules", w.schedule("apply", "red/s", "--prune"), 0, "1 to delete")
+    c.equal("and adopts one without an owner", w.sources("o-manual"), {"o-manual": "red:a.yaml"})
 
 
 def test_plain_files(c: checks.Checks, w: World) -> None:
-    """--prune keeps the schedules that no file defined, and those of other pipes."""
-    deep = "/".join(["d" * 100] * 3) + "/a.yaml"
-    w.git("init plain")
+    """--prune keeps the schedules that no file defined, and those of other sources."""
     w.schedule("import", "-", "--anywhere", "-u", "root", "--prefix", "f-cron-", stdin=f"{NEVER} /bin/true\n")
     owned = {*w.sources(""), "f-manual", "f-piped"}
     w.cli("schedule", "create", "f-manual", "--cron", NEVER, "--", "true")
-    w.schedule("apply", "-f", "-", stdin=document("f-piped"))
+    w.schedule("apply", "-f", "-", stdin=document("f-piped", source="piped"))
     c.check("a crontab entry is imported", any(name.startswith("f-cron") for name in owned), owned)
-    for path in ("-", "plain.yaml", "plain/a.yaml", deep):
-        w.write(path, document("f-kept"))
-        for args in ((), ("--check",)):
-            expect(c, f"{path[:20]} {args} deletes nothing",
-                   w.schedule("apply", "-f", path, *args, stdin=document("f-kept")), 0, "0 to delete")
-        expect(c, "--prune names or counts what it keeps",
-               w.schedule("apply", "-f", path, "--prune", stdin=document("f-kept")), 0, "add --all",
-               "of other sources", "0 to delete", "f-piped")
+    kept = document("f-kept", source="plain")
+    for path in ("-", "plain.yaml"):
+        w.write(path, kept)
+        for args in ((), ("--check",), ("--prune",)):
+            expect(c, f"{path} {args} deletes nothing",
+                   w.schedule("apply", "-f", path, *args, stdin=kept), 0, "0 to delete")
         c.equal("no schedule is gone", set(w.sources("")), owned | {"f-kept"})
-        result = w.schedule("delete", "f-kept")
-        c.equal("deleting a schedule warns if it has an owner", (result[0], "next apply will recreate" in result[1]),
-                (0, path not in ("-", deep)))
+        expect(c, "deleting a schedule warns of its owner", w.schedule("delete", "f-kept"), 0,
+               "next apply will recreate")
     expect(c, "so does deleting by label", w.schedule("delete", "-l", "k=v", "--yes"), 0, "next apply will recreate",
            "the app shop; its next deployment will recreate")
     w.cli("schedule", "create", "f-shell", "--cron", NEVER, "--shell", "true")
-    w.write("shell.yaml", w.cli("schedule", "export", "f-shell"))
+    w.write("shell.yaml", w.cli("schedule", "export", "f-shell", "--source", "shell"))
     token = w.token("no-shell", "--role", "submitter", "--queue", "default")
     expect(c, "a failure to adopt a schedule is reported", w.schedule("apply", "shell.yaml", token=token), 0,
            "not recorded as its owner", "--allow shell")

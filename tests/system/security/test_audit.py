@@ -54,7 +54,7 @@ def test_every_node(c, w):
     leader = w.cluster.leader()
     leader.kill()
     change_all(c, w, w.cluster.live(), "b")
-    w.change(c, w.cluster.live()[0], ("cluster", "forget-worker", "x\n2026-01-01 done\x1b[2J"),
+    w.change(c, w.cluster.live()[0], ("worker", "forget", "x\n2026-01-01 done\x1b[2J"),
              ("ForgetWorker", "worker", "x\n2026-01-01 done\x1b[2J", "", True), code=3)
     leader.start()
     c.require("the killed node is back", w.cluster.wait_ready())
@@ -136,7 +136,7 @@ def test_closed(c, w):
         return cli(*words, address=node.address, env={"CHRONOS_TOKEN": token})
 
     at = trail(node)[-1]["index"]
-    code, admin, err = run("", "cluster", "close")
+    code, admin, err = run("", "auth", "enable")
     c.require("the cluster asks for tokens", code == 0, err)
     admin = admin.strip()
     code, ann, err = run(admin, "token", "create", "ann", "--role", "submitter")

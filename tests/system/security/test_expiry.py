@@ -67,7 +67,7 @@ class World:
     def nodes(self, flags):
         members = [f"--member={n}={self.address(n, 2)},{self.address(n)}" for n in self.numbers]
         for n in self.numbers:
-            self.start(n, [BIN, "server", "--edition=2", "--bootstrap", *members, f"--node.id={n}",
+            self.start(n, [BIN, "server", "--bootstrap", *members, f"--node.id={n}",
                            f"--node.data_dir={self.dir}/node{n}", f"--node.listen={self.address(n)}",
                            f"--node.peer_listen={self.address(n, 2)}", "--wal.segment_bytes=1MiB",
                            "--worker.enabled=false", "--cluster.raft.election_timeout=1s", *flags(n)])
@@ -276,7 +276,7 @@ def setup(w):
     """Sets up the worker `joined` with a new join token. Returns the exit code and the error."""
     etc = w.dir / "etc"
     etc.mkdir(exist_ok=True)
-    (etc / "chronos.yaml").write_text(f"edition: 2\nworker:\n  data_dir: {w.dir}/joined\n")
+    (etc / "chronos.yaml").write_text(f"worker:\n  data_dir: {w.dir}/joined\n")
     token = w.must("cluster", "join-token", "--for", "worker")
     code, _, error = w.run("setup", "worker", token, "--dir", etc, "--json")
     return code, error if code else ""

@@ -20,14 +20,14 @@ DB=second
 """
 REAL = {"one": {"DB": "first"}, "two": {"DB": "second"}}
 IMPORT = ("schedule", "import", "-", "--user", "ann", "--without-users", "--anywhere", "--tz", "UTC")
-APPLY = ("schedule", "apply", "--prune", "-f", "-")
+APPLY = ("schedule", "apply", "--source=test", "--prune", "-f", "-")
 
 
 class MaskedValues(Fixture):
     def __init__(self):
         super().__init__(1, workers=False)
         address = self.cluster.addresses
-        self.admin_token = self.cluster.cli("cluster", "close")[1].strip()
+        self.admin_token = self.cluster.cli("auth", "enable")[1].strip()
         self.viewer_token = self.cli("token", "create", "v", "--role", "viewer")[1].strip()
         self.admin = rpc.Client(address, token=self.admin_token)
         self.viewer = rpc.Client(address, token=self.viewer_token)

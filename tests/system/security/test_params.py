@@ -38,7 +38,7 @@ class Params(Teams):
         return json.dumps({"schedules": [{"name": name, "cron": "@manual", "params": [SCOPE], **keys}]})
 
     def define(self, name: str, **keys: Any) -> None:
-        self.must("schedule", "apply", "-f", "-", stdin=self.file(name, **keys))
+        self.must("schedule", "apply", "--source=test", "-", stdin=self.file(name, **keys))
 
     def trigger(self, name: str, *values: str) -> str:
         return self.must("schedule", "trigger", name, *(f"--param={v}" for v in values), token=self.runner)
@@ -75,11 +75,12 @@ def test_values(c: checks.Checks, w: Params) -> None:
     for form in ((), ("-o", "json")):
         exported = w.must("schedule", "export", *form)
         c.check(f"an export {form} is unchanged when applied", "ACCOUNT" in exported and "unchanged"
-                in w.must("schedule", "apply", "-f", "-", stdin=exported + "\n"))
+                in w.must("schedule", "apply", "--source=test", "-", stdin=exported + "\n"))
 
 
 def test_declarations(c: checks.Checks, w: Params) -> None:
-    w.must("schedule", "apply", "-f", "-", stdin=w.file("flag", job=SHOW, params=OTHERS).replace("true", "True"))
+    w.must("schedule", "apply", "--source=test", "-", stdin=w.file("flag", job=SHOW, params=OTHERS).replace("true",
+                                                                                                            "True"))
     c.check("YAML's True is a boolean default", "True" not in w.must("schedule", "get", "flag"))
     w.must("schedule", "delete", "flag")
     cases: list[tuple[str, dict[str, Any]]] = [
@@ -95,7 +96,7 @@ def test_declarations(c: checks.Checks, w: Params) -> None:
         ("also set by", {"job": None, "steps": [{"name": "a", "job": SHOW | {"env": {"SCOPE": "x"}}}]}),
         ("http_send_inputs", {"job": {"http": "http://127.0.0.1:1/"}})]
     for text, keys in cases:
-        w.rejects(c, text, "schedule", "apply", "-f", "-", stdin=w.file("bad", **{"job": SHOW, **keys}))
+        w.rejects(c, text, "schedule", "apply", "--source=test", "-", stdin=w.file("bad", **{"job": SHOW, **keys}))
 
 
 def test_kinds_of_run(c: checks.Checks, w: Params) -> None:

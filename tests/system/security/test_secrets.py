@@ -243,19 +243,20 @@ def test_schedules(c, w):
     text = (b"schedules:\n  - name: nightly\n    cron: '@manual'\n    job:\n      shell: test -s $F -a -n \"$V\"\n"
             b"      secrets: {V: db}\n      secret_files: {F: pem}\n")
     c.check("a schedule needs its secrets",
-            "the secret dbx does not exist" in w.error("schedule", "apply", "-f", "-",
+            "the secret dbx does not exist" in w.error("schedule", "apply", "--source=test", "-",
                                                        stdin=text.replace(b"db", b"dbx")))
     fine = b"schedules:\n  - {name: fine, cron: '@manual', job: {shell: 'true'}}\n  - {name: wrong, cron: '@manual', "
     for rest, expected in ((b"job: {shell: 'true', secrets: {V: nope}}}", "the secret nope does not exist"),
                            (b"steps: [{name: a, job: {http: 'http://127.0.0.1/', http_sign_with: db}}]}",
                             "step a: the secret db is not a signing key")):
         for options in ((), ("--dry-run",)):
-            err = w.error("schedule", "apply", "-f", "-", *options, stdin=fine + rest)
+            err = w.error("schedule", "apply", "--source=test", "-", *options, stdin=fine + rest)
             c.check(f"apply {options} changes nothing: {expected}",
                     expected in err and "fine" not in w.cli("schedule", "list"), err)
-    w.cli("schedule", "apply", "-f", "-", stdin=text)
+    w.cli("schedule", "apply", "--source=test", "-", stdin=text)
     c.check("the export round-trips",
-            "1 unchanged" in w.cli("schedule", "apply", "-f", "-", stdin=w.cli("schedule", "export").encode()))
+            "1 unchanged" in w.cli("schedule", "apply", "--source=test", "-", stdin=w.cli("schedule",
+                                                                                          "export").encode()))
     c.equal("a run succeeds", w.run("schedule", "trigger", "nightly", "--follow")[0], 0)
     c.check("a trigger cannot override the variable",
             "only one of env, secrets" in w.error("schedule", "trigger", "nightly", "-e", "V=x"))
@@ -403,14 +404,14 @@ def test_scopes(c, w):
                                 ("b", "queue: team, shell: 'true'", "lacks the right"),
                                 ("nightly", "queue: team, command: ['true']", "outside the scope of the token")):
         text = f"{first}  - {{name: {name}, cron: '@manual', job: {{{job}}}}}\n".encode()
-        err = w.error("schedule", "apply", "-f", "-", stdin=text, token=submitter)
+        err = w.error("schedule", "apply", "--source=test", "-", stdin=text, token=submitter)
         c.check(f"apply checks the token first: {expected}", expected in err and w.error("schedule", "get", "a"), err)
         c.equal("a viewer can still make a dry run",
-                w.error("schedule", "apply", "--dry-run", "-f", "-", stdin=text, token=viewer), "")
+                w.error("schedule", "apply", "--source=test", "--dry-run", "-f", "-", stdin=text, token=viewer), "")
     shell = b"schedules: [{name: held, cron: '@daily', %s job: {queue: team, user: root, command: ['true']}}]"
-    w.cli("schedule", "apply", "-f", "-", stdin=shell % b"")
+    w.cli("schedule", "apply", "--source=test", "-", stdin=shell % b"")
     c.equal("pausing through a file needs no right to define the job",
-            w.error("schedule", "apply", "-f", "-", stdin=shell % b"paused: true,", token=team), "")
+            w.error("schedule", "apply", "--source=test", "-", stdin=shell % b"paused: true,", token=team), "")
     submit = ("job", "submit", "-q", "team", "--secret")
     c.equal("a submitter uses its queue's secret",
             w.error(*submit, "V=ours", "--wait", "--", "true", token=submitter), "")

@@ -267,7 +267,7 @@ def test_claims(c: Checks, w: World) -> None:
 def test_approvals(c: Checks, w: World) -> None:
     w.rule("finance", "groups=finance", more=("--allow", "approve", "--queue", "finance"))
     w.rule("readers", "groups=readers")
-    w.must("schedule", "apply", "-", stdin=b'schedules: [{name: pay, cron: "@manual", '
+    w.must("schedule", "apply", "--source=test", "-", stdin=b'schedules: [{name: pay, cron: "@manual", '
            b"steps: [{name: gate, approval: {queue: finance}}]}]")
     run = w.must("schedule", "trigger", "pay").split()[0]
     for group, status in ("readers", 403), ("finance", 200):
@@ -283,7 +283,7 @@ def test_approvals(c: Checks, w: World) -> None:
 
 def test_second_person(c: Checks, w: World) -> None:
     w.rule("payers", "groups=payers", role="submitter", more=("--allow", "approve"))
-    w.must("schedule", "apply", "-", stdin=b'schedules: [{name: wire, cron: "@manual", '
+    w.must("schedule", "apply", "--source=test", "-", stdin=b'schedules: [{name: wire, cron: "@manual", '
            b"steps: [{name: gate, approval: {second_person: true}}]}]")
 
     def session(sub: str, email: str) -> str:

@@ -183,7 +183,8 @@ def test_every_error(c: checks.Checks, w: Billing) -> None:
     schedules = [{"name": "a", "cron": "@daily", "skip_days": ["no-calendar"], "job": job},
                  {"name": "b", "cron": "@daily", "job": job | {"secrets": {"X": "no-secret"}}},
                  {"name": "c", "cron": "@daily", "skip_days": ["no-calendar"], "job": job}]
-    code, _, err = w.attempt("schedule", "apply", "-f", "-", "--dry-run", stdin=json.dumps({"schedules": schedules}))
+    code, _, err = w.attempt("schedule", "apply", "--source=test", "-", "--dry-run",
+                             stdin=json.dumps({"schedules": schedules}))
     c.check("apply reports every missing calendar and secret",
             code == 1 and err.count("no-calendar") == 2 and "no-secret" in err and "3 of 3" in err, err)
 
@@ -213,7 +214,7 @@ def test_notifications(c: checks.Checks, w: Billing) -> None:
     script = f"echo SALARY-$((80000+2)); test -e {w.dir}/paid"
     steps = [{"name": "order", "job": {"queue": "shop.eu", "noop": True}},
              {"name": "payroll", "after": "order", "job": {"queue": "billing.eu", "shell": script}}]
-    w.must("schedule", "apply", "-f", "-",
+    w.must("schedule", "apply", "--source=test", "-",
            stdin=json.dumps({"schedules": [{"name": "close", "cron": "@manual", "steps": steps}]}))
     (w.dir / "any-token").touch(0o600)
     (w.dir / "any-token").write_text(w.token("shop-hosts", "worker", "--queue", "shop.*"))
@@ -266,7 +267,7 @@ def test_prepared_runs(c: checks.Checks, w: Billing) -> None:
     w.rejects(c, "with either settings or --delete", "notify", "rule", "--delete")
     refund = {"name": "refund", "cron": "@manual", "job": {"queue": "billing.asia.jp", "shell": "false"},
               "params": [{"name": "NOTE", "chars": "printable", "max_bytes": 600}, {"name": "ORDER"}]}
-    w.must("schedule", "apply", "-f", "-", stdin=json.dumps({"schedules": [refund]}))
+    w.must("schedule", "apply", "--source=test", "-", stdin=json.dumps({"schedules": [refund]}))
     w.rejects(c, "only these characters", "schedule", "trigger", "refund", "--param", "NOTE=a\x9b31m")
     run = w.must("schedule", "trigger", "refund", "--param", "NOTE=" + "\xe4" * 300, "--param", "ORDER=4711")
     entry = json.loads(w.must("audit", "--object", "refund", "-o", "json").splitlines()[-1])

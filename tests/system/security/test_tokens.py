@@ -251,7 +251,7 @@ def test_closed_later(c):
     job = client.submit(rpc.shell(f"until [ -e {release} ]; do sleep 0.05; done")).job_id
     c.require("a job runs in an open cluster", checks.poll_for(
         lambda: client.get(job).state == rpc.RUNNING, 10))
-    status, out, err = world.cli("cluster", "close")
+    status, out, err = world.cli("auth", "enable")
     c.equal(f"it is closed {err}", status, 0)
     c.check("and asks whoever was there already", checks.poll_for(
         lambda: code(lambda: client.get(job)) == DENIED, 5))
@@ -271,7 +271,7 @@ def test_closed_later(c):
     c.check("when the token is lost, who can start a node gets another one", checks.poll_for(
         lambda: path.read_text("ascii").strip() != lost, 10))
     world.token = path.read_text("ascii").strip()
-    status, _, err = world.cli("cluster", "open", env={"CHRONOS_TOKEN": world.token})
+    status, _, err = world.cli("auth", "disable", env={"CHRONOS_TOKEN": world.token})
     c.equal(f"it is opened again {err}", status, 0)
     c.equal("and asks nobody", code(rpc.Client(world.nodes[0].address).status),
             grpc.StatusCode.OK)

@@ -190,7 +190,7 @@ def test_kinds(c: Checks, w: World) -> None:
 
     (w.dir / "flow.yaml").write_text(
         'schedules:\n- {name: flow, cron: "@manual", steps: [{name: dump, job: {shell: echo step}}]}\n')
-    w.cli("schedule", "apply", "-f", str(w.dir / "flow.yaml"))
+    w.cli("schedule", "apply", "--source=test", "-f", str(w.dir / "flow.yaml"))
     job = w.cli("schedule", "trigger", "flow").strip()
     line = w.arrives(c, "a step's output arrives", job, b"step\n")[0]
     c.equal("with its schedule, run and step", (line["schedule"], line["run"], line["step"]), ("flow", job, "dump"))

@@ -1,8 +1,7 @@
 /* The decisions of `schedule apply` that need no cluster: the guard of a prune, and ownership by
- * source. system.deploy_generated and system.apply_edition test them through the command. */
+ * source. system.deploy_generated and system.prune test them through the command. */
 #include "cli/apply/by_source.h"
 
-#include "base/exit_code.h"
 #include "cli/apply/source_name.h"
 #include "cli/must.h"
 
@@ -29,11 +28,14 @@ static Chronos__V1__Schedule *stored(const char *source, const char *key, struct
     return s;
 }
 
+static struct schedule_argument directory = {.name = "shop"};
+static const struct schedule_files whole_directory = {.arguments = &directory, .count = 1};
+
 /* Goal: only a name identifies a source, and neither a host nor a longer name counts as that name.
  */
 static void test_names(void **state) {
     static const char *const unnamed[] = {"shop:/etc/a.yaml", "shop.example/ops:a.yaml",
-                                          "pipe://0123", PIPE_SOURCE, "long path 0123"};
+                                          "pipe://0123", "standard input", "long path 0123"};
 
     (void) state;
     assert_true(source_name_is("shop:a.yaml", "shop"));
@@ -58,7 +60,7 @@ static void test_paused(void **state) {
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct prune_guard g = {.arena = &arena};
+        struct prune_guard g = {.arena = &arena, .files = &whole_directory};
         Chronos__V1__Schedule *s = stored("shop:a.yaml", NULL, &arena);
 
         s->paused = true;
@@ -84,15 +86,13 @@ static void test_whole_source(void **state) {
         {"shop-2:a.yaml", "shop:a.yaml", true},
         {"web1:/a.yaml", "shop:a.yaml", true},
         {"", "shop:a.yaml", true},
-        {"", "web1:/a.yaml", true},
-        {"web1:/v1/a.yaml", "web1:/v1/b.yaml", false},
-        {"shop:a.yaml", "", false},
     };
     ARENA(arena);
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct prune_guard g = {.arena = &arena, .permits[PRUNE_RISK_PAUSED] = true};
+        struct prune_guard g = {
+            .arena = &arena, .files = &whole_directory, .permits[PRUNE_RISK_PAUSED] = true};
 
         prune_guard_note_defined(&g, stored(cases[i].defined, NULL, &arena));
         prune_guard_note_deleted(&g, stored(cases[i].deleted, NULL, &arena));
@@ -102,10 +102,42 @@ static void test_whole_source(void **state) {
     }
 }
 
+/* Goal: a deletion needs permission if no argument can be the file of the schedule. */
+static void test_whole_file(void **state) {
+    static const struct {
+        const char *passed, *defined, *deleted;
+        bool is_risk;
+    } cases[] = {
+        {"a.yaml", "shop:a.yaml", "shop:b.yaml", true},
+        {"a.yaml", "shop:a.yaml", "shop:sub/a.yaml", true},
+        {"a.yaml", "shop:a.yaml", "shop:a.yaml", false},
+        {"new.yaml", "shop:old.yaml", "shop:old.yaml", false},
+        {"b.yaml", "shop:a.yaml", "shop:sub/b.yaml", false},
+        {"a.yaml", "shop:a.yaml", "shop:", false},
+        {NULL, "shop:a.yaml", "shop:b.yaml", false},
+    };
+    ARENA(arena);
+
+    (void) state;
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct schedule_argument arguments[] = {{.name = "blog"},
+                                                {.name = "shop", .file = cases[i].passed}};
+        const struct schedule_files files = {.arguments = arguments, .count = ARRAY_LEN(arguments)};
+        struct prune_guard g = {.arena = &arena, .files = &files};
+
+        prune_guard_note_defined(&g, stored(cases[i].defined, NULL, &arena));
+        prune_guard_note_deleted(&g, stored(cases[i].deleted, NULL, &arena));
+        assert_int_equal(prune_guard_rejects(&g), cases[i].is_risk);
+        g.permits[PRUNE_RISK_WHOLE_FILE] = true;
+        assert_false(prune_guard_rejects(&g));
+    }
+}
+
 /* Goal: a permitted risk does not hide a later one that is not permitted. */
 static void test_several_risks(void **state) {
     ARENA(arena);
-    struct prune_guard g = {.arena = &arena, .permits[PRUNE_RISK_WHOLE_SOURCE] = true};
+    struct prune_guard g = {
+        .arena = &arena, .files = &whole_directory, .permits[PRUNE_RISK_WHOLE_SOURCE] = true};
 
     (void) state;
     prune_guard_note_deleted(&g, stored("shop:a.yaml", NULL, &arena));
@@ -116,7 +148,6 @@ static void test_several_risks(void **state) {
 
 /* A command with the two sources "shop" and "search". */
 struct command {
-    struct schedule_file file;
     struct schedule_argument arguments[2];
     struct arg_list labels;
     struct apply_request request;
@@ -126,12 +157,9 @@ struct command {
 
 static const struct schedule_plan_options *start(struct command *c, struct arena *arena) {
     *c = (struct command){
-        .file.path = "a.yaml",
-        .arguments = {{.name = "shop", .first_file = &c->file},
-                      {.name = "search", .first_file = &c->file}},
+        .arguments = {{.name = "shop"}, {.name = "search"}},
         .request = {.files = {.arguments = c->arguments, .count = 2}, .labels = &c->labels},
         .round = {.request = &c->request, .arena = arena, .plan.guard = &c->guard}};
-    assert_int_equal(by_source_check(&c->request), 0);
     by_source_start(&c->round);
     return &c->round.plan;
 }
@@ -186,27 +214,12 @@ static void test_label(void **state) {
     assert_false(o->may_prune(o->arg, stored("", "team", &arena)));
 }
 
-/* Goal: a cluster that records no sources, --all and a file without a name are rejected. */
-static void test_requirements(void **state) {
-    ARENA(arena);
-    struct command c;
-    const struct schedule_plan_options *o = start(&c, &arena);
-
-    (void) state;
-    assert_int_equal(o->before_plan(o->arg, NULL, /* knows_sources= */ false), EXIT_CODE_USAGE);
-    c.request.all = true;
-    assert_int_equal(by_source_check(&c.request), EXIT_CODE_USAGE);
-    c.request.all = false;
-    c.arguments[1].name = NULL;
-    assert_int_equal(by_source_check(&c.request), EXIT_CODE_USAGE);
-}
-
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names),        cmocka_unit_test(test_paused),
         cmocka_unit_test(test_whole_source), cmocka_unit_test(test_several_risks),
         cmocka_unit_test(test_owners),       cmocka_unit_test(test_label),
-        cmocka_unit_test(test_requirements),
+        cmocka_unit_test(test_whole_file),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -410,7 +410,7 @@ static void test_documentation(void **state) {
     n = fread(text, 1, sizeof(text) - 1, f);
     (void) fclose(f);
     text[n] = '\0';
-    begin = strstr(text, "```yaml\nedition:");
+    begin = strstr(text, "```yaml\nsource:");
     assert_non_null(begin);
     begin = strchr(begin, '\n') + 1;
     end = strstr(begin, "```");

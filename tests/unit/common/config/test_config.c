@@ -543,87 +543,58 @@ static void test_even_sizes(void **state) {
     assert_non_null(strstr(text, "loss of 1"));
 }
 
-/* Goal: the edition supplies only the settings that are not given, wherever its line is. */
-static void test_edition_in_file(void **state) {
-    static const struct {
-        const char *file;
-        uint64_t grace_ms;
-        bool once;
-    } cases[] = {
-        {"", 2000, false},
-        {"edition: 1\n", 2000, false},
-        {"edition: 2\n", 3600000, true},
-        {"edition: 2\nworker: {drain_grace: 2s}\n", 2000, true},
-        {"node: {bootstrap_once: false}\nedition: 2\n", 3600000, false},
+/* Goal: the settings that select nothing accept only their safe values, and name their place. */
+static void test_fixed_settings(void **state) {
+    static const char *const rejected[][2] = {
+        {"\nedition: 1\n", "t.yaml:2: edition: edition 1 no longer exists"},
+        {"edition: 22\n", "\"22\" is not a valid edition"},
+        {"node: {bootstrap_once: false}\n", ":1: node.bootstrap_once: must not be false"},
+        {"node: {keep_longer_pauses: false}\n", ":1: node.keep_longer_pauses: must not be false"},
     };
     struct errtext why = {""};
     struct config c;
 
     (void) state;
-    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        assert_int_equal(read_text(&c, cases[i].file, &why), 0);
-        assert_int_equal(c.worker.drain_grace_ms, cases[i].grace_ms);
-        assert_int_equal(c.node.bootstrap_once, cases[i].once);
+    assert_int_equal(
+        read_text(&c, "edition: 2\nnode: {bootstrap_once: true, keep_longer_pauses: true}\n", &why),
+        0);
+    assert_int_equal(c.worker.drain_grace_ms, 3600000);
+    assert_int_equal(c.worker.cron_grace_ms, 90000);
+    config_done(&c);
+    for (size_t i = 0; i < ARRAY_LEN(rejected); i++) {
+        assert_int_equal(read_text(&c, rejected[i][0], &why), 1);
+        assert_non_null(strstr(why.s, rejected[i][1]));
         config_done(&c);
     }
-    assert_int_equal(read_text(&c, "\nedition: 3\n", &why), 1);
-    assert_non_null(strstr(why.s, "t.yaml:2"));
-    assert_non_null(strstr(why.s, "\"3\" is not an edition of this release"));
-    config_done(&c);
 }
 
-/* Goal: the table of editions agrees with the table of settings on the defaults of edition 1. */
-static void test_edition_one_is_the_default(void **state) {
-    (void) state;
-    for (size_t i = 0; i < config_options_count; i++)
-        for (size_t j = 0; j < edition_differences_count; j++)
-            if (strcmp(config_options[i].name, edition_differences[j].option) == 0)
-                assert_string_equal(config_options[i].def, edition_differences[j].values[0]);
-}
-
-/* Goal: a setting overrides the edition, even if the edition comes from a stronger source. */
-static void test_edition_precedence(void **state) {
+/* Goal: a setting in the file or in a flag can prevent a downgrade, but a variable cannot. */
+static void test_list_explicit(void **state) {
+    static const char *const names[] = {"worker.slots", "worker.lease", "log.level", "log.format",
+                                        NULL};
     char path[] = "/tmp/chronos-config-XXXXXX";
     FILE *f = fdopen(mkstemp(path), "w");
-    char *argv[] = {(char *) "server", (char *) "--config", path, (char *) "--edition=1"};
+    char *argv[] = {(char *) "server", (char *) "--config", path, (char *) "--log.level=warn"};
     struct config c;
     int code = -1;
 
     (void) state;
     assert_non_null(f);
-    assert_true(fputs("edition: 2\n", f) >= 0);
+    assert_true(fputs("worker: {slots: 3}\n", f) >= 0);
     assert_int_equal(fclose(f), 0);
-    set_variable("worker.drain_grace", "7s");
-    for (int argc = 3; argc <= 4; argc++) {
-        assert_int_equal(config_load(&c, argc, argv, &code), 0);
-        assert_int_equal(c.worker.drain_grace_ms, 7000);
-        assert_int_equal(c.node.bootstrap_once, argc == 3);
-        assert_string_equal(config_newer_settings(&c), "");
-        c.cluster.hold_level = 7;
-        assert_string_equal(config_newer_settings(&c), "edition");
-        config_done(&c);
-    }
-    set_variable("worker.drain_grace", NULL);
-    set_variable("edition", "2");
-    assert_int_equal(config_load(&c, 1, argv, &code), 0);
-    assert_int_equal(c.worker.drain_grace_ms, 3600000);
-    c.cluster.hold_level = 7;
-    assert_string_equal(config_newer_settings(&c), ""); /* an older release ignores the variable */
+    set_variable("worker.lease", "20s");
+    assert_int_equal(config_load(&c, ARRAY_LEN(argv), argv, &code), 0);
+    assert_string_equal(config_list_explicit(&c, names), "worker.slots log.level");
     config_done(&c);
-    set_variable("edition", "3");
-    assert_int_equal(config_load(&c, 1, argv, &code), 1);
-    assert_int_equal(code, EXIT_CODE_USAGE);
-    config_done(&c);
-    set_variable("edition", NULL);
+    set_variable("worker.lease", NULL);
     assert_int_equal(unlink(path), 0);
 }
 
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_defaults),
-        cmocka_unit_test(test_edition_in_file),
-        cmocka_unit_test(test_edition_one_is_the_default),
-        cmocka_unit_test(test_edition_precedence),
+        cmocka_unit_test(test_fixed_settings),
+        cmocka_unit_test(test_list_explicit),
         cmocka_unit_test(test_file),
         cmocka_unit_test(test_print_parses_back),
         cmocka_unit_test(test_refusals),

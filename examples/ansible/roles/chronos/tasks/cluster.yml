@@ -18,8 +18,9 @@
   block:
     - name: Set up the first node
       ansible.builtin.command:
-        argv: [chronos, setup, first, --edition, "2", --address, "{{ chronos_address }}",
-               --users, "{{ chronos_users | join(',') }}", --output, json]
+        cmd: >-
+          chronos setup first {{ chronos_edition_option }} --address {{ chronos_address | quote }}
+          --users {{ chronos_users | join(',') | quote }} --output json
       register: chronos_first
       changed_when: chronos_first.rc == 0 and (chronos_first.stdout | from_json).changed
 

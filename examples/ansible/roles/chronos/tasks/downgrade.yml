@@ -59,15 +59,13 @@
           Release {{ chronos_release.wanted }} would not start on {{ inventory_hostname }}: {{ chronos_validated.stderr }}.
           Correct chronos_settings, and run site.yml first.
 
-    # The old release does not restart the @reboot entries that a drain has stopped.
-    - name: Check that nothing is drained, and that the restart of a working node keeps the quorum
+    - name: Check that the restart of a working node keeps the quorum
       ansible.builtin.import_tasks: wait.yml
       vars:
         # From ansible-core 2.19 on, this is also evaluated for a host that skips the block, and so the survey.
         chronos_contact: "{{ chronos_seed | default(groups.chronos_nodes[0]) }}"
         chronos_awaited: >-
-          {{ chronos_node_problems if not chronos_cluster.leader_id | default(0)
-             else (chronos_node_problems if chronos_own_node.is_alive | default(false) else '') ~ chronos_drain_problems }}
+          {{ chronos_node_problems if not chronos_cluster.leader_id | default(0) or chronos_own_node.is_alive | default(false) else '' }}
       when: chronos_members | length > 0
 
     - name: Install the older package

@@ -36,21 +36,11 @@
 - name: List the drains
   ansible.builtin.import_tasks: list_drains.yml
 
-# Releases before 0.9.0 lack the option.
-- name: Check whether the drain can ignore daemons
-  ansible.builtin.command: chronos worker drain --help
-  delegate_to: "{{ chronos_contact }}"
-  register: chronos_drain_help
-  changed_when: false
-  check_mode: false
-
 # Ansible runs no rescue section after an interruption, or if it loses its connection to the host.
 - name: Announce the drain
   ansible.builtin.debug:
     msg: >-
       {{ inventory_hostname }} is being drained, and stays drained if this run stops. {{ chronos_undrain_advice }}
-      {{ '' if chronos_drain_option else 'The release on %s cannot ignore @reboot daemons, so the drain waits up to %s for them.'
-                                         % (chronos_contact, chronos_drain_timeout) }}
   when: not ansible_check_mode
 
 - name: Drain the host, and wait for its jobs
@@ -59,7 +49,7 @@
     # If the drain had to stop a job, the command prints its result and exits with 1.
     - name: Drain the host
       ansible.builtin.command: >-
-        chronos {{ item.kind }} drain {{ item.id | quote }} --wait {{ chronos_drain_option }}
+        chronos {{ item.kind }} drain {{ item.id | quote }} --wait --ignore-daemons
         --timeout {{ chronos_drain_timeout | quote }} --output json
       delegate_to: "{{ chronos_contact }}"
       loop: "{{ chronos_drains }}"

@@ -80,7 +80,7 @@
 - name: Set up the host
   ansible.builtin.command:
     cmd: >-
-      chronos setup {{ 'node' if chronos_is_node else 'worker' }} - --edition 2 --output json
+      chronos setup {{ 'node' if chronos_is_node else 'worker' }} - {{ chronos_edition_option }} --output json
       {{ '--reset' if chronos_is_node and 'worker' in chronos_host.stdout_lines else '--users ' ~ chronos_users | join(',') | quote }}
     stdin: "{{ chronos_token.stdout }}"
   register: chronos_setup

@@ -10,7 +10,6 @@
       - chronos_is_node != (inventory_hostname in groups.chronos_workers | default([]))
       - not chronos_is_node or chronos_address != ''
       - chronos_users is not string
-      - chronos_settings.edition is undefined
       - chronos_settings.node.listen is undefined
       - chronos_settings.node.data_dir is undefined
       - chronos_settings.worker.users is undefined
@@ -18,7 +17,7 @@
     fail_msg: >-
       Put each host into either chronos_nodes or chronos_workers, and give each node a chronos_address. chronos_users
       is a list. chronos_notifiers is a dictionary, and each variable that it uses must be defined. chronos_settings
-      cannot set edition, node.listen, node.data_dir or worker.users.
+      cannot set node.listen, node.data_dir or worker.users.
 
 - name: Examine the host
   ansible.builtin.shell: |
@@ -31,7 +30,8 @@
     fi
     if test -e /etc/chronos/chronos.yaml && ! grep -qxF {{ chronos_header | quote }} /etc/chronos/chronos.yaml
     then echo unmanaged; fi
-    if grep -qs '^edition: 2' /etc/chronos/chronos.yaml; then echo edition; fi
+    if test ! -e /etc/chronos/chronos.yaml; then echo unconfigured
+    elif grep -qE "^edition: *.?2" /etc/chronos/chronos.yaml; then echo edition; fi
     if test -e /etc/chronos/chronos.yaml.started && { systemctl is-enabled --quiet chronos || systemctl is-active --quiet chronos; }
     then echo node; fi
     if test -e {{ chronos_restart_marker }}; then echo interrupted; fi
@@ -59,7 +59,7 @@
       unmanaged: >-
         This role did not write /etc/chronos/chronos.yaml. Copy its settings to chronos_settings and chronos_users,
         and add this line to the file: "{{ chronos_header }}" (without the quotes).
-        The next run then replaces the file, and the host gets edition 2. {{ chronos_adoption_advice }}
+        The next run then replaces the file. {{ chronos_adoption_advice }}
       unfinished: The installation of Chronos on this host was interrupted. Repeat it with "dpkg --install PACKAGE".
       node: >-
         This host has a node, but is not in chronos_nodes. Move it there, or remove the node from the cluster.
@@ -81,19 +81,6 @@
 - name: Examine the cluster
   ansible.builtin.import_tasks: survey.yml
 
-# Release 0.8.0, whose feature level is 8, has added the setting.
-- name: Check that the edition does not prevent a downgrade  # noqa: ignore-errors
-  ansible.builtin.assert:
-    quiet: true
-    that: >-
-      'edition' in chronos_host.stdout_lines or chronos_members | length == 0
-      or chronos_surveyed.level | int >= 8 or chronos_surveyed.is_rising | bool
-    fail_msg: >-
-      The role writes "edition: 2" on {{ inventory_hostname }}, but the cluster has feature level
-      {{ chronos_surveyed.level }}, and the release of that level does not start with this setting. Before you go back to
-      that release, remove the line from /etc/chronos/chronos.yaml.
-  ignore_errors: true  # The installed release works with the setting.
-
 - name: Install the package
   when: "'installed' not in chronos_host.stdout_lines"
   block:
@@ -106,6 +93,21 @@
     - name: Install the copy
       ansible.builtin.import_tasks: install_package.yml
       when: not ansible_check_mode
+
+- name: Read the installed release
+  ansible.builtin.command: chronos version --output json
+  register: chronos_program
+  changed_when: false
+  failed_when: false  # A dry run does not install the program.
+  check_mode: false
+
+# Release 0.9.0 takes its defaults from this line. An existing file must neither gain nor lose it, so that a downgrade
+# restores the behavior of the host. A new host needs it only if it runs that release, or can still go back to it.
+- name: Decide whether the settings have an edition
+  ansible.builtin.set_fact:
+    chronos_has_edition: >-
+      {{ 'edition' in chronos_host.stdout_lines or 'unconfigured' in chronos_host.stdout_lines
+         and (chronos_surveyed.level | int == 9 or '"0.9.0"' in chronos_program.stdout | default('')) }}
 
 - name: Apply the settings
   ansible.builtin.import_tasks: settings.yml

@@ -38,5 +38,4 @@
         chronos_surveyed:
           id: "{{ chronos_ids[0] if chronos_ids else '' }}"
           level: "{{ chronos_views[0].feature_level if chronos_views else 0 }}"
-          is_rising: "{{ chronos_views[0].feature_level_pending if chronos_views else false }}"
       run_once: true

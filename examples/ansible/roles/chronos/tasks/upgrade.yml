@@ -1,22 +1,11 @@
 ---
 # Upgrades one host to chronos_package. Use it in a play with "serial: 1" and "any_errors_fatal: true".
-- name: Examine the package
-  ansible.builtin.import_tasks: package.yml
-
-- name: Check that the package is not older
-  ansible.builtin.assert:
-    quiet: true
-    that: chronos_release.change != 'downgrade'
-    fail_msg: >-
-      {{ inventory_hostname }} has release {{ chronos_release.installed }}, but chronos_package is {{ chronos_release.wanted }}.
-      Correct the variable, or go back with downgrade.yml.
+- name: Check that the host can be upgraded
+  ansible.builtin.import_tasks: check_upgrade.yml
 
 - name: Upgrade the host
   when: chronos_release.change == 'upgrade'
   block:
-    - name: Find the cluster
-      ansible.builtin.import_tasks: survey.yml
-
     - name: Identify the worker
       ansible.builtin.import_tasks: identify.yml
 
@@ -26,8 +15,8 @@
         chronos_awaited: "{{ chronos_problems }}{{ chronos_host_problems }}"
 
     # The cluster has become healthy after the survey, which therefore lacks the feature level.
-    - name: Find the cluster again
-      ansible.builtin.include_tasks: survey.yml
+    - name: Check the feature level again
+      ansible.builtin.include_tasks: check_level.yml
       when: chronos_members | length == 0
 
     - name: Back up the cluster before its first node is upgraded

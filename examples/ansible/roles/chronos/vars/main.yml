@@ -9,12 +9,13 @@ chronos_retries: "{{ chronos_wait_seconds | int // 3 }}"
 chronos_options: "{{ lookup('ansible.builtin.file', role_path ~ '/defaults/main.yml') | from_yaml | list }}"
 chronos_derived: "{{ lookup('ansible.builtin.file', role_path ~ '/vars/main.yml') | from_yaml | list }}"
 # The tasks register or set these variables, which still exist in a later play.
-chronos_results: [chronos_apt, chronos_created, chronos_drain_help, chronos_drained, chronos_drains, chronos_finalized,
-                  chronos_first, chronos_found, chronos_handover, chronos_hold, chronos_host, chronos_is_new, chronos_local,
-                  chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers, chronos_node_token,
-                  chronos_previous, chronos_program, chronos_restored, chronos_seed, chronos_setup, chronos_stale_nodes,
-                  chronos_stale_workers, chronos_status, chronos_survey, chronos_surveyed, chronos_tested, chronos_undrained,
-                  chronos_validated, chronos_versions, chronos_worker_status, chronos_worker_token, chronos_written]
+chronos_results: [chronos_apt, chronos_created, chronos_drained, chronos_drains, chronos_finalized, chronos_first,
+                  chronos_found, chronos_handover, chronos_has_edition, chronos_hold, chronos_host, chronos_is_new,
+                  chronos_local, chronos_log_end, chronos_members, chronos_new_nodes, chronos_new_workers,
+                  chronos_node_token, chronos_preinst, chronos_previous, chronos_program, chronos_restored, chronos_seed,
+                  chronos_setup, chronos_stale_nodes, chronos_stale_workers, chronos_status, chronos_survey,
+                  chronos_surveyed, chronos_tested, chronos_undrained, chronos_validated, chronos_versions,
+                  chronos_worker_status, chronos_worker_token, chronos_written]
 # hostvars lacks the variables of roles, so a derived name that appears there comes from the user.
 chronos_unknown: >-
   {{ (query('ansible.builtin.varnames', '^chronos_') | difference(chronos_options + chronos_derived + chronos_results)
@@ -34,16 +35,16 @@ chronos_is_held: "{{ chronos_members | selectattr('hold_level', 'defined') | sel
 chronos_adoption_advice: To move a single server into the cluster, see "Adopting a server" in docs/operations/ansible.md.
 
 chronos_header: "# Ansible overwrites this file. Change the variable chronos_settings instead."
+chronos_edition_option: "{{ '--edition 2' if chronos_has_edition | bool else '' }}"
 chronos_own_settings:
-  edition: 2
   node: "{{ {'data_dir': '/var/lib/chronos'} | combine({'listen': chronos_listen} if chronos_is_node else {}) }}"
   worker:
     users: "{{ chronos_users | join(',') }}"
 # The conversion to JSON decrypts the values from Ansible Vault, and expands YAML aliases. Chronos accepts neither.
 chronos_settings_text: |
   {{ chronos_header }}
-  {{ chronos_settings | combine(chronos_own_settings, recursive=true) | to_json | from_json
-     | to_nice_yaml(indent=2, width=1000) | trim }}
+  {{ chronos_settings | combine(chronos_own_settings, {'edition': 2} if chronos_has_edition | bool else {}, recursive=true)
+     | to_json | from_json | to_nice_yaml(indent=2, width=1000) | trim }}
 # This command starts nothing. With --bootstrap, it assumes the automatic certificates that a new node does not have yet.
 chronos_validation: chronos server --config %s --bootstrap --print-config
 
@@ -130,7 +131,6 @@ chronos_host_problems: >-
     , see "journalctl -u chronos-worker".
   {%- endif -%}
 
-chronos_drain_option: "{{ '--ignore-daemons' if '--ignore-daemons' in chronos_drain_help.stdout else '' }}"
 chronos_undrain_advice: >-
   To end the drain, run on a node:
   {% for drain in chronos_drains | reverse %}chronos {{ drain.kind }} undrain {{ drain.id }}{{ '.' if loop.last else '; ' }}{% endfor %}

@@ -1,18 +1,14 @@
 #!/usr/bin/env tools/python
-"""Conventional command names, and the released names that they replace.
+"""The commands for the status, workers, authentication and notifiers, and the names of states and events.
 
-Goal: the new names work and appear in help, completion and man pages; every command, option and
-schedule file key of release 0.3.0 is still accepted. Method: a real node, and the lists in
-tests/golden/cli, which were taken from that release.
+Goal: these names work, and appear in help, completion and man pages. Method: the CLI against a real node.
 """
 import json
 import pathlib
 import re
 
 from tests.system.lib import checks
-from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
-
-RELEASED = ROOT / "tests/golden/cli"
+from tests.system.lib.cluster import Cluster, temporary_directory
 
 
 def must(w, line, **options):
@@ -26,29 +22,6 @@ def document(w, line, **options):
     return json.loads(must(w, f"{line} -o json", **options))
 
 
-def test_released_commands(c, w):
-    w.start()
-    lines = (RELEASED / "0.3.0-commands.txt").read_text(encoding="ascii").splitlines()
-    missing = []
-    for command, _, options in (line.partition(":") for line in lines):
-        found = re.findall(r"^  (?:(-\w,) |    )(--[\w.-]+)", must(w, f"{command} --help"), re.M)
-        known = {letter + name for letter, name in found} | {name for _, name in found}
-        missing += [f"{command} {option}" for option in options.split() if option not in known]
-    c.check("the list has the released commands", len(lines) > 70, len(lines))
-    c.equal("every released command has all its options", missing, [])
-
-
-def test_released_keys(c, w):
-    def is_unknown(key):
-        body = f"job: {{{key[4:]}: 1}}" if key.startswith("job.") else f"{key}: 1"
-        text = f"schedules:\n  - {body}\n".encode()
-        return "unknown" in w.cli("schedule", "apply", "--dry-run", "-f", "-", stdin=text)[2]
-    keys = (RELEASED / "0.3.0-keys.txt").read_text(encoding="ascii").split()
-    c.equal("only invented keys are unknown",
-            [key for key in [*keys, "colour", "job.colour"] if is_unknown(key)],
-            ["colour", "job.colour"])
-
-
 def test_documented_names(c, w):
     def listed(group):
         return re.findall(r"^  (\S+)", must(w, f"{group} --help").split("Commands:\n")[1].split("\n\n")[0], re.M)
@@ -57,19 +30,18 @@ def test_documented_names(c, w):
         return [line.split("\t")[0] for line in w.cli("completion", "words", "--", *words)[1].splitlines()]
     pages = pathlib.Path(temporary_directory())
     must(w, f"manual {pages}")
-    for group, new, old in (("auth", {"enable", "disable", "status"}, set()),
-                            ("worker", {"list", "drain", "undrain", "declare-lost", "forget"}, set()),
-                            ("cluster", {"status"}, {"close", "open", "declare-lost", "forget-worker"}),
-                            ("notify", {"rotate-secret"}, {"secret"})):
+    for group, wanted in (("auth", {"enable", "disable", "status"}), ("cluster", {"status"}),
+                          ("worker", {"list", "drain", "undrain", "declare-lost", "forget"}),
+                          ("notify", {"rotate-secret"})):
         page = (pages / f"chronos-{group}.1").read_text(encoding="utf-8").replace("\\-", "-")
         for where, names in (("help", listed(group)), ("completion", completed(group, "")),
                              ("man page", re.findall(rf"^\.SS chronos {group} (\S+)", page, re.M))):
-            c.equal(f"{group}: the {where} has only the new names", set(names) & (new | old), new)
+            c.equal(f"{group}: the {where} has the names", set(names) & wanted, wanted)
     c.check("status and auth are top-level commands", {"status", "auth"} <= set(listed("")))
     c.equal("options of the worker process complete", completed("worker", "--slots", "2", "--dat"), ["--data-dir"])
     c.check("subcommands do not complete after an option", "list" not in completed("worker", "--keep-jobs", ""))
     c.equal("worker ids complete", completed("worker", "drain", ""), [w.nodes[0].worker_id])
-    c.equal("options of a former name complete", completed("cluster", "close", "--addr"), ["--address"])
+    c.equal("options of a shortcut complete", completed("ls", "--addr"), ["--address"])
 
 
 def test_status_and_workers(c, w):
@@ -86,10 +58,9 @@ def test_status_and_workers(c, w):
         c.equal(drain, state(), "draining")
         must(w, f"{undrain} {worker}")
         c.equal(undrain, state(), "live")
-    for new, old in (("worker forget", "cluster forget-worker"), ("worker declare-lost", "cluster declare-lost")):
-        result = w.cli(*new.split(), worker)
-        c.check(f"{new} rejects a live worker", result[0] == 1 and "is connected" in result[2], result)
-        c.equal(f"{old} does the same", w.cli(*old.split(), worker), result)
+    for command in "forget", "declare-lost":
+        result = w.cli("worker", command, worker)
+        c.check(f"{command} rejects a live worker", result[0] == 1 and "is connected" in result[2], result)
     code, _, err = w.cli("worker", "lst")
     c.check("a misspelled subcommand starts no worker", code == 2 and '"chronos worker list"' in err, err)
     code, _, err = w.cli("worker", "--slots", "2")
@@ -101,16 +72,15 @@ def test_failing_state(c, w):
     must(w, "schedule create bad --cron @manual -- false")
     must(w, "schedule trigger bad")
     c.require("the run fails", checks.poll_for(lambda: document(w, "schedule get bad")["consecutive_failures"], 30))
-    for state in ("failing", "broken"):
-        rows = must(w, f"schedule list --state {state}").splitlines()[1:]
-        c.equal(f"--state {state}", [row.split()[:2] for row in rows], [["bad", "failing"]])
+    rows = must(w, "schedule list --state failing").splitlines()[1:]
+    c.equal("--state failing", [row.split()[:2] for row in rows], [["bad", "failing"]])
     c.equal("an unknown state is a usage error", w.cli("schedule", "list", "--state", "sick")[0], 2)
 
 
 def test_event_names(c, w):
     def apply(events):
         text = f"schedules:\n  - {{name: file, cron: '@manual', notify_when: {events}, job: {{noop: true}}}}\n"
-        return document(w, "schedule apply -f -", stdin=text.encode())["plan"][0]["action"]
+        return document(w, "schedule apply -f - --source test", stdin=text.encode())["plan"][0]["action"]
     stored = ["broken", "fixed"]
     for first, second in (("failed", "recovered"), ("broken", "fixed")):
         options = f"--notify-when {first} --notify-when {second}"
@@ -132,24 +102,21 @@ def test_event_names(c, w):
 
 def test_secret(c, w):
     must(w, f"notify create hook --webhook http://{w.addresses}/hook")
-    secrets = {must(w, f"notify {name} hook") for name in ("rotate-secret", "secret")}
-    c.check("both names make a new secret", len(secrets) == 2 and all(s.startswith("whsec_") for s in secrets))
+    secrets = {must(w, "notify rotate-secret hook") for _ in range(2)}
+    c.check("each rotation makes a new secret", len(secrets) == 2 and all(s.startswith("whsec_") for s in secrets))
 
 
 def test_auth(c, w):
-    admin = {}
-    for enable, disable in (("auth enable", "auth disable"), ("cluster close", "cluster open")):
-        token = must(w, enable).strip()
-        admin = admin or {"CHRONOS_TOKEN": token}
-        code, _, err = w.cli("job", "list")
-        c.check(f"after {enable}, a token is required", code != 0 and "requires a token" in err, err)
-        c.check("auth status reports it", "is enabled" in must(w, "auth status", env=admin))
-        must(w, disable, env=admin)
-        c.equal(f"after {disable}, it is not", must(w, "auth status"), "Authentication is disabled.\n")
+    admin = {"CHRONOS_TOKEN": must(w, "auth enable").strip()}
+    code, _, err = w.cli("job", "list")
+    c.check("after auth enable, a token is required", code != 0 and "requires a token" in err, err)
+    c.check("auth status reports it", "is enabled" in must(w, "auth status", env=admin))
+    must(w, "auth disable", env=admin)
+    c.equal("after auth disable, it is not", must(w, "auth status"), "Authentication is disabled.\n")
 
 
 if __name__ == "__main__":
-    world = Cluster(1, flags=["--notify.allow_addresses=127.0.0.0/8"], start=False)
-    checks.run(*checks.bind(world, test_released_commands, test_released_keys, test_documented_names,
-                            test_status_and_workers, test_failing_state, test_event_names, test_secret, test_auth),
+    world = Cluster(1, flags=["--notify.allow_addresses=127.0.0.0/8"])
+    checks.run(*checks.bind(world, test_documented_names, test_status_and_workers, test_failing_state, test_event_names,
+                            test_secret, test_auth),
                on_failure=world.print_logs)
