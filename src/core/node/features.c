@@ -146,7 +146,7 @@ int features_check(const struct replica *r, struct slice command) {
     struct command_view view;
     const uint32_t level = fsm_feature_level(r->fsm);
 
-    if (level >= features_max(r))
+    if (level == FSM_FEATURE_LEVEL_MAX)
         return 0;
     if (command_parse(command, &view, NULL) < 0)
         return ERR_PROTO;

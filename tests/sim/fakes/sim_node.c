@@ -4,6 +4,7 @@
 #include "sim/checkers/checker_sessions.h"
 #include "sim/sim_internal.h"
 
+#include "core/fsm/secrets/secrets.h"
 #include "core/controllers/ticks.h"
 #include "core/storage/meta.h"
 

@@ -25,6 +25,8 @@ static Chronos__V1__Schedule *stored(const char *source, const char *key, struct
     if (key)
         schedule_field_put(schedule_field_of("labels", /* job= */ false), &s->spec->base, key, "x",
                            arena);
+    s->owner = must_have(arena_alloc(arena, sizeof(*s->owner)));
+    *s->owner = schedule_owner_derive(s->spec);
     return s;
 }
 

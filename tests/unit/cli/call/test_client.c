@@ -412,7 +412,7 @@ static void test_release(void **state) {
         uint32_t level;
         bool is_too_old;
     } cases[] = {{"0.8.0", 8, true}, {"0.9.0", 8, true}, {"0.9.0", 9, false}, {"0.10.0", 8, false}};
-    Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
+    Chronos__V1__SubmitJobRequest req = CHRONOS__V1__SUBMIT_JOB_REQUEST__INIT;
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
@@ -428,8 +428,8 @@ static void test_release(void **state) {
             ProtobufCMessage *reply = NULL;
             struct client_error e;
 
-            assert_int_equal(client_call(c, "/chronos.v1.JobService/GetJob", &req.base,
-                                         &chronos__v1__get_job_response__descriptor, &reply, &e),
+            assert_int_equal(client_call(c, "/chronos.v1.JobService/SubmitJob", &req.base,
+                                         &chronos__v1__submit_job_response__descriptor, &reply, &e),
                              cases[i].is_too_old ? RPC_FAILED_PRECONDITION : RPC_NOT_FOUND);
             assert_true(!cases[i].is_too_old || strstr(e.message, "the cluster is too old"));
         }
@@ -482,11 +482,11 @@ static void test_addresses(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_follows_leader), cmocka_unit_test(test_skips_dead_node),
-        cmocka_unit_test(test_goes_on),        cmocka_unit_test(test_repetition),
-        cmocka_unit_test(test_garbage),        cmocka_unit_test(test_gives_up),
-        cmocka_unit_test(test_stream),         cmocka_unit_test(test_addresses),
-        cmocka_unit_test(test_failed_field),
+        cmocka_unit_test(test_release),         cmocka_unit_test(test_follows_leader),
+        cmocka_unit_test(test_skips_dead_node), cmocka_unit_test(test_goes_on),
+        cmocka_unit_test(test_repetition),      cmocka_unit_test(test_garbage),
+        cmocka_unit_test(test_gives_up),        cmocka_unit_test(test_stream),
+        cmocka_unit_test(test_addresses),       cmocka_unit_test(test_failed_field),
     };
 
     return cmocka_run_group_tests_name("client", tests, NULL, NULL);

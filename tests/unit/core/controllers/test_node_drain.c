@@ -75,9 +75,7 @@ static void test_remote_worker(void **state) {
     static const struct {
         uint64_t lost_after_s;
         bool all_drained, moves;
-    } cases[] = {{120, false, true},
-                 {15, false, false},
-                 {120, true, false}};
+    } cases[] = {{120, false, true}, {15, false, false}, {120, true, false}};
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {

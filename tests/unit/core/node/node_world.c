@@ -221,7 +221,7 @@ int node_world_start(struct node_world *w, unsigned slot, struct errtext *reterr
 /* @from says hello to @to. Without servers only a node that nobody has added yet hears it. */
 static bool hello_accepted(struct node_world_node *from, struct node_world_node *to) {
     struct replica_hello h = {.node_id = from->id,
-                              .version = from->replica->version,
+                              .version = replica_settings(from->replica)->version,
                               .peer_address = from->address,
                               .client_address = ""};
     struct errtext why = {0};
@@ -267,8 +267,12 @@ static bool make_link(struct node_world_node *n, struct node_world_node *to) {
         drop_link(n, slot);
         return true;
     }
-    if (!lives(n) || !lives(to) || !hello_accepted(n, to) || !hello_accepted(to, n))
+    if (!lives(n) || !lives(to) || n->world->now_ns < n->dial_at[slot])
         return false;
+    if (!hello_accepted(n, to) || !hello_accepted(to, n)) {
+        n->dial_at[slot] = n->world->now_ns + 1; /* an accepted hello wakes its node */
+        return false;
+    }
     n->link[slot] = true;
     replica_on_peer_link(n->replica, to->id, true);
     return true;

@@ -245,7 +245,7 @@ static void test_answer_lost(void **state) {
     }
 }
 
-/* Goal: after the loss of the leader, a proposal is applied once and within a second. 
+/* Goal: after the loss of the leader, a proposal is applied once and within a second.
  * Method: the leader is cut
  * off with both on the way. */
 static void test_leader_lost(_unused_ void **state) {

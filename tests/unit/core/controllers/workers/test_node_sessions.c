@@ -94,7 +94,8 @@ static void test_streams_of_one_id(void **state) {
 }
 
 /* Goal: two hosts with one worker id never run one job at a time: the second is refused wherever it
- * asks, until the first is silent for a lease. Method: streams at two nodes, a job, then silence. */
+ * asks, until the first is silent for a lease. Method: streams at two nodes, a job, then silence.
+ */
 static void test_one_id_on_two_hosts(void **state) {
     struct node_world w;
     struct stream first, second, again;

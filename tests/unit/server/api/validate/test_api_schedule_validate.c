@@ -378,9 +378,13 @@ static void test_steps(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_cases),          cmocka_unit_test(test_edit_of_the_past),
-        cmocka_unit_test(test_missing),        cmocka_unit_test(test_defaults_and_labels),
-        cmocka_unit_test(test_unpack_garbage), cmocka_unit_test(test_page_tokens),
+        cmocka_unit_test(test_steps),
+        cmocka_unit_test(test_cases),
+        cmocka_unit_test(test_edit_of_the_past),
+        cmocka_unit_test(test_missing),
+        cmocka_unit_test(test_defaults_and_labels),
+        cmocka_unit_test(test_unpack_garbage),
+        cmocka_unit_test(test_page_tokens),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -604,8 +604,8 @@ static void test_unknown_fields_are_dropped(void **state) {
 /* Goal: a field above the cluster's feature level is rejected by its name. */
 static void test_level(void **state) {
     void (*const newer[])(struct world *) = {
-        user_good, env_file_good,      memory_least, cpu_least, tasks_one,
-        retry_bare, queue_timeout_good, total_timeout_good, run_at_good,  delay_good};
+        user_good,  env_file_good,      memory_least,       cpu_least,   tasks_one,
+        retry_bare, queue_timeout_good, total_timeout_good, run_at_good, delay_good};
     const char *const fields[] = {"spec.user: is not supported by all nodes",
                                   "spec.env_file: is not supported by all nodes",
                                   "spec.memory_bytes: is not supported by all nodes",
