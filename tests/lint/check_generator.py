@@ -1,19 +1,23 @@
 #!/usr/bin/python3
-"""A mistake in an annotation stops the build with the file, the line and the problem.
+"""A mistake in an annotation stops the build with the file, the line and the problem. A feature level produces gates
+and documentation only if a working cluster can be below it.
 
-Method: each case changes one string in a copy of proto/ and runs all generators on that copy.
+Method: each case changes strings in a copy of proto/ and runs the generators on that copy.
 """
 import pathlib
 import re
 import shutil
 import sys
 import tempfile
+from typing import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tools/generate"))
 
 from generate import OUTPUTS  # noqa: E402
-from schema import Schema  # noqa: E402
+from reference import job_spec_page, routes_page  # noqa: E402
+from schema import LEVEL_MIN, Schema  # noqa: E402
+from sdk_types import types  # noqa: E402
 
 JOB, SERVICE, COMMAND = "v1/job.proto", "v1/job_service.proto", "internal/v1/command.proto"
 QUEUE = "v1/queue_service.proto"
@@ -44,27 +48,73 @@ CASES = [
     (SERVICE, "/v1/jobs/cancel @filter *", "/v1/jobs/cancel @filter colour", "CancelJobs: @filter must be one of"),
     (COMMAND, "@summary level={level}", "@summary level={lvl}", "no printable field lvl"),
 ]
+GENERATORS = OUTPUTS | {"job-spec.md": job_spec_page, "http-routes.md": routes_page, "schema.ts": types}
+# Each place where an output shows the level <N> of the field max_attempts or the method SubmitJobs.
+GATES = [
+    ("schema_limits.h", r"#define SCHEMA_JOB_SPEC_MAX_ATTEMPTS_LEVEL <N>\n"),
+    ("method_table.h", r'"SubmitJobs",.* \.level = <N>,'),
+    ("openapi.json", r'"max_attempts":\{[^{}]*"x-feature-level":<N>\b'),
+    ("openapi.json", r'"max_attempts":\{[^{}]*It requires feature level <N>\.'),
+    ("openapi.json", r'"operationId":"SubmitJobs",[^{}]*It requires feature level <N>\.'),
+    ("types.ts", r"It requires feature level <N>\. \*/\n  max_attempts:"),
+    ("schema.ts", r"It requires feature level <N>\. \*/\n  maxAttempts\b"),
+    ("forms.ts", r'"key": "max_attempts",[^{}]*"level": <N>\b'),
+    ("forms.ts", r'methodLevels.*"SubmitJobs": <N>\b'),
+    ("job-spec.md", r"\| Level \|.*\n(\|.*\n)*\| `max_attempts` .*\| <N> \|"),
+    ("http-routes.md", r"\| Level \|.*\n(\|.*\n)*.*\| `SubmitJobs` .*\| <N> \|"),
+]
 
 
-def error_of(file: str, old: str, new: str) -> str:
+def edited_schema(*edits: tuple[str, str, str]) -> Schema:
+    """Returns the schemas after replacing, for each edit, the old text of a file with the new one."""
     with tempfile.TemporaryDirectory() as directory:
         copy = pathlib.Path(directory) / "proto"
         shutil.copytree(ROOT / "proto", copy)
-        text = (copy / "chronos" / file).read_text(encoding="utf-8")
-        if old not in text:
-            return f"the schema no longer contains {old!r}"
-        (copy / "chronos" / file).write_text(text.replace(old, new, 1), encoding="utf-8")
-        try:
-            schema = Schema(copy)
-            for generate in OUTPUTS.values():
-                generate(schema)
-        except SystemExit as error:
-            return str(error)
+        for file, old, new in edits:
+            text = (copy / "chronos" / file).read_text(encoding="utf-8")
+            if old not in text:
+                raise SystemExit(f"the schema no longer contains {old!r}")
+            (copy / "chronos" / file).write_text(text.replace(old, new, 1), encoding="utf-8")
+        return Schema(copy)
+
+
+def error_of(file: str, old: str, new: str) -> str:
+    try:
+        schema = edited_schema((file, old, new))
+        for generate in OUTPUTS.values():
+            generate(schema)
+    except SystemExit as error:
+        return str(error)
     return "no error"
+
+
+def level_problems(level: int) -> Iterator[str]:
+    """Gives a field and a method this level, and checks all outputs."""
+    schema = edited_schema((JOB, "@default 3 @max 100", f"@default 3 @max 100 @level {level}"),
+                           (SERVICE, "@http POST /v1/jobs/batch", f"@http POST /v1/jobs/batch @level {level}"))
+    texts = {name: generate(schema) for name, generate in GENERATORS.items()}
+    for name, pattern in GATES:
+        if bool(re.search(pattern.replace("<N>", str(level)), texts[name])) != (level > LEVEL_MIN):
+            yield f"{name} {'lacks' if level > LEVEL_MIN else 'has'} {pattern!r}"
+    # At any level, the rule has the level for command workers, and no default that would be stored.
+    if not re.search(rf"JobSpec, max_attempts\), \.level = {level},", texts["rule_tables.h"]):
+        yield "the rule of max_attempts lacks the level, or has a default"
+    for name, text in texts.items():
+        for mention in re.finditer(r"feature\s+level\s+(\d+)", text):
+            if int(mention[1]) <= LEVEL_MIN:
+                yield f"{name} mentions {mention[0]}"
+        for table in re.findall(r"^.*\| Level \|.*\n(?:\|.*\n)*", text, re.MULTILINE):
+            column = table.split(" | ").index("Level")
+            if not any(row.split(" | ")[column] for row in table.splitlines()[2:]):
+                yield f"{name} has an empty column Level"
 
 
 def main() -> int:
     problems = 0
+    for level in LEVEL_MIN, LEVEL_MIN + 1:
+        for problem in level_problems(level):
+            print(f"@level {level}: {problem}")
+            problems += 1
     for file, old, new, expected in CASES:
         error = error_of(file, old, new)
         if not re.match(rf"proto/chronos/{file}:\d+: error: ", error) or expected not in error:
@@ -76,7 +126,7 @@ def main() -> int:
         if len(set(macros)) < len(macros):
             print(f"{header} defines a macro twice")
             problems += 1
-    print(f"{len(CASES)} invalid schemas: {problems} problems")
+    print(f"{len(CASES)} invalid schemas and 2 feature levels: {problems} problems")
     return int(problems > 0)
 
 

@@ -14,10 +14,9 @@ def constants(schema: Schema) -> str:
             found.append((f"{prefix}_BYTES_MAX", str(size.value)))
         for field in message.fields:
             x = Limits(schema, message, field)
-            level = field.tag("level") or field.tag("since")
             values = {"DEFAULT": x.default, "INITIAL": x.initial, "MIN": x.min, "MAX": x.max, "BYTES_MAX": x.max_bytes,
                       "KEY_BYTES_MAX": x.max_key_bytes, "ITEMS_MAX": x.max_items,
-                      "LEVEL": quantity(field, "level", level) if level else None}
+                      "LEVEL": Quantity(field.gate, field.tag("level")) if field.gate else None}
             found += [(f"{prefix}_{field.name.upper()}_{suffix}",
                        c.integer(value.value) if isinstance(value, Quantity) else c.string(value))
                       for suffix, value in values.items() if value]
@@ -74,6 +73,7 @@ def rule(schema: Schema, message: Message, field: Field) -> str:
         field.fail("field_rules.c does not support this type in a request")
     default = x.default if x.stores_default else None
     inner = [f for part in schema.reachable([nested] if nested else []) for f in part.fields]
+    # A rule has the level even if it is no gate, because a command worker can declare any level.
     members = c.initializer(
         has_default=bool(default), has_maps=any(f.is_map for f in [field, *inner]),
         level=field.level > 1 and field.level, required=x.required, submit_only="submit_only" in field.tags,

@@ -64,7 +64,7 @@ class Limits:
         self.max_items = number("max_items")
         self.chars = tags.get("chars", "")
         self.default: Union[Quantity, str, None] = tags.get("default") if field.type == "string" else number("default")
-        # Storing the default of a newer field would change the hash of old requests, and older nodes would drop it.
+        # Storing the default of a field with @level would change the hashes of the requests from before that level.
         self.stores_default = bool(self.default) and field.level == 1 and "defaults_not_stored" not in message.tags
         self.has_range = bool(self.min or self.max)
         self.lowest = self.min.value if self.min else int(self.required)
@@ -155,6 +155,5 @@ class Limits:
             self.initial and f"A new cluster starts with {self.initial}.",
             phrases and f"Limits: {'; '.join(phrases)}.",
             "submit_only" in field.tags and "It cannot be set in the job of a schedule.",
-            field.level > 1 and f"It requires feature level {field.level}.",
-            "since" in field.tags and f"It may be ignored below feature level {field.tag('since')}."]
+            field.gate and f"It requires feature level {field.gate}."]
         return " ".join(sentence for sentence in sentences if isinstance(sentence, str) and sentence)

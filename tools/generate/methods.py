@@ -98,7 +98,7 @@ def method_row(method: Method) -> str:
     return c.initializer(
         service=service_descriptor(method), name=c.string(method.name),
         access="STATUS_READ" if retry_class(method) == "read" else "STATUS_WRITE", right=ROLES[role(method)],
-        scope=scope(method), level=method.level,
+        scope=scope(method), level=method.gate,
         rules="" if method.client_streaming else "&" + rules_name(method.input),
         kind="RPC_" + kind, on_call=handler(method),
         barrier="barrier" in method.tags, consistency_offset=consistency_offset(method),

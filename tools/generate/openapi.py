@@ -197,7 +197,7 @@ class Document:
         return present(result | {
             "description": x.description(),
             "x-default": x.default.value if isinstance(x.default, Quantity) else x.default, "x-oneof": field.oneof,
-            "x-feature-level": field.level > 1 and field.level, "x-submit-only": "submit_only" in field.tags})
+            "x-feature-level": field.gate, "x-submit-only": "submit_only" in field.tags})
 
     def output_schema(self, message: Message) -> Json:
         properties = {field.name: self.field_schema(message, field, False) for field in message.fields}
@@ -266,7 +266,7 @@ class Document:
         return present({
             "operationId": route.name, "tags": [method.service.name],
             "summary": text.partition(". ")[0].removesuffix("."),
-            "description": f"{text} {access}" + f" It requires feature level {method.level}." * (method.level > 1),
+            "description": f"{text} {access}" + f" It requires feature level {method.gate}." * bool(method.gate),
             "x-role": role(method), "security": is_public and [], "parameters": self.parameters(route),
             **self.request_body(route), "responses": responses(route)})
 

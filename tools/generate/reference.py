@@ -47,6 +47,15 @@ def table(heading: str, rows: Iterable[Iterable[object]]) -> str:
     return "\n".join([lines[0], "|---" * len(columns) + "|", *lines[1:]])
 
 
+def table_with_levels(heading: str, rows: Iterable[list[object]]) -> str:
+    """Returns a table whose column Level is omitted if it has only zeros."""
+    cells, i = list(rows), heading.split(", ").index("Level")
+    if any(row[i] for row in cells):
+        return (table(heading, ([*row[:i], row[i] or "", *row[i + 1:]] for row in cells))
+                + "\n\n*Level* is the [feature level](../operations/upgrade.md#feature-levels) that the cluster needs.")
+    return table(heading.replace("Level, ", ""), (row[:i] + row[i + 1:] for row in cells))
+
+
 def code(text: str) -> str:
     return f"`{text}`" if text else ""
 
@@ -266,12 +275,12 @@ def spec_row(x: SpecField) -> list[object]:
     has_key = not (x.submit_only or "not_in_files" in (x.parent or x.field).tags)
     return [code(x.api_name), code(x.key) if has_key else "", option, code(x.default) if x.enum
             else default_cell(x.limits),
-            "; ".join(limits), x.level, prose(x.field.text)]
+            "; ".join(limits), x.gate, prose(x.field.text)]
 
 
 def spec_table(schema: Schema, name: str) -> str:
-    return table("API field, YAML key, CLI option, Default, Limits, Level, Description",
-                 map(spec_row, spec_fields(schema, name, with_api_only=True)))
+    return table_with_levels("API field, YAML key, CLI option, Default, Limits, Level, Description",
+                             map(spec_row, spec_fields(schema, name, with_api_only=True)))
 
 
 def payload_rows(schema: Schema, job: Message) -> Iterator[list[object]]:
@@ -284,7 +293,7 @@ def payload_rows(schema: Schema, job: Message) -> Iterator[list[object]]:
         text = f"{payload.text} {field.text}" if is_first else field.text
         key = field.name if "json" in field.tags else payload.name
         return [code(name), code(key), syntax.get(key, ""),
-                "; ".join(Limits(schema, message, field).phrases(short=True)), max(field.level, payload.level),
+                "; ".join(Limits(schema, message, field).phrases(short=True)), max(field.gate, payload.gate),
                 prose(text)]
 
     for payload in (field for field in job.fields if field.oneof and not has_options(schema, field)):
@@ -309,14 +318,13 @@ def job_spec_page(schema: Schema) -> str:
         "[schedule file](schedule-file.md), and its option for `chronos job submit` and `chronos schedule create`.",
         "- The API takes milliseconds, Unix milliseconds, bytes and thousandths. The CLI and YAML take\n"
         "  [units](cli-conventions.md#times-and-units) such as `5m`, `512M` and `1.5`, and `none` for -1.\n"
-        "- A field that is 0 or empty is unset. It takes its default, and its limits do not apply.\n"
-        "- *Level* is the [feature level](../operations/upgrade.md#feature-levels) that the field needs.",
+        "- A field that is 0 or empty is unset. It takes its default, and its limits do not apply.",
         "In the API, `retry: {times: 0}` does not disable retries. If you give 0 to the CLI, a schedule file, the\n"
         "dashboard or an SDK, they send no policy, which does disable them.",
         "## Job", f"An encoded job has at most {job.tag('max_bytes')}. A job needs exactly one *payload*, which "
         "specifies what it runs: one of the fields in this table, or `http.url`. A job with `container.image` can omit "
         "the payload, and then runs the image's own command.",
-        table("API field, YAML key, CLI option, Limits, Level, Description", payload_rows(schema, job)),
+        table_with_levels("API field, YAML key, CLI option, Limits, Level, Description", payload_rows(schema, job)),
         "The other fields are optional, except as stated above. A field without a YAML key cannot be set in the job "
         "of a schedule.",
         spec_table(schema, job.name),
@@ -341,11 +349,11 @@ def routes_page(schema: Schema) -> str:
             cells = (code(r.method.name), role(r.method) + " or `run`" * ("or_run" in r.method.tags) +
                      " with `approve`" * (r.method.tag("scope") == "decision"),
                      "no" if r.method.tag("scope") == "cluster" else "yes", repeat[retry_class(r.method)],
-                     r.method.level, prose(r.method.text.partition(". ")[0].removesuffix(".") + "."))
+                     r.method.gate, prose(r.method.text.partition(". ")[0].removesuffix(".") + "."))
             paths.setdefault(cells, []).append(code(f"{r.verb} {documented_path(schema, r)}"))
         rows = ([", ".join(names), *cells] for cells, names in paths.items())
         parts += [f"## {service.name}", prose(service.text),
-                  table("Route, Method, Role, Scoped token, Safe to repeat, Level, Description", rows)]
+                  table_with_levels("Route, Method, Role, Scoped token, Safe to repeat, Level, Description", rows)]
     return page(
         "HTTP routes", "the schemas in proto/",
         "Each route calls one gRPC method. [HTTP API](http-api.md) explains requests, errors and events, and the\n"
@@ -353,8 +361,7 @@ def routes_page(schema: Schema) -> str:
         "- *Role* is the lowest [role](../operations/security.md#roles-and-permissions) that may call the method.\n"
         "- *Scoped token* shows whether a token that is limited to some queues or schedules may call it.\n"
         "- *Safe to repeat* shows whether a client may send the request again after an unknown outcome.\n"
-        "  [Errors](errors.md) lists further conditions, such as passing the version of a schedule.\n"
-        "- *Level* is the [feature level](../operations/upgrade.md#feature-levels) that the cluster needs.", *parts)
+        "  [Errors](errors.md) lists further conditions, such as passing the version of a schedule.", *parts)
 
 
 def pages(build: pathlib.Path) -> dict[pathlib.Path, str]:

@@ -13,6 +13,8 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 NOTICE = "Generated from proto/ by tools/generate. Do not edit."
 PUBLIC = "chronos.v1."
 INTERNAL = "chronos.internal.v1."
+# A cluster does no work below this feature level.
+LEVEL_MIN = int(re.findall(r"#define FEATURE_LEVEL_MIN (\d+)", (ROOT / "src/base/release.h").read_text("utf-8"))[0])
 
 # The annotations that each kind of declaration accepts. Those after the bar take no value.
 ANNOTATIONS = {
@@ -20,7 +22,7 @@ ANNOTATIONS = {
     "method": "write role scope level http resume content verify max_request label filter | "
               "read barrier at_any_level or_run while_stopping without_quorum",
     "message": "max_bytes | checked_separately defaults_not_stored",
-    "field": "default initial min max allow max_bytes max_key_bytes max_items chars like level since option "
+    "field": "default initial min max allow max_bytes max_key_bytes max_items chars like level option "
              "schedule_option option_type option_choices option_unset yaml label not_for cli_name stored_as | "
              "json required checked_separately submit_only not_in_files reject_empty_option reject_zero_option "
              "option_has_no_default not_in_schedules",
@@ -51,7 +53,13 @@ class Declaration:
 
     @property
     def level(self) -> int:
+        """Returns the feature level that has introduced the declaration."""
         return int(self.choice("level", [str(level) for level in range(2, 11)])) if "level" in self.tags else 1
+
+    @property
+    def gate(self) -> int:
+        """Returns the feature level that a client must wait for, or 0 if every working cluster has it."""
+        return self.level if self.level > LEVEL_MIN else 0
 
     def fail(self, problem: str) -> NoReturn:
         raise SystemExit(f"{self.where}: error: {self.name}: {problem}")

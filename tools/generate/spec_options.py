@@ -42,8 +42,8 @@ class SpecField:
             f"the label {label!r} exceeds {LABEL_COLUMNS} characters; set a shorter @label")
 
     @property
-    def level(self) -> int:
-        return max(self.field.level, self.parent.level if self.parent else 1)
+    def gate(self) -> int:
+        return max(self.field.gate, self.parent.gate if self.parent else 0)
 
     @property
     def submit_only(self) -> bool:

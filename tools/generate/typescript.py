@@ -11,7 +11,7 @@ SCALARS = {"bool": "boolean", "string": "string", "bytes": "string"}
 # A request may omit any field. A response has every field except absent messages and the unused members of a oneof.
 PRELUDE = "export type Input<T> = T extends object ? { [K in keyof T]?: Input<T[K]> } : T;\n"
 # The description of an input omits the properties that have these values, which keeps the dashboard small.
-FIELD_BASE = {"limits": "", "default": "", "choices": {}, "submitOnly": False, "payload": "", "notFor": [], "level": 1}
+FIELD_BASE = {"limits": "", "default": "", "choices": {}, "submitOnly": False, "payload": "", "notFor": [], "level": 0}
 
 
 def comment(text: str, indent: str = "") -> str:
@@ -58,7 +58,7 @@ def form_field(x: SpecField, path: list[str], options: dict[str, str], **more: o
             "limits": "; ".join(x.limits.phrases(short=True)).replace("`", "").replace("-1 (", "none ("),
             "default": "" if x.field.repeated or "option_has_no_default" in x.field.tags else x.default,
             "submitOnly": x.submit_only, "payload": "", "notFor": (x.parent or x.field).tag("not_for").split(),
-            "level": x.level} | more
+            "level": x.gate} | more
 
 
 def field_table(name: str, rows: list[dict[str, object]]) -> str:
@@ -101,8 +101,10 @@ def forms(schema: Schema) -> str:
     for table, name in (("queueFields", "QueueSettings"), ("tokenFields", "CreateTokenRequest"),
                         ("notifierFields", "CreateNotifierRequest"), ("loginRuleFields", "CreateLoginRuleRequest")):
         tables[table] = [form_field(x, [], options) for x in leaves(schema, schema.messages[PUBLIC + name])]
-    access = {method.name: [method.tag("role"), method.tag("scope"), method.level, *["run"] * ("or_run" in method.tags)]
-              for method in schema.methods if "http" in method.tags and not method.server_streaming}
+    calls = [method for method in schema.methods if "http" in method.tags and not method.server_streaming]
+    access = {method.name: [method.tag("role"), method.tag("scope"), *["run"] * ("or_run" in method.tags)]
+              for method in calls}
+    levels = {method.name: method.gate for method in calls if method.gate}
     keyed = [method.name for method in schema.methods if method.tag("write") == "keyed"]
     return "\n".join([f"/* {NOTICE} */", "import type { Field } from '../src/forms/fields';",
                       f"export const base = {json.dumps(FIELD_BASE)};",
@@ -112,5 +114,5 @@ def forms(schema: Schema) -> str:
                       f"export const payloads: Record<string, string> = {json.dumps(payloads, indent=1)};",
                       f"export const methodLabels: Record<string, string[]> = {json.dumps(of_methods(schema))};",
                       f"export const keyedMethods: string[] = {json.dumps(keyed)};",
-                      "export const access: Record<string, [string, string, number, string?]> = "
-                      f"{json.dumps(access)};\n"])
+                      f"export const methodLevels: Record<string, number> = {json.dumps(levels)};",
+                      f"export const access: Record<string, [string, string, string?]> = {json.dumps(access)};\n"])
