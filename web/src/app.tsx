@@ -1,7 +1,7 @@
 /* The frame around all pages, and which page an address is. */
 import { render } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import { ApiError, caller, learnCaller, logout, needsLogin, supports } from './api/api';
+import { ApiError, caller, learnCaller, logout, needsLogin } from './api/api';
 import { LostTicksReport } from './schedules/lost';
 import { Banner } from './diagnosis/alarms';
 import { Cluster } from './admin/cluster';
@@ -29,7 +29,7 @@ import { browserZone, keep, theme, zone } from './ui/words';
 /* The path and title of each main page, and the other paths that belong to it. */
 const pages = [
   ['overview', 'Overview'],
-  ['schedules', 'Schedules', '', 'new', 'runs', 'calendars'],
+  ['schedules', 'Schedules', 'new', 'runs', 'calendars'],
   ['timeline', 'Timeline'],
   ['approvals', 'Approvals'],
   ['jobs', 'Jobs', 'submit', 'failures', 'retries'],
@@ -55,13 +55,12 @@ function Page() {
   if (kind === 'schedules' && name) return <SchedulePage key={name} name={name} />;
   if (kind === 'jobs' && name) return <JobPage key={name} id={name} />;
   if (kind === 'runs' && name) return <RunPage key={name} id={name} />;
-  if (kind === '' || kind === 'schedules') return <Schedules />;
+  if (kind === 'schedules') return <Schedules />;
   if (kind === 'jobs') return <Jobs />;
   if (kind === 'failures' || kind === 'retries') return <Failures key={kind} isRetrying={kind === 'retries'} />;
   if (kind === 'approvals') return <ApprovalsPage />;
   if (kind === 'timeline') return <Timeline />;
   if (kind === 'queues') return <Queues key={name} name={name ?? ''} />;
-  if (kind === 'cluster' && name === 'queues') return <Queues name="" />; // its address in release 0.4.0
   if (kind === 'cluster') return <Cluster tab={name ?? ''} />;
   return (
     <>
@@ -153,13 +152,11 @@ function App() {
         </a>
         {!needsLogin.value && (
           <nav aria-label="Pages">
-            {pages
-              .filter(([path]) => path !== 'approvals' || supports('approvals'))
-              .map(([path = '', title, ...others]) => (
-                <a key={path} href={`#/${path}`} aria-current={[path, ...others].includes(kind) ? 'page' : undefined}>
-                  {title}
-                </a>
-              ))}
+            {pages.map(([path = '', title, ...others]) => (
+              <a key={path} href={`#/${path}`} aria-current={[path, ...others].includes(kind) ? 'page' : undefined}>
+                {title}
+              </a>
+            ))}
           </nav>
         )}
       </header>

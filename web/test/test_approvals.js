@@ -278,7 +278,7 @@ async function edit() {
   // The CLI must read the same text in the same way.
   const file = join(directory, 'report.yaml');
   writeFileSync(file, yaml.replace('report-copy', 'report-file'));
-  await chronos('schedule', 'apply', '-f', file);
+  await chronos('schedule', 'apply', '-f', file, '--source', 'copies');
   assert.deepEqual((await specOf('report-file')).steps, before.steps);
 
   await open('schedules/report/edit');

@@ -2,10 +2,14 @@
  *
  * Goal: a page has a button if and only if the node accepts its request. Method: for each kind of token, the test sends the request
  * of each button to the node at CHRONOS_ADDRESS, and compares the results with the page. Requests that change a job are sent for
- * its twin. Lower feature levels are simulated in the status. Usage: tests/system/api/test_pages.py. */
+ * its twin. A hold is simulated in the status. Usage: tests/system/api/test_pages.py. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, cpSync, readFileSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { gunzipSync } from 'node:zlib';
 import { api, chronos, runTasks, until } from './browser.js';
-import { base, button, create, heading, open, page, runSteps, see, step, text } from './page.js';
+import { base, button, create, directory, field, heading, open, page, runSteps, see, step, text } from './page.js';
 
 const tokens = {
   viewer: { role: 'ROLE_VIEWER' },
@@ -162,19 +166,30 @@ async function celeryCommands() {
   await see(row);
 }
 
+/* Builds and returns the dashboard's script, as if the method RunJobsNow and the field max_attempts had this feature level. */
+function scriptWithGates(level) {
+  for (const name of ['src', 'generated', 'build.js', 'package.json'])
+    cpSync(new URL(`../${name}`, import.meta.url), join(directory, name), { recursive: true });
+  symlinkSync(new URL('../node_modules', import.meta.url), join(directory, 'node_modules'));
+  const gates = `methodLevels.RunJobsNow = jobFields.find((f) => f.key === 'max_attempts').level = ${level};`;
+  appendFileSync(join(directory, 'generated/forms.ts'), gates);
+  execFileSync(process.execPath, ['build.js', 'out', '--quick'], { cwd: directory });
+  return gunzipSync(readFileSync(join(directory, 'out/app.js.gz')));
+}
+
 async function byLevel() {
   const later = await submit({ noop: {}, delay_ms: 3600000 });
   const status = await api('GetClusterStatus');
-  for (const [level, path, label] of [
-    [7, 'queues', 'Pause: task send of team'],
-    [6, `jobs/${later}`, 'Run now'],
-    [5, 'calendars', 'New calendar'],
-    [4, 'new', 'Steps'],
-  ]) {
-    assert.deepEqual(await offered(path, [label]), [label], `level ${level}`);
-    await page.route('**/v1/GetClusterStatus', (route) => route.fulfill({ json: { ...status, feature_level: level - 1 } }));
+  const body = scriptWithGates(status.feature_level);
+  await page.route('**/pages/app.js', (route) => route.fulfill({ body, contentType: 'text/javascript' }));
+  await page.reload();
+  for (const feature_level of [status.feature_level, status.feature_level - 1]) {
+    const count = Number(feature_level === status.feature_level);
+    await page.route('**/v1/GetClusterStatus', (route) => route.fulfill({ json: { ...status, feature_level } }));
     await offered('cluster', []); // This page reads the status.
-    assert.deepEqual(await offered(path, [label]), [], `level ${level - 1}`);
+    assert.equal((await offered(`jobs/${later}`, ['Run now'])).length, count, `the action at level ${feature_level}`);
+    assert.deepEqual(await offered('submit', ['Submit']), ['Submit']);
+    assert.equal(await field('Max attempts').count(), count, `the input at level ${feature_level}`);
   }
 }
 
@@ -191,5 +206,5 @@ await runSteps(async () => {
   await step('an action that would confuse Celery gives the remedy', () => celery(celeryJobs));
   await step("Celery's encoded message is shown only on request", celeryInput);
   await step("Celery's control commands are listed only on request", celeryCommands);
-  await step('no action is offered below its feature level', byLevel);
+  await step('no action or input is offered below its feature level', byLevel);
 });

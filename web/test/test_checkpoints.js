@@ -40,7 +40,7 @@ async function running() {
   await open(`jobs/${job_id}`);
   await see(page.getByRole('row', { name: /download.*report\.csv/ }));
   await see(page.getByRole('region', { name: 'Saved value' }).getByText('5000'));
-  assert.equal(await page.getByRole('columnheader', { name: 'Duration' }).count(), 0, 'the stages of release 0.8.0 have none');
+  assert.equal(await page.getByRole('columnheader', { name: 'Duration' }).count(), 0, 'these stages were saved without durations');
   await log(0, 'first\n');
   await see(output.getByText('first'));
   await log(16, 'second\n');

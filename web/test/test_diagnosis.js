@@ -1,8 +1,8 @@
 /* How the dashboard presents problems.
  *
- * Goal: alarms and explanations offer the actions that the token allows, an older node's text is shown as it is, a silent node is
- * reported, and lists and counts stay useful with frequent schedules. Method: Chromium against the node at CHRONOS_ADDRESS. The
- * test edits the node's responses to produce alarms and older releases. Usage: tests/system/api/test_pages.py. */
+ * Goal: alarms and explanations offer the actions that the token allows, a silent node is reported, and lists and counts stay useful
+ * with frequent schedules. Method: Chromium against the node at CHRONOS_ADDRESS. The test edits the node's responses to produce
+ * alarms. Usage: tests/system/api/test_pages.py. */
 import assert from 'node:assert/strict';
 import { api, chronos } from './browser.js';
 import { hostile } from './hostile.js';
@@ -113,32 +113,9 @@ async function alarms() {
   await see(page.getByRole('cell', { name: 'Pause all work', exact: true }));
 }
 
-async function olderNode() {
-  const line = 'node 1: no_worker: job j1 waits: "chronos why j1"';
-  await open('cluster');
-  await withEdited(
-    'GetClusterStatus',
-    (s) => Object.assign(s, { active_alarms: undefined, alarms: [line] }),
-    async () => {
-      await see(text(line));
-      assert.equal(await page.locator('.alarms').innerText(), line);
-    },
-  );
+async function variables() {
   await create('broken', { job: { shell: 'echo "$0"\nexit 2', env: { PASSWORD: 'hunter2' } } });
   await chronos('job', 'logs', '--follow', (await api('TriggerSchedule', { name: 'broken' })).outcome.job_id);
-  await open('schedules/broken');
-  const added = ['situation', 'severity', 'subject', 'cause', 'related', 'actions'];
-  await withEdited(
-    'Explain',
-    (response) => added.forEach((name) => delete response[name]),
-    async () => {
-      await see(why.getByText(/^broken is failing.*chronos job logs/));
-      assert.equal(await why.locator(':not(a)').count(), 0);
-    },
-  );
-}
-
-async function variables() {
   for (const path of ['schedules/broken', `jobs/${(await api('ListJobs', { schedule: 'broken' })).jobs[0].id}`]) {
     await open('nowhere');
     await see(heading('Page not found'));
@@ -151,7 +128,7 @@ async function variables() {
 }
 
 async function layout() {
-  await open('');
+  await open('schedules');
   const row = page.getByRole('row', { name: 'broken' });
   await see(row.getByRole('cell', { name: 'any host', exact: true }));
   assert.ok((await row.locator('.at-cause').boundingBox()).width > 0.9 * (await row.boundingBox()).width);
@@ -325,7 +302,6 @@ async function rights() {
 await runSteps(async () => {
   await step('the explanation of a waiting job offers its remedy', waitingJob);
   await step('alarms have links and buttons, and the audit trail has labels', alarms);
-  await step('the texts of an older node are shown as they are', olderNode);
   await step('variables are revealed on request', variables);
   await step('a cause spans its row, and a phone shows the state first', layout);
   await step('the error of a request is the cause, and has its own row on a phone', failedRequest);

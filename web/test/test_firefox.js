@@ -30,7 +30,7 @@ const gate = join(directory, 'go');
 
 async function logIn() {
   process.env.CHRONOS_TOKEN = (await chronos('auth', 'enable')).trim();
-  await open('');
+  await open('schedules');
   assert.match(await page.evaluate(() => window.navigator.userAgent), /Firefox/);
   await field('Token').fill(process.env.CHRONOS_TOKEN);
   await button('Log in').click();
@@ -58,7 +58,7 @@ async function createAndRun() {
 }
 
 async function findFailure() {
-  await open('');
+  await open('schedules');
   await button('Pause: backup').click();
   await confirm('Pause');
   await see(button('Resume: backup'));
@@ -87,7 +87,7 @@ async function workflow() {
 async function everyPage() {
   await page.setViewportSize({ width: 390, height: 800 });
   const pages = {
-    '': 'Schedules',
+    schedules: 'Schedules',
     'schedules/etl': 'etl',
     jobs: 'Jobs',
     timeline: 'Timeline',

@@ -57,8 +57,6 @@ async function verdict() {
   await see(page.locator('.areas a.bad').getByText('no quorum'));
   assert.equal(await page.locator('.areas a.ok').count(), 0);
   await stallComesFirst(cause);
-  await openWith({ verdict: undefined }, 'overview');
-  await shown('quiet', 'too old to report a verdict');
 
   const last_backup = { at_ms: Date.now() - 3 * 3600000, node_id: 1, file: 'chronos-0042.backup', bytes: 5 << 20 };
   await openWith({ last_backup }, 'cluster');

@@ -54,7 +54,7 @@ async function prepare() {
 /* ---- what people do ------------------------------------------------------------------------------ */
 
 async function brokenFirst() {
-  await open('');
+  await open('schedules');
   await see(heading('Schedules'));
   const first = page.locator('tbody tr').first();
   await see(first.getByText('failing'));
@@ -90,7 +90,7 @@ async function runAgain() {
 
 async function pauseAndResume() {
   const paused = async () => JSON.parse(await chronos('schedule', 'get', 'backup', '-o', 'json')).paused;
-  await open('');
+  await open('schedules');
   await button('Pause: backup').click();
   await confirm('Pause');
   await see(button('Resume: backup'));
@@ -126,7 +126,7 @@ async function otherValues() {
 }
 
 async function filters() {
-  await open('');
+  await open('schedules');
   await page.getByPlaceholder('Name, host or command').fill('REPORT');
   await page.keyboard.press('Enter');
   await link('backup').first().waitFor({ state: 'detached' });
@@ -136,7 +136,7 @@ async function filters() {
 }
 
 async function createSchedule() {
-  await open('');
+  await open('schedules');
   await link('New schedule').click();
   assert.match(await field('Time zone').inputValue(), /^Asia\/(Kolkata|Calcutta)$/);
   await button('Review and save').click();
@@ -244,7 +244,7 @@ async function copyLosesNothing() {
     // No file defines the copy.
     assert.deepEqual({ ...(await specOf(`${name}-copy`)), name }, { ...(await specOf(name)), source: '' });
     writeFileSync(file, source);
-    assert.match(await chronos('schedule', 'apply', '-f', file, '--dry-run'), /1 unchanged/);
+    assert.match(await chronos('schedule', 'apply', '-f', file, '--source', 'copies', '--dry-run'), /1 unchanged/);
   }
   await see(page.getByRole('region', { name: 'Definition' }).getByText(hostile[0], { exact: true }));
 }
@@ -267,7 +267,7 @@ async function copyHasNoOwner() {
     await see(page.getByRole('region', { name: 'Definition' })); // The page has no request left for the deletion to fail.
     const { spec, owner } = (await api('GetSchedule', { name: 'owned-copy' })).schedule;
     assert.deepEqual([spec.labels, owner.kind], [{ team: 'a' }, 'OWNER_KIND_NONE']);
-    await open('');
+    await open('schedules');
     await chronos('schedule', 'delete', 'owned', 'owned-copy');
   }
 }
@@ -295,7 +295,7 @@ async function runAndBackfill() {
   await create('invoices', { cron: ['0 12 * * *'], overlap: 'OVERLAP_POLICY_ALLOW' });
   await api('PauseSchedule', { name: 'invoices' });
   const runs = async () => (await api('ListJobs', { schedule: 'invoices' })).jobs;
-  await open('');
+  await open('schedules');
   await button('Run now: invoices').click();
   await see(dialog.getByText('Run invoices now?'));
   await page.keyboard.press('Enter'); // The focus is on "Go back".
@@ -485,7 +485,7 @@ async function bulk() {
   const { host, id } = (await api('GetClusterStatus')).workers[0];
   for (const name of ['pinned-1', 'pinned-2']) await create(name, { job: { noop: {}, host: id } });
   const paused = async () => (await api('ListSchedules', { name_prefix: 'pinned' })).schedules.map((s) => s.paused);
-  await open(`?host=${host}`);
+  await open(`schedules?host=${host}`);
   await bar.getByRole('button', { name: 'Pause' }).click();
   await confirm('Pause 2 schedules');
   await see(button('Resume: pinned-2'));
@@ -498,10 +498,10 @@ async function bulk() {
 
 async function overviewAndBanner() {
   await create('stuck', { cron: ['@every 2s'], start_within_ms: 1000, job: { noop: {}, require: 'missing=true' } });
-  await open('?state=late');
+  await open('schedules?state=late');
   await see(link('1 late').or(link('2 failing')));
   await api('DeleteSchedule', { name: 'stuck', cancel_open_runs: true });
-  await open('');
+  await open('schedules');
   await link('1 failing').click();
   await see(page.getByRole('table', { name: 'Matching schedules' }));
   assert.deepEqual(await page.locator('tbody th > a').allTextContents(), ['backup']);
@@ -585,7 +585,7 @@ async function administration() {
   await button('Submit').click();
   await confirm('Run');
   await see(text(`POST ${url}`));
-  await open('cluster/queues');
+  await open('queues');
   await see(text('circuit open'));
   await button('Close circuits: hooks').click();
   await confirm('Resume');
@@ -668,7 +668,7 @@ async function everyoneCanRead() {
   const { jobs } = JSON.parse(await chronos('job', 'list', '--schedule', 'backup', '-o', 'json'));
   const found = [];
   for (const path of [
-    '',
+    'schedules',
     'schedules/backup',
     `jobs/${jobs[0].id}`,
     'jobs',
@@ -815,7 +815,7 @@ async function hostileInputs() {
   const forms = [
     ['new'],
     ['submit'],
-    [''],
+    ['schedules'],
     ['jobs'],
     ['timeline'],
     ['cluster/audit'],
@@ -871,7 +871,7 @@ async function onlyLooks() {
   const admin = (await chronos('auth', 'enable')).trim();
   process.env.CHRONOS_TOKEN = admin;
   const viewer = (await chronos('token', 'create', 'eve', '--role', 'viewer')).trim();
-  await open('');
+  await open('schedules');
   await page.reload();
   await see(heading('Log in'));
   assert.deepEqual(await findings('login'), []);

@@ -1,7 +1,7 @@
 /* A timed pause that meets a longer one.
  *
  * Goal: the longer pause stays, the page names it, and there is no button that would undo it. Method: Chromium against the node at
- * CHRONOS_ADDRESS, which has edition 2. Another user pauses the object while the dialog is open. Usage:
+ * CHRONOS_ADDRESS. Another user pauses the object while the dialog is open. Usage:
  * tests/system/api/test_pages.py. */
 import assert from 'node:assert/strict';
 import { api } from './browser.js';

@@ -63,7 +63,7 @@ async function figures() {
 
 async function failingTask() {
   await run('mail', 'send', 40, 'FAILED');
-  await open('');
+  await open('schedules');
   await page.reload();
   const banner = page.getByRole('status').filter({ hasText: 'Queue warning' });
   await see(banner.getByText(/Task send in queue mail: failing since .* its last 40 attempts have failed/));

@@ -34,7 +34,7 @@ async function rollBack() {
 }
 
 async function conflict() {
-  await open('');
+  await open('schedules');
   await open(`schedules/${name}`);
   await revision(2).locator('summary').click();
   await askToRollBack(2);

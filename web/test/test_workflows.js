@@ -120,7 +120,7 @@ async function keyboard() {
 
 async function findFailure() {
   const run = await newest('nightly');
-  await open('?queue=search');
+  await open('schedules?queue=search');
   const row = page.locator('tbody tr').first();
   await see(row.getByText('exit code 3 in step verify'));
   assert.match(await row.innerText(), /6 steps: dump, verify/);
@@ -235,7 +235,7 @@ async function cancel() {
     await api('TriggerSchedule', { name: 'slow', ignore_overlap: true });
     await api('CancelRun', { id: (await newest('slow')).id });
   }
-  await open('?state=warning');
+  await open('schedules?state=warning');
   await see(text(/^No run has succeeded for several ticks/));
   await see(text('no success yet'));
 }
@@ -270,7 +270,7 @@ async function formerJob() {
   await save();
   await see(button('Run now'));
   await see(node('step1', 'echo single'));
-  await open('');
+  await open('schedules');
   await link('last run of grown').click();
   await see(output.getByText('single'));
 }
@@ -403,7 +403,7 @@ async function yamlLosesNothing() {
   assert.deepEqual({ ...(await specOf('awkward-copy')), name: 'awkward' }, await specOf('awkward'));
   const file = join(directory, 'workflow.yaml');
   writeFileSync(file, source);
-  assert.match(await chronos('schedule', 'apply', '-f', file, '--dry-run'), /1 unchanged/);
+  assert.match(await chronos('schedule', 'apply', '-f', file, '--source', 'copies', '--dry-run'), /1 unchanged/);
 }
 
 /* Acts as an application worker, and waits for a task. */

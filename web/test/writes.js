@@ -190,15 +190,16 @@ async function ofJobs() {
   await twice('acts RetryJobs', press('Run again', 'Run'), 'Created job');
   assert.equal((await jobs({ queue: 'one' })).length, 2);
 
-  const bulk = async (site, verb, id, result) => {
+  const bulk = async (site, verb, id, result, meanwhile) => {
     await visit(`jobs?queue=${verb}`);
     await page.getByLabel(`Select ${id}`).check();
+    await meanwhile?.();
     await twice(site, press(verb, `${verb} 1 job`), result);
   };
   await bulk('jobs CancelJobList', 'Cancel', await submit({ ...later, queue: 'Cancel' }), '1 job cancelled');
-  await page.route('**/v1/CancelJobList', (route) => route.fulfill({ status: 404, json: { code: 'NOT_FOUND' } })); // an older node
-  await bulk('jobs CancelJob', 'Cancel', await submit({ ...later, queue: 'Cancel' }), '1 job cancelled');
-  await page.unroute('**/v1/CancelJobList');
+  // CancelJobList omits a job that another user has cancelled in the meantime.
+  const job_id = await submit({ ...later, queue: 'Cancel' });
+  await bulk('jobs CancelJob', 'Cancel', job_id, '1 job cancelled', () => api('CancelJob', { job_id }));
   for (const [verb, method, done] of [
     ['Retry', 'RetryJobs', 'retried'],
     ['Dismiss', 'DismissJobs', 'dismissed'],

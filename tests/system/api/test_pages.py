@@ -2,25 +2,30 @@
 """The dashboard as people use it: web/test/test_pages.js in a browser, against a real node.
 
 The other scripts in web/test cover workflows, batches, problems, queues, failures, incidents, edits, buttons, pauses,
-approvals, health and Firefox, each on its own node.
+approvals, health, a held upgrade and Firefox, each on its own node.
 
 The test is skipped without a browser, or without the npm packages of web/package.json.
 """
+import json
 import os
 import shutil
 import subprocess
 
-from tests.system.lib import checks, processes
+from tests.system.lib import checks, golden, processes
 from tests.system.lib.cluster import BIN, ROOT, Cluster
 
 
-def run_script(c, name, browser="chromium", flags=()):
-    world = Cluster(1, flags=["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1", *flags],
-                    start=False)
-    world.start()
+def run_script(c, name, browser="chromium"):
+    world = Cluster(1, flags=["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1"])
+    run_against(c, world, name, browser)
+
+
+def run_against(c: checks.Checks, world: Cluster, name: str, browser: str = "chromium") -> None:
+    token = {"CHRONOS_TOKEN": world.token} if world.token else {}
     status, out, err = processes.run(
         ["node", str(ROOT / "web/test" / name)], seconds=600,
-        env={**os.environ, "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": world.addresses, "DASHBOARD_BROWSER": browser})
+        env={**os.environ, "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": world.addresses, "DASHBOARD_BROWSER": browser,
+             **token})
     print(out, err)
     if status != 0:
         world.print_logs()
@@ -76,7 +81,7 @@ def test_buttons(c):
 
 
 def test_pauses(c: checks.Checks) -> None:
-    run_script(c, "test_pauses.js", flags=("--edition", "2"))
+    run_script(c, "test_pauses.js")
 
 
 def test_checkpoints(c: checks.Checks) -> None:
@@ -89,6 +94,17 @@ def test_approvals(c: checks.Checks) -> None:
 
 def test_health(c: checks.Checks) -> None:
     run_script(c, "test_health.js")
+
+
+def test_upgrade(c: checks.Checks) -> None:
+    stored = ROOT / "tests/golden/node/0.8.0"
+    files = json.loads((stored / "expected.json").read_text(encoding="utf-8"))["nodes"][0]
+    world = Cluster(1, flags=["--cluster.hold_level", "8"], name="golden", start=False, workers=False)
+    world.token = files["token"]
+    os.makedirs(world.nodes[0].data_dir, mode=0o700)
+    golden.unpack(stored / files["file"], world.nodes[0].data_dir)
+    world.start()
+    run_against(c, world, "test_upgrade.js")
 
 
 def test_firefox(c):
@@ -105,7 +121,7 @@ def main():
         checks.skip_script("Chromium is not installed")
     checks.run(test_pages, test_workflows, test_batches, test_revisions, test_params,
                test_diagnosis, test_queues, test_failures, test_on_call, test_incident, test_edits, test_buttons,
-               test_pauses, test_checkpoints, test_approvals, test_health, test_firefox)
+               test_pauses, test_checkpoints, test_approvals, test_health, test_upgrade, test_firefox)
 
 
 if __name__ == "__main__":

@@ -251,8 +251,7 @@ function actionText({ method, detail }: AuditEntry): string {
   return detail ? `${label} (${detail})` : label;
 }
 
-/* A node before release 0.6.0 omits the values. */
-const valuesOf = ({ values = [] }: Partial<AuditEntry>): string => values.map((value) => plain(value)).join('\n');
+const valuesOf = ({ values }: AuditEntry): string => values.map((value) => plain(value)).join('\n');
 
 export function AuditTable({ title, entries }: { title: string; entries: AuditEntry[] }) {
   return (

@@ -1,7 +1,7 @@
 /* Calls the JSON API of the node that served the page. If authentication is on, a session cookie that scripts cannot read
  * identifies the user. All URLs are relative to the page, so that a proxy can serve it under any path. */
 import { signal } from '../ui/signal';
-import { access, keyedMethods, methodLabels } from '../../generated/forms';
+import { access, keyedMethods, methodLabels, methodLevels } from '../../generated/forms';
 import { parseResponse } from './json';
 import type { Caller, ExtraRight, LogPart, Methods } from './types';
 import { freshKey, hashOf, record, unconfirmed } from './unconfirmed';
@@ -218,8 +218,8 @@ export function isScoped(): boolean {
  * buttons: the node checks every call. For particular objects, see rights.ts. */
 export function may(method: keyof Methods): boolean {
   const c = caller.value;
-  const [role, scope, level, right] = access[method] ?? ['admin', 'cluster', 1];
-  if (level > featureLevel.value) return false;
+  const [role, scope, right] = access[method] ?? ['admin', 'cluster'];
+  if ((methodLevels[method] ?? 0) > featureLevel.value) return false;
   if (!c?.token) return c?.closed === false;
   // A token that is limited only to schedules has no queue, and therefore no calendar or secret either.
   const needsQueue = ['submit', 'queue', 'calendar', 'secret'].includes(scope);
@@ -232,10 +232,6 @@ export function hasRight(right: ExtraRight): boolean {
   const token = caller.value?.token;
   return !token || token.role === 'ROLE_ADMIN' || token.rights.includes(right);
 }
-
-/* The feature levels of features that have no method of their own. */
-const levels = { workflows: 4, failureGroups: 5, waitReasons: 6, approvals: 8, lostTicks: 8, excludedTask: 9 };
-export const supports = (feature: keyof typeof levels): boolean => featureLevel.value >= levels[feature];
 
 /* ---- output ----------------------------------------------------------------------------------- */
 

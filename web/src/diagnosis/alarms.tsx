@@ -17,13 +17,10 @@ import { Message } from '../ui/message';
  * whatever its severity. */
 export const isStall = ({ name }: { name: string }): boolean => /^(commit|disk|replication|worker)_stalled$/.test(name);
 
-/* Returns the stalls, the other critical alarms and then the rest. A node before release 0.5.0 sends only texts, which are shown as
- * they are. */
-export function alarmsOf({ active_alarms, alarms = [] }: Partial<ClusterStatus>): Alarm[] {
+/* Returns the stalls, the other critical alarms and then the rest. */
+export function alarmsOf({ active_alarms }: ClusterStatus): Alarm[] {
   const rank = (alarm: Alarm): number => 2 * Number(!isStall(alarm)) + Number(alarm.severity !== 'SEVERITY_CRITICAL');
-  if (active_alarms?.length) return [...active_alarms].sort((a, b) => rank(a) - rank(b));
-  const subject = { kind: '', id: '', attempt: 0, queue: '' };
-  return alarms.map((cause) => ({ name: '', severity: 'SEVERITY_WARNING', subject, node_id: 0, cause, related: [], actions: [] }));
+  return [...active_alarms].sort((a, b) => rank(a) - rank(b));
 }
 
 /* Returns the causes of the verdict that are not alarms or schedules, except the two that have their own texts and actions. */
@@ -31,7 +28,6 @@ const otherCauses = ({ verdict }: ClusterStatus): VerdictCause[] =>
   verdict?.causes.filter((c) => c.source === 'VERDICT_SOURCE_CLUSTER' && c.name !== 'no_leader' && c.name !== 'work_paused') ?? [];
 
 function alarmText({ subject, cause }: Alarm): string {
-  if (!subject.kind) return cause;
   const place = subject.queue ? ` in queue ${subject.queue}` : '';
   return capitalized(subject.id ? `${subject.kind} ${subject.id}${place}: ${cause}` : cause);
 }

@@ -1,14 +1,11 @@
 /* Shows the node's explanation of a job or schedule: the main fact, the suggested actions, and the details. */
 import type { ComponentChildren } from 'preact';
 import { objectLink, Related, Suggestions } from './suggestions';
-import type { ExplainResponse, Severity, Situation } from '../api/types';
+import type { ExplainResponse, Severity } from '../api/types';
 import { Message } from '../ui/message';
 
 export const severityStyle = (severity: Severity): string =>
   severity === 'SEVERITY_CRITICAL' ? 'bad' : severity === 'SEVERITY_WARNING' ? 'warn' : '';
-
-/* Behind a load balancer during an upgrade, a response may come from a node before release 0.5.0, which omits the situation. */
-export const situationOf = (why: Partial<ExplainResponse>): Situation => why.situation ?? 'SITUATION_UNSPECIFIED';
 
 interface Props {
   of: ExplainResponse;
@@ -19,12 +16,6 @@ interface Props {
 }
 
 export function Explanation({ of, lead, children, isFolded = false, reload }: Props) {
-  if (situationOf(of) === 'SITUATION_UNSPECIFIED')
-    return (
-      <section class="why" aria-label="Explanation">
-        <Message text={of.text} />
-      </section>
-    );
   const lines = lead ? [of.headline, ...of.details] : of.details;
   const details = (
     <>

@@ -2,7 +2,7 @@
 import { outputTail } from '../ui/ansi';
 import { call } from '../api/api';
 import { runLink } from '../ui/bars';
-import { Explanation, situationOf } from './explanation';
+import { Explanation } from './explanation';
 import { useLoad } from '../api/load';
 import type { ExplainResponse, RunOutcome, Schedule, SuggestedAction } from '../api/types';
 import { link, queryOf } from '../ui/route';
@@ -58,7 +58,7 @@ const controls = /_(RETRY_JOB|RERUN_WORKFLOW|RESUME_SCHEDULE)$/;
 export function ScheduleProblem({ s, why: all, reload }: { s: Schedule; why: ExplainResponse; reload: () => void }) {
   const isOffered = ({ kind }: SuggestedAction): boolean =>
     kind === 'ACTION_KIND_RAISE_WORKER_LIMIT' ? mayEdit(s.spec) : mayControl(s.spec) || !controls.test(kind);
-  const why = situationOf(all) === 'SITUATION_UNSPECIFIED' ? all : { ...all, actions: all.actions.filter(isOffered) };
+  const why = { ...all, actions: all.actions.filter(isOffered) };
   const run = s.last_run;
   if (s.open_failures > 0) {
     // The first of these actions refers to the newest open failure.

@@ -21,7 +21,7 @@ import {
   textsOf,
 } from '../forms/fields';
 import type { ScheduleSpec } from '../api/types';
-import { stepsOf, upstreamOf } from '../ui/words';
+import { upstreamOf } from '../ui/words';
 
 export const idsIn = (text = ''): string[] => text.split(' ').filter(Boolean);
 export const stepIds = (texts: Texts): string[] => idsIn(texts['steps']);
@@ -58,9 +58,9 @@ export function stepTexts(steps: { texts: Texts; after: string[]; source: string
   return texts;
 }
 
-/* The placeholder job of a workflow is omitted. */
-export function textsOfSpec(spec: ScheduleSpec, ids?: string[]): Texts {
-  const steps = stepsOf(spec).map((step) => ({ texts: textsOf(ofStep, step), after: step.after, source: step.for_each }));
+/* The placeholder job of a workflow is omitted. A definition from the form lacks the fields that are empty. */
+export function textsOfSpec(spec: Partial<ScheduleSpec>, ids?: string[]): Texts {
+  const steps = (spec.steps ?? []).map((step) => ({ texts: textsOf(ofStep, step), after: step.after, source: step.for_each }));
   return steps.length > 0 ? { ...textsOf(ofWorkflow, spec), ...stepTexts(steps, ids) } : textsOf(ofSchedule, spec);
 }
 

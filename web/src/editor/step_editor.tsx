@@ -6,7 +6,6 @@ import { type FormState, Inputs, newJob, Problem, Sections } from '../forms/form
 import { StepGraph } from '../workflows/step_graph';
 import { ask, State, tell } from '../ui/ui';
 import { countText, plain, ruleText, upstreamOf } from '../ui/words';
-import { supports } from '../api/api';
 
 interface Props {
   texts: Texts;
@@ -123,7 +122,7 @@ export function StepEditor({ texts, errors, rejected, edit }: Props) {
       </button>
     </div>
   );
-  if (!id) return supports('workflows') ? mode : null;
+  if (!id) return mode;
 
   const form: FormState = {
     texts: partOf(texts, id),

@@ -19,7 +19,7 @@ export interface Field {
   submitOnly: boolean;
   payload: string; // if set, the field applies only to this kind of job
   notFor: string[]; // the field does not apply to these kinds of job
-  level: number; // the field needs this feature level
+  level: number; // the field needs this feature level; 0 if every working cluster has it
   label?: string; // overrides the label that labelOf derives
 }
 
@@ -66,7 +66,6 @@ const params: Field = {
   path: ['params'],
   kind: 'PARAMS',
   label: 'Parameters',
-  level: 5,
   help: 'One per line: its name, and KEY=VALUE for description, type, required, default, choices, min, max, max_bytes or chars.',
 };
 export const ofWorkflow = [name, ...scheduleFields.filter((f) => f.key !== 'name'), params];
@@ -86,7 +85,6 @@ export const ofStep: Field[] = [
     key: 'run_if_cancelled',
     path: ['run_if_cancelled'],
     kind: 'BOOL',
-    level: 5,
     help: 'The step also runs after the run was cancelled. It requires the rule all_done or any_failed.',
   },
   ...ofStepJob,

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from 'preact';
 import { useEffect, useId, useState } from 'preact/hooks';
 import { jobFields, payloads } from '../../generated/forms';
-import { featureLevel, hasRight, may, messageOf, supports } from '../api/api';
+import { featureLevel, hasRight, may, messageOf } from '../api/api';
 import { allowsKind } from '../api/rights';
 import { Message } from '../ui/message';
 import {
@@ -55,7 +55,7 @@ const syntax: Texts = {
 /* Returns true if the token and the feature level allow a job type. */
 function isAvailable(payload: string): boolean {
   if (payload === 'batch') return may('CloseBatch');
-  if (payload === 'approval') return supports('approvals');
+  if (payload === 'approval') return true;
   if (jobFields.some((f) => f.key === payload && f.level > featureLevel.value)) return false;
   if (payload === 'task' || payload === 'http') return allowsKind(payload);
   return (allowsKind('command') || allowsKind('container')) && (payload !== 'shell' || hasRight('EXTRA_RIGHT_SHELL'));

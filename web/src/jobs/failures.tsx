@@ -1,6 +1,6 @@
 /* The open failures or the retrying jobs, grouped by cause. An action applies to a whole group. */
 import { useLayoutEffect, useState } from 'preact/hooks';
-import { call, may, REST_ONLY, supports, unconfirmedRest, UnknownOutcome } from '../api/api';
+import { call, may, REST_ONLY, unconfirmedRest, UnknownOutcome } from '../api/api';
 import { useLoad } from '../api/load';
 import type { FailureFilter, FailureGroup, Input, Job, WaitReason } from '../api/types';
 import { runWaiting } from '../ui/acts';
@@ -360,7 +360,7 @@ export function Failures({ isRetrying }: { isRetrying: boolean }) {
       </Heading>
       <nav class="tabs" aria-label="Kinds of failure">
         {tab('failures', 'Failed')}
-        {supports('waitReasons') && tab('retries', 'Retrying')}
+        {tab('retries', 'Retrying')}
       </nav>
       <Form filter={filter} />
       <Shown of={{ data: partial[key], ...loaded }}>

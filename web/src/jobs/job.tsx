@@ -5,7 +5,7 @@ import { cancel, runAgain, runJobNow, runNow, submit, type OtherValues } from '.
 import { call, may } from '../api/api';
 import { closeBatch, Members, reopenBatch } from './batch';
 import { celeryId, rejectCopy, splitInput } from './celery';
-import { Explanation, situationOf } from '../diagnosis/explanation';
+import { Explanation } from '../diagnosis/explanation';
 import { jsonText } from '../api/json';
 import { useLoad } from '../api/load';
 import { OtherValuesDialog } from '../schedules/other_values';
@@ -413,7 +413,7 @@ function Buttons({ job, reload }: { job: Job; reload: () => void }) {
 
 /* Shows the node's explanation, unless the state line and the details of the job already contain its facts. */
 function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () => void }) {
-  const situation = situationOf(why);
+  const { situation } = why;
   if (situation === 'SITUATION_FAILED')
     return errorText(job) ? (
       <section class="why bad lines" aria-label="Explanation">
@@ -426,8 +426,7 @@ function Why({ job, why, reload }: { job: Job; why: ExplainResponse; reload: () 
     return null;
   // The heading of the page already has these buttons.
   const inHeading = job.batch ? /_BATCH$|_CANCEL_JOB$/ : /_RUN_JOB_NOW$/;
-  const actions = situation === 'SITUATION_UNSPECIFIED' ? [] : why.actions;
-  const others = actions.filter(
+  const others = why.actions.filter(
     ({ kind, target }) => target?.id !== job.id || !(inHeading.test(kind) || (kind === 'ACTION_KIND_RETRY_JOB' && !mayRetry(job))),
   );
   return <Explanation of={{ ...why, actions: others }} isFolded={Boolean(job.batch) && !blocks} reload={reload} />;

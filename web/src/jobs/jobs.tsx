@@ -1,6 +1,6 @@
 /* Jobs, newest first, by state and by what stands in their command or name. */
 import { useMemo, useRef } from 'preact/hooks';
-import { ApiError, call, mapLimited, may, supports } from '../api/api';
+import { ApiError, call, mapLimited, may } from '../api/api';
 import { type BulkAction, BulkBar, Check, type Selection, useSelection } from '../ui/bulk';
 import { checkCancel, CONTROL_TASK, isSettled, splitInput } from './celery';
 import { countOf, loadQueues, unfinished } from './counts';
@@ -46,8 +46,6 @@ const stateOptions = states.flatMap((state): [string, string][] => [
 ]);
 
 const isWaitReason = (state: string): state is WaitReason => state.startsWith('WAIT_REASON_');
-
-const isOffered = (state: string): boolean => supports('waitReasons') || !isWaitReason(state);
 
 const times: [string, string][] = [
   ['1h', 'Last hour'],
@@ -98,13 +96,12 @@ async function findJobs(f: Filter, at: number, rows: number, token: string): Pro
     labels: pairsOf('label', f.label),
     created_after_ms: period ? at - period : instantOf(f.from),
     created_before_ms: instantOf(f.until),
-    // An older node rejects these fields, even if they are empty.
-    ...(f.error && { error_contains: f.error }),
-    ...(f.input && { input_matches: f.input }),
-    ...(f.cause && { cause: f.cause }),
-    ...(isWaitReason(f.state) && { waiting: [f.state] }),
-    ...(f.by && { submitted_by: f.by }),
-    ...(f.param && { params: pairsOf('parameter', f.param) }),
+    error_contains: f.error,
+    input_matches: f.input,
+    cause: f.cause,
+    waiting: isWaitReason(f.state) ? [f.state] : [],
+    submitted_by: f.by,
+    params: pairsOf('parameter', f.param),
   };
   const isOnHost = (job: Job): boolean => !f.host || workers.includes(job.worker_id);
   const named = isJobId(f.find) && !token ? (await findById(f.find, request)).filter(isOnHost) : [];
@@ -128,12 +125,7 @@ const ROUNDS_MAX = 3;
 type Folded = Found<Job> & { frequent: string[]; hidesCommands?: boolean };
 
 async function listWithout(frequent: string[], page_token = ''): Promise<Folded> {
-  const page = await call('ListJobs', {
-    page_size: ROWS,
-    page_token,
-    ...(frequent.length > 0 && { exclude_schedules: frequent }),
-    ...(supports('excludedTask') && { exclude_task: CONTROL_TASK }),
-  });
+  const page = await call('ListJobs', { page_size: ROWS, page_token, exclude_schedules: frequent, exclude_task: CONTROL_TASK });
   return { items: page.jobs, next: page.next_page_token, frequent };
 }
 
@@ -144,18 +136,13 @@ async function firstPage(): Promise<Folded> {
     const names = page.items.map((job) => job.schedule).filter(Boolean);
     const found = [...new Set(names)].filter((name) => names.filter((other) => other === name).length > FREQUENT_ROWS);
     if (found.length === 0) break;
-    try {
-      page = await listWithout([...page.frequent, ...found]);
-    } catch (e) {
-      if (e instanceof ApiError && e.status === 400) break; // A node before release 0.5.0 rejects the filter.
-      throw e;
-    }
+    page = await listWithout([...page.frequent, ...found]);
   }
   const kept = await mapLimited(
     page.frequent,
     async (schedule) => (await call('ListJobs', { schedule, page_size: KEPT_ROWS })).jobs,
   );
-  const hidesCommands = supports('excludedTask') && (await call('ListJobs', { task: CONTROL_TASK, page_size: 1 })).jobs.length > 0;
+  const hidesCommands = (await call('ListJobs', { task: CONTROL_TASK, page_size: 1 })).jobs.length > 0;
   return { ...page, hidesCommands, items: [...page.items, ...kept.flat()].sort((a, b) => (a.id < b.id ? 1 : -1)) };
 }
 
@@ -206,9 +193,8 @@ function Kinds({ filter: { state, queue, task, ...others } }: { filter: Filter }
   return (
     <nav class="tabs" aria-label="Kinds of job">
       {tab('All', '')}
-      {unfinished.map(
-        ([label, value, count]) =>
-          isOffered(value) && tab(label, value, queues?.length && !hasOthers ? countOf(queues, count, queue, task) : undefined),
+      {unfinished.map(([label, value, count]) =>
+        tab(label, value, queues?.length && !hasOthers ? countOf(queues, count, queue, task) : undefined),
       )}
     </nav>
   );
@@ -219,10 +205,9 @@ async function cancelAll(ids: string[]): Promise<string[]> {
   const failures: string[] = [];
   for (let end = ids.length; end > 0; end -= 1000) {
     const job_ids = ids.slice(Math.max(end - 1000, 0), end).reverse();
-    const res = await call('CancelJobList', { job_ids }).catch((e: unknown) => {
-      if (!(e instanceof ApiError && e.status === 404)) throw e; // An older node lacks the method.
-    });
-    const done = new Set(res ? [...res.pending_job_ids, ...res.running_job_ids] : []);
+    const res = await call('CancelJobList', { job_ids });
+    const done = new Set([...res.pending_job_ids, ...res.running_job_ids]);
+    // The response does not say why it omits a job.
     for (const job_id of job_ids.filter((id) => !done.has(id)))
       await call('CancelJob', { job_id }).catch((e: unknown) => {
         if (!(e instanceof ApiError)) throw e;
@@ -258,9 +243,9 @@ const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })
     applies: (job) => mayRetry(job) && !job.dismissed && !isSettled(job),
     batch: 500,
     run: async (job_ids, warnings) => {
-      const { results, ...rest } = await call('RetryJobs', { job_ids });
-      for (const warning of (rest as Partial<typeof rest>).warnings ?? []) warnings.add(warning); // Release 0.8.0 omits the field.
-      return results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : []));
+      const res = await call('RetryJobs', { job_ids });
+      for (const warning of res.warnings) warnings.add(warning);
+      return res.results.flatMap((r, i) => (r.code ? [`${job_ids[i] ?? ''}: ${r.message}`] : []));
     },
   },
   {
@@ -354,16 +339,12 @@ export function Jobs() {
     <>
       <Heading title="Jobs">
         <div class="acts">
-          {supports('failureGroups') && (
-            <a class="button" href="#/failures">
-              Failures by cause
-            </a>
-          )}
-          {supports('waitReasons') && (
-            <a class="button" href="#/retries">
-              Retries by cause
-            </a>
-          )}
+          <a class="button" href="#/failures">
+            Failures by cause
+          </a>
+          <a class="button" href="#/retries">
+            Retries by cause
+          </a>
           {may('SubmitJob') && (
             <a class="button main" href="#/submit">
               Submit a job
@@ -372,12 +353,7 @@ export function Jobs() {
         </div>
       </Heading>
       <Kinds filter={filter} />
-      <FilterForm
-        search="Command, name or input, or job id"
-        isForJobs
-        states={stateOptions.filter(([state]) => isOffered(state))}
-        times={times}
-      />
+      <FilterForm search="Command, name or input, or job id" isForJobs states={stateOptions} times={times} />
       <Shown of={loaded}>
         {({ items: jobs, next, frequent, hidesCommands }) => (
           <>

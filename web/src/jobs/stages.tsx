@@ -24,7 +24,7 @@ export function RunningStage({ job }: { job: Job }) {
 export function FinishedStages({ stages }: { stages: Stage[] }) {
   const [showsAll, setShowsAll] = useState(false);
   if (stages.length === 0) return null;
-  const hasDurations = stages.some((stage) => stage.duration_ms); // The SDKs of release 0.8.0 record none.
+  const hasDurations = stages.some((stage) => stage.duration_ms); // A worker need not record them.
   return (
     <section class="stages">
       <h2>Finished stages</h2>

@@ -6,7 +6,6 @@ import { alarmsOf, isStall } from '../diagnosis/alarms';
 import { lacksWorker, queueLacksWorker } from '../jobs/counts';
 import type { Groups } from '../jobs/failures';
 import type { Found } from '../ui/list';
-import { connectedWorkers } from '../ui/status';
 import { bySeverity, countText, labelOf, plain, type Tone } from '../ui/words';
 
 const NAMES_SHOWN = 3;
@@ -64,7 +63,8 @@ function areaOf({ name, subject }: Alarm): string {
 /* @work is undefined while it is unknown. @schedules is the text for the number of schedules. */
 export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: string): Area[] {
   const causes = s.verdict?.causes ?? [];
-  const isJudged = s.verdict && s.leader_id > 0; // Without a leader, the node judges only the disks.
+  // Without a leader, the node judges only the disks. During the alarm "upgrade", no part works.
+  const isJudged = s.leader_id > 0 && !s.active_alarms.some(({ name }) => name === 'upgrade');
   const ofSchedules = causes.filter((c) => c.source === 'VERDICT_SOURCE_SCHEDULES');
   const queues = work?.queues ?? [];
   const ofTasks = new Set(alarmsOf(s).flatMap(({ subject }) => (subject.kind === 'task' ? subject.queue : [])));
@@ -120,7 +120,7 @@ export function areasOf(s: ClusterStatus, work: Work | undefined, schedules: str
       note(queues.flatMap((q) => q.tasks).filter((a) => a.paused).length, 'task', ' paused'),
       note(queues.filter((q) => q.open_circuits > 0).length, 'queue', ' with an open circuit'),
     ]),
-    area('worker', 'Workers', '#/cluster', `${String(connectedWorkers(s))} connected`),
+    area('worker', 'Workers', '#/cluster', `${String(s.worker_counts?.connected ?? 0)} connected`),
     area('node', 'Nodes', '#/cluster', `${String(reachable)} of ${String(s.nodes.length)} reachable`),
   ];
 }

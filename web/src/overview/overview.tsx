@@ -1,12 +1,12 @@
 /* The first page. It shows the node's verdict on the user's scope with its causes, and the recent and upcoming work. */
 import type { ComponentChildren } from 'preact';
 import { type Area, areasOf, toneOf, type Work } from './areas';
-import { call, may, supports } from '../api/api';
+import { call, may } from '../api/api';
 import { useLoad } from '../api/load';
-import type { ApprovalStatus, ClusterStatus, Schedule } from '../api/types';
+import type { ApprovalStatus, ClusterStatus, Schedule, Verdict } from '../api/types';
 import { alarmItems, alarmsOf, inOrder, type ProblemItem } from '../diagnosis/alarms';
 import { countOf, loadQueues, unfinished } from '../jobs/counts';
-import { type Groups, loadGroups, membersLink, RETRYING, runRetries } from '../jobs/failures';
+import { loadGroups, membersLink, RETRYING, runRetries } from '../jobs/failures';
 import { Charts, numberText } from '../queues/charts';
 import { listUnwell, useScheduleCount, Why } from '../schedules/schedules';
 import { scan } from '../ui/list';
@@ -14,7 +14,6 @@ import { link, stepLink } from '../ui/route';
 import { loadSummary } from '../ui/status';
 import { Act, Command, CRON_ENABLE, Heading, Shape, Shown, State, Time, Trouble } from '../ui/ui';
 import { bySeverity, countText, now, plain, scheduleState, shorten, type Tone } from '../ui/words';
-import { warningsOf } from '../workflows/approval';
 import { listApprovals } from '../workflows/approvals';
 
 const REFRESH_MS = 5000;
@@ -29,21 +28,19 @@ async function loadUpcoming(): Promise<Schedule[]> {
 }
 
 async function loadWork(): Promise<Work> {
-  const none: Groups = { groups: [], total: 0, isComplete: false, isExact: true };
   const [unwell, upcoming, queues, failed, retrying, approvals] = await Promise.all([
     listUnwell(),
     loadUpcoming(),
     loadQueues(),
-    supports('failureGroups') ? loadGroups({}) : none,
-    supports('waitReasons') ? loadGroups({ state: RETRYING }) : none,
-    supports('approvals') ? listApprovals(ROWS) : { items: [], next: '' },
+    loadGroups({}),
+    loadGroups({ state: RETRYING }),
+    listApprovals(ROWS),
   ]);
   return { unwell, upcoming, queues, failed, retrying, approvals };
 }
 
 /* Describes the node's verdict, which `chronos check` also reports. The notes affect only the wording. */
-function verdictOf(areas: Area[], { verdict }: ClusterStatus): [string, Tone] {
-  if (!verdict) return ['This node is too old to report a verdict', 'quiet'];
+function verdictOf(areas: Area[], verdict: Verdict): [string, Tone] {
   const tone = toneOf(verdict.severity);
   const problems = areas.flatMap((area) => area.problems); // These precede their alarm if the verdict is OK.
   const notes = [...problems, ...areas.flatMap((area) => area.notes)];
@@ -113,9 +110,7 @@ function Causes({ work: { failed, retrying }, reload }: { work: Work; reload: ()
       title="Largest causes of failure"
       href={failed.total === 0 && retrying.total > 0 ? '#/retries' : '#/failures'}
       more="All causes"
-      empty={
-        retrying.isComplete ? 'No job has an open failure or is retrying.' : 'The causes are complete once all nodes are upgraded.'
-      }
+      empty={`No ${failed.isComplete && retrying.isComplete ? '' : 'recent '}job has an open failure or is retrying.`}
       rows={rows}
     />
   );
@@ -131,7 +126,7 @@ const upcomingRow = ({ spec, in_words, next_run_ms }: Schedule) => (
   </li>
 );
 
-const approvalRow = ({ job_id, run_id, schedule, step, prompt, expires_at_ms, ...rest }: ApprovalStatus) => (
+const approvalRow = ({ job_id, run_id, schedule, step, prompt, expires_at_ms, warnings }: ApprovalStatus) => (
   <li key={job_id}>
     <div>
       <a href={stepLink(run_id, step)}>
@@ -142,7 +137,7 @@ const approvalRow = ({ job_id, run_id, schedule, step, prompt, expires_at_ms, ..
         {prompt && `: ${plain(shorten(prompt, 160))}`}
       </span>
     </div>
-    {warningsOf(rest).length > 0 && <State state={[countText(warningsOf(rest).length, 'warning'), 'warn']} />}
+    {warnings.length > 0 && <State state={[countText(warnings.length, 'warning'), 'warn']} />}
     <span>
       expires <Time ms={expires_at_ms} />
     </span>
@@ -249,14 +244,13 @@ const Activity = ({ work, reload }: { work: Work; reload: () => void }) => (
 
 export function Overview() {
   const cluster = useLoad('', loadSummary, REFRESH_MS);
-  const level = cluster.data?.feature_level;
   // The status is loaded separately, because it is also available without a quorum.
-  const loaded = useLoad(String(level), async () => (level === undefined ? undefined : loadWork()), REFRESH_MS);
+  const loaded = useLoad('', loadWork, REFRESH_MS);
   const [schedules, more] = useScheduleCount();
   const work = loaded.error ? undefined : loaded.data;
   const count = schedules === undefined ? '' : countText(schedules, 'schedule').replace(' ', `${more} `);
   const areas = cluster.data && areasOf(cluster.data, work, count);
-  const [verdict, tone] = cluster.data && areas && !cluster.error ? verdictOf(areas, cluster.data) : [];
+  const [verdict, tone] = cluster.data?.verdict && areas && !cluster.error ? verdictOf(areas, cluster.data.verdict) : [];
   const reload = (): void => {
     cluster.reload();
     loaded.reload();

@@ -23,15 +23,12 @@ function add(a: Interval, b: ActivityCounts & { backlog?: number }): Interval {
   };
 }
 
-/* A task has no samples, and a node of release 0.7.0 or earlier omits the field. */
-const samplesOf = ({ backlog = [] }: Partial<ActivityHistory>): number[] => backlog;
-
 /* Returns every interval of the period, with the sums over @histories. They must come from one response. */
 function intervalsOf(histories: [ActivityHistory, ...ActivityHistory[]]): Interval[] {
   const [{ start_ms, interval_ms, interval_count }] = histories;
   const zeros = { completed: 0, failed: 0, retried: 0, started: 0, wait_mean_ms: 0, wait_max_ms: 0 };
   const all = Array.from({ length: interval_count }, (_, i) => {
-    const samples = histories.map((h) => samplesOf(h)[i] ?? -1).filter((n) => n >= 0);
+    const samples = histories.map((h) => h.backlog[i] ?? -1).filter((n) => n >= 0);
     return { ...zeros, start_ms: start_ms + i * interval_ms, backlog: samples.length > 0 ? samples.reduce((a, b) => a + b) : -1 };
   });
   for (const counts of histories.flatMap((h) => h.intervals)) {
@@ -178,7 +175,7 @@ export function Charts({ activities }: { activities: Activity[] }) {
     <div class="charts">
       <Chart title="Throughput" series={finished} unit={`jobs ${unit}`} {...shared} />
       <Chart title="Failures" series={failures} unit={unit} {...shared} />
-      {[first, ...more].some((h) => samplesOf(h).length > 0) && (
+      {[first, ...more].some((h) => h.backlog.length > 0) && (
         <Chart title="Backlog" series={backlog} unit="queued jobs" {...shared} />
       )}
       <Chart title="Waiting time" series={waits} unit="of started jobs" note={queuedText(activities)} {...shared} />

@@ -1,7 +1,7 @@
 /* Reports the ticks that were lost to the pauses and drains which the user has ended, and runs them on request. */
 import { signal } from '../ui/signal';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { call, mapLimited, may, messageOf, supports } from '../api/api';
+import { call, mapLimited, may, messageOf } from '../api/api';
 import type { LostTicks, Stop } from '../api/types';
 import { Checkbox } from '../forms/form';
 import { scan } from '../ui/list';
@@ -116,7 +116,7 @@ function Report() {
         <Command text={commandOf(all[0].range) + (include_unrecorded ? ' --include-unrecorded' : '')} />
       )}
       <div class="acts">
-        {ticks > 0 && may('BackfillSchedule') && supports('lostTicks') && <Act label={label} kind="main" act={run} />}
+        {ticks > 0 && may('BackfillSchedule') && <Act label={label} kind="main" act={run} />}
         <Act label="Check again" act={reload} />
         <button type="button" onClick={() => (reports.value = [])}>
           Leave them skipped

@@ -28,10 +28,9 @@ export function Managed({ s }: { s: Schedule }) {
   return text ? <p class="why warn">{text}</p> : null;
 }
 
-/* Returns the definition of a copy, which the original's owner must not delete. A node of 0.5.0 or earlier does not report which
- * labels mark the owner, so the copy then starts without labels. */
+/* Returns the definition of a copy, which the original's owner must not delete. */
 export function copyOf({ spec, owner }: Schedule): ScheduleSpec {
-  const labels = Object.entries(spec.labels).filter(([key]) => owner && !owner.labels.includes(key));
+  const labels = Object.entries(spec.labels).filter(([key]) => !owner?.labels.includes(key));
   return { ...spec, name: `${spec.name}-copy`, source: '', labels: Object.fromEntries(labels) };
 }
 

@@ -53,7 +53,6 @@ import {
   ruleText,
   runResultText,
   scheduleState,
-  stepsOf,
   timeText,
   tookMs,
   zone,
@@ -452,7 +451,7 @@ function Definition({ s }: { s: Schedule }) {
         commandBlock(job)
       ) : (
         <div class="defined">
-          {stepsOf(s.spec).map((step) => (
+          {s.spec.steps.map((step) => (
             <details key={step.name} id={`step-${step.name}`}>
               <summary class="runs">
                 {step.name} <code class="quiet">{plain(oneLine(commandText(step.job)).slice(0, 200))}</code>

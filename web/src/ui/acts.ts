@@ -74,11 +74,9 @@ export async function trigger(title: string, spec: ScheduleSpec, initial: Record
   return '';
 }
 
-/* Pauses a schedule, and returns the node's warnings. Release 0.6.0 omits that field. */
-export async function pauseSchedule(request: Methods['PauseSchedule'][0]): Promise<string[]> {
-  const response: { warnings?: string[] } = await call('PauseSchedule', request);
-  return response.warnings ?? [];
-}
+/* Pauses a schedule, and returns the node's warnings. */
+export const pauseSchedule = async (request: Methods['PauseSchedule'][0]): Promise<string[]> =>
+  (await call('PauseSchedule', request)).warnings;
 
 export async function pause(name: string, after: () => void): Promise<void> {
   const question = {
@@ -104,8 +102,8 @@ export async function resume(name: string, after: () => void): Promise<void> {
 
 const WAITING_SHOWN = 20;
 
-/* Describes the jobs that wait for a job, and what its end means for them. A node of release 0.6.0 or earlier reports none. */
-function waitingText({ waiting_job_ids = [], waiting_job_count = 0, dependent_count = 0 }: Partial<ExplainResponse>): string {
+/* Describes the jobs that wait for a job, and what its end means for them. */
+function waitingText({ waiting_job_ids, waiting_job_count, dependent_count }: ExplainResponse): string {
   const line = (title: string, ids: string[], count: number): string => {
     const shown = ids.filter(isJobId).slice(0, WAITING_SHOWN); // A job outside the token's scope has no id.
     const more = count > shown.length ? `${shown.length > 0 ? ' and ' : ''}${countText(count - shown.length, 'unlisted job')}` : '';
@@ -197,8 +195,15 @@ function created(id: string, warnings: string[] = []): string {
 
 /* Submits a job without its start time, dependencies and batch, and returns its page. */
 export async function submit(spec: JobSpec): Promise<string> {
-  const now = { ...spec, run_at_ms: 0, delay_ms: 0, after: [], after_run: [], when: 'DEPENDENCY_RULE_ALL_SUCCESS' as const };
-  if (now.max_delay_ms) now.max_delay_ms = 0; // A node before release 0.5.0 rejects the field.
+  const now = {
+    ...spec,
+    run_at_ms: 0,
+    delay_ms: 0,
+    max_delay_ms: 0,
+    after: [],
+    after_run: [],
+    when: 'DEPENDENCY_RULE_ALL_SUCCESS' as const,
+  };
   // The old input must not replace a newer one.
   if (now.unique?.on_conflict === 'UNIQUE_CONFLICT_REPLACE') now.unique = { ...now.unique, on_conflict: 'UNIQUE_CONFLICT_REFUSE' };
   const { job_id } = await call('SubmitJob', { spec: { ...now, in_batch: undefined } });

@@ -14,10 +14,10 @@ function decode(part: string): string {
   }
 }
 
-/* The first page is the overview. "#/" remains the list of schedules, because links of earlier releases point there. */
+/* An address without a path is the overview. */
 function read(): Route {
-  const [path = '', query = ''] = (location.hash || '#/overview').replace(/^#\/?/, '').split('?', 2);
-  return { path: path.split('/').filter(Boolean).map(decode), query: new URLSearchParams(query) };
+  const [path = '', query = ''] = location.hash.replace(/^#\/?/, '').split('?', 2);
+  return { path: (path || 'overview').split('/').filter(Boolean).map(decode), query: new URLSearchParams(query) };
 }
 
 export const route = signal(read());

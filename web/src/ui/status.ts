@@ -1,7 +1,7 @@
 /* The cluster status, which every page needs for the alarm banner and for host names. */
 import { signal } from './signal';
 import { useEffect } from 'preact/hooks';
-import { ApiError, call, featureLevel, needsLogin } from '../api/api';
+import { call, featureLevel, needsLogin } from '../api/api';
 import { useLoad } from '../api/load';
 import type { ClusterStatus, JobSpec, ScheduleSpec } from '../api/types';
 import { jobsOf } from './words';
@@ -14,18 +14,8 @@ export const statusError = signal('');
 let loadedAt = 0;
 let workersAt = 0; // when the list of workers was last loaded
 
-/* Behind a load balancer, an older node may respond. Release 0.7.0 rejects omit_workers, and 0.6.0 also with_verdict. */
-async function request(withWorkers: boolean): Promise<ClusterStatus> {
-  try {
-    return await call('GetClusterStatus', withWorkers ? { with_verdict: true } : { with_verdict: true, omit_workers: true });
-  } catch (e) {
-    if (!(e instanceof ApiError && e.status === 400)) throw e;
-    return withWorkers ? call('GetClusterStatus', {}) : request(true);
-  }
-}
-
 async function load(withWorkers: boolean): Promise<ClusterStatus> {
-  const s = await request(withWorkers);
+  const s = await call('GetClusterStatus', { with_verdict: true, omit_workers: !withWorkers });
   loadedAt = Date.now();
   featureLevel.value = s.feature_level;
   if (s.workers.length >= (s.worker_counts?.total ?? 0) || withWorkers) workersAt = loadedAt;
@@ -37,9 +27,6 @@ export const loadStatus = (): Promise<ClusterStatus> => load(true);
 
 /* Loads the status for the overview, which only counts the workers. The list of workers may be empty or outdated. */
 export const loadSummary = (): Promise<ClusterStatus> => load(false);
-
-export const connectedWorkers = (s: ClusterStatus): number =>
-  s.worker_counts?.connected ?? s.workers.filter((w) => w.state === 'live' || w.state === 'draining').length;
 
 /* The verdict takes the node some work, so a status that a page has just loaded is not requested again. */
 const currentStatus = async (withWorkers: boolean): Promise<ClusterStatus> =>

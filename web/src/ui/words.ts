@@ -18,7 +18,6 @@ import type {
   RunOutcome,
   Schedule,
   ScheduleSpec,
-  Step,
   TickOutcome,
   WaitReason,
 } from '../api/types';
@@ -108,7 +107,7 @@ export const countText = (n: number, noun: string): string => `${n.toLocaleStrin
 
 const WARNINGS_SHOWN = 8;
 
-/* Joins the first warnings of a node as sentences, each after a space. An older node may omit the list. */
+/* Joins the first warnings of a node as sentences, each after a space. */
 export const warningsText = (warnings: string[] = []): string =>
   warnings
     .slice(0, WARNINGS_SHOWN)
@@ -207,8 +206,8 @@ export const liveState = (j: Job): [string, Tone] =>
         : awaitsApproval(j)
           ? approvalState('APPROVAL_STATE_OPEN')
           : (batchState(j) ?? waitState(j.wait_reason) ?? jobState(j.state));
-/* Returns the state of a pending job. A node before release 0.6.0 reports no reason. */
-export function waitState(reason: WaitReason = 'WAIT_REASON_UNSPECIFIED'): [string, Tone] | undefined {
+/* Returns the state of a pending job. */
+function waitState(reason: WaitReason): [string, Tone] | undefined {
   if (reason === 'WAIT_REASON_UNSPECIFIED') return undefined;
   return [capitalized(labelOf(waitReasonLabels, reason, 'pending')), reason === 'WAIT_REASON_RETRYING' ? 'warn' : 'quiet'];
 }
@@ -219,7 +218,7 @@ const DEFAULT_RETRIES = 2;
 /* Returns "attempt 2 of 4" for the next attempt of a pending job that has failed before, or ''. */
 export function nextAttemptText({ state, attempt, failures, extra_retries, spec }: Job): string {
   if (state !== 'JOB_STATE_PENDING' || !spec.retry || failures === 0) return '';
-  const left = (spec.retry.times || DEFAULT_RETRIES) + (extra_retries || 0) - failures + 1;
+  const left = (spec.retry.times || DEFAULT_RETRIES) + extra_retries - failures + 1;
   return `attempt ${String(attempt + 1)} of ${String(attempt + left)}`;
 }
 
@@ -307,9 +306,7 @@ export const runResultText = (r: RunOutcome): string =>
 
 /* ---- schedules ------------------------------------------------------------------------------- */
 
-/* Behind a load balancer during an upgrade, a definition may come from a node that predates steps. */
-export const stepsOf = (spec: Partial<ScheduleSpec>): Step[] => spec.steps ?? [];
-export const isWorkflow = (spec: ScheduleSpec): boolean => stepsOf(spec).length > 0;
+export const isWorkflow = (spec: ScheduleSpec): boolean => spec.steps.length > 0;
 /* Returns the upstream steps of a step in a definition, where the source of its items need not be listed in `after`. */
 export const upstreamOf = (after: string[], source = ''): string[] =>
   source && !after.includes(source) ? [...after, source] : after;

@@ -16,15 +16,12 @@ const REFRESH_MS = 5000;
 
 const isOpen = (a: ApprovalStatus): boolean => a.state === 'APPROVAL_STATE_OPEN';
 
-/* A node of release 0.8.0 omits the field. */
-export const warningsOf = ({ warnings = [] }: Partial<ApprovalStatus>): ApprovalStatus['warnings'] => warnings;
-
 function Warnings({ of }: { of: ApprovalStatus }) {
   return (
     <>
-      {warningsOf(of).length > 0 && (
+      {of.warnings.length > 0 && (
         <ul class="why warn" aria-label="Warnings">
-          {warningsOf(of).map(({ text, run_id }) => (
+          {of.warnings.map(({ text, run_id }) => (
             <li key={text}>
               {plain(withLocalTimes(capitalized(text)))}.{' '}
               {run_id && (
@@ -74,7 +71,7 @@ function DecisionDialog({ approval: a, isApproval, onClose }: Decision & { onClo
     tell(`You ${existing ? 'had already ' : ''}${done} step ${a.step} of ${a.schedule}.`, {
       link: { href: stepLink(a.run_id, a.step), text: 'View run' },
       // These have arisen since the dialog was last drawn.
-      warnings: warningsOf(approval).flatMap(({ text }) => (warningsOf(a).some((w) => w.text === text) ? [] : [text])),
+      warnings: approval.warnings.flatMap(({ text }) => (a.warnings.some((w) => w.text === text) ? [] : [text])),
     });
   };
   return (

@@ -1,6 +1,6 @@
 /* A run of a workflow: its approvals, its graph, its timeline, and the output of the selected step. */
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { ApiError, call, may, supports } from '../api/api';
+import { ApiError, call, may } from '../api/api';
 import { JobOutput, StateLine } from '../jobs/job';
 import { useLoad } from '../api/load';
 import { RerunDialog } from '../forms/rerun';
@@ -261,7 +261,7 @@ async function loadRun(id: string, known: string[]): Promise<{ run?: Run; approv
     // A workflow's recent runs can date from the time when it had a single job.
     if (e instanceof ApiError && e.status === 409 && !(await call('GetJob', { job_id: id })).job.step)
       location.replace(link('jobs', id));
-    const isHidden = e instanceof ApiError && (e.status === 403 || e.status === 404) && supports('approvals');
+    const isHidden = e instanceof ApiError && (e.status === 403 || e.status === 404);
     const approvals = isHidden ? await approvalsOfRun(id, known) : [];
     if (approvals.length === 0) throw e;
     return { approvals };
