@@ -178,5 +178,6 @@ void replica_alarms(struct replica *r, const struct alarm_sink *out) {
         list_member(r, config->members[i].id, &reporters, out);
     if (!raft_config_find(config, r->o.id)) /* it is joining or leaving */
         replica_own_alarms(r, out);
-    controllers_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
+    if (replica_is_working(r)) /* otherwise, queues and workers stand still for one known reason */
+        controllers_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
 }

@@ -535,10 +535,15 @@ static void leases_message(struct replica *r, uint64_t from,
 
 /* ---- status ---------------------------------------------------------------------------------- */
 
+/* Returns true if @w is known only from a backup, or from before an offline upgrade. */
+static bool is_awaited(const struct replica *r, const struct fsm_worker *w) {
+    return w->registered_index < fsm_begun_index(replica_fsm(r)) || !replica_is_working(r);
+}
+
 const char *leases_state(struct replica *r, const struct fsm_worker *w) {
     if (w->lost)
         return w->running > 0 ? "unreachable" : "lost";
-    if (w->registered_index < fsm_begun_index(replica_fsm(r)))
+    if (is_awaited(r, w))
         return "awaited";
     if (w->draining || fsm_worker_is_spent(w, 0) || (replica_is_leader(r) && leases_draining(r, w)))
         return "draining";
@@ -590,7 +595,7 @@ static bool describe_host(const struct fsm_worker *w, struct arena *a,
 }
 
 bool leases_is_alive(struct replica *r, const struct fsm_worker *w) {
-    return !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
+    return !w->lost && !is_awaited(r, w) &&
            (!replica_is_leader(r) || (leases_hold(r, w->id, w->incarnation) &&
                                       !leases_silent(r, w, (int64_t) (lease_ns(r) / NS_PER_MS))));
 }

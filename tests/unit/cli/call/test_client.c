@@ -440,8 +440,7 @@ static void test_release(void **state) {
     }
 }
 
-/* Goal: the exit code depends on the field that the node sends, whatever its message is. The
- * message counts only if the node is too old to send the field. */
+/* Goal: the exit code depends on the field that the node sends, whatever its message is. */
 static void test_failed_field(void **state) {
     struct client_error e;
     struct server s;
@@ -461,8 +460,7 @@ static void test_failed_field(void **state) {
     assert_int_equal(cli_job_fail("x", &e), EXIT_CODE_USAGE);
     assert_string_equal(cli_failed_field(&e, "spec.steps["), "12]");
     e.field[0] = '\0';
-    assert_int_equal(cli_job_fail("x", &e), EXIT_CODE_NOT_FOUND);
-    e = (struct client_error){.code = RPC_INVALID_ARGUMENT, .message = "job_id or name: is wrong"};
+    assert_int_equal(cli_job_fail("x", &e), EXIT_CODE_USAGE);
     assert_null(cli_failed_field(&e, "job_id"));
 }
 
