@@ -72,7 +72,7 @@ app.schedule("notes", "@every 5s", note.request(), overlap="allow", spec={"misse
 PYTHON
     on 1 "run() { systemd-run --quiet --working-directory /shared/app-$1 -E PYTHONPATH=/shared/$1 -E PYTHONDONTWRITEBYTECODE=1 \
             -E CHRONOS_ADDRESS=127.0.0.1:7400 -E CHRONOS_TLS_CA=/var/lib/chronos/pki/ca.crt \
-            -E CHRONOS_TOKEN_FILE=/var/lib/chronos/admin-token \"\$@\"; }
+            -E CHRONOS_TOKEN_FILE=/root/app-token \"\$@\"; }
         run --wait --pipe python3 -m chronos_tasks tasks:app --sync-schedules &&
             run --unit app-$1 -p KillMode=mixed python3 -m chronos_tasks tasks:app"
 }
@@ -101,6 +101,7 @@ ok "host 1 replaces cron with release $old" on 1 "$downgrade && "'
     chronos cron enable --yes && cp /root/entry /etc/cron.d/app'
 ok "a file without a source is applied" on 1 'chronos schedule apply /shared/schedules.yaml'
 ok "and its path owns the schedule" says 'server1:/shared/schedules.yaml' on 1 'chronos schedule get by-path'
+ok "the app gets a token" on 1 'chronos token create shop --role submitter --queue default --allow work >/root/app-token'
 ok "an app with plain names is deployed" deploy old
 ok "the host has edition 1" within 30 runs "$old" 1
 on 1 "cp $yaml /root/plain.yaml"

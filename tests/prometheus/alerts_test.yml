@@ -124,6 +124,7 @@ tests:
       - {series: 'chronos_nodes{job="c", state="down"}', values: *gap}
       - {series: 'chronos_schedule_broken_since_timestamp_seconds{job="c", schedule="x"}', values: *gap}
       - {series: 'chronos_schedule_late{job="c", schedule="x"}', values: *gap}
+      - {series: 'chronos_schedules_info{job="c", schedule="x", queue="q"}', values: *gap}
       - {series: 'chronos_schedule_missed_ticks{job="c", schedule="x"}', values: *gap}
       - {series: 'chronos_schedules_omitted{job="c"}', values: *gap}
       - {series: 'chronos_task_failing_since_timestamp_seconds{job="c", queue="q", task="t"}', values: *gap}

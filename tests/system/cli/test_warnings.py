@@ -55,12 +55,12 @@ def test_reversed_range(c: checks.Checks, w: Warnings) -> None:
 
 def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
     definition = "schedules:\n- {name: retired, cron: '@yearly', labels: {team: a}, paused: true, job: {noop: true}}\n"
-    w.warnings("schedule", "apply", "--source=test", "-", stdin=definition)
+    w.warnings("schedule", "apply", "--source=retired", "-", stdin=definition)
     for pause in (("schedule", "pause", "retired"), ("schedule", "pause", "--label", "team=a"),
                   ("schedule", "pause", "--all"),
                   ("queue", "pause", "mail"), ("queue", "pause", "mail", "--task", "send")):
         w.cli(*pause, "--reason", "under repair")
-        has(c, f"{pause}: an end for an indefinite pause", w.warnings(*pause, "--until", "2h"),
+        has(c, f"{pause}: an end for an indefinite pause", w.warnings(*pause, "--until", "2h", "--shorten"),
             "already paused until further notice", "under repair")
         has(c, "an earlier end", w.warnings(*pause, "--until", "1h"), "already paused until 2")
         lacks(c, "a later end", w.warnings(*pause, "--until", "3h"), "already paused")
@@ -72,10 +72,11 @@ def test_shorter_pause(c: checks.Checks, w: Warnings) -> None:
         w.cli(wider, "resume", *option)
     for options in (), ("--check",):
         has(c, "a file that pauses a schedule whose pause will end",
-            w.warnings("schedule", "apply", "--source=test", "-", *options,
-                       stdin=definition), "chronos schedule pause retired")
+            w.warnings("schedule", "apply", "--source=retired", "-", *options, stdin=definition),
+            "chronos schedule pause retired")
     lacks(c, "the advised command", w.warnings("schedule", "pause", "retired"), "paused")
-    lacks(c, "the file afterwards", w.warnings("schedule", "apply", "--source=test", "-", stdin=definition), "paused")
+    lacks(c, "the file afterwards", w.warnings("schedule", "apply", "--source=retired", "-", stdin=definition),
+          "paused")
 
 
 def test_retries(c: checks.Checks, w: Warnings) -> None:
@@ -121,7 +122,7 @@ def test_time_zone(c: checks.Checks, w: Warnings) -> None:
     def apply(extra: str) -> str:
         text = "schedules:\n" + "".join(f"- {{name: {name}, cron: '@daily', {extra}job: {{shell: 'true'}}}}\n"
                                         for name in ("file1", "file2"))
-        return w.warnings("schedule", "apply", "--source=test", "--dry-run", "-f", "-", zone="Asia/Tokyo", stdin=text)
+        return w.warnings("schedule", "apply", "--source=zones", "--dry-run", "-", zone="Asia/Tokyo", stdin=text)
 
     has(c, "a schedule without a zone, on a host that has one", create("zone1", "0 9 * * *"), "in UTC", "--tz")
     c.equal("no warning with a zone, on a host in UTC, or if the zone does not matter", [

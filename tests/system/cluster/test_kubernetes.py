@@ -36,12 +36,6 @@ OBJECTS = {o["kind"]: o for name in ("nodes", "workers") for o in
            yaml.safe_load_all((ROOT / f"packaging/kubernetes/{name}.yaml").read_text(encoding="utf-8"))}
 
 
-def documented_config_map(name: str) -> dict[str, str]:
-    """Returns the contents of a ConfigMap that the manual creates."""
-    page = (ROOT / "docs/operations/kubernetes.md").read_text(encoding="utf-8")
-    return dict(re.findall(r"--from-literal=(\w+)=(\S+)", page.split(f"create configmap {name} ")[1].split("\n")[0]))
-
-
 class Dns:
     """Answers queries for A records from self.records. Other names do not exist.
 
@@ -112,8 +106,6 @@ class Pod:
             text = re.sub(r"\$\((\w+)\)", lambda m: env.get(m[1], m[0]), text)
             return text.replace("/etc/chronos", f"{self.root}/etc/chronos")
 
-        for source in self.container["envFrom"]:
-            env.update(documented_config_map(source["configMapRef"]["name"]))
         for v in self.container["env"]:
             env[v["name"]] = expand(v["value"]) if "value" in v else fields[v["valueFrom"]["fieldRef"]["fieldPath"]]
         command = self.container.get("command", ["tini", "--", str(ROOT / "packaging/container/entrypoint.sh")])

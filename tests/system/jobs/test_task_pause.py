@@ -111,7 +111,7 @@ def test_pause(c: Checks, w: Teams) -> None:
     with worker(w, token) as app:
         passes_over(c, w, app, "the pause outlasts changes of the queue and a failover")
         # On a slow machine, the end can have passed when the request arrives.
-        checks.wait_for(lambda: w.attempt("queue", "pause", *SEND, "--until", "2s")[0] == 0, WAIT_S)
+        checks.wait_for(lambda: w.attempt("queue", "pause", *SEND, "--until", "2s", "--shorten")[0] == 0, WAIT_S)
         started = [app.finish("COMPLETED")["attempt"]["job_id"] for _ in range(4)]
         c.equal("the jobs start in order at the end of the pause", started, sorted(started))
     c.equal("the pause is gone", queue(w)["paused_tasks"], 0)

@@ -187,7 +187,8 @@ def test_stops(c: Checks, w: World) -> None:
     """test_lost_ticks.py checks the reports at the end of these stops."""
     w.buffering("stopped")
     w.says(c, "schedule pause stopped --drop-buffered", "2 buffered ticks dropped")
-    w.says(c, "schedule pause stopped --until 1h", "warning: .*pause", "chronos schedule lost .* stopped")
+    w.says(c, "schedule pause stopped --until 1h --shorten", "warning: .*pause",
+           "chronos schedule lost .* stopped")
     w.says(c, "schedule resume stopped", "stopped resumed")
     w.says(c, "cluster pause", "no jobs start and no schedules fire")
     w.says(c, "cluster resume", "has resumed")
@@ -228,7 +229,7 @@ def test_workers(c: Checks, _: World) -> None:
                            ("mail", "--queue", "mail"), ("app", "--task", "send")):
         w.cli("schedule", "create", name, "--cron", "@yearly", *options, *([] if name == "app" else ["--", "true"]))
     steps = [{"name": "a", "job": {"shell": "true", "host": "node2"}}, {"name": "b", "job": {"shell": "true"}}]
-    w.cli("schedule", "apply", "-f", "-",
+    w.cli("schedule", "apply", "--source=flow", "-",
           stdin=json.dumps({"schedules": [{"name": "flow", "cron": "@yearly", "steps": steps}]}).encode())
     w.says(c, "cluster remove 2", "2 schedules can no longer run.* node2 .*: flow, second;")
     c.require("its worker is forgotten",

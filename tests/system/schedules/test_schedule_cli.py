@@ -370,7 +370,7 @@ def test_apply(c, world):
             {"night": "unchanged", "day": "unchanged"})
     version = get(world, "night")["version"]
     code, out, err = world.cli("schedule", "export", "night", "day")
-    exported = str(directory / "g.yaml")
+    exported = str(pathlib.Path(temporary_directory(), "f.yaml"))
     pathlib.Path(exported).write_text(out, encoding="utf-8")
     c.check("export: applies as unchanged", apply(world, exported)[1] ==
             {"night": "unchanged", "day": "unchanged"} and get(world, "night")["version"] == version,
@@ -394,7 +394,6 @@ def test_apply(c, world):
             world.cli("schedule", "get", "other")[0] == 0, out)
     code, out, err = world.cli("schedule", "apply", "--source=test", "-f", path, "--prune")
     c.check("apply --prune keeps what no file defined", code == 0 and "0 to delete" in out, err)
-    world.cli("schedule", "delete", "other")
     bad = directory / "bad.yaml"
     bad.write_text(changed + "  - {name: x, cron: '61 * * * *', job: {noop: true}}\n",
                    encoding="utf-8")
@@ -407,7 +406,8 @@ def test_apply(c, world):
             "did you mean cron" in err, err)
     code, out, _ = world.cli("schedule", "apply", "--source=test", "-", stdin=b"schedules: []\n")
     c.check("apply -f -: nothing to do", code == 0 and "0 to create" in out, out)
-    world.cli("schedule", "delete", "night", "day")
+    listed = json.loads(world.cli("schedule", "list", "-o", "json")[1])["schedules"]
+    world.cli("schedule", "delete", *(s["spec"]["name"] for s in listed))
 
 
 def test_refused(c, world):

@@ -124,7 +124,7 @@ def definition(name: str, queue: str) -> str:
 
 
 def test_apply(c: checks.Checks, w: Billing) -> None:
-    apply = ("schedule", "apply", "-f", "-", "--source", "repo", "--prune")
+    apply = ("schedule", "apply", "-f", "-", "--source", "repo", "--prune", "--prune-whole-source")
     deploy = w.token("deploy", "submitter", "--queue", "billing.*", "--allow", "shell")
     review = w.token("review", "viewer", "--queue", "billing.*")
     w.must(*apply, "--dry-run", stdin=definition("old", "billing.eu"), token=review)
