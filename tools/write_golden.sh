@@ -13,3 +13,4 @@ build/release/tests/test_state_golden "$state"
 tools/python tests/lint/check_golden.py
 build/release/tests/test_storage_golden "$storage" "$state"
 tools/python tests/system/storage/test_golden.py build/release/chronos
+tools/python tests/golden/write_cluster.py build/release/chronos

@@ -1,4 +1,5 @@
 """Bugs of the state machine."""
+from mutants import system_test
 
 MUTANTS = [
     ("fsm-assign-running", "src/core/fsm/jobs/apply_assign_job.c",
@@ -168,4 +169,8 @@ MUTANTS = [
      {"says": "was answered code|test_only_matched_rules", "else": ["test_fsm_logins"]}),
     ("fsm-clock-ends-tokens", "src/core/fsm/access/tokens.c", "now_ms - f->clock_steps_ms < t->expires_ms", "now_ms < t->expires_ms",
      {"says": "was answered code|who may come in|test_clock_set_back", "else": ["test_fsm_tokens"]}),
+    # Only the entries of an earlier release show that a rule has lost its feature level.
+    ("fsm-replay-with-newer-rule", "src/core/fsm/jobs/jobs.c",
+     "if (f->feature_level >= 3 && rec->began_ms == 0 &&", "if (rec->began_ms == 0 &&",
+     system_test("storage/test_offline_upgrade.py", "0.2.0", says="the same state|no node has diverged")),
 ]

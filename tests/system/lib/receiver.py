@@ -18,7 +18,7 @@ class Server(http.server.ThreadingHTTPServer):
 class Receiver:
     """Remembers all requests. Each path is answered with 204 until answer() says otherwise."""
 
-    def __init__(self, address="127.0.0.1"):
+    def __init__(self, address="127.0.0.1", port=0):
         receiver = self
 
         class Handler(http.server.BaseHTTPRequestHandler):
@@ -48,7 +48,7 @@ class Receiver:
         self.answers = {}
         self.conditions = {}
         self.held = {}
-        self.server = Server((address, 0), Handler)
+        self.server = Server((address, port), Handler)
         self.server.daemon_threads = True
         self.url = f"http://{address}:{self.server.server_address[1]}"
         threading.Thread(target=self.server.serve_forever, daemon=True).start()
