@@ -22,7 +22,6 @@
 #   make release-check  everything that a release needs, within 240 minutes. It resumes after an
 #                   interruption (PARTS='ci faults': only these parts of tests/parts.toml)
 #   make release-status  the parts of the release check that have passed on the current commit
-#   make test-released  the tests of earlier releases against today's program and SDKs (ONLY=0.4.0.http)
 #   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
 #   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
 #   make test-image builds the image with a private Docker engine, and tests it with Docker and Podman
@@ -90,7 +89,7 @@ INSTALL = tools/packages.sh build
 DIST = tools/python tools/build_dist.py $(if $(SIGNING_KEY),--key '$(SIGNING_KEY)')
 TESTS = $(foreach name,$(ONLY),'$(name)')
 
-.PHONY: all help release program sim packages run check test test-all release-check release-status bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-released test-upgrade test-portable image test-image test-kubernetes docs site format lint install clean
+.PHONY: all help release program sim packages run check test test-all release-check release-status bench mutants soak chaos races fuzz coverage model valgrind limits dist deb test-package test-upgrade test-portable image test-image test-kubernetes docs site format lint install clean
 .DEFAULT_GOAL := all
 
 all: release
@@ -215,11 +214,6 @@ deb:
 test-package:
 	@$(INSTALL) test test-all dist site release-check
 	@tools/run_tests.py release package
-
-test-released:
-	@$(INSTALL) test test-all dist
-	@$(CONFIGURE)
-	@tools/run_tests.py released $(TESTS)
 
 test-upgrade:
 	@$(INSTALL) test

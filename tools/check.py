@@ -185,7 +185,7 @@ def main():
     checks = start_checks()
     failed = [part.name for part in parts + checks if part.fails()]
     took = time.monotonic() - began
-    if affected := release_parts.affected(files, tiers.by_part(tiers.all_tests(), only_ci=True)):
+    if affected := release_parts.affected(files, tiers.by_part(tiers.all_tests())):
         print("The change can affect these parts of the release check: make release-check PARTS='%s'"
               % " ".join(affected))
     if failed:

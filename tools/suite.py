@@ -1,7 +1,7 @@
 """Lists the tests of today's tree, with the builds and downloads that they need.
 
 Tests are found by file name or through CMake, so adding one needs no change here. suite_compatibility.py and
-suite_platforms.py list the tests that involve earlier releases and other systems.
+suite_platforms.py list the tests that involve the newest release and other systems.
 tests/tiers.txt assigns them to tiers, and tools/run_tests.py runs them.
 """
 import ast
@@ -34,7 +34,7 @@ DATES = {"later": "400 days", "leap_day": "2096-02-28 23:59:50Z",
 CALENDAR_UNITS = re.compile(
     r"unit\.(api_(schedule_)?(calls|validate)|civil|cli_text|clock_watch|config|cron|crontab"
     r"|handover|os_small|preview|replica_ticks|schedule_yaml|ticker|tz|tzdir)")
-CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
+CALENDAR_SYSTEM = ("system.golden", "system.offline_upgrade", "system.schedules", "system.schedule_cli")
 # The system tests that need Django 6 or Python 3.14, and the CMake targets that any system test can run.
 NEED_DJANGO6 = ("django6", "python_libraries", "python314", "task_groups")
 # The system tests that count elections or bound the lateness of ticks. The writes of another test can delay a sync on
@@ -77,15 +77,18 @@ class Release:
 
     version: str
     commit: str
-    has_suites: bool
 
 
 def releases() -> list[Release]:
     """Returns the releases, newest first."""
     lines = (ROOT / "tools/releases.txt").read_text(encoding="utf-8").splitlines()
-    rows = (line.split() for line in lines if line and not line.startswith("#"))
-    return [Release(version, commit, {"suites": True, "upgrade": False}[tests])
-            for version, commit, tests in rows]
+    return [Release(*line.split()) for line in lines if line and not line.startswith("#")]
+
+
+def is_in_history(release: Release) -> bool:
+    """Returns false if git cannot provide the release, as in a source archive or a shallow clone."""
+    command = ["git", "cat-file", "-e", f"{release.commit}^{{commit}}"]
+    return bool(shutil.which("git")) and subprocess.run(command, cwd=ROOT, capture_output=True).returncode == 0
 
 
 def build_step(name: str, preset: str, needs: tuple[Task, ...] = ()) -> Task:
@@ -115,7 +118,7 @@ def django6_step() -> Task:
     packages = ("python=3.14 django=6.0 psycopg psycopg-pool gunicorn sentry-sdk=2 opentelemetry-sdk "
                 "pydantic=2 opentelemetry-exporter-otlp-proto-grpc gevent anyio=4")
     # Gunicorn 25.1 forks while the thread of its control socket logs, which can deadlock the new worker. Python runs
-    # this line at each start, so it also applies to the tests of releases.
+    # this line at each start.
     startup = 'import os; os.environ["GUNICORN_CMD_ARGS"] = "--no-control-socket"'
     startup_file = "build/django6/lib/python3.14/site-packages/gunicorn_options.pth"
     script = (f"set -e; grep -qsxF '{packages}' build/django6/complete && test -f {startup_file} && exit; "
@@ -230,15 +233,6 @@ def system_tests(build: Task, web: Task, django6: Task) -> Iterator[Task]:
         yield Task(f"system.{name}", command, load, needs, SYSTEM_TARGETS)
 
 
-def released_scripts(release: Release) -> dict[str, str] | None:
-    """Returns the system tests of a release by name, or None if the git history lacks the release."""
-    if not shutil.which("git"):
-        return None
-    listed = subprocess.run(["git", "ls-tree", "-r", "--name-only", release.commit, "tests/system"], cwd=ROOT,
-                            capture_output=True, text=True, check=False)
-    return system_scripts(listed.stdout.splitlines()) or None
-
-
 def script_of(test: Task) -> pathlib.Path:
     """Returns the script of a system test."""
     return next(pathlib.Path(word) for word in test.command if word.startswith(f"{ROOT}/tests/system/"))
@@ -280,7 +274,9 @@ def race_tests(system: list[Task]) -> Iterator[Task]:
 
 def races_of_new_tests(tests: list[Task]) -> list[Task]:
     """Returns the runs with delays of the system tests that the newest release lacks."""
-    released = released_scripts(releases()[0]) or {}
+    newest = releases()[0]
+    paths = output("git", "ls-tree", "-r", "--name-only", newest.commit) if is_in_history(newest) else ""
+    released = system_scripts(paths.splitlines())
     return [test for test in tests if test.name.startswith("races.") and test.name.partition(".")[2] not in released]
 
 

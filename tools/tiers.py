@@ -14,7 +14,7 @@ from suite import ROOT, Task
 
 TABLE = "tests/tiers.txt"
 TIERS = ("quick", "ci", "release", "soak", "all")  # Each of the first three includes those before it.
-GROUPS = ("lint", "released")  # These select all tests whose name starts with that word.
+GROUPS = ("lint",)  # These select all tests whose name starts with that word.
 
 
 def read_list(path: pathlib.Path) -> list[str]:
@@ -26,8 +26,8 @@ def read_list(path: pathlib.Path) -> list[str]:
 def all_tests() -> list[Task]:
     """Returns every test, in the order in which to start them."""
     steps = suite.Steps()
-    return [*suite.own_tests(steps), *suite_compatibility.tests(steps), *suite_platforms.tests(steps),
-            *suite_current.tests(steps)]
+    own = suite.own_tests(steps)
+    return [*own, *suite_compatibility.tests(steps, own), *suite_platforms.tests(steps), *suite_current.tests(steps)]
 
 
 def named(tests: list[Task], *globs: str) -> list[Task]:
@@ -40,25 +40,21 @@ def matching(tests: list[Task], pattern: str) -> list[Task]:
     return named(tests, pattern) or named(tests, f"{pattern}.*", f"*.{pattern}")
 
 
-def assign(tests: list[Task], table: list[str], only_ci: bool = False) -> dict[Task, str]:
+def assign(tests: list[Task], table: list[str]) -> dict[Task, str]:
     """Returns the first word of the line that decides each test's tier: quick, soak or a part. Exits
-    if the table is malformed, stale or incomplete. A set can take long to compute, so `only_ci`
-    ignores the sets of the later tiers, whose members then keep the word of an earlier line."""
+    if the table is malformed, stale or incomplete."""
     for name, count in collections.Counter(test.name for test in tests).items():
         if count > 1:
             sys.exit(f"Two tests are named {name}. Rename one of their files.")
-    # In a source archive or a shallow clone, one skipped test replaces all tests of a release.
-    unlisted = ("released.", "held.") if named(tests, f"released.{suite.releases()[0].version}") else ()
     tiers: dict[Task, str] = {}
     words = ("quick", *parts.parts(), "soak")
-    sets = suite.SETS | suite_compatibility.SETS
     for tier, *patterns in map(str.split, table):
         if tier not in words or not patterns:
             sys.exit(f"{TABLE}: a line starts with {tier}. Write one of {', '.join(words)}, and then patterns.")
         for pattern in patterns:
-            if pattern in sets:
-                found = [] if only_ci and tier not in ("quick", "ci") else sets[pattern](tests)
-            elif not (found := named(tests, pattern)) and not pattern.startswith(unlisted):
+            if pattern in suite.SETS:
+                found = suite.SETS[pattern](tests)
+            elif not (found := named(tests, pattern)):
                 sys.exit(f"{TABLE}: no test matches {pattern}. Correct or remove it.")
             tiers.update(dict.fromkeys(found, tier))
     for test in tests:
@@ -67,9 +63,9 @@ def assign(tests: list[Task], table: list[str], only_ci: bool = False) -> dict[T
     return tiers
 
 
-def by_part(tests: list[Task], only_ci: bool = False) -> dict[str, list[Task]]:
-    """Returns the tests of each part of the release check. `only_ci` is passed to assign()."""
-    tiers = assign(tests, read_list(ROOT / TABLE), only_ci)
+def by_part(tests: list[Task]) -> dict[str, list[Task]]:
+    """Returns the tests of each part of the release check."""
+    tiers = assign(tests, read_list(ROOT / TABLE))
     return {part: [test for test in tests if part == ("ci" if tiers[test] == "quick" else tiers[test])]
             for part in parts.parts()}
 
@@ -77,7 +73,7 @@ def by_part(tests: list[Task], only_ci: bool = False) -> dict[str, list[Task]]:
 def select(tests: list[Task], selection: str, only: list[str]) -> list[Task]:
     """Returns the tests of a tier or a group, or those that match `only`. If a pattern matches none of
     these tests, it is looked up in the tier ci, and then among all tests."""
-    tiers = assign(tests, read_list(ROOT / TABLE), only_ci=selection in ("quick", "ci", *GROUPS))
+    tiers = assign(tests, read_list(ROOT / TABLE))
     if selection in GROUPS:
         members = named(tests, f"{selection}.*")
     else:

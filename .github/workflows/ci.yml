@@ -31,7 +31,7 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # The compatibility tests build earlier releases.
+          fetch-depth: 0 # Some tests take the previous release from the history.
           persist-credentials: false
       # Some tests of the Python SDK need a newer Python and Django than Debian has.
       - uses: mamba-org/setup-micromamba@v2

@@ -44,7 +44,7 @@ jobs:
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
-          fetch-depth: 0 # The compatibility tests build earlier releases.
+          fetch-depth: 0 # Some tests take the previous release from the history.
           persist-credentials: false
       # Some tests need programs from conda-forge.
       - uses: mamba-org/setup-micromamba@v2

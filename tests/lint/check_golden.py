@@ -12,11 +12,10 @@ import dataclasses
 import io
 import pathlib
 import re
-import struct
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Optional
 
 from google.protobuf.empty_pb2 import Empty
@@ -28,8 +27,8 @@ sys.path[:0] = str(ROOT / "tools/generate"), str(ROOT / "tools")
 import suite  # noqa: E402
 from schema import Schema  # noqa: E402
 
-STATE = "tests/golden/state"
-FROZEN = STATE, "tests/golden/storage", "tests/golden/node", "tests/golden/diverged"
+STATE, CLUSTER = "tests/golden/state", "tests/golden/cluster"
+FROZEN = STATE, CLUSTER, "tests/golden/storage", "tests/golden/node", "tests/golden/diverged"
 TABLE = "docs/internals/state-store.md"
 SCHEMA = Schema()
 MESSAGES = {message.name: message for name, message in SCHEMA.messages.items() if ".internal." in name} | {
@@ -54,38 +53,37 @@ def decode(message: str, data: bytes) -> dict[str, Any]:
     return {names[field.field_number]: field.data for field in UnknownFieldSet(Empty.FromString(data))}
 
 
-def packed(directory: str, files: dict[str, bytes]) -> bytes:
-    """Returns the file for a golden state that its release, 0.8.0 or earlier, stored as a directory of files."""
-    lines = []
-    for line in files[f"{directory}/script.txt"].decode("ascii").splitlines():
-        if not line.startswith("#"):
-            kind, name, digest, result = line.split()
-            line = f"{kind} {name.removesuffix('.bin')} {digest} {result} {files[f'{directory}/{name}'].hex()}"
-        lines.append(line)
-    records = io.BytesIO(files[f"{directory}/records.bin"])
-    while head := records.read(8):
-        lines.append("record " + "=".join(records.read(length).hex() for length in struct.unpack("<II", head)))
-    return "".join(f"{line}\n" for line in lines).encode("ascii")
+def git(*arguments: str) -> str:
+    return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True)
 
 
-def released_files(commit: str) -> dict[str, bytes]:
-    """Returns the golden files of a commit in today's layout."""
-    archive = subprocess.check_output(["git", "archive", commit, *FROZEN], cwd=ROOT)
-    with tarfile.open(fileobj=io.BytesIO(archive)) as tar:
-        files = {member.name: content.read() for member in tar if (content := tar.extractfile(member))}
-    directories = [path.rpartition("/")[0] for path in files if re.fullmatch(f"{STATE}/.*/script.txt", path)]
-    return {f"{directory}.txt": packed(directory, files) for directory in directories} | \
-        {path: data for path, data in files.items() if path.rpartition("/")[0] not in directories}
+def stored_files(commit: str, directories: Iterable[str]) -> dict[str, bytes]:
+    """Returns the files that a commit has in some directories."""
+    paths = git("ls-tree", "--name-only", commit, *directories).split()
+    with tarfile.open(fileobj=io.BytesIO(subprocess.check_output(["git", "archive", commit, *paths], cwd=ROOT))) as tar:
+        return {member.name: content.read() for member in tar if (content := tar.extractfile(member))}
 
 
 def check_released() -> Iterator[str]:
-    release = suite.releases()[0]
-    if not suite.released_scripts(release):
-        print(f"SKIPPED released files: the git history lacks release {release.version} ({release.commit})")
+    """Compares the files with those of the newest release.
+
+    If that release lacks a cluster, its own program has written it later, and the commit that has added it counts.
+    """
+    newest = suite.releases()[0]
+    if not suite.is_in_history(newest):
+        print(f"SKIPPED released files: the git history lacks release {newest.version} ({newest.commit})")
         return
-    for path, data in released_files(release.commit).items():
+    files = stored_files(newest.commit, FROZEN)
+    for directory in (f"{CLUSTER}/{release.version}" for release in suite.releases()):
+        if any(path.startswith(f"{directory}/") for path in files):
+            continue
+        if added := git("log", "--diff-filter=A", "--format=%H", "--", directory).split():
+            files |= stored_files(added[-1], [directory])
+        else:
+            yield f"{directory} is not committed; write it with tests/golden/write_cluster.py"
+    for path, data in files.items():
         if not (ROOT / path).is_file() or (ROOT / path).read_bytes() != data:
-            yield f"{path} is missing or differs from release {release.version}; restore it, because it is frozen"
+            yield f"{path} is missing or has changed; restore it, because it is frozen"
 
 
 def record_kinds() -> list[Kind]:

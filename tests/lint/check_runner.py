@@ -13,7 +13,6 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tools"))
 
 import run_tests  # noqa: E402
-import suite_compatibility  # noqa: E402
 import tiers  # noqa: E402
 from run_tests import FAILED, PASSED, SKIPPED, Result  # noqa: E402
 from suite import Load, Task  # noqa: E402
@@ -161,13 +160,6 @@ class RunnerTest(unittest.TestCase):
         tests = [self.task(name, "true") for name in "ab"]
         for table, error in ((["ci a"], "b has no tier"), (["ci * c"], "no test matches c"), (["all *"], "with all")):
             self.assertRaisesRegex(SystemExit, error, tiers.assign, tests, table)
-
-    def test_the_table_applies_without_the_git_history(self):
-        step, table = self.task("step", "true"), ["ci *", "released held.* released.*.tarball"]
-        with mock.patch("suite_compatibility.released_scripts", return_value=None):
-            tests = list(suite_compatibility.released_tests(step, step, step))
-        self.assertEqual(list(tiers.assign(tests, table)), tests)
-        self.assertRaisesRegex(SystemExit, "no test matches held", tiers.assign, [step], table)
 
     def test_stages(self):
         run_tests.print_total([Result("build.x", PASSED, 4, 8, started=100, is_test=False),

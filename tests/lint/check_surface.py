@@ -2,8 +2,8 @@
 """The public names and defaults of the newest release are all still there and unchanged.
 
 The surface of the built tree is compared with the snapshot in tests/released/surface. It may only grow, and a new
-argument of an existing function, or a new property of a type that programs construct, must be optional. The check also
-tests itself on a changed copy of the sources.
+argument of an existing function, or a new property of a type that programs construct, must be optional. Any other
+difference must be in tests/released/expected.toml. The check also tests itself on a changed copy of the sources.
 
 Usage: check_surface.py BUILD_DIR [--write CHECKOUT]
 
@@ -20,51 +20,50 @@ import tempfile
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 SNAPSHOTS = ROOT / "tests/released/surface"
-sys.path[:0] = [str(SNAPSHOTS), str(ROOT / "tools")]
+sys.path[:0] = [str(ROOT), str(SNAPSHOTS), str(ROOT / "tools")]
 
 import collect  # noqa: E402
 from suite import releases  # noqa: E402
 
-# A change of a copied file, and the problem that it must cause.
+from tests.released import expected  # noqa: E402
+
+# A change of the copied files that match a glob, and the problem that it must cause.
 MUTANTS = [
-    ("proto/chronos/v1/job.proto", " total_timeout_ms = 22;", " whole_timeout_ms = 22;",
-     "message JobSpec: total_timeout_ms is missing"),
-    ("proto/chronos/v1/job.proto", "@default 5m", "@default 6m", "message JobSpec: run_timeout_ms has changed"),
-    ("sdk/python/chronos_tasks/_app.py", "drain_timeout: float = 20", "drain_timeout: float = 21",
+    ("job.proto", " total_timeout_ms = 22;", " whole_timeout_ms = 22;", "message JobSpec: total_timeout_ms is missing"),
+    ("job.proto", "@default 5m", "@default 6m", "message JobSpec: run_timeout_ms has changed"),
+    ("_app.py", "drain_timeout: float = 20", "drain_timeout: float = 21",
      "python App.run(): drain_timeout has changed"),
-    ("sdk/python/chronos_tasks/_editions.py", "strict=False", "strict=True",
+    ("_app.py", "strict: bool | None = None", "strict: bool | None = False",
      "python App.__init__(): strict has changed"),
-    ("sdk/python/chronos_tasks/_client.py", "def close(self)", "def close(self, how)",
-     "python Client.close(): how is new and required"),
-    ("sdk/typescript/src/index.ts", "export { useSentry }", "export { useSentry as sentry }",
-     "typescript useSentry() is missing"),
-    ("sdk/typescript/src/client.ts", "30_000", "31_000",
-     "typescript ClientOptions: callTimeoutMs default 30000 is missing"),
-    ("sdk/typescript/src/context.ts", "interface Context {", "interface Context { added: 1;",
+    ("*client.py", "def close(self)", "def close(self, how)", "python Client.close(): how is new and required"),
+    ("index.ts", "export { useSentry }", "export { useSentry as sentry }", "typescript useSentry() is missing"),
+    ("client.ts", "30_000", "31_000", "typescript ClientOptions: callTimeoutMs default 30000 is missing"),
+    ("context.ts", "interface Context {", "interface Context { added: 1;",
      "typescript Context: added is new and required"),
-    ("sdk/typescript/src/context.ts", " jobId:", " jobId?:", "typescript Context: jobId has changed"),
-    ("sdk/typescript/src/job.ts", "interface WaitOptions {", "interface WaitOptions { added: 1;",
+    ("context.ts", " jobId:", " jobId?:", "typescript Context: jobId has changed"),
+    ("job.ts", "interface WaitOptions {", "interface WaitOptions { added: 1;",
      "typescript WaitOptions: added is new and required"),
-    ("sdk/typescript/src/request.ts", "interface TraceContext {", "interface TraceContext { added: 1;",
+    ("request.ts", "interface TraceContext {", "interface TraceContext { added: 1;",
      "typescript TraceContext: added is new and required"),
 ]
 # Types that only the SDK returns may get new properties: the file, the interface and its public name.
-RETURNED = [("sdk/typescript/src/schema.ts", "Job", "JobInfo"),
-            ("sdk/typescript/src/schedules.ts", "ScheduleChanges", "ScheduleChanges")]
+RETURNED = [("schema.ts", "Job", "JobInfo"), ("schedules.ts", "ScheduleChanges", "ScheduleChanges")]
 
 
 def compare(old, new):
-    """Yields the problems."""
+    """Yields the place and the description of each difference."""
     for owner, members in old.items():
         if owner not in new:
-            yield f"{owner} is missing"
+            yield owner, "is missing"
             continue
         for name, value in members.items():
             if name not in new[owner]:
-                yield f"{owner}: {name} is missing"
+                subject = name.split()[0]  # The default and the choices of an option are missing along with it.
+                if subject == name or subject not in members or subject in new[owner]:
+                    yield f"{owner}: {name}", "is missing"
             elif value not in ("required", new[owner][name]):
-                yield f"{owner}: {name} has changed from {value!r} to {new[owner][name]!r}"
-        yield from (f"{owner}: {name} is new and required" for name, value in new[owner].items()
+                yield f"{owner}: {name}", f"has changed from {value!r} to {new[owner][name]!r}"
+        yield from ((f"{owner}: {name}", "is new and required") for name, value in new[owner].items()
                     if value.startswith("required") and name not in members)
 
 
@@ -87,16 +86,16 @@ def test_collection(surface):
         tree = pathlib.Path(name)
         for folder in ("proto", "sdk/python", "sdk/typescript/src"):
             shutil.copytree(ROOT / folder, tree / folder)
-        for file, old, new, _ in MUTANTS:
-            (tree / file).write_text((tree / file).read_text("utf-8").replace(old, new), "utf-8")
-        for file, interface, _ in RETURNED:
-            start = f"interface {interface} {{"
-            (tree / file).write_text((tree / file).read_text("utf-8").replace(start, f"{start} added: 1;"), "utf-8")
+        additions = [(glob, f"interface {name} {{", f"interface {name} {{ added: 1;") for glob, name, _ in RETURNED]
+        for glob, old, new, *_ in MUTANTS + additions:
+            for path in tree.rglob(glob):
+                path.write_text(path.read_text("utf-8").replace(old, new), "utf-8")
         changed = dict([*collect.api(collect.Schema(tree / "proto")), *collect.sdks(tree / "sdk")])
-    problems = list(compare({owner: members for owner, members in surface.items()
-                             if owner.startswith(("message", "python", "typescript"))}, changed))
-    for *change, expected in MUTANTS:
-        assert any(problem.startswith(expected) for problem in problems), f"{change} did not cause {expected!r}"
+    original = {owner: members for owner, members in surface.items()
+                if owner.startswith(("message", "python", "typescript"))}
+    problems = [" ".join(difference) for difference in compare(original, changed)]
+    for *change, wanted in MUTANTS:
+        assert any(problem.startswith(wanted) for problem in problems), f"{change} did not cause {wanted!r}"
     for *_, returned in RETURNED:
         assert changed[f"typescript {returned}"]["added"] == "", returned
     assert collect.help_defaults("x", "(default: all jobs)") != collect.help_defaults("x", "(default: no jobs)")
@@ -132,10 +131,8 @@ def main():
         raise SystemExit(f"{SNAPSHOTS} must contain only the snapshot of the newest release, {snapshot.name}; "
                          "create it with --write")
     old, new = json.loads(snapshot.read_text("utf-8")), collect.collect(ROOT, ROOT / build)
-    problems = list(compare(old, new))
-    print(*problems, f"{sum(map(len, old.values()))} names and defaults of release {snapshot.stem}: "
-          f"{len(problems)} problems", sep="\n")
-    if problems:
+    summary = f"{sum(map(len, old.values()))} names and defaults of {snapshot.stem}"
+    if expected.report("surface", dict(compare(old, new)), summary):
         return 1
     test_comparison(new)
     test_collection(new)

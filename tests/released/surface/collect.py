@@ -2,7 +2,7 @@
 
 A surface maps each owner, such as a command or a message, to its members, and each member to a string that must not
 change. The string "required" marks an argument without a default, and "required property" a property that a program
-must provide. If a default depends on the edition, the surface has the value that applies if no edition is declared.
+must provide.
 """
 import json
 import os
@@ -28,8 +28,6 @@ C_TABLES = {
     "pages": (r"struct page pages\[", r'\{"(/[^"]*)"'),
     "command aliases": (r"struct arg_alias \w+\[", r'\{"([a-z-]+)", &'),
 }
-# The options whose default is that of a setting.
-SETTING_OF = {"chronos worker --grace": "worker.drain_grace"}
 
 
 def help_defaults(name, text):
@@ -38,35 +36,28 @@ def help_defaults(name, text):
     return {f"{name} default": stated[1]} if stated else {}
 
 
-def edition_default(option, editions):
-    """Returns the default of "chronos COMMAND --OPTION", or None if it does not depend on the edition."""
-    name = SETTING_OF.get(option, option)
-    return next((value for row, value in editions.items() if f" {name}".endswith(f" {row}")), None)
-
-
-def commands(program, editions):
+def commands(program):
     for command in read_commands(program, []):
         members = {}
         for syntax, text in (option for group in command.options.values() for option in group):
             letter, name, value = re.fullmatch(r"(?:(-\w), )?(\S+)(?: (\S+))?", syntax).groups()
-            if default := edition_default(f"{command.path} {name}", editions):
-                text = re.sub(r"\(default: [^)]*edition[^)]*\)", f"(default {default})", text)
             default = re.search(r"\(default ([^)]*)\)", text)
-            members[name] = f"={default[1] if default else ''}" if value else ""
+            stated = default[1] if default else ""
+            members[name] = f"={stated}" if value or stated == "true" else ""
             members |= help_defaults(name, text) | ({letter: name} if letter else {})
             if re.fullmatch(r"[a-z0-9_-]+(\|[a-z0-9_-]+)+", value or ""):
                 members |= {f"{name} {choice}": "" for choice in value.split("|")}
         yield f"command {command.path}", members
 
 
-def settings_and_metrics(rows, editions):
+def settings_and_metrics(rows):
     settings = {}
     for kind, name, *columns in rows:
         if kind == "metric":
             labels, type_name = columns[:2]
             yield f"metric {name}", {"is a": type_name, **dict.fromkeys(re.findall(r"\w+", labels), "")}
         elif kind == "setting":
-            settings |= {name: editions.get(name, columns[0])} | help_defaults(name, columns[-1])
+            settings |= {name: columns[0]} | help_defaults(name, columns[-1])
     yield "settings", settings
 
 
@@ -109,9 +100,8 @@ def sdks(directory):
 
 def collect(checkout, build):
     surface = {}
-    rows = [line.split("\t") for line in output(build / "tests/print_tables", "--editions").splitlines()]
-    editions = {row[1]: row[2] for row in rows if row[0] == "edition"}
-    for part in (commands(build / "chronos", editions), settings_and_metrics(rows, editions),
+    rows = [line.split("\t") for line in output(build / "tests/print_tables").splitlines()]
+    for part in (commands(build / "chronos"), settings_and_metrics(rows),
                  api(Schema(checkout / "proto")), c_tables(checkout / "src"), sdks(checkout / "sdk")):
         for owner, members in part:
             surface.setdefault(owner, {}).update(members)

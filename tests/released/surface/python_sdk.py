@@ -18,14 +18,16 @@ surface = {}
 def add_function(name, function):
     members = surface[f"python {name}()"] = {}
     for position, p in enumerate(inspect.signature(function).parameters.values()):
+        if p.name == "self" or p.name.startswith("_"):
+            continue
         if p.kind in (p.VAR_POSITIONAL, p.VAR_KEYWORD):
             members["*" if p.kind == p.VAR_POSITIONAL else "**"] = ""
             continue
-        if p.kind != p.KEYWORD_ONLY and p.name != "self":
+        if p.kind == p.POSITIONAL_OR_KEYWORD:
             members[f"#{position}"] = p.name
+        key = f"argument {position}" if p.kind == p.POSITIONAL_ONLY else p.name  # No caller can use that name.
         # The representation of a sentinel contains its address.
-        members[p.name] = "required" if p.default is p.empty else repr(p.default).partition(" at 0x")[0]
-    members.pop("self", None)
+        members[key] = "required" if p.default is p.empty else repr(p.default).partition(" at 0x")[0]
     members["is async"] = str(inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function))
 
 
@@ -45,13 +47,15 @@ def add_class(name, cls):
         del members["base dict"]
 
 
-def apply_first_edition():
-    """Replaces the parts of App's signature that an edition decides with their meaning for a program without one."""
-    if importlib.util.find_spec(f"{PACKAGE}._editions"):
-        members = surface["python App.__init__()"]
-        defaults = importlib.import_module(f"{PACKAGE}._editions").defaults_of(int(members["edition"]))._asdict()
-        members["#1"] = defaults.pop(members["#1"])
-        members.update({name: repr(value) for name, value in defaults.items() if members.get(name) == "None"})
+def add_app_defaults(sdk):
+    """Observes the defaults that App's signature gives only as None, in an app as the released manual creates it."""
+    task = sdk.App("shop", edition=2).task("echo")(lambda value: value)
+    try:
+        task.request((1, 2))  # A tuple would arrive as a list.
+        is_strict = False
+    except (TypeError, ValueError):
+        is_strict = True
+    surface["python App.__init__()"] |= {"namespaced": str(task.name == "shop:echo"), "strict": str(is_strict)}
 
 
 def add_worker_options(cli):
@@ -64,7 +68,7 @@ def add_worker_options(cli):
 def main():
     modules = [PACKAGE + suffix for suffix in MODULES if importlib.util.find_spec(PACKAGE + suffix)]
     if f"{PACKAGE}.django" in modules:
-        settings.configure(INSTALLED_APPS=[f"{PACKAGE}.django"])
+        settings.configure(INSTALLED_APPS=[f"{PACKAGE}.django"], CHRONOS={"NAME": "shop", "EDITION": 2})
         django.setup()
     for module in map(importlib.import_module, modules):
         surface[f"python {module.__name__}"] = dict.fromkeys(module.__all__, "")
@@ -76,7 +80,7 @@ def main():
                 add_function(name, value)
         if module.__name__.endswith(".cli"):
             add_worker_options(module)
-    apply_first_edition()
+    add_app_defaults(importlib.import_module(PACKAGE))
     print(json.dumps(surface))
 
 

@@ -121,7 +121,8 @@ function addDefaults(node) {
   ts.forEachChild(node, addDefaults);
 }
 
-const exportsOf = (entry) => checker.getExportsOfModule(checker.getSymbolAtLocation(program.getSourceFile(`${sdk}/src/${entry}.ts`)));
+const sourceOf = (entry) => program.getSourceFile(`${sdk}/src/${entry}.ts`) ?? program.getSourceFile(`${sdk}/src/${entry}/index.ts`);
+const exportsOf = (entry) => checker.getExportsOfModule(checker.getSymbolAtLocation(sourceOf(entry)));
 const resolve = (alias) => (alias.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(alias) : alias);
 
 for (const symbol of ENTRIES.flatMap(exportsOf).map(resolve)) {

@@ -29,7 +29,8 @@ BIN = os.environ.get("CHRONOS_BIN") or (
 BIN = str(pathlib.Path(BIN).resolve())
 READY_S = 10
 BROWSER_BLOCKED_PORT = 10080  # The highest of the ports to which browsers and fetch() refuse to connect.
-FEATURE_LEVEL = 10  # The newest level that the program supports.
+# A cluster reaches the newest level that the program supports, unless the test runs as held.NAME.
+FEATURE_LEVEL = int(os.environ.get("CHRONOS_SERVER_CLUSTER_HOLD_LEVEL", "10"))
 
 _directories = []
 _reserved = []  # files that are locked
@@ -75,7 +76,7 @@ def _is_free(port):
     return True
 
 
-def _reserve(ports, mode=fcntl.LOCK_EX):
+def _reserve(ports):
     """Ten ports each are this script's until it ends, also while its node is down: another test may
     run beside it."""
     folder = pathlib.Path(tempfile.gettempdir()) / f"chronos-systest-ports-{HOST_UID}"
@@ -84,7 +85,7 @@ def _reserve(ports, mode=fcntl.LOCK_EX):
     for port in ports:
         files.append(open(folder / str(port), "wb"))
         try:
-            fcntl.flock(files[-1], mode | fcntl.LOCK_NB)
+            fcntl.flock(files[-1], fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             for f in files:
                 f.close()
@@ -97,11 +98,6 @@ def reserve_ports(base, nodes):
     """Reserves fixed ports for the nodes, waiting while another script has them."""
     if not poll_for(lambda: _reserve(range(base, base + 10 * nodes, 10)), 300, 0.2):
         raise Abort(f"the ports from {base} on stay in use")
-
-
-def withhold_blocked_port():
-    """Keeps the scripts of earlier releases from drawing BROWSER_BLOCKED_PORT while this process runs."""
-    _reserve([BROWSER_BLOCKED_PORT], fcntl.LOCK_SH)
 
 
 def free_base_port(nodes=3):
