@@ -20,10 +20,6 @@ from tests.system.lib import checks
 OLD = str(pathlib.Path(sys.argv[2]).resolve())
 OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
 ROUNDS = 9
-LOST_AFTER_S = 50
-POLL_WAIT_S = 5
-# An SDK counts from the start of its last successful poll. That poll and the next can both wait before the fault.
-GIVES_UP_S = 0.9 * LOST_AFTER_S - 2 * POLL_WAIT_S
 MARGIN_S = 0.1  # An election timeout is random, between 0.15 and 0.3 seconds.
 
 
@@ -33,32 +29,6 @@ def with_old_workers(case):
         w.worker_program, w.worker_sdks = OLD, OLD_SDKS
         case(c, w)
     return run
-
-
-def test_large_packets_to_worker(c, w):
-    """These SDKs do not set returns_assignments, so their assignments wait for lost_after. Meanwhile, they receive no
-    response, so they give up their running attempts as any unreachable worker does."""
-    def expect_resumed(_w):
-        w.expect_resumed(LOST_AFTER_S + 30, at_least_s=3)
-        for kind in "python", "typescript":
-            c.check(f"the {kind} worker's assignments have waited", w.ledger.resumed_after(kind) >= LOST_AFTER_S)
-            w.ledger.leases_end[kind] = w.fault_at + GIVES_UP_S
-
-    test_faults.test_large_packets_to_worker(c, w, ["--worker.lost_after", f"{LOST_AFTER_S}s"], expect_resumed)
-
-
-def test_hung_old_node(_c, w):
-    """A node of the previous release does not notice that its disk hangs, so the leader must route around it."""
-    _, _, node = w.start(freezable=[3], programs={3: OLD})
-    test_faults.attach_workers(w, node)
-    w.begin()
-    w.freeze(node.id)
-    w.ledger.feed()
-    w.expect_alarm("replication_stalled", node.id)
-    w.expect_named(1, "node 3: replication_stalled", 'chronos_member_alarm{node="3",name="replication_stalled"}',
-                   "ChronosReplicationStalled")
-    w.expect_resumed(45, at_least_s=3)
-    w.expect_recovery()
 
 
 def failover_s(w, fault):
@@ -99,5 +69,5 @@ def test_failover_times(c, w):
 if __name__ == "__main__":
     concurrent_cases.main(
         [*map(with_old_workers, [test_faults.test_hung_follower, test_faults.test_large_packets_to_node,
-                                 test_large_packets_to_worker]), test_hung_old_node, test_failover_times],
+                                 test_faults.test_large_packets_to_worker]), test_failover_times],
         prepare=lambda: subprocess.run([OLD_SDKS / "typescript/build.sh"], check=True))

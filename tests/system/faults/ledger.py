@@ -2,7 +2,6 @@
 import collections
 import itertools
 import json
-import math
 import os
 import pathlib
 import sys
@@ -27,7 +26,6 @@ class Ledger:
         self.w, self.path = w, w.directory / "ledger"
         self.path.touch()
         self.kinds, self.padding, self.broker_options = [], "", ""
-        self.leases_end = {}  # by kind, the time at which a worker without contact gives up its held job
         self.submitted = {}  # the time at which each acknowledged job was sent, by its key
         self.numbers, self.stopping, self.feeders, self.producer = itertools.count(), threading.Event(), [], None
 
@@ -113,12 +111,9 @@ class Ledger:
             checks.join(thread, 30)
         self.path.with_suffix(".release").touch()
 
-        def is_after_lease(entry):
-            return entry.key.startswith("held") and entry.time >= self.leases_end.get(entry.key.split("-")[1], math.inf)
-
         def unfinished():
             return sorted(set(self.submitted) - {x.key for x in self.entries() if x.event == "end"})
         self.w.c.check(f"all {len(self.submitted)} acknowledged jobs have finished",
                        checks.poll_for(lambda: not unfinished(), seconds, 0.2), json.dumps(unfinished()))
-        starts = collections.Counter(x.key for x in self.entries() if x.event == "start" and not is_after_lease(x))
+        starts = collections.Counter(x.key for x in self.entries() if x.event == "start")
         self.w.c.equal("the jobs that have started twice", [key for key, count in starts.items() if count > 1], [])

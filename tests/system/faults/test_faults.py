@@ -14,8 +14,9 @@ import subprocess
 import time
 
 from tests.system.faults import concurrent_cases
+from tests.system.faults.frame_filter import FrameFilter
 from tests.system.faults.ledger import KINDS
-from tests.system.faults.world import FAR, GROUP_BASE, LIMIT_S
+from tests.system.faults.world import FAR, GROUP_BASE, LARGE_BYTES, LIMIT_S
 from tests.system.lib import checks, node_sdk
 from tests.system.lib.cluster import ROOT, cli
 
@@ -207,13 +208,32 @@ def test_large_packets_to_node(c, w):
     w.expect_recovery()
 
 
+@case()
+def test_large_messages_to_node(c, w):
+    """The node keeps responding to small messages, but receives no entry."""
+    leader, _, node = w.start()
+    proxy = FrameFilter(w, node)
+    node.kill()
+    node.start()
+    w.cluster.await_ready()
+    attach_workers(w, leader, ["command"])
+    w.begin()
+    proxy.drops_large, w.ledger.padding = True, "x" * LARGE_BYTES
+    w.ledger.feed()
+    w.expect_alarm("replication_stalled", node.id)
+    w.expect_named(1, "node 3: replication_stalled", 'chronos_member_alarm{node="3",name="replication_stalled"}',
+                   "ChronosReplicationStalled")
+    proxy.drops_large = False
+    w.expect_recovery()
+
+
 @case("Large packets do not reach a worker")
-def test_large_packets_to_worker(c, w, flags=(), expect_resumed=lambda w: w.expect_resumed(45, at_least_s=3)):
+def test_large_packets_to_worker(c, w):
     """The near workers are drained at first. Otherwise, a far worker may get no further job, and so fail only once."""
     def workers():
         return {x["id"] for x in w.status()["workers"] if not x["id"].startswith("celery-control")}
 
-    leader, follower, _ = w.start(flags=flags)
+    leader, follower, _ = w.start()
     attach_workers(w, follower, name="far", group=GROUP_BASE + FAR)
     far = workers()
     w.ledger.start_workers(KINDS, leader, "near")
@@ -229,7 +249,7 @@ def test_large_packets_to_worker(c, w, flags=(), expect_resumed=lambda w: w.expe
         w.cluster.must("worker", "undrain", name)
     w.expect_named(1, "worker .* fail to arrive", 'chronos_worker_alarm{worker="far-command",name="worker_stalled"}',
                    "ChronosWorkerStalled")
-    expect_resumed(w)
+    w.expect_resumed(45, at_least_s=3)
     w.expect_recovery(75)
 
 

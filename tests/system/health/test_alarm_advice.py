@@ -35,7 +35,7 @@ ELSEWHERE = {
     "BACKUP_HUNG": ("tests/system/storage/test_hung_backups.py", "test_frozen", "That test follows it to its end."),
     "LOG_LOST": ("tests/system/storage/test_restored_disk.py", "test_restored", "That test replaces the node."),
     "DISK_STALLED": (FAULTS, "test_hung_follower", "That test repairs the disk, and ends with a healthy check."),
-    "REPLICATION_STALLED": ("tests/upgrade/test_released_faults.py", "test_hung_old_node", "That test repairs it."),
+    "REPLICATION_STALLED": (FAULTS, "test_large_messages_to_node", "That test repairs the path."),
     "COMMIT_STALLED": (FAULTS, "test_hung_majority", "That test repairs the disks."),
     "WORKER_STALLED": (FAULTS, "test_large_packets_to_worker", "That test repairs the path."),
     "FURTHER_CERTIFICATE": (EXPIRY, "test_public_certificate", "That test follows it to its end."),
