@@ -22,7 +22,7 @@
 #   make release-check  everything that a release needs, within 240 minutes. It resumes after an
 #                   interruption (PARTS='ci faults': only these parts of tests/parts.toml)
 #   make release-status  the parts of the release check that have passed on the current commit
-#   make test-upgrade  a rolling upgrade under load from the previous release (OLD=path/to/chronos)
+#   make test-upgrade  a rolling upgrade under load from the previous release (HOLD=1: with a hold and a way back)
 #   make test-package  installs, upgrades and removes the downloads on Debian 11, 12 and 13
 #   make test-image builds the image with a private Docker engine, and tests it with Docker and Podman
 #   make test-kubernetes  runs the manifests under a real kubelet

@@ -25,16 +25,16 @@ def upgrade_tests(steps: Steps) -> Iterator[Task]:
                                          '"${old%/build/chronos}/sdk/typescript/build.sh" || true'],
                         needs=(steps.previous,), is_test=False)
 
-    def from_previous(name: str, script: str, load: Load, *needs: Task, nodes: int | None = None) -> Task:
-        variable = f"NODES={nodes} " if nodes else ""
-        return Task(name, ["sh", "-c", f'old=$({shlex.join(steps.previous.command)}) && {variable}exec "$@" "$old"',
+    def from_previous(name: str, script: str, load: Load, *needs: Task, variable: str = "") -> Task:
+        return Task(name, ["sh", "-c", f'old=$({shlex.join(steps.previous.command)}) && {variable} exec "$@" "$old"',
                            "sh", *script_command(ROOT / "tests/upgrade" / script), CHRONOS],
                     load, (steps.program, steps.previous, *needs), ("chronos",))
 
     yield from_previous("upgrade", "test_upgrade.py", Load.EXCLUSIVE, previous_sdk)
+    yield from_previous("upgrade.held", "test_upgrade.py", Load.EXCLUSIVE, previous_sdk, variable="HOLD=1")
     yield from_previous("upgrade.faults", "test_released_faults.py", Load.EXCLUSIVE, previous_sdk)
-    yield from_previous("held_upgrade.single", "test_held_upgrade.py", Load.TIMED, nodes=1)
-    yield from_previous("held_upgrade.cluster", "test_held_upgrade.py", Load.TIMED, nodes=3)
+    yield from_previous("held_upgrade.single", "test_held_upgrade.py", Load.TIMED, variable="NODES=1")
+    yield from_previous("held_upgrade.cluster", "test_held_upgrade.py", Load.TIMED, variable="NODES=3")
 
 
 def tests(steps: Steps, own: list[Task]) -> list[Task]:

@@ -4,6 +4,7 @@
 Method: the nodes and a host that replaces cron go from the previous release to this one, back, and forward again.
 In each stage, a task and a command start and keep running over the next change, and a minute passes on a fake clock.
 A ledger records every run. With three nodes, each program also leads nodes of the other, and the states are compared.
+The hosts of three nodes declare edition 2, and a single server declares none.
 Usage: [NODES=3] test_held_upgrade.py NEW_PROGRAM OLD_PROGRAM
 """
 import json
@@ -23,6 +24,8 @@ from tests.upgrade.features import FEATURES
 
 OLD = os.path.abspath(sys.argv[2])
 HELD = FEATURE_LEVEL - 1
+NODES = int(os.environ.get("NODES", "1"))
+EDITION = ["--edition", "2"] if NODES > 1 else []
 HOST_DIR = "/run/worker"
 LEDGER = OUT / "ledger"
 ENTRIES = f"""# chronos: minutely
@@ -42,8 +45,8 @@ class World(cron_host.Host):
         write("/var/spool/stage", "0")
         write(LEDGER, "", 0o666)
         os.environ.update(self.clock.environment, CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=str(HELD))
-        self.cluster = Cluster(int(os.environ.get("NODES", "1")),
-                               ["--worker.lease", "10m", "--worker.lost_after", "20m"], start=False, workers=False)
+        self.cluster = Cluster(NODES, ["--worker.lease", "10m", "--worker.lost_after", "20m", *EDITION], start=False,
+                               workers=False)
         self.program, self.worker, self.tasks = OLD, None, None
         self.stage, self.jobs, self.assignments = 0, [], []
 
@@ -53,7 +56,7 @@ class World(cron_host.Host):
     def start_worker(self):
         with open(f"{self.cluster.directory}/web1.log", "ab") as log:
             self.worker = processes.start([self.program, "worker", "--node", self.cluster.addresses, "--id", "web1",
-                                           "--keep-jobs", "--data-dir", HOST_DIR], stdout=log, stderr=log)
+                                           "--keep-jobs", "--data-dir", HOST_DIR, *EDITION], stdout=log, stderr=log)
 
     def status(self):
         return wait_for(lambda: (leader := self.cluster.leader()) and leader.status(), 20)
@@ -136,15 +139,16 @@ def install(c, w, program):
 def go_and_return(c, w):
     for program in NEW, OLD, NEW:
         install(c, w, program)
-        for name, (level, args) in FEATURES.items():
-            if level <= HELD:
-                w.must(*args)
-            elif program == NEW:
-                code, _, err = w.cluster.cli(*args)
-                c.check(f"{name} is rejected", code == 1 and "chronos cluster finalize" in err, err)
+        for name, args in FEATURES.items() if program == NEW else ():
+            code, _, err = w.cluster.cli(*args)
+            c.check(f"{name} is rejected", code == 1 and "chronos cluster finalize" in err, err)
+        if program == OLD:
+            status = w.status()
+            hosts = *status.nodes, *(x for x in status.workers if x.id == "web1")
+            c.equal("the old programs have their edition again", {x.edition for x in hosts}, {2 if EDITION else 1})
     w.must("cluster", "finalize")
     c.equal("the finalization raises the feature level", w.status().feature_level, FEATURE_LEVEL)
-    for _, args in FEATURES.values():
+    for args in FEATURES.values():
         w.must(*args)
 
 
@@ -172,7 +176,7 @@ def check_ledger(c, w):
 
 def check_newer_settings(c, w):
     """The status must name exactly the settings that the old program lacks."""
-    old, new = (set(re.findall(r"--(edition|[a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1]))
+    old, new = (set(re.findall(r"--([a-z]+\.[a-z_.]+[a-z])\b", cli("server", "--help", program=p)[1]))
                 for p in (OLD, NEW))
     path = f"{w.cluster.directory}/all.yaml"
     cluster = Cluster(1, ["--config", path], start=False, workers=False)

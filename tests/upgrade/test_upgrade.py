@@ -1,20 +1,20 @@
 #!/usr/bin/env tools/python
-"""A rolling upgrade from an earlier release, under load.
+"""A rolling upgrade from the previous release, under load.
 
 Goal: the procedure of docs/operations/upgrade.md loses no job or tick and runs none twice, the old release's CLI,
-SDKs and worker keep working, and new features are rejected until all nodes are upgraded.
-Method: three nodes and a separate worker start with the old program. Both CLIs submit jobs continuously while the nodes
-are upgraded one at a time, and the old SDKs submit and run tasks. Every job appends its start and end to one file, so
-the order of the lines shows lost, repeated and overlapping runs independently of the cluster's own records.
+SDKs and workers keep working, and the feature level rises only with the last node or, with a hold, at the finalization.
+Method: three nodes and two separate workers start with the old program. Both CLIs submit jobs continuously while the
+nodes are upgraded one at a time, and the old SDKs submit and run tasks. Hosts, schedule files and applications exist
+with and without `edition: 2`. With a hold, all nodes also go back once. Every job appends its start and end to one
+file, so the order of the lines shows lost, repeated and overlapping runs independently of the cluster's own records.
 The SDKs are taken from the source tree around OLD_PROGRAM, which tools/previous_release.sh creates.
-Usage: test_upgrade.py NEW_PROGRAM OLD_PROGRAM
+Usage: [HOLD=1] test_upgrade.py NEW_PROGRAM OLD_PROGRAM
 """
 import calendar
 import collections
 import json
 import os
 import pathlib
-import re
 import shutil
 import signal
 import subprocess
@@ -35,32 +35,26 @@ from tests.upgrade.features import FEATURES  # noqa: E402
 
 OLD = os.path.abspath(sys.argv[2])
 OLD_SDKS = pathlib.Path(OLD).parents[1] / "sdk"
-# Until its release, the new program has the version of the previous one.
 VERSIONS = {program: cli("--version", program=program)[1].split()[1] for program in (OLD, NEW)}
 AGE = {OLD: "old", NEW: "new"}
-OLD_LEVEL = int(VERSIONS[OLD].split(".")[1])  # Release 0.N has feature level N.
-HAS_LEVEL_4 = OLD_LEVEL >= 4  # The old release has tasks, SDKs, workflows, secrets and HTTP jobs.
-HAS_LEVEL_5 = OLD_LEVEL >= 5  # It also has structured alarms, and owners, parameters and calendars for schedules.
-WORKER = "separate"
+OLD_LEVEL = NEW_LEVEL - 1
+IS_HELD = bool(os.environ.get("HOLD"))
+EDITION = ("--edition", "2")
+NODES_WITH_EDITION = (1, 3)
+WORKERS = {"plain": (), "declared": EDITION}  # These are the separate workers, with their options.
 QUEUE_LIMIT = 2
-ROUND_S = 0.8  # Each CLI submits at most one round of 10 jobs in this time.
+ROUND_S = 0.8  # Each CLI submits at most one round of 11 jobs in this time.
 ROUNDS_PER_STAGE = 3
 EXIT_CONFIG = 78
-WORKFLOW = """schedules:
-  - name: flow
+WORKFLOW = """  - name: flow-%(worker)s
     cron: "@manual"
     steps:
       - {name: count, job: {shell: 'echo 42 > "$CHRONOS_RESULT"'}}
-      - {name: copy, after: [count], job: {shell: 'cp "$CHRONOS_INPUTS" "$CHRONOS_RESULT"', require: worker=%s}}
-""" % WORKER
-CLEANUP = """schedules:
-  - name: tidy
-    cron: "@manual"
-    steps:
-      - {name: work, job: {shell: "true"}}
-      - {name: clean, after: [work], when: all_done, run_if_cancelled: true, job: {shell: "true"}}
+      - {name: copy, after: [count], job: {shell: 'cp "$CHRONOS_INPUTS" "$CHRONOS_RESULT"', require: worker=%(worker)s}}
 """
-LABELLED = "schedules: [{name: %s, cron: '@manual', labels: {team: a}, job: {noop: true}}]"
+# The path of the first file owns its schedule, and the source of the second.
+FILES = {"plain": "schedules:\n", "declared": "edition: 2\nsource: flows\nschedules:\n"}
+MANUAL = "schedules: [{name: %s, cron: '@manual', job: {noop: true}}]\n"
 LARGE_INPUT = json.dumps(["x" * 5000])
 BATCH = {"jobs": [{"spec": {"task": {"name": "later"}}}] * 3}
 
@@ -93,7 +87,8 @@ class Load(threading.Thread):
         while not self.stopping.is_set():
             started = time.monotonic()
             self.submit("plain", "--max-attempts", "1")
-            self.submit("plain", "--host", WORKER)
+            for worker in WORKERS:
+                self.submit("plain", "--host", worker)
             first = self.submit("retry", "--retry", "1", "--retry-delay", "200ms",
                                 body=f"test -e {marker} || {{ touch {marker}; exit 1; }}")
             self.upstream[self.submit("dependent", "--after", first)] = first
@@ -133,14 +128,11 @@ class World:
         self.loads = [Load(self, OLD), Load(self, NEW)]
         self.applications = []
         self.receiver = Receiver()
-        self.worker = None
-        self.workflow_file = self.directory / "flow.yaml"
-        self.workflow_file.write_text(WORKFLOW, "ascii")
-        self.cleanup_file = self.directory / "cleanup.yaml"
-        self.cleanup_file.write_text(CLEANUP, "ascii")
+        self.workers = {}
+        self.files = {name: self.directory / f"{name}.yaml" for name in FILES}
+        for name, file in self.files.items():
+            file.write_text(FILES[name] + WORKFLOW % {"worker": name}, "ascii")
         self.made = {}
-        self.first_run = "j11"  # Until a workflow has run, any id serves for a request that must be rejected.
-        self.after_run = ""
         self.long_jobs = []
         self.first_tick = self.end_tick = 0
         self.alarms = set()
@@ -169,16 +161,11 @@ class World:
     def job(self, job_id):
         return self.cluster.leader().client.get(job_id)
 
-    def spec(self, schedule):
-        return self.cluster.leader().client.schedule("GetSchedule", response="ScheduleResponse",
-                                                     name=schedule).schedule.spec
-
-    def start_worker(self, program):
-        flags = ["--http-allow", "127.0.0.1"] if HAS_LEVEL_4 or program == NEW else []
-        with open(self.directory / "worker.log", "ab") as log:
-            self.worker = processes.start([program, "worker", "--node", self.cluster.addresses, "--id", WORKER,
-                                           "--keep-jobs", "--data-dir", self.directory / "worker", *flags],
-                                          stdout=log, stderr=log)
+    def start_worker(self, name, program):
+        with open(self.directory / f"{name}.log", "ab") as log:
+            self.workers[name] = processes.start(
+                [program, "worker", "--node", self.cluster.addresses, "--id", name, "--keep-jobs", "--http-allow",
+                 "127.0.0.1", "--data-dir", self.directory / name, *WORKERS[name]], stdout=log, stderr=log)
 
     def work(self, c):
         """Lets the load run for some rounds."""
@@ -212,22 +199,21 @@ class World:
 
 def start_old_cluster(c, w):
     for node in w.cluster.nodes:
-        node.program = OLD
+        node.program, node.flags = OLD, list(EDITION) if node.id in NODES_WITH_EDITION else []
         os.makedirs(node.data_dir, mode=0o700)
         node.start()
-    w.start_worker(OLD)
+    for name in WORKERS:
+        w.start_worker(name, OLD)
     c.require(f"the old cluster has feature level {OLD_LEVEL}", w.cluster.wait_ready() and poll_for(
         lambda: w.status().feature_level == OLD_LEVEL, 10))
     w.run(OLD, "queue", "set", "limited", "--max-running", str(QUEUE_LIMIT))
-    w.run(OLD, "schedule", "create", "spare", "--cron", "@manual", "--", "true")
     w.run(OLD, "notify", "create", "ops", "--webhook", w.receiver.url + "/notify", "--only-named")
-    w.made = repeatable_submits(w)
-    if HAS_LEVEL_4:
-        create_workflow(w, OLD)
-        start_applications(c, w)
-    if HAS_LEVEL_5:
-        w.after_run = {name: w.run(OLD, *args) for name, args in level_5_features(w).items()}["waiting for a run"]
-    for worker in (WORKER, *(n.worker_id for n in w.cluster.nodes)):
+    w.run(OLD, "secret", "set", "password", stdin=b"open sesame")
+    for file in w.files.values():
+        w.run(OLD, "schedule", "apply", "-f", file)
+    w.made = keyed_requests(w)
+    start_applications(c, w)
+    for worker in (*WORKERS, *(n.worker_id for n in w.cluster.nodes)):
         w.long_jobs.append(w.run(OLD, "job", "submit", "--host", worker, "--no-timeout", "--shell", w.line(
             "long", f"until test -e {w.directory}/finish; do sleep 0.5; done")))
     c.require("a long job runs on each worker", poll_for(
@@ -243,12 +229,6 @@ def start_old_cluster(c, w):
     w.run(OLD, "backup", "create", f"{w.directory}/before-upgrade.backup")
 
 
-def create_workflow(w, program):
-    w.run(program, "schedule", "apply", "-f", w.workflow_file)
-    w.run(program, "secret", "set", "password", stdin=b"open sesame")
-    w.first_run = w.run(program, "schedule", "trigger", "flow")
-
-
 def start_applications(c, w):
     if not (OLD_SDKS / "python").is_dir():
         c.skip("the old SDKs", f"{OLD_SDKS} does not exist; omit OLD to take them from the git history")
@@ -260,66 +240,49 @@ def start_applications(c, w):
         return
     c.require("the old TypeScript SDK is built", code == 0)
     here = pathlib.Path(__file__).resolve().parent
-    w.applications = [
-        Application(w, "Python", [sys.executable, here / "sdk_app.py", w.directory],
-                    {"PYTHONPATH": f"{OLD_SDKS / 'python'}:{here}", "PYTHONDONTWRITEBYTECODE": "1"}),
-        Application(w, "TypeScript", ["node", here / "sdk_app.js", w.directory, OLD_SDKS / "typescript"], {})]
+    for kind, env in ("plain", {}), ("namespaced", {"APP_NAME": "shop"}):
+        w.applications += [
+            Application(w, f"{kind} Python", [sys.executable, here / "sdk_app.py", w.directory],
+                        {"PYTHONPATH": f"{OLD_SDKS / 'python'}:{here}", "PYTHONDONTWRITEBYTECODE": "1", **env}),
+            Application(w, f"{kind} TypeScript", ["node", here / "sdk_app.js", w.directory, OLD_SDKS / "typescript"],
+                        env)]
 
 
 def instant(seconds):
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(seconds))
 
 
-def repeatable_submits(w):
-    """Submits with idempotency keys of each kind, and returns the ids."""
-    ids = {"command": w.run(OLD, "job", "submit", "--idempotency-key", "a-command", "--", "true")}
-    if not HAS_LEVEL_4:
-        return ids
-    ids["task"] = w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT, "--idempotency-key", "mine")
+def keyed_requests(w):
+    """Sends requests with idempotency keys of each kind, as an old client does, and returns the ids of their jobs."""
+    def keyed(key, *args):
+        return w.run(OLD, *args[:2], "--idempotency-key", key, *args[2:])
+
+    keyed("schedule", "schedule", "create", "keyed", "--cron", "@manual", "--", "true")
+    ids = {"command": keyed("command", "job", "submit", "--retry", "1", "--", "true"),
+           "task": keyed("task", "job", "submit", "--task", "add", "--input", LARGE_INPUT),
+           "trigger": keyed("trigger", "schedule", "trigger", "keyed")}
     for key in ("a-batch", "~auto:a-batch"):
         _, response = post(w.cluster.leader().address, "jobs/batch", BATCH, headers={"Idempotency-Key": key})
         ids[key] = [result["job_id"] for result in response["results"]]
     return ids
 
 
-def level_5_features(w):
-    """Returns a command for each feature that needs level 5."""
-    return {
-        "a step that runs after a cancellation": ("schedule", "apply", "-f", w.cleanup_file),
-        "waiting for a run": ("job", "submit", "--after-run", w.first_run, "--", "true"),
-        "replacing a job": ("job", "submit", "--unique", "key", "--unique-conflict", "replace", "--", "true"),
-        "revisions": ("schedule", "revisions", "spare"),
-        "a limit for idempotency keys": ("cluster", "retention", "--max-keys", "5000"),
-        "the right to run": ("token", "create", "runner", "--role", "viewer", "--allow", "run"),
-        "a queue pattern in a token": ("token", "create", "team", "--role", "viewer", "--queue", "team.*"),
-        **({"a queue pattern in a secret": ("secret", "set", "password", "--keep-value", "--queue", "default",
-                                            "--queue", "team.*")} if HAS_LEVEL_4 else {}),
-        **({} if HAS_LEVEL_4 else {"a workflow": ("schedule", "apply", "-f", w.workflow_file),
-                                   "a task": ("job", "submit", "--task", "later")}),
-    }
-
-
-def new_features(w):
-    """Returns a command for each feature that the old release lacks."""
-    return ({} if HAS_LEVEL_5 else level_5_features(w)) | {
-        name: args for name, (level, args) in FEATURES.items() if level > OLD_LEVEL}
-
-
-def check_rejected(c, w):
-    c.equal("the feature level is unchanged", w.status().feature_level, OLD_LEVEL)
-    c.equal("a repeated submit returns the same jobs", repeatable_submits(w), w.made)
+def check_old_level(c, w, when):
+    """The load has run since the last change, so the leader has had time to raise the level."""
+    c.equal(f"{when}, every node has feature level {OLD_LEVEL}",
+            [node.status().feature_level for node in w.cluster.nodes], [OLD_LEVEL] * 3)
+    c.equal("a repeated keyed request returns the same jobs", keyed_requests(w), w.made)
     for node in {n.program: n for n in w.cluster.nodes}.values():
-        for name, args in new_features(w).items():
+        for name, args in FEATURES.items():
             code, out, err = cli(*args, address=node.address)
             c.check(f"through the {AGE[node.program]} program, {name} is rejected with a reference to the upgrade",
                     code != 0 and "upgrade" in err, (code, out, err))
 
 
-def check_forwarded_alarms(c, w, follower, stopped):
-    """Before level 5, a node cannot redact structured alarms for a scoped token, so the leader must not send them."""
+def check_forwarded_alarm(c, w, follower, stopped):
     stopped.kill(signal.SIGTERM)
-    c.require("an old follower reports the alarm", poll_for(lambda: follower.status(local=False).alarms, 30, 0.1))
-    c.equal("as data only if it supports that", bool(follower.status(local=False).active_alarms), HAS_LEVEL_5)
+    c.require("an old follower reports the alarm of a new leader", poll_for(
+        lambda: "dead" in [alarm.name for alarm in follower.status(local=False).active_alarms], 30, 0.1))
     stopped.start()
     c.require("the node returns", w.cluster.wait_ready(20))
 
@@ -329,151 +292,122 @@ def upgrade_nodes(c, w):
     last = w.cluster.leader()
     first, second = (n for n in w.cluster.nodes if n is not last)
     w.restart(c, first, NEW)
-    check_rejected(c, w)
+    check_old_level(c, w, "with one new node")
     w.lead(c, first)
-    check_forwarded_alarms(c, w, last, second)
+    check_forwarded_alarm(c, w, last, second)
     w.work(c)
     w.restart(c, first, OLD)
     w.restart(c, first, NEW)
     w.restart(c, second, NEW)
     w.lead(c, second)
-    check_rejected(c, w)
-    apply_beside_other_sources(c, w)
+    w.work(c)
+    code, _, err = cli("cluster", "finalize", address=second.address)
+    c.check("the finalization names the old node", code == 1 and f"node {last.id} " in err, (code, err))
+    check_old_level(c, w, "with a new leader and one old node")
+    apply_with_both_clis(c, w)
     w.lead(c, last)
     w.restart(c, last, NEW)
+
+
+def go_back_and_finalize(c, w):
+    check_old_level(c, w, "with only new nodes")
+    for node in w.cluster.nodes:
+        w.restart(c, node, OLD)
+    c.equal("each old node has its edition again", {n.id: n.edition for n in w.status().nodes},
+            {n.id: 2 if n.id in NODES_WITH_EDITION else 1 for n in w.cluster.nodes})
+    for node in w.cluster.nodes:
+        w.restart(c, node, NEW)
+    check_old_level(c, w, "after the way back and forward")
+    w.run(NEW, "cluster", "finalize")
+
+
+def check_new_level(c, w):
     c.require(f"the cluster reaches feature level {NEW_LEVEL}", poll_for(
         lambda: all(s and s.feature_level == NEW_LEVEL for s in (n.status() for n in w.cluster.nodes)), 20))
+    for args in FEATURES.values():
+        w.run(NEW, *args)
+    w.work(c)
 
 
-def check_large_inputs(c, w):
-    tasks = [w.made["task"], w.run(OLD, "job", "submit", "--task", "add", "--input", LARGE_INPUT)]
+def use_old_cli(c, w):
+    """The defaults of a request are part of its hash, and those of a definition are part of a comparison."""
+    c.equal("the keys of the old release still name their jobs", keyed_requests(w), w.made)
+    w.run(OLD, "job", "cancel", "--task", "later")
     with TaskWorker(w.cluster.nodes[0].address, ["add"], slots=1) as worker:
-        for _ in tasks:
-            worker.finish("COMPLETED", result=3)
-    c.equal("large inputs of both levels are intact", [w.job(job).spec.task.input for job in tasks], [LARGE_INPUT] * 2)
-
-
-def use_new_features(c, w):
-    if not HAS_LEVEL_4:
-        create_workflow(w, NEW)
-    if HAS_LEVEL_5:
-        w.run(NEW, "schedule", "apply", "-f", w.cleanup_file, "--check")
-    outputs = {name: w.run(NEW, *args) for name, args in new_features(w).items()}
-    w.after_run = w.after_run or outputs["waiting for a run"]
-    c.equal("the keys of the old release still name their jobs", repeatable_submits(w), w.made)
-    if HAS_LEVEL_4:
-        check_large_inputs(c, w)
-    w.run(OLD if HAS_LEVEL_4 else NEW, "job", "cancel", "--task", "later")
+        c.equal("a large input is intact", worker.finish("COMPLETED")["input"], json.loads(LARGE_INPUT))
     w.run(OLD, "notify", "test", "ops")
     c.check("a notifier of the old release still delivers", w.receiver.of("/notify"))
-    w.run(OLD, "cluster", "retention", "--failed", "90d")
-    c.equal("a change by the old CLI keeps the limit for keys", w.status().retention.max_keys, 5000)
-    steps = list(w.spec("tidy").steps)
-    w.run(OLD, "schedule", "update", "tidy", "--description", "edited")
-    c.equal("an update by the old CLI keeps the new fields of steps",
-            (w.spec("tidy").description, list(w.spec("tidy").steps)), ("edited", steps))
-    exported = w.directory / "exported.yaml"
-    exported.write_text(w.run(OLD, "schedule", "export", "tidy").replace("edited", "applied"), "ascii")
-    if HAS_LEVEL_5:
-        w.run(OLD, "schedule", "apply", "-f", exported, "--take-over")
-        c.equal("an apply by the old CLI keeps them too",
-                (w.spec("tidy").description, list(w.spec("tidy").steps)), ("applied", steps))
-        return
-    code, out, err = w.cluster.cli("schedule", "apply", "-f", exported, program=OLD)
-    remedy = "upgrade the CLI" if HAS_LEVEL_4 else "use a client that supports steps"
-    c.check("an apply by the old CLI does not remove them",
-            code != 0 and remedy in out + err and list(w.spec("tidy").steps) == steps, (code, out, err))
+    for name, file in w.files.items():
+        def drift(file=file):
+            return w.cluster.cli("schedule", "apply", "-f", file, "--check", program=OLD)[0]
+
+        unchanged = drift()
+        w.run(NEW, "schedule", "update", f"flow-{name}", "--description", "edited")
+        edited = drift()
+        w.run(OLD, "schedule", "apply", "-f", file)
+        c.equal(f"apply --check of the {name} file reports only a real change", (unchanged, edited, drift()), (0, 1, 0))
 
 
-def apply_beside_other_sources(c, w):
-    """Both CLIs apply and prune their own files. Only a cluster with level 5 records owners."""
-    old_file, directory = w.directory / "old.yaml", w.directory / "team"
-    directory.mkdir(exist_ok=True)
-    (directory / "a.yaml").write_text(LABELLED % "owned", "ascii")
-    old_file.write_text(LABELLED % "unowned", "ascii")
+def apply_with_both_clis(c, w):
+    """Each CLI applies and prunes its own file."""
+    old_file, new_file = w.directory / "old.yaml", w.directory / "new.yaml"
+    old_file.write_text(MANUAL % "by-path", "ascii")
+    new_file.write_text("source: team\n" + MANUAL % "by-source", "ascii")
     w.run(OLD, "schedule", "apply", "-f", old_file)
-    c.check("a directory prunes no other schedule",
-            "0 to delete" in w.run(NEW, "schedule", "apply", directory, "--prune"))
-    w.run(NEW, "schedule", "apply", directory, "--check")
-    old_file.write_text(LABELLED.replace("@manual", "@yearly") % "unowned", "ascii")
-    c.check("the old CLI changes its own schedule",
-            "1 to change" in w.run(OLD, "schedule", "apply", "-f", old_file))
+    c.check("the new CLI prunes no other schedule",
+            "0 to delete" in w.run(NEW, "schedule", "apply", "-f", new_file, "--prune"))
     old_file.write_text("schedules: []", "ascii")
-    if HAS_LEVEL_5:
-        c.check("and prunes only its own", "1 to delete" in w.run(OLD, "schedule", "apply", "-f", old_file, "--prune"))
-        w.run(OLD, "schedule", "apply", directory, "--check")
-        return
-    code, _, err = w.cluster.cli("schedule", "apply", "-f", old_file, "--prune", "-l", "team=a", program=OLD)
-    left = [s.spec.name for s in w.cluster.leader().client.schedule("ListSchedules", labels={"team": "a"}).schedules]
-    if w.status().feature_level == OLD_LEVEL:
-        c.equal("and prunes as before", (code, left), (0, []))
-        return
-    c.equal("and prunes only that one", (code, left, "upgrade the CLI" in err), (1, ["owned"], True))
-    old_file.write_text(LABELLED.replace("@manual", "@yearly") % "owned", "ascii")
-    source = w.spec("owned").source
-    w.run(OLD, "schedule", "apply", "-f", old_file)
-    c.equal("it changes the other, which keeps its owner", (w.spec("owned").cron, w.spec("owned").source),
-            (["@yearly"], source))
-    for file, name in ((directory / "b.yaml", "foreign"), (directory / "a.yaml", "removed")):
-        file.write_text(LABELLED % name, "ascii")
-        w.run(NEW, "schedule", "apply", "-f", file)
-    code, _, err = w.cluster.cli("schedule", "apply", "-f", old_file, "--prune", "-l", "team=a", program=OLD)
-    c.equal("it prunes the schedules of the same file, and fails for those of another",
-            (code, "foreign belongs to" in err, w.cluster.cli("schedule", "get", "removed")[0]), (1, True, 3))
-    w.run(OLD, "schedule", "delete", "foreign")
+    c.check("the old CLI prunes only its own",
+            "1 to delete" in w.run(OLD, "schedule", "apply", "-f", old_file, "--prune"))
+    for program in OLD, NEW:
+        w.run(program, "schedule", "apply", "-f", new_file, "--check")
 
 
-def check_revisions(c, w):
-    before = w.run(NEW, "schedule", "export", "spare")
-    w.run(OLD, "schedule", "update", "spare", "--description", "edited")
-    c.equal("a definition of the old release is revision 1",
-            w.run(NEW, "schedule", "export", "spare", "--revision", "1"), before)
-    w.run(NEW, "schedule", "create", "ping", "--cron", "@manual", "--http", w.receiver.url, "--no-result")
-    w.run(OLD, "schedule", "update", "ping", "--description", "edited")
-    c.check("an update by the old CLI keeps a new field of a job", w.spec("ping").job.http.no_result)
-    code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", program=OLD,
-                                 stdin=w.run(OLD, "schedule", "export", "ping").replace("edited", "applied").encode())
-    # A CLI without HTTP jobs exports an empty job, and rejects that file itself.
-    want_code, reason = (0, "") if HAS_LEVEL_5 else (1, "no_result") if HAS_LEVEL_4 else (2, "job: must be a mapping")
-    c.check("an apply by the old CLI cannot drop it",
-            code == want_code and reason in err and w.spec("ping").job.http.no_result, (code, err))
-    w.run(NEW, "calendar", "set", "days", "-", stdin=b"2099-01-01\n")
-    for key, value in (("params", "[{name: DAY, default: first}]"), ("skip_days", "[days], on_skipped_day: next")):
-        text = f"schedules: [{{name: {key}, cron: '@yearly', {key}: {value}, job: {{shell: 'true'}}}}]"
-        w.run(NEW, "schedule", "apply", "-f", "-", stdin=text.encode())
-        w.run(OLD, "schedule", "update", key, "--description", "edited")
-        edited = w.run(NEW, "schedule", "export", key)
-        c.check(f"an update by the old CLI keeps {key}",
-                all(f"{name}:" in edited for name in re.findall(r"(\w+):", text)), edited)
-        code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", program=OLD,
-                                     stdin=w.run(OLD, "schedule", "export", key).replace("edited", "applied").encode())
-        c.equal(f"an apply by the old CLI cannot drop {key}",
-                (code, f"spec.{key}" in err, w.run(NEW, "schedule", "export", key)),
-                (0, False, edited.replace("edited", "applied")) if HAS_LEVEL_5 else (1, True, edited))
+def use_worker(c, w, name, age):
+    pinned = ("job", "submit", "--require", f"worker={name}", "--wait")
+    w.run(NEW, *pinned, "--http", f"{w.receiver.url}/{age}-{name}")
+    c.equal(f"the {age} worker {name} sends a request once", len(w.receiver.of(f"/{age}-{name}")), 1)
+    w.run(NEW, *pinned, "--secret", "P=password", "--shell", 'test "$P" = "open sesame"')
+    run = w.run(OLD, "schedule", "trigger", f"flow-{name}")
+    copy = json.loads(w.run(NEW, "workflow", "get", run, "-o", "json"))["steps"][1]["job_id"]
+    c.check("and passes a result to a step", poll_for(lambda: w.job(copy).result == '{"count":42}', 20), w.job(copy))
+
+
+def drain(c, w, name):
+    """The old CLI must wait for a job that finishes during the drain."""
+    def is_drained():
+        return any(x.id == name and x.state == "draining" for x in w.status().workers)
+
+    release = w.directory / f"release-{name}"
+    job = w.run(OLD, "job", "submit", "--host", name, "--", "sh", "-c", f"until test -e {release}; do sleep 0.1; done")
+    wait_for(lambda: w.job(job).state == rpc.RUNNING, 20)
+    command = processes.start([OLD, "worker", "drain", name, "--wait", "--timeout", "1h", "-a", w.cluster.addresses],
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    wait_for(is_drained, 20)
+    w.run(OLD, "job", "submit", "--wait", "--", "sleep", "1")  # The command has time to return too early.
+    c.equal(f"drain --wait waits for the job of {name}", command.poll(), None)
+    release.touch()
+    output = command.communicate(timeout=30)[0]
+    c.check("and succeeds when that job has completed",
+            (command.returncode, w.job(job).state, w.job(job).attempt) == (0, rpc.COMPLETED, 1), output)
+    w.run(OLD, "worker", "undrain", name)
 
 
 def upgrade_worker(c, w):
-    """The worker runs the same jobs before and after its upgrade."""
-    pinned = ("job", "submit", "--require", f"worker={WORKER}", "--wait")
-    for age in ("old", "new"):
-        if age == "new":
-            w.worker.send_signal(signal.SIGTERM)
-            c.equal("the old worker stops cleanly", w.worker.wait(30), 0)
-            w.start_worker(NEW)
-        elif not HAS_LEVEL_4:
-            w.work(c)
-            c.equal("a step waits for a worker that supports workflows", w.job(w.after_run).state, rpc.PENDING)
-            continue
-        w.run(NEW, *pinned, "--http", f"{w.receiver.url}/{age}")
-        c.equal(f"the {age} worker sends a request once", len(w.receiver.of(f"/{age}")), 1)
-        w.run(NEW, *pinned, "--secret", "P=password", "--shell", 'test "$P" = "open sesame"')
-        run = w.run(OLD, "schedule", "trigger", "flow")
-        copy = json.loads(w.run(NEW, "workflow", "get", run, "-o", "json"))["steps"][1]["job_id"]
-        c.check(f"the {age} worker passes a result to a step",
-                poll_for(lambda job=copy: w.job(job).result == '{"count":42}', 20), w.job(copy))
-        c.check("a job that waits for the first run completes",
-                poll_for(lambda: w.job(w.after_run).state == rpc.COMPLETED, 20))
-        w.work(c)
+    """Both workers have had the old program so far. One is upgraded while its long job runs, and the other never is."""
+    for name in WORKERS:
+        use_worker(c, w, name, "old")
+    w.workers["plain"].send_signal(signal.SIGTERM)
+    c.equal("the old worker stops cleanly", w.workers["plain"].wait(30), 0)
+    w.start_worker("plain", NEW)
+    use_worker(c, w, "plain", "new")
+    w.work(c)
+
+
+def drain_workers(c, w):
+    """This follows the load, because a drain would wait for the long jobs."""
+    for name in WORKERS:
+        drain(c, w, name)
 
 
 def finish_load(c, w):
@@ -486,7 +420,7 @@ def finish_load(c, w):
     wait_for(lambda: all(a.words()[-1] == "done" or a.process.poll() is not None for a in w.applications), 70)
     for application in w.applications:
         application.process.stdin.close()
-        c.check(f"no call of the old {application.name} SDK failed, and its worker stops cleanly",
+        c.check(f"no call of the {application.name} application failed, and its worker stops cleanly",
                 application.process.wait(60) == 0, application.log.read_text("utf-8")[-1500:])
     (w.directory / "finish").touch()
     w.end_tick = int(time.time()) + 1
@@ -518,7 +452,7 @@ def check_jobs(c, w):
     c.equal("every job ran once, or twice if its first attempt was meant to fail",
             {job: events[job] for job, kind in kinds.items()
              if events[job] != ["start"] * (2 if kind == "retry" else 1) + ["end"]}, {})
-    c.equal("the long jobs kept their first attempt", [stored[job].attempt for job in w.long_jobs], [1] * 4)
+    c.equal("the long jobs kept their first attempt", {stored[job].attempt for job in w.long_jobs}, {1})
     position = {(event, job): i for i, (event, _, job, _) in enumerate(ledger)}
     c.equal("every dependent started after its upstream job had ended",
             [job for load in w.loads for job, upstream in load.upstream.items()
@@ -567,11 +501,14 @@ def check_nodes(c, w):
 
 
 def main():
+    if IS_HELD:
+        os.environ["CHRONOS_SERVER_CLUSTER_HOLD_LEVEL"] = str(OLD_LEVEL)
     w = World()
 
     def upgrade(c):
-        for stage in (start_old_cluster, upgrade_nodes, use_new_features, apply_beside_other_sources, check_revisions,
-                      upgrade_worker, finish_load, check_jobs, check_ticks, check_nodes):
+        for stage in (start_old_cluster, upgrade_nodes, *([go_back_and_finalize] if IS_HELD else []), check_new_level,
+                      use_old_cli, apply_with_both_clis, upgrade_worker, finish_load, drain_workers, check_jobs,
+                      check_ticks, check_nodes):
             print(f"#       {stage.__name__}", flush=True)
             stage(c, w)
 
