@@ -13,7 +13,7 @@ from typing import Any
 PARTS = (
     "raft", "node", "workers", "fsm", "storage", "snapshots", "membership", "schedules", "answers", "api", "restores",
     "outages", "queues", "following", "health", "divergence", "workload", "reopen", "resets", "access", "stalls",
-    "isolation", "tasks", "cron", "secrets", "circuits", "workflows", "founding", "whole_runs", "sustained", "hosts",
+    "isolation", "tasks", "cron", "secrets", "circuits", "workflows", "low_levels", "whole_runs", "sustained", "hosts",
     "batches", "revisions", "calendars", "notifications", "lost_log",
     "python_sdk", "typescript_sdk", "verdict", "host_permit", "prune", "pauses", "checkpoints",
     "approvals", "lasting", "expiry",

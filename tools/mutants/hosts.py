@@ -39,9 +39,6 @@ MUTANTS = [
     ("hosts-goodbye-outlives-a-registration", "src/core/fsm/workers/apply_register_worker.c",
      "w->lost = w->stopped = false;", "w->lost = false;",
      workload("worker .* is not as it must be|test_stopped_worker", "test_fsm_hosts")),
-    ("hosts-goodbye-at-level-4", SESSION,
-     " || fsm_feature_level(f) < FSM_HOSTS_LEVEL)", ")",
-     workload("a goodbye of .* at feature level|test_goodbye_is_ignored", "test_node_hosts")),
     ("hosts-goodbye-raises-an-alarm", "src/lib/diagnosis/alarm.c",
      "w->stopped && now_ms - w->silent_since_ms < REBOOT_MS;", "w->stopped && now_ms < REBOOT_MS;",
      # The simulator does not check the delay of an alarm.

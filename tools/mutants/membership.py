@@ -43,7 +43,7 @@ MUTANTS = [
     ("member-change-before-own-term (M26)", "src/core/raft/replication.c",
      "    if (!raft_leader_ready(r) || r->configs[", "    if (r->configs[",
      "src/core/node/change_ops.c",
-     "        else if (replica_leads(r))\n            change_begin(op);",
+     "        else if (leader_is_ready(r))\n            change_begin(op);",
      "        else if (raft_role(r->raft) == RAFT_LEADER)\n            change_begin(op);"),
     ("member-two-changes-open", "src/core/raft/replication.c",
      "    if (!raft_leader_ready(r) || r->configs[r->configs_count - 1].index > r->commit)",

@@ -102,7 +102,7 @@ MUTANTS = [
      "                                         .led = leases_reset,\n", "",
      {"says": "liveness: not settled|has not reset the field at offset [0-9]+ of the controller"}),
     ("node-read-index-of-the-first", "src/core/node/reads.c",
-     "            p->index = res->index;", "            p->index = r->reads.head->index ? r->reads.head->index : res->index;",
+     "p->skips_apply ? 0 : res->index;", "p->skips_apply ? 0 : r->reads.head->index ? r->reads.head->index : res->index;",
      {"says": "was committed before it began"}),
     # Such a read ends at its deadline, which is an answer, too.
     ("node-reads-asked-once", "src/core/node/reads.c",
@@ -147,7 +147,7 @@ MUTANTS = [
      "MAX(before_ms, latest_unapplied_ms(r));", "MAX(before_ms, 0 * latest_unapplied_ms(r));",
      {"says": "test_step_after_unapplied_stamp", "by": ["test_cluster_clock"]}),
     ("clock-chosen-by-an-old-state", "src/core/node/cluster_clock.c",
-     "n > voters / 2 && replica_leads(r);", "n > voters / 2;",
+     "n > voters / 2 && leader_is_ready(r);", "n > voters / 2;",
      {"says": "test_cold_start_without_agreement", "by": ["test_cluster_clock"]}),
     ("node-forward-without-fence", "src/core/node/forwards.c",
      "    return f->term != 0 && f->term != raft_term(r->raft);", "    return false;",
@@ -158,8 +158,4 @@ MUTANTS = [
     ("node-fence-ignores-snapshot", "src/core/node/proposals.c",
      "            p->maybe_skipped = true;", "            p->maybe_skipped = false;",
      {"says": "is applied twice|test_fenced_proposal_in_the_snapshot", "else": ["test_node_snapshots"]}),
-    ("node-fence-below-its-level", "src/core/node/proposals.c",
-     "fsm_feature_level(r->fsm) >= FORWARD_TERM_LEVEL && !(p->flags & REPLICA_PERISHABLE);",
-     "!(p->flags & REPLICA_PERISHABLE);",
-     {"says": "relies on a fence below its feature level"}),
 ]

@@ -15,7 +15,7 @@ MUTANTS = [
      "a->lost_after_ms = fsm_job_stop_after_ms(", "a->lost_after_ms = 2 * fsm_job_stop_after_ms(",
      {"says": "of it runs at worker|test_out_of_reach", "else": ["test_node_silence"]}),
     ("outage-new-leader-forgets-lost-workers", "src/core/controllers/workers/leases.c",
-     "        if ((!w->lost || w->running > 0) && !lease_start(r, w))", "        if (!w->lost && !lease_start(r, w))",
+     "        if (w->lost && w->running == 0)\n            continue;\n        l = ", "        if (w->lost)\n            continue;\n        l = ",
      {"says": "ms and not lost, its lease is|liveness: not settled|test_new_leader", "else": ["test_node_silence"]}),
     ("outage-clock-ends-a-patience", "src/core/fsm/workers/lost_timeout.c",
      "j->lost_not_before_ms - (now_ms - f->clock_steps_ms));", "j->lost_not_before_ms - now_ms);",

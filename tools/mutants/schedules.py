@@ -46,7 +46,7 @@ MUTANTS = [
      "    if (c->held_s >= 0)\n        fire(t, e, d, c->held_s, c->held_due_ms, now_ms);",
      "    if (c->held_s >= 0)\n        pass_held(c, d), end_range(d), (void) t, (void) now_ms;"),
     ("clock-new-leader-keeps-its-old-time", "src/core/node/effects.c",
-     "    if (leads)\n        cluster_clock_led(r);\n", "",
+     "    if (has_won)\n        cluster_clock_led(r);\n", "",
      {"says": "test_step_inherited", "by": ["test_cluster_clock"]}),
     ("ticker-no-window", "src/core/scheduler/ticker_decide.c",
      "    if (due_ms < c->began_ms - e->window_s * 1000LL) {", "    if (due_ms < 0) {",

@@ -84,13 +84,6 @@ MUTANTS = [
     ("events-end-with-their-chunk", "src/core/node/events.c",
      "    if (end < c->count || c->next)\n", "    if (end < c->count)\n",
      {"says": "transitions after|is sent back to", "sim": ["--scenario", "crowd"]}),
-    # Feature level 2 guards the same; below it only this does.
-    ("session-hello-before-anything-applied", "src/core/controllers/workers/session_hello.c",
-     "MAX(fsm_applied_index(replica_fsm(s->replica)), 1)", "fsm_applied_index(replica_fsm(s->replica))",
-     {"by": ["test_node_sessions"], "says": "test_late_hello_at_a_new_node"}),
-    ("session-directory-never-told", "src/core/controllers/workers/session_directory.c",
-     "    if (w->directory != 0)\n        return;", "    if (w)\n        return;",
-     {"by": ["test_node_sessions"], "says": "test_one_id_on_two_hosts"}),
     ("lease-ends-before-a-hello-in-the-log", "src/core/controllers/workers/leases.c",
      "behind || said_hello(r, l->worker_id)", "behind",
      {"by": ["test_node_sessions"], "says": "test_hello_before_the_end"}),
