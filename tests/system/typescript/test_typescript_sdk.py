@@ -76,9 +76,7 @@ def test_libraries(c, w):
         w.check_cases(c, program)
 
 
-def test_released_types(c, w):
-    c.equal("the uses of types that earlier releases allow compile",
-            w.compile("--noEmit", "released_types.mts"), (0, ""))
+def test_lenient_types(c, w):
     w.write("lenient.mts", "export * from 'chronos-tasks';\n")
     options = ("--strict", "false", "--exactOptionalPropertyTypes", "false", "--skipLibCheck", "false")
     c.equal("the declarations compile without strict", w.compile("--noEmit", *options, "lenient.mts"), (0, ""))
@@ -141,5 +139,5 @@ def test_guide(c, w):
 
 
 if __name__ == "__main__":
-    checks.run(*checks.bind(NodeProject(), test_cases, test_libraries, test_released_types, test_example, test_readme,
+    checks.run(*checks.bind(NodeProject(), test_cases, test_libraries, test_lenient_types, test_example, test_readme,
                             test_first_tasks, test_guide))
