@@ -561,7 +561,7 @@ static void set_environment(struct reader *r, const char *user, Chronos__V1__Job
     r->user = user;
     if (rules[0])
         schedule_field_add(env, &job->base, CRON_RULES, rules + 1, r->arena);
-    if (sets_user) /* a worker of release 0.5.0 ignores the rules */
+    if (sets_user) /* stored schedules have this variable, and must not appear changed */
         schedule_field_add(env, &job->base, "USER", user, r->arena);
     for (size_t i = 0; i < r->variables_count; i++) {
         const struct crontab_variable *v = &r->variables[i];

@@ -153,8 +153,8 @@ const char *alarm_text(const struct alarm *x, char out[ALARM_TEXT_BYTES]);
 
 /* Returns the queue that @m concerns, or "". */
 const char *alarm_queue(const Chronos__V1__Alarm *m);
-/* Returns true if @m reports a lost worker that has no jobs. Clients of older releases derive
- * this problem from the list of workers, and would show it twice if it also had a line of text. */
+/* Returns true if @m reports a lost worker that has no jobs. Such an alarm has no line of text,
+ * because a client that reads the lines finds this problem in the list of workers. */
 bool alarm_is_of_idle_worker(const Chronos__V1__Alarm *m);
 
 /* The following functions allocate in @a, and return false or NULL if memory is exhausted. */
@@ -165,8 +165,8 @@ char *alarm_line(const Chronos__V1__Alarm *m, struct arena *a) _must_check_;
 bool alarms_add(Chronos__V1__GetClusterStatusResponse *s, const struct alarm *x,
                 struct arena *a) _must_check_;
 /* Sets the string fields of @s and of its nodes from s->active_alarms. Moves the critical alarms
- * to the start. Moves those without a line to the end, because older clients pair lines and alarms
- * by position. */
+ * to the start. Moves those without a line to the end, so that each line has the position of its
+ * alarm. */
 bool alarms_render(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;
 /* Removes all job ids, requirements of jobs and names of tokens from the alarms of @s. */
 bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a) _must_check_;

@@ -215,7 +215,6 @@ bool host_cron_drop_boot_run(struct host_cron *h, const char *job_id, uint64_t t
     return true;
 }
 
-/* A node of release 0.6.0 accepts a worker's cancellation only for a job that has not started. */
 void host_boot_cancel(Chronos__V1__AttemptReport *io) {
     io->outcome = REPORT(CANCELLED);
     io->reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START;

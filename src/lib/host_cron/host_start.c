@@ -127,7 +127,7 @@ void host_start_boots(struct host_cron *h, struct wall now) {
 
 enum cause { CAUSE_TICK, CAUSE_RETRY, CAUSE_USER }; /* a boot is a tick */
 
-/* A node below feature level 6 states no cause, and one of release 0.6.0 names no manual job. */
+/* The node states the cause only for a schedule that it knows as an entry of this worker. */
 static enum cause cause_of(const Chronos__V1__Assignment *a) {
     const bool is_first = a->attempt->attempt == 1;
 

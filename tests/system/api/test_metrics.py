@@ -208,15 +208,15 @@ def test_closed(c, w):
 
 
 def test_hold(c):
-    cluster = Cluster(1, flags=["--cluster.hold_level", "7"])
+    cluster = Cluster(1, flags=["--cluster.hold_level", "9"])
     c.require("the node is ready", cluster.wait_ready(20))
 
     def levels():
         return [total([parse(get(cluster.nodes[0])[1])], f"chronos_feature_level{name}") for name in ("", "_hold")]
-    c.check("a node holds the level", checks.poll_for(lambda: levels() == [7, 7], 20), levels())
+    c.check("a node holds the level", checks.poll_for(lambda: levels() == [9, 9], 20), levels())
     cluster.must("cluster", "finalize")
     highest = total([parse(get(cluster.nodes[0])[1])], "chronos_feature_level_supported")
-    c.check("until it is finalized", highest > 7 and checks.poll_for(lambda: levels() == [highest, 0], 20), levels())
+    c.check("until it is finalized", highest > 9 and checks.poll_for(lambda: levels() == [highest, 0], 20), levels())
 
 
 def main():

@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """Goal: a hold keeps the feature level until `chronos cluster finalize`, and without one a backup precedes the rise.
 
-Method: a cluster that is formed with a hold has the level of an earlier release, so it stands for an upgraded one.
+Method: a cluster that is formed with a hold has the level of the previous release, so it stands for an upgraded one.
 """
 import json
 import os
@@ -12,9 +12,8 @@ import signal
 from tests.system.lib import checks, mounts
 from tests.system.lib.checks import wait_for
 from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
-from tests.system.lib.task_worker import post
 
-HELD = 6  # The last level without the pause of a task and the jitter of retries.
+HELD = FEATURE_LEVEL - 1
 HOLD = ["--cluster.hold_level", str(HELD)]
 
 
@@ -48,11 +47,6 @@ def test_finalize(c):
     c.equal("the hold of one member is enough", level(cluster), HELD)
     wait_for(lambda: "node 3 holds" in cluster.must("status"), 10, 0.1)
     wait_for(lambda: not first.status().feature_level_pending, 10)
-    for args in ("queue", "pause", "q", "--task", "t"), ("run", "--retry", "1", "--retry-jitter", "0.5", "true"):
-        code, _, err = cli(*args, address=first.address)
-        c.check(f"{' '.join(args)} names the remedy", code == 1 and "chronos cluster finalize" in err, err)
-    status, body = post(first.address, "queues/q/pause-task", {"task": "t"})
-    c.check("so does the API", status == 409 and "chronos cluster finalize" in str(body), (status, body))
 
     holder.kill()
     cluster.await_ready()
@@ -61,14 +55,11 @@ def test_finalize(c):
     code, _, err = cli("cluster", "finalize", address=first.address)
     c.check("an absent member prevents the finalization", code == 1 and "is unreachable" in err, err)
     c.equal("and its hold remains", level(cluster), HELD)
-    status, body = post(first.address, "queues/q/pause-task", {"task": "t"})
-    c.check("a new feature still gets a definite error", status == 409, (status, body))
 
     holder.start()
     cluster.await_ready()
     follower = next(n for n in cluster.nodes if n is not cluster.leader())
     wait_for(lambda: cli("cluster", "finalize", address=follower.address)[0] == 0, 20, 0.2)
-    cluster.must("queue", "pause", "q", "--task", "t")
     c.check("a repetition changes nothing",
             f"already {FEATURE_LEVEL}" in cli("cluster", "finalize", address=follower.address)[1])
     c.check("the status no longer shows the hold", "holds" not in cluster.must("status"))

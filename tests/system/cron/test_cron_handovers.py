@@ -175,11 +175,9 @@ def test_drain_of_node_and_worker(c: checks.Checks, machine: Machine) -> None:
             "plain on web1: 2 ticks" in (text := w.command("cluster undrain 1")), text)
 
 
-def daemon_host(machine: Machine, *commands: str, hold_level: int = 0) -> World:
+def daemon_host(machine: Machine, *commands: str) -> World:
     """Returns a host that runs `daemon`. The commands precede its boot."""
     w = World(machine)
-    if hold_level:
-        w.variables["node"]["CHRONOS_SERVER_CLUSTER_HOLD_LEVEL"] = str(hold_level)
     w.set_up([])
     perform(w, "remove slow; add daemon; wait 5")
     for command in commands:
@@ -195,10 +193,8 @@ def daemons(w: World) -> tuple[int, int]:
 
 def test_ignore_daemons(c: checks.Checks, machine: Machine) -> None:
     """The host starts the daemon, unless its schedule has a setting that needs the cluster."""
-    for setting, hold_level in itertools.product(([], ["schedule update daemon --overlap skip"]), (0, 8)):
-        w = daemon_host(machine, *setting, hold_level=hold_level)
-        if hold_level:
-            c.equal("the level is held", json.loads(w.command("status -o json"))["feature_level"], hold_level)
+    for setting in [], ["schedule update daemon --overlap skip"]:
+        w = daemon_host(machine, *setting)
         c.equal("the option needs --wait", w.try_command("worker drain web1 --ignore-daemons")[0], 2)
         perform(w, "add job09; until 15")  # Its run of this minute has 10 more seconds.
         before = w.clock.monotonic

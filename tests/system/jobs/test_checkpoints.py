@@ -440,28 +440,12 @@ def test_scopes(c: Checks, w: Cluster) -> None:
         c.equal(f"a viewer of {queue} sees the checkpoint", "private" in json.dumps(response), queue == "mail")
 
 
-def test_held_level(c: Checks) -> None:
-    w = Cluster(1, flags=("--cluster.hold_level", "7"), workers=False)
-    job_id = submit(w, "held")
-    with worker_of(w, "held") as worker:
-        a = worker.take()
-        status, problem = post(worker.address, "workers/report",
-                               {"cursor": worker.request["cursor"], "reports": [save_of(a, 1, 1)]})
-        c.check("a held cluster rejects a save, and names the remedy",
-                status == 409 and "a checkpoint is not supported" in problem["detail"]
-                and "cluster finalize" in problem["detail"], problem)
-        code, _, err = w.cli("job", "retry", job_id, "--from-start")
-        c.check("and --from-start", code == 1 and "--from-start" in err and "cluster finalize" in err, err)
-        w.must("cluster", "finalize")
-        c.equal("the same attempt can save afterwards", (save(worker, a, 1, 1), stored(w, job_id)), ("", 1))
-
-
 def main() -> None:
     w = Cluster(flags=FLAGS, workers=False)
     checks.run(*checks.bind(w, test_saves, test_stage_times, test_errors, test_drain, test_retries, test_batch,
                             test_upstream_retry, test_callback, test_late_upstream, test_changed_rerun, test_workflow,
                             test_faults, test_scopes),
-               test_operator_drain, test_restore, test_held_level, on_failure=w.print_logs)
+               test_operator_drain, test_restore, on_failure=w.print_logs)
 
 
 if __name__ == "__main__":

@@ -18,8 +18,8 @@ import time
 
 import grpc
 
-from tests.system.lib import certificates, checks, processes, rpc
-from tests.system.lib.cluster import BIN, Cluster, silent_address, temporary_directory
+from tests.system.lib import backups, certificates, checks, processes, rpc
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, silent_address, temporary_directory
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import post
 
@@ -557,7 +557,7 @@ def test_lease(c):
 def test_level_6_workflows(c):
     """A workflow that was defined at level 6 omits a large page from its inputs, as in release 0.6.0.
 
-    A cluster that is formed with a hold stands for an upgraded one."""
+    A backup whose level is rewritten stands for the data of that release."""
     server = serve()
     server.scripts.update({"/page": [(200, b"<html>" + b"x" * 70_000 + b"</html>")],
                            "/json": [(200, json.dumps(list(range(20000))).encode())]})
@@ -579,15 +579,25 @@ def test_level_6_workflows(c):
         first, second = (w.wait(step["job_id"]) for step in w.json("workflow", "get", run)["steps"])
         return [first.state, second.output_tail]
 
-    for level, expected in ((6, omitted), (7, failed)):
-        w = Fixture(1, flags=("--cluster.hold_level", str(level), "--worker.http_allow", "127.0.0.1"))
+    def restore_at(level):
+        backup = w.dir / "state.backup"
+        w.cli("backup", "create", str(backup))
+        backup.write_bytes(backups.with_level(backup.read_bytes(), FEATURE_LEVEL, level))
+        w.node.lose_disk()
+        w.cli("restore", str(backup), "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address",
+              w.node.peer_address)
+        w.cluster.start()
+
+    for level, expected in ((7, failed), (6, omitted)):
+        w = Fixture(1, flags=("--worker.http_allow", "127.0.0.1"))
         define("kept", description="first")
         define("kept")
         define("edited")
-        c.equal(f"level {level}: a step with a large page", outcome(trigger("kept")), expected)
+        define("json", path="/json")
+        define("required", http_require_result=True)
         w.cli("queue", "pause", "edited")
         open_run = trigger("edited")
-        w.cli("cluster", "finalize")
+        restore_at(level)
         warned = [define("kept"), define("edited", "--dry-run", description="new"), define("edited", description="new"),
                   define("edited", description="newer"), define("new")]
         c.equal(f"level {level}: only the edit that ends the rule warns",
@@ -597,10 +607,8 @@ def test_level_6_workflows(c):
                 [outcome(trigger("kept")), outcome(open_run)], [expected] * 2)
         c.equal(f"level {level}: later definitions have the current rule",
                 [outcome(trigger(name)) for name in ("edited", "new")], [failed] * 2)
-        w.cluster.stop()
-    w = Fixture(1, flags=("--cluster.hold_level", "6", "--worker.http_allow", "127.0.0.1"))
-    define("json", path="/json")
-    define("required", http_require_result=True)
+        if level == 7:
+            w.cluster.stop()
     c.equal("level 6: large JSON and a required result still fail the step",
             [outcome(trigger(name)) for name in ("json", "required")], [failed] * 2)
     jobs = w.client.submit_many([PB.JobSpec(http={"url": server.url + "/page"}), rpc.shell("true", after=["#0"])])

@@ -190,8 +190,7 @@ def check_whole_batch(c, w, token):
     c.equal("a malformed batch fails", submit(denied, malformed), (400, "jobs[1].spec.colour", [7, 3]))
     c.equal("other rejections are only results", submit({"spec": {"queue": "mine"}}), (200, None, [3]))
     for name, value, status in (("Prefer", "handling=lenient", 200), ("Prefer", "return=minimal", 200),
-                                ("User-Agent", "chronos-python/0.5.0", 200),
-                                ("User-Agent", "chronos-python/0.4.0", 403)):
+                                ("User-Agent", "chronos-python/0.9.0", 200), ("User-Agent", "curl/8.0", 403)):
         c.equal(f"the status with {value}", submit(denied, denied, **{name: value})[::2], (status, [7, 7]))
     c.equal("strict handling rejects the valid jobs too",
             [submit(good, bad, Prefer="handling=strict")[0] for bad in (denied, malformed)], [403, 400])

@@ -335,22 +335,11 @@ def test_authentication_off(c: Checks) -> None:
     w.must("workflow", "approve", known, token=w.ben)
 
 
-def test_held_level(c: Checks) -> None:
-    w = Cluster(1, flags=("--cluster.hold_level", "8"), workers=False)
-    for key, value in ("second_person", True), ("on_reject", "skip"):
-        code, _, err = w.cli("schedule", "apply", "-", stdin=file_of("held", gate("", **{key: value})).encode())
-        c.check(f"a held cluster rejects {key}", code != 0 and key in err and "cluster finalize" in err, err)
-    w.must("schedule", "apply", "-", stdin=file_of("held", gate("", second_person=False, on_reject="fail")).encode())
-    run = w.must("schedule", "trigger", "held").split()[0]
-    w.must("workflow", "approve", run)
-    c.check("its audit record is that of level 8", "workflow=" not in w.must("audit", "--object", run, "--json"))
-
-
 def main() -> None:
     checks.run(*checks.bind(People(3), test_definitions, test_removal, test_addition, test_starters, test_ticks,
                             test_reuse, test_rerun_advice, test_superseded, test_ordinary_approval, test_audit,
                             test_audit_by_object, test_failover),
-               test_many_reruns, test_rejection_as_outcome, test_authentication_off, test_held_level)
+               test_many_reruns, test_rejection_as_outcome, test_authentication_off)
 
 
 if __name__ == "__main__":

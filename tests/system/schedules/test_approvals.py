@@ -449,24 +449,10 @@ def test_retention_and_restore(c: Checks) -> None:
     c.equal("the new decision applies", w.approval(run), "REJECTED")
 
 
-def test_held_level(c: Checks) -> None:
-    w = Cluster(1, flags=("--cluster.hold_level", "7"), workers=False)
-    definition = file_of("held", gate("")).encode()
-    for args in (("schedule", "apply", "-"), ("token", "create", "a", "--role", "viewer", "--allow", "approve"),
-                 ("workflow", "approvals"), ("workflow", "approve", "j11")):
-        code, out, err = w.cli(*args, stdin=definition)
-        c.check(f"a held cluster rejects {' '.join(args[:2])}", code != 0 and "cluster finalize" in out + err,
-                out + err)
-    err = w.cli("schedule", "apply", "-", stdin=file_of("held", BUILD, gate()).encode())[2]
-    c.check("the error names the step and the key", "step gate: " in err and '"approval"' in err, err)
-    spec = {"name": "held", "cron": ["@manual"], "steps": [{"name": "gate", "job": {"approval": {}}}]}
-    for method, body in (("CreateSchedule", {"spec": spec}),
-                         ("CreateToken", {"name": "a", "role": "ROLE_VIEWER", "rights": ["EXTRA_RIGHT_APPROVE"]})):
-        status, problem = post(w.nodes[0].address, method, body)
-        c.check(f"and {method}", status >= 400 and "cluster finalize" in problem["detail"], problem)
-    w.must("cluster", "finalize")
-    w.must("schedule", "apply", "-", stdin=definition)
-    approved = json.loads(w.must("workflow", "approve", w.must("schedule", "trigger", "held").split()[0], "--json"))
+def test_without_authentication(c: Checks) -> None:
+    w = Cluster(1, workers=False)
+    w.must("schedule", "apply", "-", stdin=file_of("open", gate("")).encode())
+    approved = json.loads(w.must("workflow", "approve", w.must("schedule", "trigger", "open").split()[0], "--json"))
     c.equal("without authentication, the approver is an address", approved["approval"]["decided_by"], "127.0.0.1")
 
 
@@ -475,7 +461,7 @@ def main() -> None:
     checks.run(*checks.bind(w, test_definitions, test_decision, test_races, test_rights, test_reruns, test_added_later,
                             test_large_results, test_cancellation, test_timeout, test_queue,
                             test_notification, test_variables, test_deletion, test_usual_duration, test_failover),
-               test_no_false_alarm, test_retention_and_restore, test_held_level)
+               test_no_false_alarm, test_retention_and_restore, test_without_authentication)
 
 
 if __name__ == "__main__":

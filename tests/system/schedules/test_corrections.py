@@ -171,28 +171,11 @@ def test_repeats(c: Checks, w: World) -> None:
     w.says(c, COVERED, *command)
 
 
-def test_held_level(c: Checks) -> None:
-    w = World(1, flags=("--cluster.hold_level", "8"))
-    w.define("held", steps=[GATE])
-    w.rejects(c, "cluster finalize", "schedule", "apply", "-",
-              stdin=file_of("held", overlap="replace_waiting", steps=[GATE]))
-    w.rejects(c, "cluster finalize", "schedule", "acknowledge", "held")
-    w.rejects(c, "cluster finalize", "schedule", "set-completed", "held", "1h")
-    spec = {"name": "new", "cron": ["@manual"], "overlap": "OVERLAP_POLICY_REPLACE_WAITING",
-            "steps": [{"name": "gate", "job": {"approval": {}}}]}
-    for method, body in (("CreateSchedule", {"spec": spec}), ("AcknowledgeFailure", {"name": "held"}),
-                         ("SetLastCompletedTick", {"name": "held", "clear": True})):
-        status, problem = post(w.node.address, method, body, w.admin)
-        c.check(f"{method} needs level 9", status >= 400 and "cluster finalize" in problem["detail"], problem)
-    w.must("cluster", "finalize")
-    w.must("schedule", "set-completed", "held", "1h")
-
-
 def main() -> None:
     w = World(1, flags=("--notify.allow_addresses", "127.0.0.1"))
     checks.run(*checks.bind(w, test_replacement, test_repeated_replacement, test_acknowledgement,
                             test_retry_after_acknowledgement, test_setting,
-                            test_repeats), test_held_level)
+                            test_repeats))
 
 
 if __name__ == "__main__":

@@ -193,12 +193,10 @@ def test_each(c: Checks, w: World) -> None:
     c.equal("a run that omits a worker does not count", [w.run_day("hosts", n) for n in (3, 4)], [1, 3])
 
 
-def test_level_and_restore(c: Checks) -> None:
-    w = World(1, flags=("--cluster.hold_level", "7"))
+def test_restore(c: Checks) -> None:
+    w = World(1)
     w.define("old", job={"shell": "true"})
-    c.equal("a held cluster passes no value", [w.run_day("old", n) for n in (1, 2)], [0, 0])
-    w.cli("cluster", "finalize")
-    c.equal("its runs do not count later", [w.run_day("old", n) for n in (3, 4)], [0, 3])
+    c.equal("each run gets the last completed tick", [w.run_day("old", n) for n in (3, 4)], [0, 3])
     w.cli("backup", "create", f"{w.dir}/backup")
     w.run_day("old", 5)
     w.node.lose_disk()
@@ -211,7 +209,7 @@ def test_level_and_restore(c: Checks) -> None:
 def main() -> None:
     w = World(1, flags=FLAGS)
     checks.run(*checks.bind(w, test_backfills, test_parameters, test_kinds_and_reruns, test_dependents, test_each),
-               test_ledger, test_level_and_restore)
+               test_ledger, test_restore)
 
 
 if __name__ == "__main__":

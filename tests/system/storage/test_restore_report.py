@@ -6,56 +6,19 @@ covers the awaited workers, and the ticks since the backup have no record. A wor
 although their ids repeat. Method: one real node and two workers.
 The newer backup is a real one whose level and checksums are rewritten.
 """
-import ctypes
 import os
 import pathlib
 import re
-import struct
 import time
 from unittest import mock
 
 from tests.system.lib import checks, clocks
+from tests.system.lib.backups import with_level
 from tests.system.lib.checks import Checks
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.receiver import Receiver
 
 WORKERS = "a", "b"
-
-
-class Hash128(ctypes.Structure):
-    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
-
-
-def xxh128(data: bytes) -> bytes:
-    function = ctypes.CDLL("libxxhash.so.0").XXH3_128bits
-    function.restype, function.argtypes = Hash128, [ctypes.c_char_p, ctypes.c_size_t]
-    return bytes(function(data, len(data)))
-
-
-def crc32c(data: bytes) -> bytes:
-    crc = 0xFFFFFFFF
-    for byte in data:
-        crc ^= byte
-        for _ in range(8):
-            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
-    return struct.pack("<I", crc ^ 0xFFFFFFFF)
-
-
-def with_level(backup: bytes, old: int, new: int) -> bytes:
-    """Changes StateMeta.feature_level in a backup that consists of a header and one chunk."""
-    start = 32 + struct.unpack_from("<I", backup, 16)[0]
-    records, count = backup[start + 32:-24], backup[-24:-16]
-    at = 0
-    while records[at + 8:at + 8 + struct.unpack_from("<I", records, at)[0]] != b"m":
-        at += 8 + sum(struct.unpack_from("<II", records, at))
-    end = at + 8 + sum(struct.unpack_from("<II", records, at))
-    assert bytes([13 << 3, old]) in records[at:end]
-    # Protobuf uses the last occurrence of a field.
-    value = records[at + 9:end] + bytes([13 << 3, new])
-    records = records[:at] + struct.pack("<II", 1, len(value)) + b"m" + value + records[end:]
-    payload = records + count + xxh128(bytes(16) + xxh128(records))
-    head = backup[start:start + 16] + struct.pack("<I", len(payload))
-    return backup[:start] + head + crc32c(head) + crc32c(payload) + bytes(4) + payload
 
 
 def replace_node(w: Fixture, *restore: str) -> None:
@@ -120,7 +83,7 @@ def test_restore(c: Checks, w: Fixture) -> None:
             checks.poll_for(lambda: ledger.exists() and ledger.read_text() == "ran\n" * len(WORKERS), 60))
 
 
-def test_unknown_ticks(c: Checks, w: Fixture, level: int = 7) -> None:
+def test_unknown_ticks(c: Checks, w: Fixture) -> None:
     """The hourly schedules have two ticks between the backup and the restore, and one during a later outage."""
     def ticks(name: str) -> list[str]:
         return [t["reason"][12:] for t in w.json("schedule", "history", name)["ticks"] for _ in range(int(t["count"]))]
@@ -129,9 +92,9 @@ def test_unknown_ticks(c: Checks, w: Fixture, level: int = 7) -> None:
         w.node.kill()
         clock.set(hour + 60 * minute - time.time())
 
-    backup, receiver, hour = w.dir / f"ticks{level}.backup", Receiver(), (time.time() // 3600 + 1) * 3600
+    backup, receiver, hour = w.dir / "ticks.backup", Receiver(), (time.time() // 3600 + 1) * 3600
     clock = clocks.Clock(w.cluster.directory)
-    with mock.patch.dict(os.environ, clock.environment, CHRONOS_SERVER_CLUSTER_HOLD_LEVEL=str(level)):
+    with mock.patch.dict(os.environ, clock.environment):
         go_to(10)
         replace_node(w)
         w.cli("notify", "create", "hook", "--webhook", receiver.url)
@@ -150,8 +113,7 @@ def test_unknown_ticks(c: Checks, w: Fixture, level: int = 7) -> None:
         c.equal("a policy that catches up runs the newest tick", ticks("once"), ["CATCH_UP", "UNRECORDED"])
         checks.wait_for(lambda: receiver.requests, 30)
         body = receiver.requests[0].body
-        if level >= 7:
-            c.check("the notification does not guess", b"may not have run" in body and b'"UNRECORDED"' in body, body)
+        c.check("the notification does not guess", b"may not have run" in body and b'"UNRECORDED"' in body, body)
         for names in (), ("skip",):
             out = w.cluster.cli("check", *names)[1]
             c.check("neither does check", "skip: 2 ticks may not have run" in out and "did not run" not in out, out)
@@ -165,8 +127,6 @@ def test_unknown_ticks(c: Checks, w: Fixture, level: int = 7) -> None:
         w.cli(*advice[1].split(), "--ignore-overlap")
         c.equal("the advised command runs them", ticks("skip"), ["BACKFILL"] * 2 + ["UNRECORDED"] * 2)
 
-        if level < 7:
-            w.cli("cluster", "finalize")
         go_to(210)
         w.cluster.start()
         checks.wait_for(lambda: len(ticks("old")) == len(ticks("off")) == 3, 30)
@@ -181,13 +141,8 @@ def test_unknown_ticks(c: Checks, w: Fixture, level: int = 7) -> None:
         c.equal("a restore that loses no tick changes no reason", ticks("off")[:2], ["PAUSED"] * 2)
 
 
-def test_unknown_ticks_during_a_hold(c: Checks, w: Fixture) -> None:
-    test_unknown_ticks(c, w, level=6)
-
-
 if __name__ == "__main__":
     world = Fixture(1, workers=False, flags=("--worker.lease", "10m", "--worker.lost_after", "10m",
                                              "--notify.allow_addresses", "127.0.0.1"))
-    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore, test_unknown_ticks,
-                            test_unknown_ticks_during_a_hold),
+    checks.run(*checks.bind(world, test_rebuilt_cluster, test_restore, test_unknown_ticks),
                on_failure=world.cluster.print_logs)
