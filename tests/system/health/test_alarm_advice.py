@@ -27,9 +27,12 @@ from tests.system.lib.cron_host import OUT, SENDMAIL, write
 RECEIVER = "http://127.0.0.1:7601/"
 FAULTS = "tests/system/faults/test_faults.py"
 EXPIRY = "tests/system/security/test_expiry.py"
+LOW_LEVEL = "tests/system/cluster/test_low_level.py"
 PARTS, FOLLOWED = [], set()
 # The kinds that no part raises: the file and the function of the test that does, and the reason.
 ELSEWHERE = {
+    "UPGRADE_WAITS": (LOW_LEVEL, "test_missing_member", "That test follows it to its end."),
+    "UPGRADE_HELD": (LOW_LEVEL, "test_hold", "That test follows it to its end."),
     "SCRUB": ("tests/system/storage/test_scrub.py", "damage_log", "That test follows it until no alarm remains."),
     "INODES": ("tests/system/storage/test_disk_full.py", "test_inodes", "That test follows it to its end."),
     "BACKUP_HUNG": ("tests/system/storage/test_hung_backups.py", "test_frozen", "That test follows it to its end."),
@@ -54,7 +57,7 @@ ELSEWHERE = {
 NOT_FOLLOWED = {
     "NONE": "It is not an alarm.",
     "FOREIGN": "It is the text of another release.",
-    "KEYS_SHARED": "It needs a feature level below 5 and a full table, whose limit cannot be lowered at that level.",
+    "UNUSED": "It is not an alarm.",
     "SECRET_KEY_FIPS": "It needs OpenSSL's FIPS provider.",
 }
 machine = functools.cache(Machine)
