@@ -5,7 +5,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
-const ENTRIES = ['index', 'testing'];
+const ENTRIES = { index: 'index', testing: 'testing/index' }; // The module in src/ of each entry point.
 const EXIT_SKIPPED = 77;
 const TO_STDERR = ['ignore', 2, 2]; // `npm pack --json` owns the standard output.
 
@@ -36,21 +36,21 @@ async function compile() {
 
   // The package reads none of its files at run time, so that an application can bundle it. See src/build.d.ts.
   const source = (thread) => {
-    const { outputFiles } = buildSync({ ...common, entryPoints: [`src/${thread}.ts`], format: 'iife', write: false });
+    const { outputFiles } = buildSync({ ...common, entryPoints: [`src/worker/${thread}.ts`], format: 'iife', write: false });
     return JSON.stringify(outputFiles[0].text);
   };
   const version = JSON.stringify(JSON.parse(readFileSync('package.json', 'utf8')).version);
   const define = { POLLER_SOURCE: source('poller'), WATCHDOG_SOURCE: source('watchdog'), SDK_VERSION: version };
-  for (const entry of ENTRIES) {
-    const options = { ...common, define, entryPoints: [`src/${entry}.ts`] };
+  for (const [entry, path] of Object.entries(ENTRIES)) {
+    const options = { ...common, define, entryPoints: [`src/${path}.ts`] };
     // Release 0.4.0 was CommonJS, of which Node.js also offers a default import.
-    const contents = `import * as all from './src/${entry}.ts'; export * from './src/${entry}.ts'; export default all;`;
+    const contents = `import * as all from './src/${path}.ts'; export * from './src/${path}.ts'; export default all;`;
     const stdin = { contents, resolveDir: process.cwd() };
     buildSync({ ...common, define, stdin, format: 'esm', outfile: `dist/${entry}.mjs` });
     buildSync({ ...options, format: 'cjs', outfile: `dist/${entry}.cjs` });
     // Both formats share one set of declarations, so their types are assignable to each other.
     for (const extension of ['d.mts', 'd.cts']) {
-      writeFileSync(`dist/${entry}.${extension}`, `export * from './types/${entry}.js';\n`);
+      writeFileSync(`dist/${entry}.${extension}`, `export * from './types/${path}.js';\n`);
     }
   }
 }

@@ -1,7 +1,7 @@
 import js from '@eslint/js';
 import ts from 'typescript-eslint';
 
-export default ts.config({ ignores: ['src/schema.ts', 'src/rules.ts'] }, js.configs.recommended, {
+export default ts.config({ ignores: ['src/common/schema.ts', 'src/common/rules.ts'] }, js.configs.recommended, {
   extends: [ts.configs.strictTypeChecked, ts.configs.stylisticTypeChecked],
   languageOptions: { parserOptions: { projectService: true, tsconfigRootDir: import.meta.dirname } },
   rules: { '@typescript-eslint/restrict-template-expressions': ['error', { allowNumber: true }] },

@@ -6,6 +6,7 @@ WRAPPERS. The sources of the PURE folders are searched for calls to clock, rando
 thread functions. The undefined symbols of their objects are checked too, because a macro cannot
 hide a call there. Neither the folders of src/cli nor the files of an SDK may depend on each other
 in a cycle, and the folders of tests/unit must mirror the source.
+The imports of an SDK must follow SDK_LAYERS.
 Usage: check_layers.py [BUILD_DIR]
 """
 import ast
@@ -55,6 +56,10 @@ PURE = ("core", "lib/cron", "lib/diagnosis", "lib/edition", "lib/job", "lib/loop
 # Only the code of edition 1 may use these frozen folders. Each has one entry: the file that selects it, and its header.
 FROZEN = {"cli/apply/edition1": ("cli/schedule/cmd_schedule_apply.c", "cli/apply/edition1/by_path.h")}
 FILES_PER_FOLDER_MAX = 55
+# The folders and top-level files of an SDK, lowest first, without a leading underscore. Each may import the earlier rows.
+SDK_LAYERS = (("common",), ("stages",), ("handler",), ("client",), ("worker",), ("app",),
+              ("outbox", "testing", "cli", "opentelemetry", "sentry"), ("init", "index"),
+              ("main", "django", "celery", "build"))
 
 # Written by the build, into no folder.
 GENERATED = {"proto_descriptors.h", "openapi_document.h"}
@@ -170,16 +175,28 @@ def python_imports(path):
 
 def typescript_imports(path):
     """Yields the file of each relative import or export, including those of types."""
-    for name in re.findall(r"""\b(?:from|import)\s*\(?['"](\.[^'"]+)""", path.read_text(encoding="utf-8")):
+    for name in re.findall(r"""\b(?:from|import|require)\s*\(?['"](\.[^'"]+)""", path.read_text(encoding="utf-8")):
         yield (path.parent / (name + ".ts")).resolve()
 
 
-def check_sdk_cycles(top, pattern, imports, problems):
+def sdk_part(path, folder):
+    return Path(os.path.relpath(path, folder)).parts[0].partition(".")[0].strip("_")
+
+
+def check_sdk(top, pattern, imports, problems):
+    """Reports the imports that do not point down SDK_LAYERS, and a cycle between files."""
     folder = Path(ROOT, top).resolve()
     places = {(path, used): "%s imports %s" % (path.relative_to(folder), os.path.relpath(used, folder))
               for path in sorted(folder.rglob(pattern)) for used in imports(path)}
     if not places:
         problems.append("no imports were found in %s; correct its path in check_layers.py" % top)
+    ranks = {part: rank for rank, row in enumerate(SDK_LAYERS) for part in row}
+    for (path, used), place in places.items():
+        user, part = sdk_part(path, folder), sdk_part(used, folder)
+        if user not in ranks or part not in ranks:
+            problems.append("%s: %s, which has no layer; add it to SDK_LAYERS in check_layers.py" % (top, place))
+        elif user != part and ranks[user] <= ranks[part]:
+            problems.append("%s: %s, but %s is not below %s" % (top, place, part, user))
     report_cycle("the files of %s import" % top, places, problems)
 
 
@@ -259,8 +276,8 @@ def main():
     problems = []
     includes = check_includes(problems)
     check_cycles("cli", problems)
-    check_sdk_cycles("sdk/python/chronos_tasks", "*.py", python_imports, problems)
-    check_sdk_cycles("sdk/typescript/src", "*.ts", typescript_imports, problems)
+    check_sdk("sdk/python/chronos_tasks", "*.py", python_imports, problems)
+    check_sdk("sdk/typescript/src", "*.ts", typescript_imports, problems)
     check_folder_sizes(problems)
     check_test_folders(problems)
     files = check_tokens(problems)

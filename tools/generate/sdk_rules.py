@@ -168,11 +168,11 @@ CONFLICTS_TEXT = "A JobSpec is invalid if all conditions of one of these rules h
 def files(schema: Schema) -> dict[pathlib.Path, str]:
     py, ts = tables(schema, str, repr), tables(schema, camel_case, json.dumps)
     return {
-        ROOT / "sdk/python/chronos_tasks/_rules.py":
+        ROOT / "sdk/python/chronos_tasks/_common/rules.py":
             f'"""{NOTICE}"""\n# flake8: noqa\nfrom typing import Any\n\n'
             f"# {FIELDS_TEXT}\nMESSAGES: dict[str, dict[str, dict[str, Any]]] = {py[0]}\n\n"
             f"# {CONFLICTS_TEXT}\nCONFLICTS: list[dict[str, Any]] = {py[1]}\n",
-        ROOT / SDK / "src/rules.ts":
+        ROOT / SDK / "src/common/rules.ts":
             f"/* {NOTICE} */\n\n{TYPESCRIPT_TYPES}\n/** @internal {FIELDS_TEXT} */\n"
             f"export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule>>>> = {ts[0]};\n\n"
             f"/** @internal {CONFLICTS_TEXT} */\n"

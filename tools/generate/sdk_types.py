@@ -93,4 +93,4 @@ def root_manifest() -> str:
 
 
 def files(schema: Schema) -> dict[pathlib.Path, str]:
-    return {ROOT / SDK / "src/schema.ts": types(schema), ROOT / "package.json": root_manifest()}
+    return {ROOT / SDK / "src/common/schema.ts": types(schema), ROOT / "package.json": root_manifest()}

@@ -1,11 +1,11 @@
 """Bugs of the Python SDK in retries, final failures, results, reports and fencing."""
 from mutants import system_test
 
-CALLS = "sdk/python/chronos_tasks/_calls.py"
-EXECUTE = "sdk/python/chronos_tasks/_execute.py"
-HANDLER = "sdk/python/chronos_tasks/_handler.py"
-STAGES = "sdk/python/chronos_tasks/_stages.py"
-WORKER = "sdk/python/chronos_tasks/_worker.py"
+CALLS = "sdk/python/chronos_tasks/_client/calls.py"
+EXECUTE = "sdk/python/chronos_tasks/_handler/execute.py"
+HANDLER = "sdk/python/chronos_tasks/_handler/context.py"
+STAGES = "sdk/python/chronos_tasks/_stages/stages.py"
+WORKER = "sdk/python/chronos_tasks/_worker/worker.py"
 
 
 def conformance(scenario: str, says: str) -> dict[str, object]:
@@ -43,7 +43,7 @@ MUTANTS = [
      "            await self._commit_async(store, name, data)\n",
      "            asyncio.get_running_loop().call_later(0.2, self._send, store, name, data, bool)\n",
      system_test("sdk/test_stage_ledger.py", says="no acknowledged save is lost")),
-    ("python-drain-ignores-running-stages", "sdk/python/chronos_tasks/_abandonment/stages.py",
+    ("python-drain-ignores-running-stages", "sdk/python/chronos_tasks/_stages/abandoning.py",
      "store.is_draining() and not self._running and", "store.is_draining() and",
      checkpoints("test_drain", "the worker leaves without|test_drain ran to its end|not returned while a stage runs")),
     ("python-report-overtakes-its-save", WORKER,

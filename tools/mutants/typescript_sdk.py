@@ -1,7 +1,7 @@
 """Bugs of the TypeScript SDK in retries, final failures, results, reports, fencing and checkpoints."""
 from mutants import system_test
 
-OUTCOME = "sdk/typescript/src/outcome.ts"
+OUTCOME = "sdk/typescript/src/handler/outcome.ts"
 
 
 def conformance(scenario: str, says: str) -> dict[str, object]:
@@ -19,20 +19,20 @@ MUTANTS = [
     ("typescript-unserializable-result-is-retried", OUTCOME,
      "throw new Final((error as Error).message);", "throw new Error((error as Error).message);",
      conformance("invalid_data", "unserializable {} fails without a retry")),
-    ("typescript-fencing-token-is-the-attempt", "sdk/typescript/src/attempt.ts",
+    ("typescript-fencing-token-is-the-attempt", "sdk/typescript/src/handler/attempt.ts",
      "this.fencingToken = assignment.attempt.fencing_token;", "this.fencingToken = assignment.attempt.attempt;",
      conformance("basics", "the handler receives its attempt")),
-    ("typescript-repeated-submit-has-no-key", "sdk/typescript/src/submitter.ts",
+    ("typescript-repeated-submit-has-no-key", "sdk/typescript/src/client/submitter.ts",
      '''submit.startsWith('"idempotency_key"') ?''', '''!submit.startsWith('"idempotency_key"') ?''',
      conformance("lost_responses", "repeated submits create each job once")),
-    ("typescript-report-is-dropped-after-an-error", "sdk/typescript/src/poller.ts",
+    ("typescript-report-is-dropped-after-an-error", "sdk/typescript/src/worker/poller.ts",
      "    this.attempts.reports = reports.concat(this.attempts.reports);\n", "",
      system_test("sdk/test_lost_reports.py", "test_typescript", says="the report is sent again")),
-    ("typescript-stage-loses-a-concurrent-save", "sdk/typescript/src/checkpoint.ts",
+    ("typescript-stage-loses-a-concurrent-save", "sdk/typescript/src/stages/checkpoint.ts",
      "withStage(this.latest, name, json", "withStage(this.stored, name, json",
      checkpoints("concurrent stages and saves keep each other")),
-    ("typescript-drain-returns-a-job-that-runs-once", "sdk/typescript/src/attempt.ts",
+    ("typescript-drain-returns-a-job-that-runs-once", "sdk/typescript/src/handler/attempt.ts",
      "!this.assignment.at_most_once && ", "", checkpoints("a drain keeps a job that must not start twice")),
-    ("typescript-last-report-overtakes-a-save", "sdk/typescript/src/attempts.ts",
+    ("typescript-last-report-overtakes-a-save", "sdk/typescript/src/worker/attempts.ts",
      "else if (this.saves.isPending(held.serial))", "else if (false)", checkpoints("the last report waits for saves")),
 ]

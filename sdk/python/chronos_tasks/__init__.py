@@ -1,17 +1,17 @@
 """Background tasks and a client for the Chronos job scheduler."""
 from ._app import App, Task, TaskOptions
-from ._approvals import ApprovalInfo, ApprovalResult
-from ._batches import BatchProgress, Member
-from ._client import AsyncBatch, AsyncClient, AsyncJob, AsyncRun, Batch, Client, Job, Run
-from ._errors import (ApiError, BatchError, CheckpointError, ChronosError, JobCancelled, JobFailed, ResultUnusable,
-                      Unavailable, WaitTimeout)
-from ._handler import Context, Final, RetryAfter, Snooze, Stopped, UpstreamFailure, context
-from ._jobs import Checkpoint, JobInfo, JobRequest, Options, Progress, Retry
-from ._runs import RunInfo, Step, StepInfo
-from ._schedules import ScheduleChanges
-from ._shared import shared
-from ._validate import validate
-from ._version import __version__
+from ._client.batches import BatchProgress, Member
+from ._client.client import AsyncBatch, AsyncClient, AsyncJob, AsyncRun, Batch, Client, Job, Run
+from ._common.approvals import ApprovalInfo, ApprovalResult
+from ._common.errors import (ApiError, BatchError, CheckpointError, ChronosError, JobCancelled, JobFailed,
+                             ResultUnusable, Unavailable, WaitTimeout)
+from ._common.jobs import Checkpoint, JobInfo, JobRequest, Options, Progress, Retry
+from ._common.runs import RunInfo, Step, StepInfo
+from ._common.schedules import ScheduleChanges
+from ._common.validate import validate
+from ._common.version import __version__
+from ._handler.context import Context, Final, RetryAfter, Snooze, Stopped, UpstreamFailure, context
+from ._handler.shared import shared
 
 __all__ = [
     "ApiError", "App", "ApprovalInfo", "ApprovalResult", "AsyncBatch", "AsyncClient", "AsyncJob", "AsyncRun", "Batch",

@@ -17,25 +17,26 @@ import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, Union, cast, overload
 
-from ._advice import PolicyCheck
-from ._batches import is_batch_result
-from ._calls import TraceHook, WarnOnce, log
-from ._client import AsyncClient, AsyncJob, Client, Job
-from ._credentials import Path
-from ._editions import defaults_of
-from ._errors import ChronosError
-from ._execute import retries_timeouts
-from ._handler import Context
-from ._hooks import FailureHook, Hooks, SuccessHook, enter, middleware
-from ._http import Endpoints
-from ._jobs import JobRequest, Options, inherit, qualified, strings, without_conflicts
-from ._jobs import convert as _convert_options
-from ._logs import configure_default, label_records
-from ._runs import Step
-from ._schedules import OWNER_LABEL, Declarations, Namespace, Overlap, ScheduleChanges, schedule_spec, with_label
-from ._signatures import Parameters
-from ._switch import repeatable
-from ._types import ResultTypes, TaskTypes
+from ._client.batches import is_batch_result
+from ._client.calls import TraceHook
+from ._client.client import AsyncClient, AsyncJob, Client, Job
+from ._common.advice import PolicyCheck
+from ._common.credentials import Path
+from ._common.editions import defaults_of
+from ._common.errors import ChronosError
+from ._common.http import Endpoints
+from ._common.jobs import (JobRequest, Options, inherit, qualified, strings, without_conflicts, convert as
+                           _convert_options)
+from ._common.log import WarnOnce, log
+from ._common.runs import Step
+from ._common.schedules import OWNER_LABEL, Declarations, Namespace, Overlap, ScheduleChanges, schedule_spec, with_label
+from ._handler.context import Context
+from ._handler.execute import retries_timeouts
+from ._handler.hooks import FailureHook, Hooks, SuccessHook, enter, middleware
+from ._handler.logs import configure_default, label_records
+from ._handler.signatures import Parameters
+from ._handler.switch import repeatable
+from ._handler.types import ResultTypes, TaskTypes
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec, Unpack
@@ -578,8 +579,9 @@ class App:
         if not hasattr(os, "fork"):
             raise ChronosError("a Python worker needs fork(), which this system lacks; on Windows, run the worker in "
                                "WSL or in a container")
-        from . import _reload, _worker  # Programs that only submit jobs need none of the worker's modules.
-        from ._process import Program
+        # Programs that only submit jobs need none of the worker's modules.
+        from ._worker import reload as _reload, worker as _worker
+        from ._worker.process import Program
         if processes is None:
             processes = len(os.sched_getaffinity(0)) if sys.platform == "linux" else os.cpu_count() or 1
         if not self.tasks:

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ._app import App
-from ._schedules import describe
+from ._common.schedules import describe
 
 __all__ = ["add_worker_arguments", "execute"]
 

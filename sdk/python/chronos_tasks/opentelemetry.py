@@ -11,9 +11,9 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ._app import App
-from ._calls import log
-from ._handler import Context, is_failure
-from ._jobs import JobRequest
+from ._common.jobs import JobRequest
+from ._common.log import log
+from ._handler.context import Context, is_failure
 
 __all__ = ["install"]
 

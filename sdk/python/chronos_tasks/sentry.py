@@ -6,7 +6,7 @@ import importlib
 from collections.abc import Iterator
 
 from ._app import App
-from ._handler import Context, is_failure
+from ._handler.context import Context, is_failure
 
 __all__ = ["install"]
 

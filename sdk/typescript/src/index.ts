@@ -1,9 +1,9 @@
 // Background tasks and a client for the Chronos job scheduler.
 export { App, type AppOptions, type FailureOptions, type RemoteTaskOptions, type Task, type TaskOptions } from './app';
-export type { Batch, BatchOptions, BatchProgress } from './batch';
-export { Client, type ClientOptions, type JobFilter, type SubmitManyOptions } from './client';
-export type { Context, Handler, StageOptions, TaskContext, TaskHandler } from './context';
-export { currentContext, shared } from './current';
+export type { Batch, BatchOptions, BatchProgress } from './client/batch';
+export { Client, type ClientOptions, type JobFilter, type SubmitManyOptions } from './client/client';
+export type { Context, Handler, StageOptions, TaskContext, TaskHandler } from './common/context';
+export { currentContext, shared } from './common/current';
 export {
   CheckpointError,
   ChronosError,
@@ -15,24 +15,24 @@ export {
   Snooze,
   Stopped,
   WaitTimeout,
-} from './errors';
-export type { StopCause } from './errors';
-export type { Job, ResumeOptions, WaitOptions } from './job';
-export type { Hook, Middleware } from './middleware';
+} from './common/errors';
+export type { StopCause } from './common/errors';
+export type { Job, ResumeOptions, WaitOptions } from './client/job';
+export type { Hook, Middleware } from './common/middleware';
 export { useOpenTelemetry } from './opentelemetry';
-export { Outbox, type OutboxConnection, type OutboxOptions } from './outbox';
-export type { OutboxRelay, RelayConnection, RelayFactory, RelayOptions } from './outbox-relay';
-export type { FailureHook, SuccessHook } from './registry';
-export type { JobOptions, JobRequest, RetryOptions, Step, SubmitOptions, TraceContext } from './request';
-export type { ApprovalInfo, ApprovalResult, ApproveOptions, RejectOptions, RerunOptions, Run } from './run';
-export type { ScheduleOptions, TriggerOptions } from './schedule-calls';
-export type { ScheduleChanges } from './schedules';
-export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './schema';
-export type { Checkpoint, Member, UpstreamFailure } from './schema';
+export { Outbox, type OutboxConnection, type OutboxOptions } from './outbox/outbox';
+export type { OutboxRelay, RelayConnection, RelayFactory, RelayOptions } from './outbox/relay';
+export type { FailureHook, SuccessHook } from './handler/registry';
+export type { JobOptions, JobRequest, RetryOptions, Step, SubmitOptions, TraceContext } from './common/request';
+export type { ApprovalInfo, ApprovalResult, ApproveOptions, RejectOptions, RerunOptions, Run } from './client/run';
+export type { ScheduleOptions, TriggerOptions } from './client/schedule-calls';
+export type { ScheduleChanges } from './client/schedules';
+export type { FailureReason, Job as JobInfo, JobState, Run as RunInfo, RunStep, Schedule } from './common/schema';
+export type { Checkpoint, Member, UpstreamFailure } from './common/schema';
 export { useSentry } from './sentry';
-export { isHandlerProcess } from './serve';
-export type { ConnectionOptions, TlsOptions } from './settings';
-export { BatchError } from './submits';
-export type { Schema } from './conversion';
-export type { Worker } from './worker';
-export type { WorkerOptions } from './worker-options';
+export { isHandlerProcess } from './worker/serve';
+export type { ConnectionOptions, TlsOptions } from './common/settings';
+export { BatchError } from './client/submits';
+export type { Schema } from './common/conversion';
+export type { Worker } from './worker/worker';
+export type { WorkerOptions } from './worker/options';

@@ -1,11 +1,11 @@
 // Creates OpenTelemetry spans for submits and attempts. The application passes the library, so the SDK does not depend
 // on it.
 import type { App } from './app';
-import type { Context } from './context';
-import { settlesWithin } from './middleware';
-import { describe, failureOf } from './outcome';
-import type { JobRequest, TraceContext } from './request';
-import { isHandlerProcess } from './serve';
+import type { Context } from './common/context';
+import { settlesWithin } from './common/middleware';
+import type { JobRequest, TraceContext } from './common/request';
+import { describe, failureOf } from './handler/outcome';
+import { isHandlerProcess } from './worker/serve';
 
 type Attributes = Record<string, string | number>;
 

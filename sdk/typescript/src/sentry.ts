@@ -1,10 +1,10 @@
 // Reports the failures of tasks to Sentry. The application passes the library, so the SDK does not depend on it.
 import type { App } from './app';
-import type { Context } from './context';
-import { current, currentContext } from './current';
-import { failureOf } from './outcome';
-import { isHandlerProcess } from './serve';
-import { warnOnce } from './warnings';
+import type { Context } from './common/context';
+import { current, currentContext } from './common/current';
+import { warnOnce } from './common/warnings';
+import { failureOf } from './handler/outcome';
+import { isHandlerProcess } from './worker/serve';
 
 interface Scope {
   setTags(tags: Record<string, string | number>): unknown;

@@ -55,7 +55,7 @@ PRELOADED = ("celery.bin.celery", "celery.apps.worker", "celery.app.amqp", "cele
              "celery.concurrency.prefork", "celery.concurrency.solo", "celery.concurrency.thread",
              "celery.events.state", "celery.fixups.django", "celery.loaders.app", "celery.worker.autoscale",
              "celery.worker.components", "celery.worker.consumer", "celery.worker.strategy", "kombu.transport.redis",
-             "chronos_tasks._client", "chronos_tasks._worker", "pkgutil")
+             "chronos_tasks._client.client", "chronos_tasks._worker.worker", "pkgutil")
 ports = queue.SimpleQueue()  # The ports of finished runs.
 
 

@@ -309,7 +309,7 @@ def changes(*objects):
     replaced = [name for name, value in standard_functions().items() if ORIGINALS.get(name, value) is not value]
     replaced += [f"{type(item).__name__}.{name}" for item in (*objects, *logging.root.handlers)
                  for name in getattr(item, "__dict__", ()) if callable(getattr(type(item), name, None))]
-    return [sorted(replaced), sorted(name for name in sys.modules if "_edition1" in name)]
+    return [sorted(replaced), sorted(name for name in sys.modules if "edition1" in name)]
 
 
 @app.task

@@ -18,7 +18,10 @@ from tests.system.lib.cluster import ROOT
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
-from chronos_tasks import App, _attempt, _editions, _handler, _http, cli, testing  # noqa: E402
+from chronos_tasks import App, cli, testing  # noqa: E402
+from chronos_tasks._common import editions as _editions, http as _http  # noqa: E402
+from chronos_tasks._handler import context as _handler  # noqa: E402
+from chronos_tasks._worker import attempt as _attempt  # noqa: E402
 
 PACKAGE = ROOT / "sdk/python/chronos_tasks"
 ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": str(PACKAGE.parent), "PYTHONDONTWRITEBYTECODE": "1"}
@@ -196,9 +199,9 @@ def foreign_names(paths, others=()):
 
 
 def test_private_attributes(c):
-    plain = [path for path in PACKAGE.rglob("*.py") if path.parent.name not in ("_edition1", "celery")]
+    plain = [path for path in PACKAGE.rglob("*.py") if path.parent.name not in ("edition1", "celery")]
     c.equal("edition 2 uses no private name of the standard library", foreign_names(plain) - FOREIGN_NAMES, set())
-    found = foreign_names(list(PACKAGE.glob("_edition1/*.py")), plain)
+    found = foreign_names(list(PACKAGE.glob("_worker/edition1/*.py")), plain)
     c.check("the same search finds those of edition 1",
             {"_exception", "_cancel_message", "_current_frames", "_target", "_thread"} <= found, found)
 

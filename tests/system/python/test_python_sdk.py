@@ -24,7 +24,8 @@ from tests.system.lib.receiver import Receiver
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
 import chronos_tasks as sdk  # noqa: E402
-from chronos_tasks import JobRequest, _http, testing  # noqa: E402
+from chronos_tasks import JobRequest, testing  # noqa: E402
+from chronos_tasks._common import http as _http  # noqa: E402
 
 HERE = pathlib.Path(__file__).resolve().parent
 INTERPRETER = os.environ.get("SDK_PYTHON", sys.executable)  # Set it to test another version of Python.

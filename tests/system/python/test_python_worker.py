@@ -418,7 +418,7 @@ def test_client(c):
     slow.client._transport.send = lambda request: timeouts.append(request.timeout) or send(request)
     for name in "abc":
         slow.schedule(name, "@manual", sdk.JobRequest.task("none"))
-    with mock.patch("chronos_tasks._calls.time", monotonic=lambda: 12 * len(timeouts)):  # Each request takes 12 s.
+    with mock.patch("chronos_tasks._client.calls.time", monotonic=lambda: 12 * len(timeouts)):  # A request takes 12 s.
         jobs = slow.client.submit_many(sdk.JobRequest.task("none", delay=86400) for _ in range(3001))
         c.check("each request of a large batch has the whole timeout", len(jobs) == 3001 and min(timeouts) > 1)
         c.check("so has each schedule of an app", slow.sync_schedules().created == list("abc") and min(timeouts) > 1)

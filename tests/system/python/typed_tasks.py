@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Optional, TypedDict,
 from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
-from chronos_tasks import App, Final, JobRequest, RetryAfter, Snooze, _handler, testing
+from chronos_tasks import App, Final, JobRequest, RetryAfter, Snooze, testing
+from chronos_tasks._handler import context as _handler
 from tests.system.lib import checks
 
 if TYPE_CHECKING:

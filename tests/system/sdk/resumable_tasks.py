@@ -44,7 +44,7 @@ def gated():
                 context().typed_stage(name, work)
     finally:
         note("cleanup")
-    return "chronos_tasks._abandonment" in sys.modules
+    return "chronos_tasks._stages.abandoning" in sys.modules
 
 
 async def gated_async():
@@ -54,7 +54,7 @@ async def gated_async():
                 await context().typed_stage_async(name, work)
     finally:
         note("cleanup")
-    return "chronos_tasks._abandonment" in sys.modules
+    return "chronos_tasks._stages.abandoning" in sys.modules
 
 
 async def renamed():

@@ -10,8 +10,9 @@ import threading
 import time
 from os import posix_spawnp
 
-from chronos_tasks import App, Final, _shared_pool, _worker, context, shared
-from chronos_tasks._edition1 import pools as tracking
+from chronos_tasks import App, Final, context, shared
+from chronos_tasks._worker import shared_pool as _shared_pool, worker as _worker
+from chronos_tasks._worker.edition1 import pools as tracking
 
 app = App()
 cache, pools, lookups, futures, programs = [], [], [], [], []

@@ -381,7 +381,7 @@ if not CONFIG["released"]:
     POLICIES["filtered"] = {"retry_on": Unreachable, "filter_timeouts": True}
     app.on_success(succeeded)
 if CONFIG["edition"] == 1 and not CONFIG["released"]:
-    from chronos_tasks._edition1 import pools as tracking
+    from chronos_tasks._worker.edition1 import pools as tracking
     tracking.THROTTLE_TIMEOUT = 2
 for policy, options in POLICIES.items():
     options |= {"isolate": True} if CONFIG["kind"] == "isolate" else {}

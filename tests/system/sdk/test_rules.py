@@ -41,10 +41,10 @@ OTHER_TYPES: list[Any] = [None, 7, 1.5, True, False, "x", [], [None], {}, {"a": 
 OPAQUE = ("url", "headers", "secret_headers", "sign_with", "image", "mounts", "secrets", "secret_files")
 
 PYTHON = """import json, sys
-from chronos_tasks._validate import problem
+from chronos_tasks._common.validate import problem
 print(json.dumps([problem(request) for request in json.load(sys.stdin)]))"""
 TYPESCRIPT = """import { readFileSync } from 'node:fs';
-import { problem } from './src/validate';
+import { problem } from './src/common/validate';
 console.log(JSON.stringify(JSON.parse(readFileSync(0, 'utf8')).map((request) => problem(request) ?? null)));"""
 
 
@@ -78,7 +78,7 @@ def values(rule: Json, messages: Json) -> Iterator[Any]:
 def requests() -> list[Json]:
     rng = random.Random(SEED)
     tables: Json = {}
-    exec((ROOT / "sdk/python/chronos_tasks/_rules.py").read_text(encoding="utf-8"), tables)
+    exec((ROOT / "sdk/python/chronos_tasks/_common/rules.py").read_text(encoding="utf-8"), tables)
     messages = tables["MESSAGES"]
     specs: list[Json] = [{}, {"shell": "true", "runTimeoutMs": 5}, {"shell": "true", "unknown": 1}]
     for name, rule in messages["JobSpec"].items():

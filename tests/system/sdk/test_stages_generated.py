@@ -265,6 +265,6 @@ if __name__ == "__main__":
     cluster = Cluster(1, flags=("--worker.lease", "5m", "--worker.lost_after", "1h"), workers=False)
     client = Client(cluster.addresses, token="")
     environment = {"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": cluster.addresses, "PYTHONPATH": str(base)}
-    preloaded = ("chronos_tasks._worker", "chronos_tasks.testing", "concurrent.futures.thread", "pkgutil")
+    preloaded = ("chronos_tasks._worker.worker", "chronos_tasks.testing", "concurrent.futures.thread", "pkgutil")
     with contextlib.closing(fork_server.ForkServer(processes.start, preloaded, environment)) as forks:
         generated.main(generate, execute, range(1, 9), parallel=4)

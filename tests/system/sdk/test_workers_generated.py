@@ -42,7 +42,8 @@ WORKER_EDITION = int(os.environ.get("WORKER_EDITION", 2))
 SDK_ROOT = pathlib.Path(RELEASE or ROOT) / "sdk"
 SDKS = os.environ.get("SDKS", "python,typescript").split(",")
 # Each Python worker is a fork of an interpreter that has imported these modules.
-PRELOADED = ("chronos_tasks._worker", "concurrent.futures.process", "concurrent.futures.thread", "pkgutil", "uvloop")
+PRELOADED = ("chronos_tasks._worker.worker", "concurrent.futures.process", "concurrent.futures.thread",
+             "pkgutil", "uvloop")
 MEMORY_MIB = {"python": 48, "typescript": 96}  # Each is above the size of an idle handler process.
 TIMEOUT_MS = 400
 RECOVERY_TIMEOUT_MS = 4000  # In edition 2, a job that recovers from a timeout needs time for its steps.

@@ -37,7 +37,7 @@ class World:
 
 
 def test_table(c: checks.Checks, w: World) -> None:
-    subprocess.run([ESBUILD, SOURCES / "edition.ts", f"--outfile={w.project}/table.cjs", "--format=cjs",
+    subprocess.run([ESBUILD, SOURCES / "common/edition.ts", f"--outfile={w.project}/table.cjs", "--format=cjs",
                     "--log-level=warning"], check=True)
     table = json.loads(w.run("node", "-p", "JSON.stringify(require('./table.cjs').EDITIONS)")[1])
     page = (ROOT / "docs/reference/editions.md").read_text(encoding="utf-8")
@@ -62,10 +62,10 @@ def test_faults(c: checks.Checks, w: World) -> None:
 
 
 def test_private_members(c: checks.Checks, _: World) -> None:
-    users = {path.relative_to(SOURCES).parts[0] for path in SOURCES.rglob("*.ts") if PRIVATE.search(path.read_text())}
+    users = {path.relative_to(SOURCES).parts[1] for path in SOURCES.rglob("*.ts") if PRIVATE.search(path.read_text())}
     c.equal("only the code of edition 1 uses private members of Node.js", users, {"edition-1"})
     c.equal("one module refers to that code, so the poller and the watchdog lack it",
-            [path.name for path in SOURCES.glob("*.ts") if re.search(r"'\./edition-1", path.read_text())],
+            [path.name for path in SOURCES.glob("*/*.ts") if re.search(r"'\./edition-1", path.read_text())],
             ["tracking.ts"])
 
 
@@ -79,7 +79,7 @@ def evaluated_modules(coverage: pathlib.Path) -> set[str]:
 def test_untouched(c: checks.Checks, w: World) -> None:
     subprocess.run([ESBUILD, "untouched.mjs", "--bundle", "--minify", "--platform=node", "--format=cjs",
                     "--outfile=bundle.cjs", "--log-level=warning"], cwd=w.project, check=True)
-    frozen = {f"src/edition-1/{path.name}" for path in (SOURCES / "edition-1").iterdir()}
+    frozen = {f"src/worker/edition-1/{path.name}" for path in (SOURCES / "worker/edition-1").iterdir()}
     for program, options, tracks in (("untouched.mjs", {"edition": 2}, False), ("bundle.cjs", {"edition": 2}, False),
                                      ("untouched.mjs", {"edition": 2, "trackLeftovers": True}, True),
                                      ("bundle.cjs", {}, True)):

@@ -23,8 +23,8 @@ from celery.worker.consumer import Mingle
 from kombu.common import maybe_declare
 from kombu.transport import virtual
 
-from .._calls import _new_key
-from .._errors import ChronosError
+from .._client.calls import _new_key
+from .._common.errors import ChronosError
 from . import _backlog, _control, _deferred, _events, _migration, _options, _outage, _routing, _worker
 from ._broker import (ERROR_PROPERTY, TOKEN, URL_PREFIX, Broker, Disconnected, Message, broker_of, describe, safe_name,
                       task_spec)

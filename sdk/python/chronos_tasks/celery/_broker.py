@@ -16,11 +16,11 @@ from kombu.exceptions import OperationalError
 from kombu.utils import json
 from kombu.utils.encoding import safe_repr
 
-from .._calls import INPUT_BYTES, Calls, _new_key
-from .._client import Client
-from .._errors import ApiError, Unavailable
-from .._http import Endpoints
-from .._jobs import to_json
+from .._client.calls import INPUT_BYTES, Calls, _new_key
+from .._client.client import Client
+from .._common.errors import ApiError, Unavailable
+from .._common.http import Endpoints
+from .._common.jobs import to_json
 from . import _options
 
 Message = dict[str, Any]

@@ -16,8 +16,8 @@ from typing import Any
 from kombu import serialization
 from kombu.utils.functional import maybe_list
 
-from .._calls import log
-from .._errors import ApiError
+from .._common.errors import ApiError
+from .._common.log import log
 from . import _revocation, _stamps
 from ._broker import MAX_ATTEMPTS, Broker, Disconnected, Message, pack, safe_name, unpack
 from ._session import Session

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .._errors import ApiError
+from .._common.errors import ApiError
 from ._broker import HEALTH_LEVEL, MAX_ATTEMPTS, Broker, safe_name, safe_text, task_spec, unpack, without_health
 from ._session import Attempt, Session
 

@@ -24,8 +24,8 @@ from typing import Any, NamedTuple
 from celery import signals
 from celery.exceptions import ImproperlyConfigured
 
-from .._calls import log
-from .._errors import ApiError
+from .._common.errors import ApiError
+from .._common.log import log
 from . import _routing
 from ._broker import Broker, Disconnected, Message, safe_name
 from ._options import warn_once

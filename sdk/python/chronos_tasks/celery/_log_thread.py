@@ -9,7 +9,7 @@ import sys
 import traceback
 from typing import Any
 
-from .._calls import log
+from .._common.log import log
 
 HANDOVER_TIMEOUT = 0.25  # A session waits for its record, which may explain a kill of the whole worker.
 RECORDS_MAX = 1000

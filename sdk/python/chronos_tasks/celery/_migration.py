@@ -11,8 +11,8 @@ import traceback
 from collections.abc import Iterator
 from typing import Any
 
-from .._calls import log
-from .._errors import ApiError, ChronosError
+from .._common.errors import ApiError, ChronosError
+from .._common.log import log
 from . import _backlog, _deferred
 from ._broker import (CONTROL_LABEL, ID_LABEL, QUEUE_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name,
                       task_spec, unpack)

@@ -13,7 +13,7 @@ from typing import Any
 
 from kombu.utils import json
 
-from .._errors import ChronosError
+from .._common.errors import ChronosError
 from . import _migration
 from ._broker import ID_LABEL, REVOKED_HEADER, Broker, Message, eta_of, safe_name, task_name
 

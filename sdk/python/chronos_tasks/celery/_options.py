@@ -11,8 +11,8 @@ from typing import Any
 
 from celery.exceptions import ImproperlyConfigured
 
-from .._calls import WarnOnce
-from .._credentials import tls_files
+from .._common.credentials import tls_files
+from .._common.log import WarnOnce
 
 FORMS = {"edition": "1|2", "timeout": "SECONDS", "send_timeout": "SECONDS|none", "lost_after": "SECONDS|cluster",
          "keep": "SECONDS|cluster", "kill_worker": "true|false", "topics": "kombu|amqp",

@@ -17,7 +17,7 @@ from celery.canvas import maybe_signature
 from celery.exceptions import ChordError, SoftTimeLimitExceeded
 from kombu.exceptions import OperationalError
 
-from .._calls import log
+from .._common.log import log
 from ._broker import Disconnected, Message, eta_of
 
 PAUSE = 0.1  # Broker.check() can raise Disconnected without waiting.

@@ -11,9 +11,9 @@ import itertools
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from .._calls import _parts
-from .._errors import ApiError
-from .._jobs import to_json
+from .._client.calls import _parts
+from .._common.errors import ApiError
+from .._common.jobs import to_json
 from . import _backlog, _deferred
 from ._broker import ID_LABEL, QUEUE_LABEL, REVOKED_HEADER, Broker, safe_name, task_spec, unpack
 

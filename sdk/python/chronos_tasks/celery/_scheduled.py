@@ -17,8 +17,8 @@ from celery.worker.request import Request
 from kombu.serialization import prepare_accept_content
 from kombu.utils import json
 
-from .._calls import log
-from .._jobs import to_json
+from .._common.jobs import to_json
+from .._common.log import log
 from ._broker import CONTROL_LABEL, ID_LABEL, Broker, pack, unpack
 from ._session import Session
 

@@ -29,13 +29,14 @@ import celery
 from celery.exceptions import ImproperlyConfigured
 from celery.worker import state
 
-from .._calls import TRY_TIMEOUT, _parts, backoff, log
-from .._errors import ApiError
-from .._http import AsyncTransport, Node, Request, connection_error
-from .._jobs import to_json
-from .._lifeline import Lifelines
-from .._system import lease_time
-from .._worker import FATAL, LOST_STOP, RETURN_LEVEL
+from .._client.calls import TRY_TIMEOUT, _parts, backoff
+from .._common.errors import ApiError
+from .._common.http import AsyncTransport, Node, Request, connection_error
+from .._common.jobs import to_json
+from .._common.log import log
+from .._worker.lifeline import Lifelines
+from .._worker.system import lease_time
+from .._worker.worker import FATAL, LOST_STOP, RETURN_LEVEL
 from ._broker import TOO_NEW, Broker
 from ._log_thread import LogThread, native
 from ._options import warn_once

@@ -5,8 +5,8 @@ from typing import Any
 
 from kombu.utils.functional import maybe_list
 
-from .._calls import log
-from .._errors import ApiError
+from .._common.errors import ApiError
+from .._common.log import log
 from ._broker import CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, safe_name, unpack
 
 

@@ -23,11 +23,11 @@ from celery.concurrency.asynpool import AsynPool, _get_job_writer
 from celery.exceptions import Ignore, Retry, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 
-from .._calls import log
-from .._handler import OUTPUT_BYTES
-from .._programs import kill_descendants
-from .._system import lease_time
-from .._worker import SLOTS_MAX
+from .._common.log import log
+from .._handler.context import OUTPUT_BYTES
+from .._worker.programs import kill_descendants
+from .._worker.system import lease_time
+from .._worker.worker import SLOTS_MAX
 from . import _scheduled
 from ._broker import (CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, Message, describe, eta_of, safe_name, safe_text,
                       task_name, unpack)

@@ -16,7 +16,7 @@ from celery.exceptions import ImproperlyConfigured
 from celery.worker.request import Request
 from kombu.utils.compat import detect_environment
 
-from .._calls import log
+from .._common.log import log
 from . import _control, _deferred, _events
 from ._broker import Broker, Message, pack, safe_name
 from ._session import Attempt, Inbox, Session

@@ -22,9 +22,9 @@ from django.db.backends.signals import connection_created
 from django.utils import timezone, translation
 
 from .. import App, CheckpointError, Context
-from .._executor import DefaultExecutor
-from .._handler import current, is_out_of_memory
-from .._hooks import middleware
+from .._handler.context import current, is_out_of_memory
+from .._handler.hooks import middleware
+from .._worker.executor import DefaultExecutor
 from . import _statements
 
 log = logging.getLogger("chronos_tasks")

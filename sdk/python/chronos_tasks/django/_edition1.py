@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Callable
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
 
 from .. import Context
-from .._handler import is_out_of_memory
+from .._handler.context import is_out_of_memory
 
 
 def async_middleware(warn_of_rollback: Callable[[], None],

@@ -13,7 +13,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules
 
 from .. import App
-from .._editions import defaults_of
+from .._common.editions import defaults_of
 from . import _connections
 
 # Each async job can hold a database connection, and PostgreSQL allows 100 by default.

@@ -12,7 +12,7 @@ from typing import Any
 from django.db.backends.signals import connection_created
 
 from .. import App, Context, Stopped
-from .._logs import thread_attempt
+from .._handler.logs import thread_attempt
 
 log = logging.getLogger("chronos_tasks")
 

@@ -12,10 +12,10 @@ from typing import Any
 
 from django.db import connections, transaction
 
-from .._calls import log
-from .._hooks import submitting
-from .._jobs import JobRequest, check_request, to_json, unique_key
-from .._relay import reject_positions, storable
+from .._common.jobs import JobRequest, check_request, to_json, unique_key
+from .._common.log import log
+from .._handler.hooks import submitting
+from ..outbox._relay import reject_positions, storable
 from ._project import app
 
 RELAY_WAIT = 60.0  # A row that no relay has tried after this many seconds causes a warning.

@@ -25,9 +25,9 @@ from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils.json import normalize_json
 from django.utils.timezone import now
 
-from .. import ApiError, Final, JobInfo, JobRequest, Snooze, context
+from .. import ApiError, Final, JobInfo, JobRequest, Snooze, __all__ as exported, context
 from .._app import _flag
-from .._jobs import convert, inherit, qualified, without_conflicts
+from .._common.jobs import convert, inherit, qualified, without_conflicts
 from ._project import TaskSource, app, discover
 
 __all__ = ["ChronosBackend", "job_request"]
@@ -245,8 +245,11 @@ def _error(message: str, output: str) -> TaskError:
     """Returns the error of an attempt. Its class is JobFailed if no exception is named, as after a crash."""
     path = "chronos_tasks.JobFailed"
     name = re.split(r":|\n", message, maxsplit=1)[0]
-    if f"{Final.__module__}.Final: {message}" in output:  # The message of a Final does not include the class.
+    # Stored errors name the private module of a class of this package, which differs between releases.
+    if re.search(rf"chronos_tasks[\w.]*\.Final: {re.escape(message)}", output):  # Its message lacks the class.
         path = "chronos_tasks.Final"
+    elif own := re.fullmatch(r"chronos_tasks\.[\w.]+\.(\w+)", name):
+        path = f"chronos_tasks.{own[1]}" if own[1] in exported else path
     elif re.fullmatch(r"\w+(\.\w+)+", name):
         path = name
     elif isinstance(kind := getattr(builtins, name, None), type) and issubclass(kind, BaseException):

@@ -1,4 +1,4 @@
-"""The command `manage.py chronos_outbox`, which relays the rows of the outbox by the rules of _relay.py.
+"""The command `manage.py chronos_outbox`, which relays the rows of the outbox by the rules of outbox/_relay.py.
 
 A row with an error and without `retry_at` is suspended: the relay ignores it until an operator sets `retry_at`.
 """
@@ -25,10 +25,10 @@ from django.db.models import Q
 from django.utils import timezone
 
 from .... import ApiError
-from ...._calls import log
-from ...._jobs import to_json
-from ...._relay import (PAGE_ROWS, POLL_INTERVAL, RETRY_MAX, RETRY_MIN, Submit, invalid_row, limits, report_blocked,
-                        report_errors, retry_delay, submit_of, submit_rows)
+from ...._common.jobs import to_json
+from ...._common.log import log
+from ....outbox._relay import (PAGE_ROWS, POLL_INTERVAL, RETRY_MAX, RETRY_MIN, Submit, invalid_row, limits,
+                               report_blocked, report_errors, retry_delay, submit_of, submit_rows)
 from ..._project import app
 from ...models import OutboxJob, has_earlier_row
 

@@ -5,7 +5,7 @@ from typing import Any
 from django.core.management.base import BaseCommand, CommandError
 
 from .... import ChronosError
-from ...._schedules import describe
+from ...._common.schedules import describe
 from ..._project import app, discover
 
 

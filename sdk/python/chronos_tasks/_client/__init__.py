@@ -1,0 +1,1 @@
+"""The clients, which submit and read jobs, batches and schedules."""

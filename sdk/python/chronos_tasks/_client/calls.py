@@ -1,0 +1,651 @@
+"""The logic of every client call, without I/O.
+
+A call is a generator. It yields a Request to send, a number of seconds to sleep or a LocalStep, and receives the
+Response or the OSError. Client and AsyncClient run the same generators. Every request here is safe
+to repeat. The timeout applies to each request of a bulk submit, and to each schedule of a synchronization.
+The requests of any other call share one deadline.
+"""
+from __future__ import annotations
+
+import contextlib
+import math
+import random
+import secrets
+import time
+from collections.abc import Awaitable, Callable, Container, Generator, Iterable, Iterator, Mapping, Sequence
+from datetime import date
+from typing import Any, NamedTuple, TypeVar, Union
+
+from .._common.advice import warn_of_day_fields
+from .._common.approvals import ApprovalInfo, parse_approval
+from .._common.errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed,
+                              ResultUnusable, Unavailable, WaitTimeout)
+from .._common.http import (BODY_WEIGHT, Endpoints, Request, Response, connection_error, fits_one_body, is_transient,
+                            weight)
+from .._common.jobs import (AUTO_KEY_PREFIX, BULK_KEY_PREFIX, JobInfo, JobRequest, State, WaitReason, awaited_key,
+                            parse_job, strings, task_name, to_json, unique_key)
+from .._common.log import WarnOnce, log
+from .._common.runs import RunInfo, parse_run, run_of_job
+from .._common.schedules import (NAMESPACE_LABEL, OWNER_LABEL, Declarations, Namespace, ScheduleChanges, owner_of,
+                                 with_label)
+from .._handler.context import current
+
+
+class LocalStep(NamedTuple):
+    """The attempt of a task that testing.eager() runs, for the blocking client and for the asyncio client."""
+
+    run: Callable[[], None]
+    run_async: Callable[[], Awaitable[None]]
+
+
+T = TypeVar("T")
+Call = Generator[Union[Request, float, LocalStep], Union[Response, OSError, None], T]
+Params = Mapping[str, Union[str, int, bool, date]]
+TraceHook = Callable[[dict[str, str]], object]
+
+TRY_TIMEOUT = 6.0  # A node responds within its commit timeout, which is 5 seconds by default.
+WAIT_MAX = 10.0
+WAIT_SLACK = 1.0  # After the timeout of a wait, the last response has this long to arrive.
+EXPLAIN_AFTER = 3.0  # If an awaited job is still pending after this time, the client checks that it has a worker.
+CHECK_TIMEOUT = 2.0  # The comparison of schedules delays the start of a worker by at most this long.
+BULK_JOBS = 1000
+INPUT_BYTES = 256 << 10
+# A database can store JSON with a lone surrogate or with deep nesting, and encoding it again raises these errors.
+STORED_JSON_ERRORS = (UnicodeEncodeError, RecursionError)
+CANCEL_LIST_MAX = 1000  # The limit of CancelJobListRequest.job_ids.
+_CODES = ("OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
+          "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
+          "UNAUTHENTICATED").split()
+
+
+def backoff(failures: int, nodes: int) -> float:
+    """Returns the delay in seconds before the next try. The first try of each node is immediate."""
+    return 0.0 if failures < nodes else random.uniform(0.5, 1) * min(0.02 * 1.5 ** min(failures - nodes, 20), 1.0)
+
+
+def _parts(items: Sequence[bytes]) -> Iterator[range]:
+    if 0 < len(items) <= BULK_JOBS and fits_one_body(items):
+        yield range(len(items))
+        return
+    start = total = 0
+    for i, item in enumerate(items):
+        size = weight(item)
+        if i > start and (i - start == BULK_JOBS or total + size > BODY_WEIGHT):
+            yield range(start, i)
+            start, total = i, 0
+        total += size
+    if items:
+        yield range(start, len(items))
+
+
+def _with_key(error: ApiError, key: str) -> ApiError:
+    if isinstance(error, Unavailable):
+        error = Unavailable(error.code, error.message, error.reason)
+        error.idempotency_key = key
+    return error
+
+
+def _check_input_size(request: JobRequest[Any]) -> None:
+    """Raises ApiError if the input of a task exceeds the limit."""
+    task = request.spec.get("task")
+    if isinstance(task, dict) and (size := len(to_json(task.get("input")))) > INPUT_BYTES:
+        raise ApiError("INVALID_ARGUMENT", f"spec.task.input has {size} bytes, and the limit is 256 KiB; store it "
+                       "elsewhere and pass a reference")
+
+
+def _encode(request: JobRequest[Any], key: str, trace: dict[str, str]) -> bytes:
+    """Returns the SubmitJobRequest. Raises ApiError for an input that could make a node drop the connection."""
+    fields = request.fields if "traceparent" in request.fields else trace
+    body = to_json({**fields, "spec": request.spec, "idempotency_key": key})
+    if len(body) > BODY_WEIGHT:
+        _check_input_size(request)
+    return body
+
+
+def _outcome(result: dict[str, Any]) -> dict[str, Any] | ApiError:
+    if not result["code"]:
+        return result
+    code = _CODES[result["code"]]
+    implied = "queue-full" if code == "RESOURCE_EXHAUSTED" else ""  # A node of release 0.4.0 sends no reason.
+    error = ApiError(code, result["message"], result.get("reason", implied))
+    error.retry_after = result.get("retry_after_ms", 0) / 1000
+    error.holder_id = result.get("holder_id", "")
+    error.existing_job_id = result.get("existing_job_id", "")
+    return error
+
+
+def is_full(result: object) -> bool:
+    return isinstance(result, ApiError) and result.reason == "queue-full"
+
+
+def uses_positions(request: JobRequest[Any]) -> bool:
+    after = request.spec.get("after")
+    return isinstance(after, (list, tuple)) and any(str(job).startswith("#") for job in after)
+
+
+def _runs_same_task(app: str, *schedules: dict[str, Any]) -> bool:
+    names = {task_name(schedule.get("job") or {}).removeprefix(f"{app}:") for schedule in schedules}
+    return len(names) == 1 and "" not in names
+
+
+def param_text(value: object) -> object:
+    """Returns a boolean, an integer or a date as the string that its type of parameter requires."""
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    return str(int(value)) if isinstance(value, int) else value.isoformat() if isinstance(value, date) else value
+
+
+def _times(schedule: dict[str, Any]) -> tuple[list[str], str]:
+    return strings(schedule["cron"]), schedule["time_zone"] or "UTC"
+
+
+@contextlib.contextmanager
+def _waiting() -> Iterator[None]:
+    """Notifies the worker while a handler waits for another job."""
+    if job := current.get(None):
+        job._notify("waiting", 1)
+    try:
+        yield
+    finally:
+        if job:
+            job._notify("waiting", -1)
+
+
+def _new_key() -> str:
+    return AUTO_KEY_PREFIX + secrets.token_urlsafe(12)
+
+
+def _keys(requests: Sequence[JobRequest[Any]]) -> list[str]:
+    prefix = _new_key()  # The cluster stores the keys that differ only after the slash in one record.
+    return [r.fields.get("idempotency_key") or f"{prefix}{i // BULK_JOBS}/{i % BULK_JOBS}"
+            for i, r in enumerate(requests)]
+
+
+def result_of(job: JobInfo, decode: Callable[[Any], Any] | None) -> Any:
+    if job.state == "failed":
+        raise JobFailed(job)
+    if job.state == "cancelled":
+        raise JobCancelled(job)
+    if job.raw.get("result_error"):
+        raise ResultUnusable(job)
+    return decode(job.result) if decode else job.result
+
+
+def list_filter(queue: str, task: str, states: Iterable[State], labels: Mapping[str, str] | None,
+                schedule: str, waiting: Iterable[WaitReason]) -> dict[str, Any]:
+    reasons = [f"WAIT_REASON_{reason.upper()}" for reason in waiting]
+    return {"queue": queue, "task": task, "states": [f"JOB_STATE_{state.upper()}" for state in states],
+            "labels": dict(labels or {}), "schedule": schedule, "page_size": 500,
+            **({"waiting": reasons} if reasons else {})}  # Older nodes reject the field.
+
+
+class Calls:
+    def __init__(self, endpoints: Endpoints, timeout: float, trace: TraceHook | None) -> None:
+        self._endpoints = endpoints
+        self._timeout = timeout
+        self._trace = trace
+        self.before_submit: Callable[[Sequence[JobRequest[Any]]], None] = lambda _: None
+        self._warn_once = WarnOnce()
+
+    def _log_warnings(self, request: JobRequest[Any], warnings: Iterable[str]) -> None:
+        name, key = task_name(request.spec), unique_key(request)
+        subject = (f"task {name}" if name else "a job") + (f" with the unique key {key}" if key else "")
+        for warning in warnings:
+            self._warn_once(name, warning, f"submit of {subject}: {warning}")
+
+    def _deadline(self) -> float:
+        return time.monotonic() + self._timeout
+
+    def _send(self, method: str, path: str, body: bytes = b"", wait: float = 0,
+              limit: float = math.inf) -> Call[dict[str, Any]]:
+        """Repeats a request until it succeeds, is rejected or times out, at the latest at the time `limit`.
+
+        The node may hold the request for `wait` seconds.
+        """
+        deadline = min(self._deadline() + wait, limit)
+        per_try = min(TRY_TIMEOUT, max(self._timeout / len(self._endpoints.nodes), 1.0)) + wait
+        failures = 0
+        while True:
+            node, credentials = self._endpoints.current, self._endpoints.credentials()
+            response = yield Request(node, method, path, body, max(min(deadline - time.monotonic(), per_try), 0.001))
+            assert response is not None
+            failures += 1
+            delay = backoff(failures, len(self._endpoints.nodes))
+            try:
+                if isinstance(response, OSError):
+                    raise connection_error(node, response)
+                return response.value(node)
+            except ApiError as error:
+                rotated = error.code == "UNAUTHENTICATED" and credentials != self._endpoints.credentials()
+                if not (is_transient(error) or rotated) or error.reason == "queue-full":
+                    if advice := self._endpoints.advice(error):
+                        raise ApiError(error.code, error.message + advice, error.reason) from None
+                    raise
+                if error.reason == "busy":
+                    delay = max(delay, error.retry_after or 0.1)
+                else:
+                    self._endpoints.failed(node)
+                if time.monotonic() + delay >= deadline:
+                    message = error.message + self._endpoints.advice(error)
+                    raise Unavailable("UNAVAILABLE", message, error.reason) from None
+            yield delay
+
+    def _trace_context(self) -> dict[str, str]:
+        """Returns the caller's trace context: that of the hook, or else that of the running job."""
+        carrier: dict[str, str] = {}
+        if self._trace:
+            self._trace(carrier)
+            if carrier.keys() - {"traceparent", "tracestate", "baggage"} and "traceparent" not in carrier:
+                self._warn_once("", "trace", "the trace function sets no traceparent, which is the only format that "
+                                "Chronos carries; use chronos_tasks.opentelemetry, which works with any propagator")
+        if "traceparent" not in carrier and (job := current.get(None)):
+            carrier = {"traceparent": job.traceparent, "tracestate": job.tracestate}
+        return {name: carrier[name] for name in ("traceparent", "tracestate") if carrier.get(name)}
+
+    def submit(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
+        self.before_submit([request])
+        deadline, (key,) = self._deadline(), _keys([request])
+        body = _encode(request, key, self._trace_context())
+        try:
+            response = yield from self._send("POST", "/v1/jobs", body, limit=deadline)
+        except ApiError as error:
+            raise _with_key(error, key) from None
+        if response.get("warnings"):
+            self._log_warnings(request, response["warnings"])
+        return response
+
+    def submit_many(self, requests: Sequence[JobRequest[Any]], ordered: bool = False,
+                    partial: bool = True) -> Call[list[dict[str, Any] | ApiError]]:
+        """Returns the outcome of each job. If `ordered` is true, no request follows one that met a full queue.
+
+        If `partial` is false and a request is not JSON, this sends nothing and raises BatchError. Requests that may
+        come from an outbox are exempt, because one row would block all others. Their keys make a repetition safe.
+        """
+        self.before_submit(requests)
+        ordered = ordered or any(map(awaited_key, requests))  # A later job must not overtake a rejected one.
+        keys, trace = _keys(requests), self._trace_context()
+        results: dict[int, dict[str, Any] | ApiError] = {}
+        items = []
+        unencodable: Exception | None = None
+        has_keys = all((key := request.fields.get("idempotency_key")) and not key.startswith(BULK_KEY_PREFIX)
+                       for request in requests)
+        for i, request in enumerate(requests):
+            try:
+                items.append(_encode(request, keys[i], trace))
+            except (ApiError, TypeError, ValueError, RecursionError) as error:
+                if isinstance(error, ApiError):
+                    results[i] = error
+                else:
+                    results[i] = rejection = ApiError("INVALID_ARGUMENT", f"the request is not JSON: {error}")
+                    if has_keys and isinstance(error, STORED_JSON_ERRORS):
+                        rejection.__cause__ = error
+                    else:
+                        unencodable = unencodable or error
+                items.append(b"{}")  # The node rejects this placeholder, which keeps the positions of the others.
+        if unencodable and not partial:
+            unsent = ApiError("ABORTED", "the job was not sent, because another request is not JSON; correct that "
+                              "request, or pass partial=True", "not-sent")
+            kind = BatchTypeError if isinstance(unencodable, TypeError) else BatchValueError
+            raise kind([results.get(i, unsent) for i in range(len(items))]) from unencodable
+        parts, divisible = list(_parts(items))[::-1], not any(map(uses_positions, requests))
+        if len(parts) > 1 and not divisible:
+            raise ValueError('jobs that depend on positions such as "#0" must fit in one call: 1,000 jobs and 1 MiB')
+        while parts:
+            part = parts.pop()
+            try:
+                outcomes = yield from self._send_bulk(items[part.start:part.stop], divisible)
+            except ApiError as error:
+                outcomes = [_with_key(error, key) for key in keys[part.start:]]
+                parts.clear()
+            if outcomes is None:
+                parts += part[len(part) // 2:], part[:len(part) // 2]
+            elif ordered and parts and (full := next(filter(is_full, outcomes), None)):
+                outcomes += [full] * (len(items) - part.stop)
+                parts.clear()
+            for i, outcome in enumerate(outcomes or (), part.start):
+                results.setdefault(i, outcome)
+                if isinstance(outcome, dict) and outcome.get("warnings"):
+                    self._log_warnings(requests[i], outcome["warnings"])
+        return [results[i] for i in range(len(items))]
+
+    def _send_jobs(self, items: list[bytes], keys_in_any_scope: bool) -> Call[dict[str, Any]]:
+        fields = b'"jobs":[%b]' % b",".join(items)
+        if keys_in_any_scope:
+            try:
+                return (yield from self._send("POST", "/v1/jobs/batch", b'{"keys_in_any_scope":true,%b}' % fields))
+            except ApiError as error:  # Release 0.8.0 rejects the field. Any other cause also fails the next try.
+                if error.code != "INVALID_ARGUMENT":
+                    raise
+        return (yield from self._send("POST", "/v1/jobs/batch", b"{%b}" % fields))
+
+    def _send_bulk(self, items: list[bytes], divisible: bool,
+                   keys_in_any_scope: bool = False) -> Call[list[dict[str, Any] | ApiError] | None]:
+        """Returns the outcome of each job, or None if the list must be divided to find the job that was rejected.
+
+        A node rejects a whole body that it cannot parse. In release 0.4.0, it also does so for one job with a wrong
+        type or a forbidden queue. Raises ApiError for an error that no other request would avoid.
+        """
+        try:
+            response = yield from self._send_jobs(items, keys_in_any_scope)
+        except ApiError as error:
+            if error.code not in ("INVALID_ARGUMENT", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED") or (
+                    error.reason == "guessing" or not divisible):
+                raise
+            if error.code == "PERMISSION_DENIED":  # This raises again if the token cannot submit at all.
+                yield from self._tolerate("INVALID_ARGUMENT", "/v1/jobs/batch", {"jobs": []})
+            return [error] if len(items) == 1 else None
+        return list(map(_outcome, response["results"]))
+
+    def _tolerate(self, code: str, path: str, request: object,
+                  deadline: float = math.inf) -> Call[dict[str, Any] | None]:
+        """Sends a request, and returns None if it fails with this code."""
+        try:
+            return (yield from self._send("POST", path, to_json(request), limit=deadline))
+        except ApiError as error:
+            if error.code != code:
+                raise
+        return None
+
+    def get(self, job_id: str) -> Call[JobInfo]:
+        return parse_job((yield from self._send("POST", "/v1/GetJob", to_json({"job_id": job_id})))["job"])
+
+    def wait(self, job_id: str, timeout: float | None) -> Call[JobInfo]:
+        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        longest = EXPLAIN_AFTER
+        with _waiting():
+            while True:
+                wait = min(max(deadline - time.monotonic(), 0.001), longest)
+                path = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms"
+                response = yield from self._send("POST", path, to_json({"job_id": job_id}), wait, deadline + WAIT_SLACK)
+                job = parse_job(response["job"])
+                if job.finished:
+                    return job
+                job_id = job.id  # The node follows replacements, and keeps a replaced job only for an hour.
+                is_late = time.monotonic() >= deadline
+                why, situation = "", ""
+                if job.state == "pending" and (is_late or longest == EXPLAIN_AFTER):
+                    why, situation = yield from self._why(job_id, deadline + WAIT_SLACK)
+                if is_late:
+                    raise WaitTimeout(f"job {job_id} is still {job.state} after {timeout} seconds{why}")
+                if situation == "SITUATION_NO_WORKER":
+                    self._warn_once(job.task or "", situation, f"still waiting for job {job_id}{why}")
+                longest = WAIT_MAX
+
+    def _why(self, job_id: str, limit: float) -> Call[tuple[str, str]]:
+        """Returns the cluster's explanation of a job as the suffix of a message, and its Situation. Both can be ""."""
+        try:
+            why = yield from self._send("POST", "/v1/Explain", to_json({"job_id": job_id}), limit=limit)
+        except ApiError:
+            return "", ""
+        return ": " + ". ".join([why["headline"], *why["details"]]), why.get("situation", "")
+
+    def input_tasks(self, job_id: str, run_id: str, keys: Container[str]) -> Call[dict[str, str]]:
+        """Returns the task that produced each of a job's inputs. That of a step with for_each has the suffix "[]"."""
+        if run_id:
+            steps = (yield from self.run("GetRun", run_id)).steps
+            upstream = [(step.job_id, name) for name, step in steps.items() if name in keys]
+        else:
+            upstream = [(other, "") for other in (yield from self.get(job_id)).raw["after"]]
+        tasks = {}
+        for other, step in upstream:
+            if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetJob", {"job_id": other})):
+                job = found["job"]
+                key = step or (job["id"] if job["id"] in keys else job.get("step") or job["spec"].get("name", ""))
+                tasks[key] = task_name(job["spec"]) + ("[]" if job.get("batch") else "")
+        return tasks
+
+    def cancel(self, job_id: str) -> Call[JobInfo]:
+        return parse_job((yield from self._send("POST", "/v1/CancelJob", to_json({"job_id": job_id})))["job"])
+
+    def cancel_many(self, job_ids: Iterable[str]) -> Call[list[str]]:
+        if isinstance(job_ids, str):
+            raise TypeError("job_ids must be a list of ids, not one string")
+        ids = sorted(set(job_ids), reverse=True)  # A job waits only for jobs with smaller ids.
+        cancelled: set[str] = set()
+        for start in range(0, len(ids), CANCEL_LIST_MAX):
+            part = ids[start:start + CANCEL_LIST_MAX]
+            done = yield from self._cancel_list(part)
+            cancelled.update(done)
+            for job_id in part:  # This also finds the jobs that were cancelled before.
+                if job_id not in done and (yield from self._try_cancel("/v1/CancelJob", {"job_id": job_id})):
+                    cancelled.add(job_id)
+        return sorted(cancelled)
+
+    def _cancel_list(self, job_ids: list[str]) -> Call[set[str]]:
+        """Returns the jobs that one call has cancelled, which are none if the node lacks the method."""
+        done = (yield from self._try_cancel("/v1/CancelJobList", {"job_ids": job_ids})) or {}
+        return {*done.get("pending_job_ids", ()), *done.get("running_job_ids", ())}
+
+    def _try_cancel(self, path: str, request: object) -> Call[dict[str, Any] | None]:
+        try:
+            return (yield from self._send("POST", path, to_json(request)))
+        except ApiError as error:
+            if error.code not in ("NOT_FOUND", "UNIMPLEMENTED", "FAILED_PRECONDITION"):
+                raise
+        return None
+
+    def run_now(self, job_id: str) -> Call[None]:
+        yield from self._send("POST", "/v1/RunJobsNow", to_json({"job_id": job_id, "idempotency_key": _new_key()}))
+
+    def demand(self, queue: str) -> Call[int]:
+        found = (yield from self._send("POST", "/v1/GetQueue", to_json({"name": queue})))["queue"]
+        if "demand" not in found:
+            raise ApiError("UNIMPLEMENTED", "this node is too old to report the demand of a queue; upgrade it")
+        return int(found["demand"])
+
+    def retry(self, job_ids: Sequence[str], from_start: bool) -> Call[list[dict[str, Any] | ApiError]]:
+        request: dict[str, Any] = {"job_ids": job_ids}
+        if from_start:  # A node of release 0.7.0 rejects the field.
+            request["from_start"] = True
+        return list(map(_outcome, (yield from self._send("POST", "/v1/RetryJobs", to_json(request)))["results"]))
+
+    def retry_one(self, job_id: str, from_start: bool) -> Call[dict[str, Any]]:
+        result, = yield from self.retry([job_id], from_start)
+        if isinstance(result, ApiError):
+            raise result
+        return result
+
+    def create_batch(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
+        return self.submit(request)
+
+    def close_batch(self, batch_id: str) -> Call[int]:
+        """Returns the number of members."""
+        response = yield from self._send("POST", "/v1/CloseBatch", to_json({"job_id": batch_id}))
+        return int(response["job"]["batch"]["total"])
+
+    def page(self, filters: dict[str, Any], token: str) -> Call[tuple[list[JobInfo], str]]:
+        response = yield from self._send("POST", "/v1/ListJobs", to_json({**filters, "page_token": token}))
+        return [parse_job(job) for job in response["jobs"]], response["next_page_token"]
+
+    def _predecessor(self, namespace: Namespace, former: str, new: Mapping[str, Any]) -> Call[dict[str, Any] | None]:
+        """Returns the ScheduleSpec that the app stored as `former` before its option `namespaced` changed, if any."""
+        if not former:
+            return None
+        try:
+            found = (yield from self._send("POST", "/v1/GetSchedule", to_json({"name": former})))["schedule"]
+        except ApiError as error:
+            if error.code in ("NOT_FOUND", "PERMISSION_DENIED", "INVALID_ARGUMENT"):  # The name can be too long.
+                return None
+            raise
+        if namespace.owns(found, new):
+            return dict(found["spec"])
+        if namespace.app and owner_of(found).kind == "none":
+            remedy = "" if namespace.plain_names else "; if it is this app's, give the app the option plain_names"
+            self._warn_once(former, "namespace", f"schedule {former} is outside the namespace {namespace.app} and is "
+                            f'left as it is; to address it, use the name ":{former}"{remedy}')
+        return None
+
+    def schedule(self, spec: dict[str, Any], namespace: Namespace, former: str) -> Call[None]:
+        warn_of_day_fields(spec)
+        if namespace.app:
+            spec = {**spec, "labels": with_label(spec.get("labels") or {}, NAMESPACE_LABEL, namespace.app)}
+        if (yield from self._predecessor(namespace, former, spec)):
+            log.warning("renaming schedule %s to %s, because the app's namespace has changed", former, spec["name"])
+            try:
+                yield from self._tolerate("NOT_FOUND", "/v1/RenameSchedule", {"name": former, "new_name": spec["name"]})
+            except ApiError as error:
+                if error.code != "ALREADY_EXISTS":
+                    raise
+                yield from self._merge_predecessor(namespace, former, spec)
+        deadline = self._deadline()
+        # If another process creates the schedule between the first two steps, the third one updates it.
+        for method, tolerated in (("Update", "NOT_FOUND"), ("Create", "ALREADY_EXISTS"), ("Update", "")):
+            if response := (yield from self._tolerate(tolerated, f"/v1/{method}Schedule", {"spec": spec}, deadline)):
+                for warning in response["warnings"]:
+                    log.warning("schedule %s: %s", spec["name"], warning)
+                return
+
+    def _merge_predecessor(self, namespace: Namespace, former: str, spec: dict[str, Any]) -> Call[None]:
+        """Deletes the former schedule if the app has stored it under both names. The other one receives its pause."""
+        if not (found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": former}))):
+            return
+        old, name = found["schedule"], spec["name"]
+        target = (yield from self._send("POST", "/v1/GetSchedule", to_json({"name": name})))["schedule"]
+        # A pause of all work hides a schedule's own pause.
+        is_hidden = old.get("pause_scope") == "PAUSE_SCOPE_ALL_WORK"
+        if is_hidden or not namespace.is_copy(target, old["spec"], spec):
+            problem = ('all work is paused; repeat the call after "chronos cluster resume"' if is_hidden
+                       else "may belong to another app; delete or rename one of them")
+            raise ApiError("ALREADY_EXISTS", f"schedule {former} cannot be renamed, because {name} exists and "
+                           + problem)
+        old_end, target_end = (int(x["paused_until_ms"]) or math.inf for x in (old, target))
+        if old["paused"] and (not target["paused"] or old_end > target_end
+                              or old.get("pause_scope") == "PAUSE_SCOPE_SCHEDULE" != target.get("pause_scope")):
+            pause = {"name": name, "until_ms": old["paused_until_ms"], "reason": old["pause_reason"]}
+            yield from self._send("POST", "/v1/PauseSchedule", to_json(pause))
+        yield from self._delete_predecessor(former)
+
+    def delete_schedule(self, namespace: Namespace, name: str) -> Call[None]:
+        if (yield from self._predecessor(namespace, namespace.former(name), {})):
+            yield from self._delete_predecessor(namespace.former(name))
+        yield from self._delete_schedule(namespace.resolve(name))
+
+    def _delete_predecessor(self, name: str) -> Call[None]:
+        log.warning("deleting schedule %s, which the app stored before its namespace changed", name)
+        yield from self._delete_schedule(name)
+
+    def _delete_schedule(self, name: str) -> Call[None]:
+        yield from self._tolerate("NOT_FOUND", "/v1/DeleteSchedule", {"name": name})
+
+    def outdated_schedules(self, specs: Mapping[str, dict[str, Any]]) -> Call[list[str]]:
+        """Returns the names of the schedules that the cluster lacks, or has with other times."""
+        deadline, names = time.monotonic() + CHECK_TIMEOUT, []
+        for name, spec in specs.items():
+            found = yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name}, deadline)
+            if not found or _times(found["schedule"]["spec"]) != _times(spec):
+                names.append(name)
+        return names
+
+    def sync_schedules(self, declared: Declarations, dry_run: bool) -> Call[ScheduleChanges]:
+        """Makes the declared schedules the only ones of the app. It checks all owners first, and deletes last."""
+        app, specs, token = declared.app, declared.specs, ""
+        existing: dict[str, dict[str, Any]] = {}
+        while True:
+            request = to_json({"labels": {OWNER_LABEL: app}, "page_size": 1000, "page_token": token})
+            page = yield from self._send("POST", "/v1/ListSchedules", request)
+            for item in page["schedules"]:
+                name, owner = item["spec"]["name"], owner_of(item)
+                if owner.kind != "app":  # A file can take a schedule over or copy it together with its labels.
+                    continue
+                if owner.sdk not in ("", declared.sdk):
+                    raise ChronosError(f"schedule {name} belongs to a {owner.sdk} app that is also named {app}; "
+                                       "give each program its own name, or delete the schedules of the other app")
+                existing[name] = item["spec"]
+            if not (token := page["next_page_token"]):
+                break
+        suspicious = declared.suspicious_deletions(list(existing.values()))
+        for name in specs.keys() - existing:
+            if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name})):
+                owner = owner_of(found["schedule"])
+                if owner.kind in ("file", "pipe") or (owner.kind == "app" and owner.name != app):
+                    raise ChronosError(f"schedule {name} belongs to {'the app ' if owner.kind == 'app' else ''}"
+                                       f"{owner.name}; delete it, or declare another name")
+                if owner.kind != "app" and not _runs_same_task(app, found["schedule"]["spec"], specs[name]):
+                    raise ChronosError(f"schedule {name} exists and runs another job; delete it, or declare another "
+                                       "name")
+                existing[name] = found["schedule"]["spec"]
+            elif old := (yield from self._predecessor(declared.namespace, declared.former[name], specs[name])):
+                existing.pop(old["name"], None)
+                existing[name] = old
+        if suspicious:
+            log.warning("deleting the schedules %s, which another program may have declared; if two programs use the "
+                        "app name %s, give each its own name", ", ".join(suspicious), app)
+        updated = [name for name in specs.keys() & existing
+                   if not (dry_run and declared.is_stored_as(name, existing[name]))]
+        changes = ScheduleChanges(sorted(specs.keys() - existing), sorted(updated), sorted(existing.keys() - specs))
+        if dry_run:
+            for spec in specs.values():
+                warn_of_day_fields(spec)
+        else:
+            for name in specs:
+                try:
+                    yield from self.schedule(declared.labelled(name), declared.namespace, declared.former[name])
+                except ApiError as error:
+                    raise type(error)(error.code, f"schedule {name}: {error.message}", error.reason) from None
+            for name in changes.deleted:
+                yield from self._delete_schedule(name)
+        return changes
+
+    def trigger(self, namespace: Namespace, name: str, params: Params | None, ignore_overlap: bool,
+                key: str | None) -> Call[str]:
+        former = namespace.former(name)
+        if not (namespace.app and (yield from self._predecessor(namespace, former, {}))):
+            try:
+                return (yield from self._trigger(namespace.resolve(name), params, ignore_overlap, key))
+            except ApiError as error:
+                if error.code != "NOT_FOUND" or not (yield from self._predecessor(namespace, former, {})):
+                    raise
+        log.warning("triggering schedule %s, which the app stored before its namespace changed", former)
+        return (yield from self._trigger(former, params, ignore_overlap, key))
+
+    def _trigger(self, name: str, params: Params | None, ignore_overlap: bool, key: str | None) -> Call[str]:
+        key = key or _new_key()
+        env = {param: param_text(value) for param, value in dict(params or {}).items()}
+        body = to_json({"name": name, "env": env, "ignore_overlap": ignore_overlap, "idempotency_key": key})
+        try:
+            outcome = (yield from self._send("POST", "/v1/TriggerSchedule", body))["outcome"]
+        except ApiError as error:
+            raise _with_key(error, key) from None
+        if outcome["waiting"]:
+            raise ApiError("FAILED_PRECONDITION", f"the run of {name} is buffered and starts after the open run "
+                           f"{outcome['job_id']}; it has no id yet", "buffered")
+        if not outcome["fired"]:
+            raise ApiError("FAILED_PRECONDITION", f"the run of {name} was skipped ({outcome['reason']}); to start it "
+                           "while another run is open, pass ignore_overlap=True", "skipped")
+        return str(outcome["run_id"] or outcome["job_id"])
+
+    def run(self, method: str, run_id: str, limit: float = math.inf, **fields: Any) -> Call[RunInfo]:
+        try:
+            response = yield from self._send("POST", f"/v1/{method}", to_json(dict(fields, id=run_id)), limit=limit)
+        except ApiError as error:
+            if error.code != "FAILED_PRECONDITION" or method == "RerunWorkflow":
+                raise
+            if not (job := (yield from self.get(run_id))).raw["schedule"] or job.raw.get("step"):
+                raise
+            return run_of_job((yield from self.cancel(run_id)) if method == "CancelRun" else job)
+        return parse_run(response["run"])
+
+    def rerun(self, run_id: str, current: bool, steps: Sequence[str], ignore_overlap: bool) -> Call[RunInfo]:
+        return self.run("RerunWorkflow", run_id, math.inf, current_definition=current, ignore_overlap=ignore_overlap,
+                        **{"from": strings(steps)})
+
+    def approvals(self, schedule: str, token: str) -> Call[tuple[list[ApprovalInfo], str]]:
+        page = yield from self._send("POST", "/v1/ListApprovals", to_json({"schedule": schedule, "page_token": token}))
+        return list(map(parse_approval, page["approvals"])), page["next_page_token"]
+
+    def decide(self, method: str, run_id: str, step: str, reason: str, value: object = None) -> Call[ApprovalInfo]:
+        request: dict[str, object] = {"id": run_id, "step": step, "reason": reason}
+        if value is not None:
+            request["value"] = value
+        body = to_json(request, "the value of an approval must be plain JSON")
+        return parse_approval((yield from self._send("POST", f"/v1/{method}", body))["approval"])
+
+    def wait_for_run(self, run_id: str, timeout: float | None) -> Call[RunInfo]:
+        deadline = time.monotonic() + (math.inf if timeout is None else timeout)
+        while not (run := (yield from self.run("GetRun", run_id, deadline + WAIT_SLACK))).finished:
+            unfinished = [step.job_id for step in run.steps.values() if step.state in ("pending", "running")]
+            if time.monotonic() >= deadline:
+                raise WaitTimeout(f"run {run_id} is still {run.state} after {timeout} seconds")
+            with contextlib.suppress(WaitTimeout):
+                yield from self.wait(unfinished[-1], deadline - time.monotonic())
+        return run

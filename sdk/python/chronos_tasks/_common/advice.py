@@ -1,0 +1,64 @@
+"""Warnings about definitions and jobs that are valid, but may not do what a program from Celery expects."""
+from __future__ import annotations
+
+import functools
+import logging
+from collections.abc import Container, Mapping
+from typing import Any
+
+from .jobs import strings
+from .schedules import Namespace
+
+DEFAULT_TIMEOUT_MS = 300_000
+_log = logging.getLogger("chronos_tasks")
+
+
+def _restricts_both_days(expression: object) -> bool:
+    fields = expression.split() if isinstance(expression, str) and not expression.lstrip().startswith("@") else []
+    days = fields[2:5:2] if len(fields) == 5 else fields[3:6:2]
+    return len(days) == 2 and not any(day.startswith(("*", "?")) for day in days)
+
+
+def warn_of_day_fields(spec: Mapping[str, Any]) -> None:
+    """Logs each expression of a ScheduleSpec whose two day fields are combined by a rule that was not chosen."""
+    if "day_match" not in spec and "dayMatch" not in spec:
+        for expression in filter(_restricts_both_days, strings(spec["cron"] or ())):
+            warn_once(
+                f'schedule {spec["name"]}: "{expression}" runs if either the day of the month or the weekday matches; '
+                'to require both, as Celery does, declare it with app.schedule() and spec={"day_match": '
+                '"DAY_MATCH_AND"}; to keep the rule, use "DAY_MATCH_OR", or one expression for each of the two fields')
+
+
+@functools.lru_cache(maxsize=1000)
+def warn_once(message: str) -> None:
+    _log.warning("%s", message)
+
+
+def warn_of_plain_filter(namespace: Namespace, tasks: Container[str], task: str) -> None:
+    """Logs that a list of jobs names one of the app's tasks without its namespace."""
+    if namespace.app and not namespace.plain_names and f"{namespace.app}:{task}" in tasks:
+        warn_once(f'jobs(task="{task}") omits the jobs of this app; pass "{namespace.app}:{task}", or use a separate '
+                  "Client for jobs outside the namespace")
+
+
+class PolicyCheck:
+    """Warns once if a job lacks the retries or the time limit of its task, whose JobSpec is `spec`."""
+
+    def __init__(self, task: str, spec: Mapping[str, Any]) -> None:
+        self._task = task
+        self._retries = spec.get("retry") is not None
+        self._timeout = spec.get("run_timeout_ms") not in (None, 0, DEFAULT_TIMEOUT_MS)
+
+    def __call__(self, assignment: Mapping[str, Any]) -> None:
+        if self._retries and assignment["retry_delay_ms"] < 0 and not assignment.get("failures"):
+            self._retries = False
+            self._warn(assignment, "retry")
+        if self._timeout and assignment.get("run_timeout_ms") == DEFAULT_TIMEOUT_MS:
+            self._timeout = False
+            self._warn(assignment, "timeout")
+
+    def _warn(self, assignment: Mapping[str, Any], option: str) -> None:
+        _log.warning(
+            "job %s lacks the option %s of task %s; if it was submitted by name, pass the option there, and if the "
+            "difference is intended, give the task check_policy=False",
+            assignment["attempt"]["job_id"], option, self._task)

@@ -1,0 +1,318 @@
+"""One call of a handler, with its middleware and conversions. Workers and the testing helpers share this code."""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import json
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, Protocol
+
+from .._common.advice import DEFAULT_TIMEOUT_MS, PolicyCheck
+from .._common.jobs import to_json
+from .._common.log import log
+from .._stages.open_transactions import watching
+from .context import (Context, Final, InvalidInput, Phase, RetryAfter, Snooze, Stopped, deciding, is_final, leaves_of,
+                      raised)
+from .hooks import FailureHook, Hooks, SuccessHook, enter, enter_async, logging_failure
+from .types import TaskTypes, UnknownMember
+
+RESULT_BYTES = 64 << 10
+
+
+class Executable(Protocol):
+    """The attributes of a Task that are needed to call its handler."""
+
+    name: str
+    function: Callable[..., Any]
+    _signature: inspect.Signature
+    _positional: list[str]
+    _types: TaskTypes
+    _spec: dict[str, Any]
+    _check_policy: PolicyCheck
+    _retry_on: Callable[[BaseException], object] | None
+    _on_failure: FailureHook | None
+    _on_success: SuccessHook | None
+    _retries_timeouts: bool
+    _cancels_tasks: bool
+    _is_isolated: bool
+    _is_resumable: bool
+
+    @property
+    def _hooks(self) -> Hooks:
+        ...
+
+    def parse_result(self, value: Any) -> Any:
+        ...
+
+    def _convert_inputs(self, context: Context, inputs: dict[str, Any]) -> dict[str, Any]:
+        ...
+
+    async def _find_input_tasks(self, context: Context) -> None:
+        ...
+
+
+def _accepts(task: Executable, arguments: dict[str, Any]) -> bool:
+    try:
+        task._signature.bind(**arguments)
+    except TypeError:
+        return False
+    return True
+
+
+def _named_input(task: Executable, context: Context) -> dict[str, Any]:
+    """Returns the handler's arguments as JSON."""
+    arguments = context._assignment.get("input")
+    if context._assignment.get("member_of") and context.step:  # The item is the input, unless the step has its own.
+        if not task._signature.parameters:
+            return {}
+        if task._positional and (not isinstance(arguments, dict) or (
+                task._types.converts(task._positional[0]) and arguments == context.item
+                and not _accepts(task, arguments))):  # The item is a record for the first parameter.
+            arguments = {task._positional[0]: arguments}
+        elif not isinstance(arguments, (dict, type(None))):
+            raise Final(f"the item is not a JSON object, so {task.name} needs a positional parameter to receive it")
+    if arguments is None:
+        return {}
+    if not isinstance(arguments, dict):
+        raise Final(f"the input of {task.name} must be a JSON object with its arguments, or null")
+    return arguments
+
+
+def _arguments(task: Executable, context: Context) -> dict[str, Any]:
+    try:
+        return task._types.decode_arguments(_named_input(task, context))
+    except ValueError as error:
+        raise (InvalidInput if task._types.strict or isinstance(error, UnknownMember) else Final)(str(error)) from error
+
+
+def _result(task: Executable, context: Context, value: object) -> bytes:
+    context._reject_late_result()
+    context._check_result()
+    try:
+        result = b"null" if value is None else to_json(task._types.encode_result(value))
+    except (TypeError, ValueError, RecursionError) as error:
+        raise Final(f"the result is not JSON: {error}") from None
+    if len(result) > RESULT_BYTES:
+        raise Final(f"the result has {len(result)} bytes, and the limit is {RESULT_BYTES}; "
+                    "store it elsewhere and return a reference")
+    if context._stages:
+        context._stages.report_unused()
+    return result
+
+
+def _is_own_failure(error: BaseException) -> bool:
+    """Returns False for a stop, a cancellation or an exit, which must not wait for running stages."""
+    return any(isinstance(leaf, Exception) for leaf in leaves_of(error))
+
+
+def _time_for_stages(context: Context, error: BaseException) -> float:
+    """Returns the number of seconds for which the running stages may delay the handler's exception.
+
+    The wait ends shortly before the time limit, so that the attempt does not count as timed out.
+    """
+    assignment, now = context._assignment, time.monotonic()
+    seconds = DEFAULT_TIMEOUT_MS / 1000
+    if (limit := assignment.get("run_timeout_ms", 0) / 1000) > 0:
+        seconds = max(assignment["arrived"] + limit - min(limit / 10, 1) - now, 0)
+    return float(min(seconds, assignment["kill_grace_ms"] / 1000) if is_final(deciding(error)) else seconds)
+
+
+def _call(task: Executable, context: Context) -> bytes:
+    try:
+        value = task.function(**_arguments(task, context))
+        if inspect.iscoroutine(value):  # A synchronous decorator wraps an async function.
+            value = asyncio.run(value)
+    except BaseException as error:
+        if context._stages and _is_own_failure(error):
+            context._stages.finish(_time_for_stages(context, error))
+        raise
+    finally:
+        if context._stages:
+            context._stages.conclude()
+    return _result(task, context, value)
+
+
+async def _call_async(task: Executable, context: Context) -> bytes:
+    if task._is_resumable:
+        context._own_stages().start_async()
+    try:
+        value = task.function(**_arguments(task, context))
+        value = await value if inspect.iscoroutine(value) else value
+    except BaseException as error:
+        if context._stages and _is_own_failure(error):
+            await context._stages.finish_async(_time_for_stages(context, error))
+        if context._stages and not isinstance(error, GeneratorExit):
+            await context._stages.conclude_async()
+        raise
+    if context._stages:
+        await context._stages.conclude_async()
+    return _result(task, context, value)
+
+
+def failure_hooks(task: Executable) -> list[FailureHook]:
+    return [*filter(None, [task._on_failure]), *task._hooks.failure]
+
+
+def success_hooks(task: Executable) -> list[SuccessHook]:
+    return [*filter(None, [task._on_success]), *task._hooks.success]
+
+
+def _verdict(retry_on: Callable[[BaseException], object], error: BaseException) -> object:
+    if inspect.iscoroutine(verdict := retry_on(error)):
+        verdict.close()
+        raise TypeError("retry_on must be a synchronous function")
+    return verdict
+
+
+def timeout_error(limit: str = "time limit") -> TimeoutError:
+    return TimeoutError(f"the task exceeded its {limit}")
+
+
+def retries_timeouts(name: str, retry_on: Callable[[BaseException], object]) -> bool:
+    """Returns the verdict of retry_on on a timeout. A worker needs it in advance, in case it must kill the handler.
+
+    The argument is not a TimeoutError, because sockets raise that too, and it is a subclass of OSError.
+    """
+    try:
+        return bool(_verdict(retry_on, Stopped("timeout")))
+    except Exception as error:
+        raise TypeError(f"task {name} has filter_timeouts, so its retry_on must accept Stopped, but it raised "
+                        f"{error!r}") from error
+
+
+def _is_excluded(task: Executable, context: Context, error: BaseException) -> bool:
+    """Returns True if retry_on excludes the exception. An input for another version of the task is always retried."""
+    if (retry_on := task._retry_on) is None:
+        return False
+    is_retried = functools.partial(_verdict, retry_on)
+    try:
+        errors = [leaf for leaf in leaves_of(error) if not isinstance(leaf, (RetryAfter, Snooze))]
+        if not errors or is_retried(error) or errors != [error] and all(map(is_retried, errors)):
+            return False
+        return _accepts(task, _named_input(task, context))
+    except Exception:
+        log.exception("the retry_on function of task %s failed, so the job is retried", task.name)
+        return False
+
+
+def _final_error(task: Executable, context: Context, error: BaseException) -> BaseException | None:
+    """Applies retry_on. Returns the exception for the on_failure functions, or None unless the job now fails."""
+    if context._is_excused(error, task._retries_timeouts):
+        return None
+    cause = deciding(error)
+    if context._has_expired or context.stop_reason == "timeout":
+        context._is_final = is_final(cause) or not task._retries_timeouts
+        if not (context._has_expired or context._is_final or context.is_last_attempt):
+            return None
+        timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
+        timeout.__cause__ = error
+        return timeout
+    if context._stop_decides_outcome() or isinstance(cause, Snooze):
+        return None
+    context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
+    is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)
+    return error if context._is_final or is_last else None
+
+
+@contextlib.contextmanager
+def _failing(task: Executable, context: Context, error: BaseException) -> Iterator[BaseException | None]:
+    """Yields the result of _final_error(). The worker learns the outcome first, so that a later stop cannot hide it."""
+    context._advance(Phase.FAILING)
+    try:
+        final = _final_error(task, context, error)
+        if final is not None and failure_hooks(task):
+            context._notify("failed" if final is error else "timed out", raised(error, context._is_final))
+        yield final
+    finally:
+        context._advance(Phase.FAILED)
+
+
+def _bind(task: Executable, context: Context) -> None:
+    context._convert_inputs, context._types = task._convert_inputs, task._types
+    context._omitted_prefix = task.name.removesuffix(context.task)
+
+
+def _call_hooks(task: Executable, name: str, hooks: Sequence[SuccessHook], subject: Callable[[], object],
+                context: Context) -> None:
+    _bind(task, context)  # After a crash or a success, the context is new.
+    for hook in hooks:
+        with logging_failure(name), contextlib.ExitStack() as stack:
+            enter(stack, task._hooks.around_outcome, context)
+            if inspect.iscoroutine(value := hook(subject(), context)):
+                task._hooks.run_coroutine(functools.partial(_await, value))
+
+
+async def _await(coroutine: Any) -> None:
+    await coroutine
+
+
+async def _call_hooks_async(task: Executable, name: str, hooks: Sequence[SuccessHook], subject: Callable[[], object],
+                            context: Context) -> None:
+    """Calls the synchronous functions in a thread, so that they cannot block the other handlers."""
+    _bind(task, context)
+    for hook in hooks:
+        with logging_failure(name):
+            async with contextlib.AsyncExitStack() as stack:
+                await enter_async(stack, task._hooks.around_outcome, context)
+                value = (hook(subject(), context) if inspect.iscoroutinefunction(hook)
+                         else await task._hooks.run_in_thread(functools.partial(hook, subject(), context)))
+                if inspect.iscoroutine(value):
+                    await value
+
+
+def call_failure_hooks(task: Executable, error: BaseException, context: Context) -> None:
+    _call_hooks(task, "on_failure", failure_hooks(task), lambda: error, context)
+
+
+def call_success_hooks(task: Executable, result: bytes, context: Context) -> None:
+    """Calls the on_success functions for a job whose JSON result has been stored."""
+    _call_hooks(task, "on_success", success_hooks(task), lambda: task.parse_result(json.loads(result)), context)
+
+
+async def call_success_hooks_async(task: Executable, result: bytes, context: Context) -> None:
+    await _call_hooks_async(task, "on_success", success_hooks(task), lambda: task.parse_result(json.loads(result)),
+                            context)
+
+
+def execute(task: Executable, context: Context) -> bytes:
+    """Runs a synchronous handler and returns its JSON result. Raises Final for an invalid input or result."""
+    _bind(task, context)
+    try:
+        if not ((chain := task._hooks.around_task) or task._is_resumable):
+            return _call(task, context)
+        with contextlib.ExitStack() as stack:
+            if task._is_resumable:
+                stack.enter_context(watching(is_stage=False))
+            enter(stack, chain, context)
+            result = _call(task, context)
+        return result
+    except BaseException as error:
+        with _failing(task, context, error) as final:
+            if final is not None:
+                call_failure_hooks(task, final, context)
+        raise
+
+
+async def execute_async(task: Executable, context: Context) -> bytes:
+    """Does the same as execute() on the running event loop."""
+    _bind(task, context)
+    try:
+        await task._find_input_tasks(context)
+        if not ((chain := task._hooks.around_task) or task._is_resumable):
+            return await _call_async(task, context)
+        async with contextlib.AsyncExitStack() as stack:
+            if task._is_resumable:
+                stack.enter_context(watching(is_stage=False))
+            await enter_async(stack, chain, context)
+            result = await _call_async(task, context)
+        return result
+    except BaseException as error:
+        if context._stages and context._stages.is_abandoned:  # The attempt already has its outcome.
+            raise
+        with _failing(task, context, error) as final:
+            if final is not None:
+                await _call_hooks_async(task, "on_failure", failure_hooks(task), lambda: final, context)
+        raise

@@ -1,0 +1,1 @@
+"""The worker: its main process, which speaks the worker protocol, and its handler processes."""

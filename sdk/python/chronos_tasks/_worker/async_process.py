@@ -1,0 +1,243 @@
+"""The process of async handlers, which has one event loop for its whole life.
+
+A shared process runs many attempts at a time. It cancels only the task in which it has called a handler, and every
+other task, thread and program belongs to the application. An isolated process runs one attempt at a time.
+"""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import os
+import signal
+import socket
+import threading
+from concurrent.futures import Future
+from typing import Any, NoReturn
+
+from .._common.log import log
+from .._handler.context import Context, Ending, Phase, current
+from .._handler.execute import call_success_hooks_async, execute_async
+from .._stages.resumable import is_being_cancelled
+from . import gevent as _gevent
+from .channel import STOP, STOP_SIGNAL, Link, unframe
+from .executor import DefaultExecutor, unawaited_calls
+from .process import TOO_LATE, C, HandlerProcess, Program
+from .system import lease_time
+
+TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to clean up.
+EXECUTOR_WAIT = 2.0  # If the loop's default executor runs no new call for this many seconds, it counts as exhausted.
+FOREIGN_CANCELLATION = ("The worker has not stopped this job. If it has awaited a task or future that jobs share, the "
+                        "stop of another job can have cancelled that; await it through asyncio.shield().\n")
+
+
+def _may_run_again(context: Context, ending: dict[str, Any]) -> bool:
+    if context.stop_reason in ("shutdown", "lost") or ending["outcome"] != "ATTEMPT_OUTCOME_FAILED":
+        return True
+    return not (context.stop_reason == "cancelled" or ending.get("final") or context.is_last_attempt)
+
+
+class AsyncProcess(HandlerProcess[C]):
+    """Create it in the task that has run the start hooks, and call serve() there."""
+
+    def __init__(self, link: Link, program: Program, is_isolated: bool) -> None:
+        super().__init__(link, program, is_isolated)
+        self._loop = asyncio.get_running_loop()
+        self._variables = contextvars.copy_context()  # Each attempt starts with these context variables.
+        self._closed = asyncio.Event()  # It is set when the process must shut down.
+        self._running: dict[int, asyncio.Task[None]] = {}
+        self._buffer = bytearray()
+        self._has_unread_stop = False
+        self._earlier_tasks: set[asyncio.Task[Any]] = set()  # In an isolated process, these preceded the attempt.
+        self._is_executor_exhausted = False
+        # Each abandoned attempt has its handler's task and the one that ends it. Neither may be garbage collected.
+        self._abandoned: dict[C, tuple[asyncio.Task[None], asyncio.Task[None]]] = {}
+
+    async def serve(self) -> NoReturn:
+        """Runs attempts until the process must exit or the parent shuts down the socket."""
+        signal.signal(STOP_SIGNAL, self._handle_stop_signal)
+        self._loop.add_reader(self._link.channel, self._receive)
+        self.send(0, "ready", None)
+        await self._closed.wait()
+        await self._shut_down()
+
+    async def _shut_down(self) -> NoReturn:
+        # An exit hook that closes a connection pool would wait for the attempt's tasks.
+        if self._is_exiting and not self._abandoned:
+            await self._cancel_tasks(self._earlier_tasks)
+        await self._program.hooks.call_exit_hooks_async()
+        # Any task that is not known to have preceded an abandoned handler may contain its cleanup.
+        spared = asyncio.all_tasks() - self._earlier_tasks if self._abandoned else set()
+        await self._cancel_tasks({asyncio.current_task(), *spared})
+        self._exit()
+
+    async def _cancel_tasks(self, exceptions: set[Any]) -> None:
+        """Cancels all other tasks, and waits briefly for them."""
+        # A second cancellation would interrupt a cleanup, such as the request that cancels a database statement.
+        if cleaning_up := list(filter(is_being_cancelled, asyncio.all_tasks() - exceptions)):
+            await asyncio.wait(cleaning_up, timeout=TASK_CLEANUP)
+        if cancelled := [task for task in asyncio.all_tasks() - exceptions if task.cancel()]:
+            await asyncio.wait(cancelled, timeout=TASK_CLEANUP)
+
+    def _handle_stop_signal(self, *_: object) -> None:
+        """Shows the parent which attempt is running, for as long as that attempt blocks the event loop."""
+        self._record_blocker()
+        self._loop.call_soon_threadsafe(STOP.pack_into, self._link.stop, 0, 0, b"")
+
+    def _record_blocker(self) -> None:
+        self._has_unread_stop = True
+        context = current.get(None)
+        number = next((number for number, other in self._contexts.items() if other is context), 0)
+        STOP.pack_into(self._link.stop, 0, number, b"")
+
+    def _receive(self) -> None:
+        """Handles the messages that have arrived from the parent."""
+        try:
+            data = _gevent.raw(self._link.channel).recv(65536, socket.MSG_DONTWAIT)
+        except BlockingIOError:
+            return
+        if not data:
+            self._loop.remove_reader(self._link.channel)
+            self._store.close()
+            self._closed.set()
+        self._buffer += data
+        for message in unframe(self._buffer):
+            self._handle(*message)
+
+    def _handle(self, number: int, kind: str, body: Any) -> None:
+        if kind == "run":
+            for attempt in enumerate(body, number):
+                self._start(*attempt)
+        elif kind == "saved":
+            self._store.finish(body)
+        elif kind != "stop":
+            super()._handle(number, kind, body)
+        elif number in self._running:
+            self._stop_attempt(number, body)
+
+    def _stop_attempt(self, number: int, reason: str) -> None:
+        context = self._contexts[number]
+        if not (context._stages and context._stages.intercept_stop(reason)):
+            context._stop(reason)
+            # A task that is cancelled before its first step would not report.
+            self._loop.call_soon(self._cancel, number)
+
+    def _start(self, number: int, assignment: dict[str, Any]) -> None:
+        if lease_time() > assignment["start_by"]:
+            self.send(number, "end", TOO_LATE)
+        else:
+            if self._is_isolated:
+                self._earlier_tasks = asyncio.all_tasks()
+            context = self._add_attempt(number, assignment, self.send, True)
+            self._running[number] = asyncio.create_task(self._run(number, context))
+
+    def _cancel(self, number: int) -> None:
+        if number in self._running and not self._contexts[number]._is_failing:
+            self._cancel_task(self._contexts[number], self._running[number])
+
+    def _cancel_task(self, context: C, task: asyncio.Task[Any]) -> None:
+        """Cancels the task of a handler, or of one of its stages."""
+        task.cancel()
+
+    async def _run(self, number: int, context: C) -> None:
+        if number not in self._running:  # An eager task factory runs this before _start() has recorded the task.
+            await asyncio.sleep(0)
+        token = current.set(context)
+        ending: Ending
+        out_of_memory = False
+        task, assignment = self._program.tasks[context.task], context._assignment
+        try:
+            if "result" in assignment:
+                ending = assignment["result"]
+                self.send(number, "started", None)
+                await call_success_hooks_async(task, assignment["result"], context)
+            elif task._is_resumable or not self._abandoner:
+                ending = await execute_async(task, context)
+            else:
+                ending = await self._abandoner.drive(execute_async(task, context), context)
+            context._reject_late_result()
+        except BaseException as error:
+            ending, out_of_memory = self._ending_of(error, context)
+        if os.getpid() != self._pid:  # The handler forked, and its copy must not continue the other jobs.
+            os._exit(1)
+        current.reset(token)
+        context._advance(Phase.FINISHED)
+        if context not in self._abandoned:
+            await self._finish_attempt(number, context, ending, out_of_memory)
+
+    def _ending_of(self, error: BaseException, context: C) -> tuple[Ending, bool]:
+        ending, out_of_memory = super()._ending_of(error, context)
+        if isinstance(error, asyncio.CancelledError) and not (context.stop_reason or self._is_isolated):
+            assert isinstance(ending, dict)
+            ending["output"] = FOREIGN_CANCELLATION + ending["output"]
+        return ending, out_of_memory
+
+    async def _finish_attempt(self, number: int, context: C, ending: Ending, out_of_memory: bool) -> None:
+        self._read_timeout(context)
+        del self._running[number]
+        self._remove_attempt(number)
+        if isinstance(ending, dict) and not self._is_isolated:
+            if not self._is_executor_exhausted and threading.active_count() > 1:
+                self._probe_executor()
+            if (calls := unawaited_calls(context)) and _may_run_again(context, ending):
+                await self._await_threads(number, context, ending, calls)
+        self._report(number, context, ending, out_of_memory)
+        if self._is_exiting:
+            self._closed.set()
+
+    async def _await_threads(self, number: int, context: C, ending: Ending, calls: list[Future[Any]]) -> None:
+        """Delays the report of an attempt until its calls have returned, or until the process has exited."""
+        self.send(number, "lingering", ("stopped" if context.stop_reason else "end", ending))
+        futures = [asyncio.wrap_future(call) for call in calls]
+        for future in futures:
+            future.add_done_callback(lambda done: done.cancelled() or done.exception())  # Nobody needs the error.
+        # After these stops, the worker's exit or another attempt is imminent.
+        seconds = 0 if context.stop_reason in ("shutdown", "lost") else context._assignment["kill_grace_ms"] / 2000
+        if (await asyncio.wait(futures, timeout=seconds))[1]:
+            self.send(0, "retire", f"still runs a call of asyncio.to_thread() for job {context.job_id}")
+            await asyncio.wait(futures)
+
+    def _probe_executor(self) -> None:
+        """Replaces the process if calls that never return have used up the threads on which later jobs depend."""
+        def check() -> None:
+            if not (has_run.is_set() or self._is_executor_exhausted):
+                self._is_executor_exhausted = True
+                log.warning("all threads of the default executor in handler process %d are busy, so it is replaced; a "
+                            "stop does not end a call of asyncio.to_thread(), so give such calls their own timeout, or "
+                            "give their task the option isolate", self._pid)
+                self.send(0, "retire", "has no free thread in its default executor")
+
+        has_run = threading.Event()
+        with contextlib.suppress(RuntimeError):  # The executor has been shut down, or cannot start a thread.
+            self._loop.run_in_executor(None, has_run.set)
+            self._loop.call_later(EXECUTOR_WAIT, check)
+
+    def _read_timeout(self, context: C) -> None:
+        """Reads the requests to stop, because a handler may have blocked the event loop beyond its time limit."""
+        if self._has_unread_stop:
+            self._has_unread_stop, reason = False, context.stop_reason
+            self._variables.copy().run(self._receive)  # A new attempt must not inherit the variables of this one.
+            if context.stop_reason != "timeout":  # Any other request has come too late for a handler that has ended.
+                context.stop_reason = reason
+
+
+def run_async(link: Link, program: Program, is_isolated: bool) -> None:
+    """Runs the start hooks and the attempts, and ends the process."""
+    async def serve() -> None:
+        await program.hooks.call_start_hooks_async()
+        await AsyncProcess[Context](link, program, is_isolated).serve()
+
+    loop, pid = asyncio.new_event_loop(), os.getpid()
+    asyncio.set_event_loop(loop)
+    if not is_isolated:
+        loop.set_default_executor(DefaultExecutor())
+    main = loop.create_task(serve())
+    while True:
+        try:
+            loop.run_until_complete(main)
+        except (SystemExit, KeyboardInterrupt) as error:
+            # asyncio stops the loop for these two, but it also stores them in their task like any other exception.
+            # If the loop continues, only the handler that awaits that task fails.
+            if main.done() or os.getpid() != pid:
+                raise
+            log.warning("an asyncio task or callback raised %r; handler process %d continues", error, pid)

@@ -1,0 +1,222 @@
+"""The parts that all handler processes have in common, and the process that only calls the hooks for crashes.
+
+A process is isolated if it runs one attempt at a time. Unless that attempt completes, the process exits, and the parent
+reports the attempt only after the exit. Nothing that the attempt has started can then overlap the next one.
+"""
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import functools
+import inspect
+import logging
+import math
+import os
+import threading
+import traceback
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, cast
+
+from .._common.errors import ChronosError
+from .._handler import logs as _logs
+from .._handler.context import RETURNED, Context, Ending, current, is_out_of_memory, raised
+from .._handler.execute import Executable, call_failure_hooks, timeout_error
+from .._handler.hooks import Hooks, logging_failure, synchronous
+from .._stages.stages import KILL_SOON
+from .channel import ISOLATION, MAX_JOBS, OVERSIZED, STARVED, STOP, Link, frame
+from .programs import kill_descendants, log_detached, own_children, repeat_kill, zombie_count
+from .remote_store import RemoteStore
+from .system import exit_process, own_memory
+
+if TYPE_CHECKING:
+    from .._stages.abandoning import Process
+
+TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
+LOST = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "message": "the worker lost contact with the cluster"}
+# An attempt's assignment, its stop reason, and a message. The message is empty for a timeout without a crash.
+Crash = tuple[dict[str, Any], str, str]
+# A handler process adopts the orphans of its programs. It cannot wait for them without taking the exit codes of the
+# application's own children, so it is replaced once it has this many zombies. It counts them after every few jobs.
+ZOMBIES_MAX = 100
+ZOMBIE_INTERVAL = 8
+C = TypeVar("C", bound=Context)
+
+
+@dataclass(frozen=True)
+class Program:
+    """The code that a handler process runs, and its limits."""
+
+    tasks: Mapping[str, Executable]
+    hooks: Hooks
+    max_jobs: float
+    max_memory: float  # In MiB.
+    capture_logs: bool
+    kill_leftovers: bool | None
+    complete_after_stop: bool
+    max_memory_grace: float | None  # In seconds.
+    track_leftovers: bool
+    isolate: bool  # It is true if all async handlers are isolated, whatever the options of their tasks.
+    debug: bool  # It is true if handlers may wait in a debugger, and read the terminal.
+    create_abandoner: Callable[[Any], Process] | None = None  # The worker sets it, unless all tasks are resumable.
+
+    def shares_process(self, task: Executable) -> bool:
+        """Returns True if the task's attempts run concurrently with others in one process."""
+        return inspect.iscoroutinefunction(task.function) and not (self.isolate or task._is_isolated)
+
+
+class HandlerProcess(Generic[C]):
+    """The state of a handler process after its start hooks. C is the class of its attempts' contexts."""
+
+    _context_class: type[Context] = Context
+    _capture_class = _logs.Capture
+
+    def __init__(self, link: Link, program: Program, is_isolated: bool) -> None:
+        self._link = link
+        self._program = program
+        self._is_isolated = is_isolated
+        self._is_exiting = False  # It is true once the report of an attempt waits for the exit of this process.
+        self._contexts: dict[int, C] = {}  # The running attempts, by number.
+        if program.hooks.stop:
+            threading.Thread(target=self._read_alerts, name="chronos-stop", daemon=True).start()
+        self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
+        self._pid = os.getpid()
+        self._store = RemoteStore(link, program.hooks, self._stop_later)
+        self._abandoner = program.create_abandoner(self) if program.create_abandoner else None
+        self._jobs = 0
+        if program.capture_logs:
+            self._capture_class()
+
+    def send(self, number: int, kind: str, body: object) -> None:
+        with self._lock:
+            self._link.channel.sendall(frame(number, kind, body))
+
+    def _handle(self, number: int, kind: str, body: Any) -> None:
+        """Handles a message from the parent. Each kind of process extends this method."""
+        raise AssertionError(f"a handler process has received the unexpected message {kind!r}")
+
+    def _stop_later(self, seconds: float) -> None:
+        """Implements Store.stop_later() in the process of synchronous handlers."""
+        raise NotImplementedError
+
+    def _read_alerts(self) -> None:
+        """Calls the stop hooks for each request to stop."""
+        while alert := self._link.alerts.recv(STOP.size):
+            number, data = STOP.unpack(alert)
+            if not (context := self._contexts.get(number)) or context._is_failing:
+                continue
+            reason = data.decode()
+            if context._stages.needs_stop_hooks(reason) if context._stages else reason != KILL_SOON:
+                self._call_stop_hooks(context)
+
+    def _call_stop_hooks(self, context: Context) -> None:
+        for hook in self._program.hooks.stop:
+            hook(context)
+
+    def _add_attempt(self, number: int, assignment: dict[str, Any], notify: Callable[[int, str, Any], None],
+                     is_async: bool) -> C:
+        """Creates and returns the context of an attempt that starts now."""
+        context = self._contexts[number] = cast(C, self._context_class(
+            assignment, functools.partial(notify, number), is_async, self._program.complete_after_stop))
+        context._attach(self._store, self._program.tasks[assignment["task"]]._is_resumable, self._abandoner)
+        if assignment.get("checkpoint") and not context._has_ended:
+            context._own_stages()  # A stop before the first call of a stage must not undo those of earlier attempts.
+        if self._is_isolated:
+            assert len(self._contexts) == 1 and not self._is_exiting, "an isolated process has another attempt"
+            _logs.sole_attempt = context
+        return context
+
+    def _remove_attempt(self, number: int) -> None:
+        del self._contexts[number]
+        _logs.sole_attempt = None
+
+    def _ending_of(self, error: BaseException, context: C) -> tuple[Ending, bool]:
+        """Returns the ending of a handler that raised an exception, and whether the process is out of memory."""
+        if out_of_memory := is_out_of_memory(error):
+            traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
+        if context._is_returned and context.stop_reason == "shutdown":
+            return dict(RETURNED), out_of_memory
+        if context.stop_reason == "lost":  # A stage can notice that before the parent does.
+            return dict(LOST), out_of_memory
+        return raised(error, context._is_final), out_of_memory
+
+    def _is_oversized(self) -> bool:
+        return self._program.max_memory < math.inf and own_memory() >= self._program.max_memory
+
+    def _exhaustion(self, out_of_memory: bool) -> str:
+        """Counts a finished attempt. Returns the limit that the process has reached, or ""."""
+        self._jobs += 1
+        if out_of_memory:
+            return STARVED
+        if self._is_oversized():
+            return OVERSIZED
+        if not (self._jobs % ZOMBIE_INTERVAL or self._program.track_leftovers) and (
+                len(own_children()) >= ZOMBIES_MAX and zombie_count() >= ZOMBIES_MAX):
+            return "has many background programs that have exited"
+        return MAX_JOBS if self._jobs >= self._program.max_jobs else ""
+
+    def _ends_leftovers(self, context: C, ending: Ending) -> bool:
+        """Returns True if everything that a finished attempt has started must end before its report."""
+        kill = self._program.kill_leftovers
+        if context.is_async and not kill:  # The option must not remove the guarantee for which a task has isolate.
+            kill = None
+        return self._is_isolated and bool(context.stop_reason or (isinstance(ending, dict) if kill is None else kill))
+
+    def _report(self, number: int, context: C, ending: Ending, out_of_memory: bool) -> bool:
+        """Sends the end of an attempt to the parent. Returns False if the process must be replaced."""
+        self._is_exiting = self._ends_leftovers(context, ending)
+        if cause := self._exhaustion(out_of_memory) or (ISOLATION if self._is_exiting else ""):
+            self.send(0, "retire", cause)
+        kind = "stopped" if context.stop_reason else "end"
+        if self._is_exiting:
+            self.send(number, "exiting", (kind, ending))
+        else:
+            self.send(number, kind, ending)
+        return not cause
+
+    def _exit(self) -> NoReturn:
+        """Ends the process after its exit hooks. Its detached programs survive, unless a report is waiting."""
+        if self._is_exiting and own_children():
+            log_detached(self._pid)
+            repeat_kill(functools.partial(kill_descendants, self._pid))
+        with contextlib.suppress(Exception):
+            logging.shutdown()  # A logging handler may send its records in batches.
+        # A thread can start a program after the last search. After any code but 0, the parent searches again.
+        exit_process(int(self._is_exiting and threading.active_count() > 1))
+
+
+def needs_failure_hooks(task: Executable, context: Context) -> bool:
+    """Returns True if a crash or a timeout fails the job, and its handler's process has not called on_failure."""
+    return not context._assignment.get("has_called_hooks") and (
+        context._has_expired or context.is_last_attempt
+        or context.stop_reason == "timeout" and not task._retries_timeouts)
+
+
+def crash_context(assignment: dict[str, Any], stop_reason: str) -> Context:
+    context = Context(assignment, lambda *_: None, False)
+    context._stop(stop_reason)
+    return context
+
+
+def report_crashes(crashes: Sequence[Crash], program: Program) -> None:
+    """Calls the crash hooks, and the failure hooks of last attempts, in a process that takes no attempts.
+
+    In the parent, they could block the polls, or open connections that later children would inherit.
+    """
+    hooks = program.hooks
+    for start in synchronous(hooks.process_start):
+        with logging_failure("on_process_start"):
+            start()
+    for assignment, stop_reason, message in crashes:
+        context = crash_context(assignment, stop_reason)
+        token = current.set(context)
+        task = program.tasks[context.task]
+        is_crash = message and not (context._has_expired or assignment.get("was_excused"))
+        for hook in hooks.process_crash if is_crash else ():
+            with logging_failure("on_process_crash"):
+                if inspect.iscoroutine(value := hook(ChronosError(message), context)):
+                    asyncio.run(value)
+        if needs_failure_hooks(task, context):
+            call_failure_hooks(task, ChronosError(message) if message else timeout_error(), context)
+        current.reset(token)
+    hooks.call_exit_hooks()

@@ -1,0 +1,168 @@
+"""Finds and kills the programs that a handler process has started.
+
+A program is detached if it has left the process group of the handler process. Such programs can be found only in the
+/proc of Linux. Elsewhere, these functions find nothing, and the worker can kill only the process group.
+"""
+from __future__ import annotations
+
+import contextlib
+import fcntl
+import itertools
+import logging
+import os
+import signal
+import sys
+import time
+from collections.abc import Callable, Container, Iterable
+from typing import NamedTuple
+
+TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+KILL_WAIT = 1.0  # The worker waits this many seconds for killed programs to exit.
+# Programs inherit this variable. It consists of tags that each end with a slash, because workers can be nested.
+TAG_VARIABLE = "CHRONOS_OWNER_TAG"
+
+
+class Process(NamedTuple):
+    pid: int
+    group: int
+    is_zombie: bool
+    start_tick: int  # The start, in clock ticks since the boot.
+
+    def may_follow(self, boot_time: float) -> bool:
+        """Returns True unless the process started before this value of CLOCK_BOOTTIME."""
+        return self.start_tick + 1 > boot_time * TICKS_PER_SECOND
+
+    def is_in(self, ids: Container[int]) -> bool:
+        return self.pid in ids or self.group in ids
+
+
+def read_file(path: str) -> bytes:
+    with open(path, "rb", buffering=0) as file:
+        return file.read()
+
+
+def _children_of(pid: int | str) -> list[str]:
+    """Returns the ids of a process's children. Raises OSError if a thread exits, or the kernel does not list them."""
+    return [child for thread in os.listdir(f"/proc/{pid}/task")
+            for child in read_file(f"/proc/{pid}/task/{thread}/children").decode().split()]
+
+
+def _all_processes() -> list[str]:
+    """Returns the ids of all processes, or none if the system has no /proc."""
+    try:
+        return list(filter(str.isdigit, os.listdir("/proc")))
+    except OSError:
+        return []
+
+
+def _candidates(root: int) -> Iterable[str]:
+    """Returns the ids of the descendants of `root`, or of all processes if they cannot be listed reliably."""
+    with contextlib.suppress(OSError):
+        found = _children_of(root)
+        direct = set(found)
+        for pid in found:
+            found.extend(_children_of(pid))
+        if direct == set(_children_of(root)):  # Otherwise an orphan may have moved during the search.
+            return found
+    return _all_processes()
+
+
+def children_by_parent(root: int) -> dict[int, list[Process]]:
+    """Returns a table that includes all descendants of `root`."""
+    table: dict[int, list[Process]] = {}
+    for name in _candidates(root) if sys.platform == "linux" else ():
+        with contextlib.suppress(OSError, ValueError, IndexError):
+            fields = read_file(f"/proc/{name}/stat").rpartition(b")")[2].split()
+            process = Process(int(name), int(fields[2]), fields[0] == b"Z", int(fields[19]))
+            table.setdefault(int(fields[1]), []).append(process)
+    return table
+
+
+def own_children() -> set[int]:
+    """Returns the ids of this process's children, including zombies. It costs one system call if there are none."""
+    if sys.platform != "linux":
+        return set()
+    try:
+        os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+    except ChildProcessError:
+        return set()
+    with contextlib.suppress(OSError):
+        return set(map(int, _children_of("self")))
+    return {child.pid for child in children_by_parent(os.getpid()).get(os.getpid(), ())}
+
+
+def kill(pids: Iterable[int]) -> None:
+    """Suspends all the processes first. Otherwise a shell could run its next command when its child is killed."""
+    for number, pid in itertools.product((signal.SIGSTOP, signal.SIGKILL), pids):
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.kill(pid, number)
+
+
+def trees(table: dict[int, list[Process]], roots: Iterable[Process],
+          omit: Callable[[Process], bool] = lambda _: False) -> list[Process]:
+    """Returns the processes and their descendants, except the trees of the processes that `omit` selects."""
+    found = [root for root in roots if not omit(root)]
+    for process in found:
+        found.extend(child for child in table.get(process.pid, ()) if not omit(child))
+    return found
+
+
+def kill_descendants(leader: int, kept: Container[int] = ()) -> bool:
+    """Kills the descendants of a handler process, except the detached ones in `kept`. Returns True if any ran."""
+    table = children_by_parent(leader)
+    found = trees(table, table.get(leader, ()), lambda p: p.group != leader and p.is_in(kept))
+    kill(process.pid for process in found)
+    return not all(process.is_zombie for process in found)
+
+
+def zombie_count() -> int:
+    """Returns the number of this process's children that have exited, and for which nothing has waited."""
+    return sum(child.is_zombie for child in children_by_parent(os.getpid()).get(os.getpid(), ()))
+
+
+def log_detached(leader: int, pids: Iterable[int] | None = None) -> None:
+    """Logs the detached programs that are about to be killed, by default those among the descendants of `leader`."""
+    if pids is None:
+        table = children_by_parent(leader)
+        pids = [process.pid for process in trees(table, table.get(leader, ())) if not process.is_zombie]
+    detached = []
+    for pid in pids:
+        with contextlib.suppress(OSError):
+            if os.getpgid(pid) != leader:
+                detached.append(str(pid))
+    if detached:
+        logging.getLogger("chronos_tasks").warning(
+            "killing the detached programs %s with handler process %d; submit work that must outlast its job as a job "
+            "of its own", ", ".join(detached), leader)
+
+
+def find_tagged(tag: str) -> list[int]:
+    """Returns the ids of the processes whose environment contains the tag."""
+    found = []
+    for name in _all_processes():
+        with contextlib.suppress(OSError):
+            if tag.encode() in read_file(f"/proc/{name}/environ"):
+                found.append(int(name))
+    return found
+
+
+def kill_tagged(tag: str) -> bool:
+    """Kills the processes whose environment contains the tag. Returns True if there were any."""
+    kill(found := find_tagged(tag))
+    return bool(found)
+
+
+def repeat_kill(kill_some: Callable[[], bool]) -> None:
+    """Calls the function until it finds no process, because a program can start another one during a search."""
+    deadline = time.monotonic() + KILL_WAIT
+    while kill_some() and time.monotonic() < deadline:
+        time.sleep(0.002)
+
+
+def tie_group(group: int, pipe: tuple[int, int]) -> None:
+    """Makes Linux kill the process group when either end of the pipe is closed."""
+    if sys.platform == "linux":
+        for end in pipe:
+            fcntl.fcntl(end, fcntl.F_SETOWN, -group)
+            fcntl.fcntl(end, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(end, fcntl.F_SETFL, os.O_ASYNC)

@@ -1,0 +1,364 @@
+// The public methods of the client. Submits, waits and schedules have their own files, and share its Connection.
+import { warnOfPlainFilter } from '../common/advice';
+import { ChronosError, hasCode, WaitTimeout } from '../common/errors';
+import { camelCase, decode, encode, query } from '../common/json';
+import type { Middleware } from '../common/middleware';
+import { Namespace, type Work } from '../common/namespace';
+import { wireForm, type WithDates } from '../common/options';
+import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from '../common/request';
+import type * as api from '../common/schema';
+import type { Job as JobInfo } from '../common/schema';
+import { checkOptions, type ConnectionOptions } from '../common/settings';
+import { snapshot } from '../common/snapshot';
+import { resolveSettings, type Settings, Transient } from '../common/transport';
+import { checkExact } from '../common/values';
+import { callKey, repeatable } from '../handler/switch';
+import { TaskSchemas } from '../handler/task-schemas';
+import { Batch, type BatchOptions, BatchSubmit, readMembers, upstreamBatch, withBatchKey } from './batch';
+import { Connection, type Interceptor, LAST_RESPONSE_MS } from './connection';
+import { Encoder } from './encoder';
+import { Job, type ResumeOptions, retryRequest, type WaitOptions } from './job';
+import { type ApprovalInfo, type ApproveOptions, Run, runOfJob } from './run';
+import { type Params, ScheduleCalls, type ScheduleOptions, type TriggerOptions } from './schedule-calls';
+import { BatchError, Submits } from './submits';
+import { accepted, bulkKey, type Submitted, submittedOf } from './submitter';
+import { awaited, deadlineOf, isFinished, jobPath, type RawJob, resultOf, Waits } from './waits';
+
+/** The limit of `CancelJobListRequest.jobIds`. */
+const CANCEL_LIST_MAX = 1000;
+
+export interface ClientOptions extends ConnectionOptions {
+  /** A call fails if the cluster has not responded this long after it was made. The default is 30 seconds. */
+  callTimeoutMs?: number | undefined;
+  /** Returns the trace context for a submit that has none of its own. */
+  trace?: (() => TraceContext | undefined) | undefined;
+  /** If this is false, a large integer arrives as the nearest number instead of a bigint. */
+  useBigInt?: boolean | undefined;
+  /** If this is false, a Set or Map in an input becomes {} with a warning, instead of failing the submit. */
+  rejectCollections?: boolean | undefined;
+  /** If this is true, an input or result that JSON would change, such as a Date without a schema, is rejected. */
+  strict?: boolean | undefined;
+}
+
+/** @internal */
+export const CLIENT_OPTIONS = [
+  'address',
+  'token',
+  'tokenFile',
+  'tls',
+  'callTimeoutMs',
+  'trace',
+  'useBigInt',
+  'rejectCollections',
+  'strict',
+] as const;
+
+/** The options of `submitMany` that apply to the whole call. */
+export interface SubmitManyOptions extends Pick<SubmitOptions, 'idempotencyKey'> {
+  /**
+   * If true, the other jobs are submitted even if a job cannot be converted to JSON. Otherwise they fail with the
+   * reason "not-sent".
+   */
+  partial?: boolean | undefined;
+}
+
+/** The filters of a job list. */
+export type JobFilter = WithDates<Omit<api.Input<api.ListJobsRequest>, 'pageToken'>, 'createdAfterMs' | 'createdBeforeMs'>;
+
+/** A client of one cluster. It connects on first use, and its idle connections do not keep the process alive. */
+export class Client {
+  /** @internal */
+  readonly settings: Settings;
+  /** @internal Parses JSON text that can contain inputs or results. */
+  readonly decode: (text: string) => unknown;
+  /** @internal */
+  readonly schemas: TaskSchemas;
+  /** @internal */
+  namespace = new Namespace();
+  /** @internal */
+  readonly connection: Connection;
+
+  readonly #encoder: Encoder;
+  readonly #waits: Waits;
+  readonly #submits: Submits;
+  readonly #schedules: ScheduleCalls;
+
+  constructor(options: ClientOptions = {}) {
+    checkOptions('a client', options, CLIENT_OPTIONS);
+    this.settings = resolveSettings(options);
+    // With 0, a call still has time for one try.
+    const callTimeoutMs = options.callTimeoutMs === 0 ? LAST_RESPONSE_MS : (options.callTimeoutMs ?? 30_000);
+    if (!(callTimeoutMs >= 0)) throw new RangeError('callTimeoutMs must be a number that is not negative');
+    this.schemas = new TaskSchemas(options.strict === true);
+    this.decode = options.useBigInt === false ? JSON.parse : decode;
+    this.connection = new Connection(this.settings, callTimeoutMs, this.decode);
+    this.#encoder = new Encoder(this.schemas, options.trace, options.rejectCollections !== false);
+    this.#waits = new Waits(this.connection);
+    this.#submits = new Submits(this, this.connection, this.#encoder, this.#waits);
+    this.#schedules = new ScheduleCalls(this, this.connection, this.#encoder, () => this.#submits.newKey());
+  }
+
+  /** @internal */
+  get middleware(): Middleware<JobRequest[]>[] {
+    return this.#submits.middleware;
+  }
+
+  /** @internal An outbox prepares jobs like a submit, but stores them. */
+  get preparation(): { submits: Submits; encoder: Encoder } {
+    return { submits: this.#submits, encoder: this.#encoder };
+  }
+
+  /** @internal */
+  get intercept(): Interceptor | undefined {
+    return this.connection.intercept;
+  }
+
+  /** Submits a job. When the promise is fulfilled, the job is on the disks of a majority of the nodes. */
+  async submit<Result = unknown>(job: JobRequest<Result>): Promise<Job<Result>> {
+    return this.#submits.one(repeatable(job), this.connection.deadline());
+  }
+
+  /**
+   * Submits any number of jobs, and returns their handles in the same order. If some are rejected, the others are still
+   * submitted, and the call throws BatchError. If one is not JSON, none is submitted unless `partial` is set. For 24
+   * hours, a call with the same `idempotencyKey` and the same jobs returns the same handles. A large bulk submit
+   * takes several requests, and the call timeout applies to each of them.
+   */
+  async submitMany<Result = unknown>(
+    jobs: Iterable<JobRequest<Result>>,
+    { idempotencyKey, partial = false }: SubmitManyOptions = {},
+  ): Promise<Job<Result>[]> {
+    const key = callKey(this.schemas.prefix, idempotencyKey);
+    // An iterator can reuse its objects, whereas the jobs of an array are usually encoded at once.
+    const copies = !Array.isArray(jobs) || (jobs as JobRequest[]).some((job) => this.#submits.needsPreparation(job));
+    const all = Array.from(jobs, (given, i) => {
+      const request = repeatable(given, Boolean(key));
+      const job = copies ? snapshot(request) : request;
+      return key && !job.idempotencyKey ? { ...job, idempotencyKey: bulkKey(key, i) } : job;
+    });
+    return this.#submits.around(all, async (requests) => {
+      const results = await this.#submits.all(requests, { partial });
+      const handles = results.map((result) => (result instanceof ChronosError ? result : this.#submits.handle<Result>(result)));
+      if (handles.every((handle) => handle instanceof Job)) return handles;
+      throw new BatchError(handles);
+    });
+  }
+
+  /**
+   * Submits up to 100,000 jobs as a batch, and a callback that runs when they have all completed. In a task, the
+   * idempotency key defaults to one that all retries of the job share for `name`. A repeated call cancels and replaces
+   * a batch that was left incomplete with other members, whereas it returns a complete one with a warning, as it does
+   * for another callback. With the default key, it throws Final instead if the app is strict, or if the task has snoozed
+   * and the members differ. If a queue is full, the call waits until the call timeout passes without progress.
+   */
+  async submitBatch<Result = unknown>(
+    members: Iterable<JobRequest>,
+    callback?: JobRequest<Result>,
+    options: BatchOptions = {},
+  ): Promise<Batch<Result>> {
+    checkOptions('a batch', options, ['name', 'idempotencyKey']);
+    const all = [...readMembers(members), ...(callback ? readMembers([callback]) : [])];
+    return withBatchKey(options, this.schemas.prefix, (key, planner) =>
+      this.#submits.around(all, async (requests) => {
+        const last = callback && requests.at(-1);
+        if (last) await this.#encoder.prepare(last); // An invalid input must throw before any member runs.
+        const send = (jobs: JobRequest[]): Promise<Submitted[]> => this.#submits.all(jobs, { isOrdered: true });
+        const submit = new BatchSubmit(this, send, key, this.connection.callTimeoutMs, planner);
+        return submit.run<Result>(last ? requests.slice(0, -1) : requests, last, options.name);
+      }),
+    );
+  }
+
+  /** Returns a handle for a batch or a `forEach` step. In a callback, the default is the callback's batch. */
+  batch(id = upstreamBatch()): Batch {
+    return new Batch(this, id, true);
+  }
+
+  /** Submits a job and returns its result, usually with one request. Throws like `Job.result`. */
+  async call<Result = unknown>(job: JobRequest<Result>, options: WaitOptions = {}): Promise<Result> {
+    const deadline = deadlineOf(options);
+    options.signal?.throwIfAborted();
+    if (job.runOn === 'RUN_ON_EACH' || job.runOn === 'each') {
+      throw new ChronosError('INVALID_ARGUMENT', 'RUN_ON_EACH creates several jobs; use submit() and wait for each');
+    }
+    return this.#resultOf(await awaited(this.#submits.andWait(repeatable(job), deadline, options.signal)), job.task?.name);
+  }
+
+  /** Returns a handle for an existing job. It sends no request. */
+  job<Result = unknown>(id: string): Job<Result> {
+    return new Job(this, id, true);
+  }
+
+  /** @internal */
+  async info(id: string): Promise<JobInfo> {
+    return (await this.json<api.GetJobResponse>('GET', jobPath(id))).job;
+  }
+
+  /** @internal */
+  async wait(id: string, options: WaitOptions = {}): Promise<JobInfo> {
+    return camelCase(await awaited(this.#waits.wait(id, deadlineOf(options), options.signal))) as JobInfo;
+  }
+
+  /** @internal */
+  async result<Result = unknown>(id: string, options: WaitOptions = {}): Promise<Result> {
+    const job = await awaited(this.#waits.wait(id, deadlineOf(options), options.signal));
+    return this.#resultOf(job, job.spec?.task?.name);
+  }
+
+  /** @internal */
+  async cancel(id: string): Promise<JobInfo> {
+    return (await this.json<api.CancelJobResponse>('POST', `${jobPath(id)}/cancel`, {})).job;
+  }
+
+  /**
+   * Cancels the jobs together, so that none of them starts because another one is gone. Returns the sorted ids, without those of
+   * jobs that have completed, failed, been replaced or do not exist.
+   */
+  async cancelMany(jobIds: readonly string[]): Promise<string[]> {
+    if (typeof jobIds === 'string') throw new ChronosError('INVALID_ARGUMENT', 'jobIds must be an array of ids, not one string');
+    const ids = [...new Set(jobIds)].sort().reverse(); // A job waits only for jobs with smaller ids.
+    const cancelled = new Set<string>();
+    const tolerate = (error: unknown): undefined => {
+      if (hasCode(error, 'NOT_FOUND') || hasCode(error, 'FAILED_PRECONDITION')) return undefined;
+      throw error;
+    };
+    for (let start = 0; start < ids.length; start += CANCEL_LIST_MAX) {
+      const part = ids.slice(start, start + CANCEL_LIST_MAX);
+      const done = await this.json<api.CancelJobListResponse>('POST', '/v1/CancelJobList', { jobIds: part }).catch(tolerate);
+      for (const id of [...(done?.pendingJobIds ?? []), ...(done?.runningJobIds ?? [])]) cancelled.add(id);
+      // The rest had finished, unless the node lacks the method.
+      for (const id of part) if (!cancelled.has(id) && (await this.cancel(id).catch(tolerate))) cancelled.add(id);
+    }
+    return [...cancelled].sort();
+  }
+
+  /** @internal */
+  async runNow(id: string): Promise<void> {
+    await this.json('POST', `${jobPath(id)}/run-now`, { idempotencyKey: this.#submits.newKey() });
+  }
+
+  /** @internal */
+  async retry<Result>(id: string, options?: ResumeOptions): Promise<Job<Result>> {
+    const { results } = await this.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', retryRequest([id], options));
+    return this.#submits.handle(accepted(results.map((result) => submittedOf({ ...result, job_id: result.jobId }))[0]));
+  }
+
+  /** Returns the number of running jobs in a queue, plus the ready ones that its limits would allow to start. */
+  async demand(queue: string): Promise<number> {
+    const { demand } = (await this.json<{ queue: { demand?: number } }>('POST', '/v1/GetQueue', { name: queue })).queue;
+    if (demand === undefined) throw new ChronosError('UNIMPLEMENTED', 'this node is too old to report the demand of a queue; upgrade it');
+    return demand;
+  }
+
+  /** Iterates over the jobs that match the filter, newest first. Pages are read as they are needed. */
+  async *jobs(filter: JobFilter = {}): AsyncGenerator<JobInfo, void, undefined> {
+    warnOfPlainFilter(this.namespace, filter.task);
+    if (filter.schedule) filter = { ...filter, schedule: this.namespace.resolve(filter.schedule) };
+    let pageToken: string | undefined;
+    do {
+      const page = await this.json<api.ListJobsResponse>('GET', `/v1/jobs?${query({ ...wireForm(filter), pageToken })}`);
+      yield* page.jobs;
+      pageToken = page.nextPageToken;
+    } while (pageToken);
+  }
+
+  /**
+   * Creates a schedule, or replaces its definition if it exists. Several processes can do so at the same time. An array
+   * of steps makes it a workflow. In a namespaced app, the schedule is APP.NAME in the cluster. In all calls,
+   * "OTHER:NAME" names a schedule of another namespace, and ":NAME" one outside of any.
+   */
+  async schedule(
+    name: string,
+    cron: string | readonly string[],
+    job: JobOptions | readonly Step[],
+    options?: ScheduleOptions,
+  ): Promise<api.Schedule> {
+    return this.#schedules.put(name, cron, job, options);
+  }
+
+  /** @internal Returns the definition of a schedule. Throws if the input of one of its tasks would not arrive. */
+  async scheduleSpec(...[name, cron, job, options]: Parameters<Client['schedule']>): Promise<Work> {
+    return this.#schedules.specOf(name, cron, job, options);
+  }
+
+  /** Deletes a schedule. It is not an error if the schedule does not exist. */
+  async deleteSchedule(name: string): Promise<void> {
+    return this.#schedules.delete(name);
+  }
+
+  /**
+   * Starts a run of a schedule. Throws FAILED_PRECONDITION if the overlap policy skips or buffers it, with the reason
+   * "skipped" or "buffered". A buffered run still starts later, so do not trigger it again. If the schedule has no
+   * steps, its job has the run's id, and appears as a step with the schedule's name.
+   */
+  async trigger(name: string, params: Params = {}, options: TriggerOptions = {}): Promise<Run> {
+    return this.run(await this.#schedules.trigger(name, params, options));
+  }
+
+  /** Returns a handle for an existing run of a workflow. It sends no request. */
+  run(id: string): Run {
+    return new Run(this, id);
+  }
+
+  /** Iterates over the open approvals in the token's scope, or only those of one workflow, oldest first. */
+  async *approvals(filter: { schedule?: string | undefined } = {}): AsyncGenerator<ApprovalInfo, void, undefined> {
+    checkOptions('a list of approvals', filter, ['schedule']);
+    const schedule = this.namespace.resolve(filter.schedule ?? '');
+    let pageToken = '';
+    do {
+      const page = await this.json<{ approvals: ApprovalInfo[]; nextPageToken: string }>('POST', '/v1/ListApprovals', { schedule, pageToken });
+      yield* page.approvals;
+      pageToken = page.nextPageToken;
+    } while (pageToken);
+  }
+
+  /** @internal */
+  async decide(method: 'ApproveStep' | 'RejectStep', request: ApproveOptions & { id: string; step: string }): Promise<ApprovalInfo> {
+    encode(request.value, 'the value of the approval');
+    if (request.value !== undefined) checkExact(request.value, 'the value of the approval', 'convert it');
+    return (await this.json<{ approval: ApprovalInfo }>('POST', `/v1/${method}`, request)).approval;
+  }
+
+  /** @internal */
+  async runCall(method: 'GetRun' | 'RerunWorkflow' | 'CancelRun', request: { id: string }, deadline?: number): Promise<api.Run> {
+    try {
+      return (await this.json<api.RunResponse>('POST', `/v1/${method}`, request, deadline)).run;
+    } catch (error) {
+      if (!hasCode(error, 'FAILED_PRECONDITION') || method === 'RerunWorkflow') throw error;
+      const job = await this.info(request.id);
+      if (!job.schedule || job.step) throw error;
+      return runOfJob(method === 'CancelRun' ? await this.cancel(job.id) : job);
+    }
+  }
+
+  /** @internal */
+  async waitForRun(id: string, options: WaitOptions = {}): Promise<api.Run> {
+    const deadline = deadlineOf(options);
+    for (;;) {
+      options.signal?.throwIfAborted();
+      try {
+        const run = await this.runCall('GetRun', { id }, this.connection.deadline(deadline));
+        const last = run.steps.filter((step) => !isFinished(step)).pop();
+        if (!last) return run;
+        await awaited(this.#waits.wait(last.jobId, deadline, options.signal));
+      } catch (error) {
+        const expired = error instanceof WaitTimeout || (error instanceof Transient && performance.now() >= deadline);
+        throw expired ? new WaitTimeout(id, 'run') : error;
+      }
+    }
+  }
+
+  /** @internal Sends a request with retries, and returns the response with names in camelCase. */
+  json<Response>(method: string, path: string, request?: object, deadline?: number): Promise<Response> {
+    return this.connection.json(method, path, request, deadline);
+  }
+
+  /** Closes the idle connections. The client remains usable. */
+  close(): void {
+    this.connection.close();
+  }
+
+  async #resultOf<Result>(job: RawJob, task = ''): Promise<Result> {
+    return (await this.schemas.readResult(task, resultOf(job), `the result of job ${job.id}`)) as Result;
+  }
+}

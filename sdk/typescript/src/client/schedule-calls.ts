@@ -1,0 +1,116 @@
+// Stores, deletes and triggers one schedule.
+import { warnOfDayFields } from '../common/advice';
+import { ChronosError } from '../common/errors';
+import { encode } from '../common/json';
+import { LABELS_MAX, NAMESPACE_LABEL, type Work } from '../common/namespace';
+import { wireForm, type WithDates } from '../common/options';
+import { isSteps, type JobOptions, specOf, type Step, stepOf } from '../common/request';
+import type * as api from '../common/schema';
+import { checkOptions } from '../common/settings';
+import { snapshot } from '../common/snapshot';
+import { sendable } from '../common/values';
+import { callKey } from '../handler/switch';
+import type { TaskSchemas } from '../handler/task-schemas';
+import type { Connection } from './connection';
+import type { Encoder } from './encoder';
+import { deleteIfExists, deletePredecessor, moveSchedule, predecessor, type ScheduleClient } from './schedule-moves';
+
+/** The other fields of a schedule's definition, such as `timeZone` and `overlap`. */
+export type ScheduleOptions = WithDates<
+  Omit<api.Input<api.ScheduleSpec>, 'name' | 'cron' | 'job' | 'steps'>,
+  'startMs' | 'endMs'
+>;
+
+/** The parameters of a run. They are sent as strings. */
+export type Params = Record<string, string | number | bigint | boolean>;
+
+export type TriggerOptions = Pick<api.Input<api.TriggerScheduleRequest>, 'ignoreOverlap' | 'idempotencyKey'>;
+
+type Definition = [name: string, cron: string | readonly string[], job: JobOptions | readonly Step[], options: ScheduleOptions | undefined];
+
+/** @internal */
+export class ScheduleCalls {
+  constructor(
+    private readonly client: ScheduleClient & { readonly schemas: TaskSchemas },
+    private readonly connection: Connection,
+    private readonly encoder: Encoder,
+    private readonly newKey: () => string,
+  ) {}
+
+  /** Creates a schedule, or replaces its definition. */
+  async put(...[name, cron, job, options]: Definition): Promise<api.Schedule> {
+    const spec = await this.specOf(name, cron, job, options);
+    if (await predecessor(this.client, this.client.namespace.former(name), spec)) await moveSchedule(this.client, name, spec);
+    const deadline = this.connection.deadline();
+    let response: api.ScheduleResponse;
+    try {
+      response = await this.connection.json('POST', '/v1/schedules', { spec, idempotencyKey: this.newKey() }, deadline);
+    } catch (error) {
+      if (!(error instanceof ChronosError && error.code === 'ALREADY_EXISTS')) throw error;
+      response = await this.connection.json('POST', '/v1/UpdateSchedule', { spec }, deadline);
+    }
+    for (const warning of response.warnings) process.emitWarning(`schedule ${name}: ${warning}`);
+    return response.schedule;
+  }
+
+  /** Returns the definition of a schedule. Throws if the input of one of its tasks would not arrive. */
+  async specOf(...[name, cron, job, options]: Definition): Promise<Work> {
+    const { namespace } = this.client;
+    const steps = isSteps(job) ? job.map((step) => stepOf(step, namespace.queue)).map((step) => ({ ...step, job: snapshot(step.job) })) : undefined;
+    const only = isSteps(job) ? undefined : snapshot(specOf(job));
+    namespace.checkTarget(name, { steps, job: only });
+    warnOfDayFields(namespace.resolve(name), cron, options);
+    const after = Array.isArray(options?.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;
+    const spec = wireForm({ ...snapshot(options ?? {}), ...after, name: namespace.resolve(name), cron: [cron].flat(), steps, job: only });
+    if (namespace.app && Object.keys(spec.labels ?? {}).length < LABELS_MAX) spec.labels = { ...spec.labels, [NAMESPACE_LABEL]: namespace.app };
+    for (const { task } of only ? [only] : (steps ?? []).map((step) => step.job)) {
+      const [input, schema] = [task?.input, this.client.schemas.inputOf(task?.name)];
+      // A step with `forEach` has no input of its own.
+      if (input === undefined || input === null) continue;
+      if (schema) await sendable(schema, input, { ...this.encoder.sending(task?.name), omitsDefaults: true });
+      else this.encoder.checkInput(input, encode(input, 'the input'), false);
+    }
+    return spec;
+  }
+
+  async delete(name: string): Promise<void> {
+    const former = this.client.namespace.former(name);
+    if (await predecessor(this.client, former)) await deletePredecessor(this.client, former);
+    await deleteIfExists(this.client, this.client.namespace.resolve(name));
+  }
+
+  /** Starts a run, and returns its id. */
+  async trigger(name: string, params: Params, options: TriggerOptions): Promise<string> {
+    checkOptions('a trigger', options, ['ignoreOverlap', 'idempotencyKey']);
+    [params, options] = [{ ...params }, { ...options }];
+    const former = this.client.namespace.former(name);
+    if (!this.client.namespace.app || !(await predecessor(this.client, former))) {
+      try {
+        return await this.#trigger(this.client.namespace.resolve(name), params, options);
+      } catch (error) {
+        if (!(error instanceof ChronosError && error.code === 'NOT_FOUND' && (await predecessor(this.client, former)))) throw error;
+      }
+    }
+    process.emitWarning(`chronos: triggering schedule ${former}, which the app stored before its namespace changed`);
+    return this.#trigger(former, params, options);
+  }
+
+  async #trigger(name: string, params: Params, options: TriggerOptions): Promise<string> {
+    const given = callKey(this.client.schemas.prefix, options.idempotencyKey);
+    const idempotencyKey = given?.length ? given : this.newKey();
+    const paramOf = (value: unknown): unknown => (['number', 'bigint', 'boolean'].includes(typeof value) ? String(value) : value);
+    const env = Object.fromEntries(Object.entries(params).map(([key, value]) => [key, paramOf(value)]));
+    const request = { ...options, name, env, idempotencyKey };
+    const { outcome } = await this.connection.json<api.TriggerScheduleResponse>('POST', '/v1/TriggerSchedule', request);
+    if (outcome.waiting) {
+      const message = `the run of ${name} is buffered and starts after the open run ${outcome.jobId}; it has no id yet`;
+      throw new ChronosError('FAILED_PRECONDITION', message, 'buffered');
+    }
+    if (!outcome.fired) {
+      const remedy = 'to start it while another run is open, set ignoreOverlap';
+      const message = `the run of ${name} was skipped (${outcome.reason}); ${remedy}`;
+      throw new ChronosError('FAILED_PRECONDITION', message, 'skipped');
+    }
+    return outcome.runId || outcome.jobId;
+  }
+}

@@ -1,0 +1,588 @@
+// One attempt in the process that runs its handler.
+import { format } from 'node:util';
+import type { Assignment, AttemptEvent, SaveReply } from '../common/assignment';
+import type { Context, Outcome, TaskContext } from '../common/context';
+import { current } from '../common/current';
+import { abortError, CheckpointError, type StopCause, Stopped } from '../common/errors';
+import { camelCase, decode, toJSON } from '../common/json';
+import { DEFAULTS } from '../common/schema';
+import { monotonicMs, stageMs, TIMER_MS_MAX } from '../common/time';
+import { loadAbandonment } from '../stages/abandoning';
+import type { AbandoningCheckpoint } from '../stages/abandonment/index';
+import type { Codec } from '../stages/checkpoint';
+import { watchHandler } from '../stages/open-transactions';
+import { ResumableCheckpoint, type ResumableOwner } from '../stages/resumable';
+import { encodeProgress, outcomeOfError } from './outcome';
+import type { Registry } from './registry';
+
+/** An assignment can arrive this late, which delays the worker's estimate of its total timeout. */
+const EXPIRY_SLACK_MS = 250;
+/** An attempt starts only if at least this fraction of its `lost_after_ms` remains. */
+const START_VALID_FRACTION = 0.125;
+const NO_CHECKPOINTS = 'checkpoints need feature level 8; finish the upgrade of all nodes, and remove the setting cluster.hold_level';
+
+/** The services that an attempt needs from its worker. */
+export interface Link {
+  /** This is true if the process runs one attempt at a time and has no other work. */
+  readonly isIsolated: boolean;
+  /** If true, the text that is printed in an attempt's asynchronous context becomes the job's output. */
+  readonly capturesLogs: boolean;
+  post(event: AttemptEvent): void;
+  /** Delivers the pending requests to stop, without waiting for the event loop. */
+  readStops(): void;
+  /** Returns true if the worker is shutting down, or if an operator has drained it. */
+  isDraining(): boolean;
+  /** Returns true if the worker is shutting down. */
+  isShuttingDown(): boolean;
+  /** Returns true if this process is running a job that must not start twice. */
+  runsAtMostOnce?(): boolean;
+  /** Returns true if this process can run other jobs after one is returned, as it does after `worker undrain`. */
+  outlastsReturn?(): boolean;
+  /** If this returns true when a stage has been saved and no other is running, the attempt returns its job. Tests use it. */
+  interruptsAfterStage?(): boolean;
+  log(message: string): void;
+  /** Logs a message unless the worker has done so before. The test helpers omit it. */
+  advise?(message: string): void;
+}
+
+/** Returns the error of a save after the end of its attempt. */
+export function endedError(): CheckpointError {
+  return new CheckpointError('the attempt has ended; await each save() and stage() in the handler', 'FAILED_PRECONDITION');
+}
+
+/** Returns true if the cluster will not retry a failure. A `delayMs` other than 0 replaces that of the retry policy. */
+export function isLast({ retry_delay_ms: retryMs = 0, ends_at_ms: endsAtMs = Infinity }: Assignment, delayMs = 0): boolean {
+  return retryMs < 0 || Date.now() + (delayMs || retryMs) >= endsAtMs;
+}
+
+/** Returns true if a request to stop that arrives now is due to the total timeout, which a node enforces as a cancellation. */
+export function isExpiry(cause: StopCause, { ends_at_ms: endsAtMs = Infinity }: Assignment): boolean {
+  return cause === 'cancelled' && Date.now() + EXPIRY_SLACK_MS >= endsAtMs;
+}
+
+function typedParam(name: string, text: string, type: string | undefined): Context['typedParams'][string] {
+  if (!type) throw new Error(`the type of the parameter ${name} is unknown; declare it in the schedule, or read params`);
+  if (!['integer', 'boolean', 'date'].includes(type)) return text;
+  if (text === '') return null;
+  if (type === 'integer') return decode(text, (digits) => Number.isSafeInteger(Number(digits))) as number | bigint;
+  return type === 'boolean' ? text === 'true' : text;
+}
+
+class AttemptContext implements TaskContext {
+  readonly jobId: string;
+  readonly originId: string;
+  readonly attempt: number;
+  readonly failures: number;
+  readonly fencingToken: number;
+  readonly task: string;
+  readonly queue: string;
+  readonly labels: Record<string, string>;
+  readonly schedule: string;
+  readonly tickMs: number;
+  readonly lastCompletedTickMs: number | undefined;
+  readonly input: unknown;
+  readonly inputs: Record<string, unknown>;
+  readonly upstreamFailures: Context['upstreamFailures'];
+  readonly params: Record<string, string>;
+  readonly step: string;
+  readonly runId: string;
+  readonly item: unknown;
+  readonly memberOf: string;
+  readonly position: number;
+  readonly traceparent: string;
+  readonly tracestate: string;
+  readonly #owner: Attempt;
+
+  constructor(assignment: Assignment, owner: Attempt) {
+    this.#owner = owner;
+    this.jobId = assignment.attempt.job_id;
+    this.originId = assignment.origin_id?.length ? assignment.origin_id : this.jobId;
+    this.attempt = assignment.attempt.attempt;
+    this.failures = assignment.failures ?? 0;
+    this.fencingToken = assignment.attempt.fencing_token;
+    this.task = assignment.task;
+    this.queue = assignment.queue;
+    this.labels = assignment.labels ?? {};
+    this.schedule = assignment.schedule ?? '';
+    this.tickMs = assignment.tick_ms ?? 0;
+    this.lastCompletedTickMs = assignment.last_completed_tick_ms === 0 ? undefined : assignment.last_completed_tick_ms;
+    this.input = assignment.input ?? null;
+    this.inputs = assignment.inputs ?? {};
+    this.upstreamFailures = camelCase(assignment.upstream_failures ?? []) as Context['upstreamFailures'];
+    this.params = assignment.params ?? {};
+    this.step = assignment.step ?? '';
+    this.runId = assignment.run_id ?? '';
+    this.item = assignment.item ?? null;
+    this.memberOf = assignment.member_of ?? '';
+    this.position = assignment.position ?? 0;
+    this.traceparent = assignment.traceparent ?? '';
+    this.tracestate = assignment.tracestate ?? '';
+  }
+
+  get signal(): AbortSignal {
+    return this.#owner.visibleSignal;
+  }
+
+  get isLastAttempt(): boolean {
+    return isLast(this.#owner.assignment);
+  }
+
+  get typedParams(): Context['typedParams'] {
+    const types = new Map(Object.entries(this.#owner.assignment.param_types ?? {}));
+    return Object.fromEntries(Object.entries(this.params).map(([name, text]) => [name, typedParam(name, text, types.get(name))]));
+  }
+
+  get saved(): unknown {
+    return this.#owner.checkpoint.saved;
+  }
+
+  get draining(): boolean {
+    return this.#owner.isDraining;
+  }
+
+  toJSON(): unknown {
+    return toJSON.call(this);
+  }
+
+  // These are properties, so that a handler can destructure its context.
+  readonly throwIfStopped = (): void => {
+    this.#owner.throwIfAborted();
+  };
+
+  readonly save = (value: unknown): Promise<void> => this.#owner.checkpoint.save(value);
+
+  readonly stage = (name: string, second: unknown, third?: unknown): Promise<never> =>
+    this.#owner.checkpoint.stage(name, second, third) as Promise<never>;
+
+  readonly progress = (fraction: number, text = ''): void => {
+    this.#owner.progress(fraction, text);
+  };
+
+  readonly log = (...values: unknown[]): void => {
+    const text = format(...values);
+    this.#owner.write(`${text}\n`);
+    // Outside of the attempt, the text is not captured a second time.
+    current.run(undefined, console.log, '%s', text);
+  };
+}
+
+export class Attempt implements ResumableOwner {
+  readonly context: TaskContext;
+  /** This is true once the attempt has an outcome. */
+  ended = false;
+  /** This is true from the call of the handler until it has returned or thrown. */
+  isRunning = false;
+  /** This is true if the attempt has posted output, which its outcome must not overtake. */
+  hasOutput = false;
+  /** This is true if a request to stop or an uncaught error has interrupted the handler. */
+  wasInterrupted = false;
+  /** This is the app's option `abortOnFailure`. It is set only if this object runs the handler. */
+  abortsOnFailure = false;
+  /** It is fulfilled when an asynchronous handler has ended. */
+  protected settled: Promise<void> | undefined;
+  private readonly graceMs: number;
+  /** It is created on demand, because it costs more than the rest of a short attempt. */
+  private controller: AbortController | undefined;
+  /** Once the handler has called a stage, this controls the signal for the code inside the stages. */
+  private stageController: AbortController | undefined;
+  /** Ends the wait for the handler. It is set only during that wait. */
+  private reject: ((error: unknown) => void) | undefined;
+  /** After an uncaught error or the return of the job, this timer ends the wait for the handler. */
+  private graceTimer: NodeJS.Timeout | undefined;
+  /** It is set only if this object runs the handler. Others exist only for hooks, and lack the attempt's saves. */
+  private codec: Codec | undefined;
+  /** It is created on demand, because most handlers have no checkpoint. */
+  private openedCheckpoint: ResumableCheckpoint | AbandoningCheckpoint | undefined;
+  /** It is false only if this object runs the handler of a task that is not resumable. */
+  private isResumable = true;
+  /** It is set if the job is requeued without a notice to the handler. The signal outside the stages is then never aborted. */
+  private parkedBy: Stopped | undefined;
+  /** After the handler has thrown, this timer ends the wait for its running stages. */
+  private stagesTimer: NodeJS.Timeout | undefined;
+  private runAt = 0;
+  /** The last response to a save shows that the attempt is not lost before this value of `monotonicMs`. */
+  private validUntilMs: number | undefined;
+  private lastProgress = '';
+  private waits = 0;
+  /** This is true if the total timeout caused the first request to stop. */
+  private hasExpired: boolean | undefined;
+  /** This is true once the failure hooks have started, which a request to stop does not interrupt. */
+  protected isFailing = false;
+
+  constructor(
+    readonly serial: number,
+    readonly assignment: Assignment,
+    readonly link: Link,
+  ) {
+    this.context = new AttemptContext(assignment, this);
+    this.graceMs = assignment.kill_grace_ms ?? 0;
+  }
+
+  get signal(): AbortSignal {
+    return (this.controller ??= new AbortController()).signal;
+  }
+
+  /** Inside a stage, this is the signal of the stages itself, which also works with `AbortSignal.any()`. */
+  get visibleSignal(): AbortSignal {
+    return this.stageController && this.isInStage() ? this.stageController.signal : this.signal;
+  }
+
+  get isDraining(): boolean {
+    return this.link.isDraining() || this.resumable?.imitatesDrain === true;
+  }
+
+  get checkpoint(): ResumableCheckpoint | AbandoningCheckpoint {
+    if (this.openedCheckpoint) return this.openedCheckpoint;
+    const { task, checkpoint, cannot_save: cannotSave } = this.assignment;
+    const Type = this.isResumable ? ResumableCheckpoint : loadAbandonment().AbandoningCheckpoint;
+    const opened = new Type(task, checkpoint, this.codec ?? { isStrict: false, decode }, this);
+    if (!(opened instanceof ResumableCheckpoint)) opened.onStage = this.prepareAbandonment.bind(this);
+    const reason: unknown = this.controller?.signal.reason;
+    if (cannotSave) opened.close(new CheckpointError(NO_CHECKPOINTS, 'FAILED_PRECONDITION'));
+    else if (this.ended || !this.codec) opened.close(endedError());
+    else if (reason instanceof Stopped && reason.cause === 'lost') opened.close(reason);
+    return (this.openedCheckpoint = opened);
+  }
+
+  private get resumable(): ResumableCheckpoint | undefined {
+    return this.openedCheckpoint instanceof ResumableCheckpoint ? this.openedCheckpoint : undefined;
+  }
+
+  /** This is the reason of the signal, or that of a stop which the handler does not see. */
+  protected get stopReason(): unknown {
+    return this.parkedBy ?? (this.controller?.signal.reason as unknown);
+  }
+
+  /** Returns true if the attempt must learn of a pending request to stop before it accepts the end of its handler. */
+  protected checksStopsAtEnd(): boolean {
+    return true;
+  }
+
+  /** Runs the handler with its middleware, and calls `onEnd` once, possibly before it returns. */
+  run(registry: Registry, onEnd: (outcome: Outcome<string>) => void): void {
+    const { context } = this;
+    const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
+    this.codec = registry.codec;
+    this.isResumable = registry.tasks.get(context.task)?.isResumable === true;
+    if (this.isResumable) watchHandler(context);
+    this.abortsOnFailure = registry.rules.abortOnFailure;
+    // The time limit includes the delay with which a new handler process receives its first attempt.
+    const { sent_at_ms: sentAtMs } = this.assignment;
+    this.runAt = performance.now() - (sentAtMs ? monotonicMs() - sentAtMs : 0);
+    const end = (outcome: Outcome<string>): void => {
+      if (this.isResumable && this.assignment.checkpoint && outcome.outcome === 'completed') (this.checkpoint as ResumableCheckpoint).reportUnused(context.jobId);
+      this.ended = true;
+      this.openedCheckpoint?.close(endedError());
+      onEnd(outcome);
+    };
+    const fail = (error: unknown): void => {
+      const outcome = registry.outcomeOf(error, context.task, this.stopReason instanceof Stopped);
+      const endFailed = (): void => {
+        // The middleware and the failure hooks have finished, so they could still use the signal.
+        if (this.abortsOnFailure) this.abort(abortError(error));
+        end(outcome);
+      };
+      const reported = this.reportFailure(registry, error, outcome);
+      if (reported) void reported.then(endFailed);
+      else endFailed();
+    };
+    current.run({ context, attempt: this }, () => {
+      // This case creates no promises of its own, because the asynchronous context makes each of them expensive.
+      const handler = registry.plainHandler(context.task, inputTasks);
+      if (handler) {
+        const complete = (result: unknown): void => {
+          let json: string;
+          try {
+            json = registry.encodeResult(result, context.task);
+          } catch (error) {
+            fail(error);
+            return;
+          }
+          end({ outcome: 'completed', result: json });
+        };
+        this.call(() => handler(context.input as never, context), complete, fail);
+        return;
+      }
+      const invoke = (body: () => unknown): Promise<unknown> => new Promise(this.call.bind(this, body));
+      registry.execute(context, inputTasks, invoke).then((result) => {
+        end({ outcome: 'completed', result });
+      }, fail);
+    });
+  }
+
+  /** Calls the task's failure hooks if the job fails permanently. Returns undefined if there is nothing to wait for. */
+  reportFailure(registry: Registry, error: unknown, outcome: Outcome<never>): Promise<void> | undefined {
+    const { context, assignment, link } = this;
+    const task = registry.tasks.get(context.task);
+    if (!task?.failureHooks.length) return undefined;
+    // After a request to stop, its cause decides the outcome. Final only prevents the retry of a timeout.
+    const reason = this.stopReason;
+    const stop = reason instanceof Stopped ? reason : undefined;
+    const isTimeout = this.hasExpired === true || stop?.cause === 'timeout';
+    const isFinal = outcome.outcome === 'failed' && outcome.final;
+    const fails = isTimeout
+      ? this.hasExpired === true || isFinal || isLast(assignment) || !task.retriesTimeouts
+      : !stop && outcome.outcome === 'failed' && (isFinal || isLast(assignment, outcome.delayMs));
+    if (!fails) return undefined;
+    this.isFailing = true;
+    link.post(isTimeout ? { type: 'timedOut', serial: this.serial, isFinal } : { type: 'failed', serial: this.serial, outcome });
+    const reported = isTimeout ? stop : error;
+    return current.run({ context, attempt: this }, () => registry.reportFailure(reported, context, link.log.bind(link)));
+  }
+
+  /** Calls the task's success hooks with the JSON text of the stored result. It never throws. */
+  reportSuccess(registry: Registry, result: string): Promise<void> {
+    const { context, link } = this;
+    this.ended = true;
+    return current.run({ context, attempt: this }, () => registry.reportSuccess(result, context, link.log.bind(link)));
+  }
+
+  /** Asks the handler to stop. */
+  stop(cause: StopCause, hasExpired = isExpiry(cause, this.assignment)): void {
+    // In a shared process, only the handler can end its work outside the stages before the next attempt starts.
+    if (cause === 'shutdown' || (cause === 'lost' && this.link.isIsolated)) this.hideStop(cause);
+    // Without a lease, a save would wait for longer than the handler may run.
+    if (cause === 'lost') this.openedCheckpoint?.close(new Stopped(cause));
+    if (this.isFailing) return;
+    if (cause === 'shutdown' && !this.wasInterrupted) this.resumable?.onShutdown(this.context, this.graceMs);
+    this.hasExpired ??= hasExpired;
+    this.wasInterrupted = true;
+    this.abort(new Stopped(cause));
+  }
+
+  /** Stops waiting for a handler that was asked to stop. */
+  abandon(cause: StopCause): void {
+    this.stop(cause);
+    this.reject?.(this.stopReason);
+  }
+
+  /**
+   * Asks the handler to stop because of an error that it did not catch. The attempt fails when the handler has ended or
+   * its grace period has passed. Returns false if the attempt no longer waits for the handler.
+   */
+  fail(error: unknown): boolean {
+    if (!this.reject) return false;
+    this.graceTimer ??= setTimeout(this.reject, Math.min(this.graceMs, TIMER_MS_MAX), error);
+    this.wasInterrupted = true;
+    this.abort(error);
+    return true;
+  }
+
+  /** Implements `Context.throwIfStopped`. */
+  throwIfAborted(): void {
+    this.link.readStops();
+    this.controller?.signal.throwIfAborted();
+  }
+
+  throwIfStopped(): void {
+    this.throwIfAborted();
+    if (this.parkedBy) throw this.parkedBy;
+  }
+
+  /** Only a resumable task is timed, because programs for release 0.8.0 compare whole checkpoints. */
+  timeStage(name: string): (() => number) | undefined {
+    if (!this.isResumable || !this.assignment.times_stages) return undefined;
+    const startedAt = performance.now();
+    this.link.post({ type: 'stage', serial: this.serial, name, isRunning: true });
+    return () => {
+      this.link.post({ type: 'stage', serial: this.serial, name, isRunning: false });
+      return stageMs(performance.now() - startedAt);
+    };
+  }
+
+  get recordsNesting(): boolean {
+    return this.isResumable && this.assignment.times_stages === true;
+  }
+
+  isShuttingDown(): boolean {
+    return this.link.isShuttingDown();
+  }
+
+  warn(message: string): void {
+    this.write(`${message}\n`);
+    current.run(undefined, this.link.log.bind(this.link), message); // Outside of the attempt, the text is not captured a second time.
+  }
+
+  progress(fraction: number, text: string): void {
+    const progress = encodeProgress(fraction, text);
+    const previous = this.lastProgress;
+    this.lastProgress = `${progress.done_milli} ${progress.text}`;
+    if (this.lastProgress !== previous) this.link.post({ type: 'progress', serial: this.serial, progress });
+  }
+
+  sendSave(number: number, checkpoint: string): void {
+    this.link.post({ type: 'save', serial: this.serial, number, checkpoint });
+  }
+
+  receiveSaveReply({ number, isStale, problem, validUntilMs = Infinity }: SaveReply): void {
+    this.validUntilMs = validUntilMs;
+    if (isStale) this.stop('lost');
+    // After a suspension of the process, the next attempt may already have run the stages that follow this save.
+    else if (monotonicMs() >= validUntilMs) this.openedCheckpoint?.repeat();
+    else this.openedCheckpoint?.acknowledge(number, problem);
+  }
+
+  wantsReturn(throws: boolean): boolean {
+    // A handler that is not notified would keep its locks for the lifetime of the process.
+    if (!throws && this.link.outlastsReturn?.()) return false;
+    // An abandoned handler may hold a lock that its neighbours need. One that cannot be requeued would fail at the drain timeout.
+    return this.link.isDraining() && this.mayReturn() && (this.isResumable || !this.link.runsAtMostOnce?.());
+  }
+
+  interruptsAfter(): boolean {
+    return this.link.interruptsAfterStage?.() === true && this.mayReturn();
+  }
+
+  returnJob(aborts: boolean): void {
+    this.link.post({ type: 'returning', serial: this.serial });
+    this.isRunning = false;
+    if (aborts) {
+      this.stop('shutdown');
+      // The next attempt may need a lock that the handler releases in its cleanup.
+      this.fail(this.stopReason);
+    } else {
+      this.parkedBy = new Stopped('shutdown');
+      this.abandon('shutdown');
+    }
+  }
+
+  mayBeLost(): boolean {
+    const { lost_after_ms: lostAfterMs = 0 } = this.assignment;
+    if (this.validUntilMs !== undefined) return monotonicMs() >= this.validUntilMs;
+    return lostAfterMs > 0 && performance.now() - this.runAt >= lostAfterMs * START_VALID_FRACTION;
+  }
+
+  /** Adds text to the job's output. */
+  write(text: string): void {
+    if (this.ended) return;
+    this.hasOutput = true;
+    this.link.post({ type: 'output', serial: this.serial, text });
+  }
+
+  /** Records that the handler waits for another job until the promise settles. */
+  async waitFor<T>(promise: Promise<T>): Promise<T> {
+    if (this.waits++ === 0) this.link.post({ type: 'waiting', serial: this.serial, waiting: true });
+    try {
+      return await promise;
+    } finally {
+      if (--this.waits === 0) this.link.post({ type: 'waiting', serial: this.serial, waiting: false });
+    }
+  }
+
+  /** Calls `conclude` after the handler has thrown. */
+  protected afterError(conclude: () => void): void {
+    conclude();
+  }
+
+  /** Returns false if the job must not start twice, or if something else already decides the outcome. */
+  private mayReturn(): boolean {
+    return !this.assignment.at_most_once && this.isRunning && !this.wasInterrupted;
+  }
+
+  /** It is called before each stage of a task that is not resumable. `throws` is true if the handler has chosen an exception. */
+  private prepareAbandonment(throws: boolean): void {
+    this.stageController ??= loadAbandonment().divideSignal(this.signal, this.isInStage.bind(this));
+    if (throws || this.assignment.at_most_once) return;
+    const problem = `task ${this.context.task} has stages but is not resumable, so a deployment skips its finally blocks and keeps its locks`;
+    current.run(undefined, () => this.link.advise?.(`${problem}; give it resumable: true, unless its catch or finally blocks undo a stage`));
+  }
+
+  private isInStage(): boolean {
+    const store = current.getStore();
+    return store?.isInStage === true && store.context === this.context;
+  }
+
+  /** If the handler could undo a finished stage, stops only the running stages, and then ends the attempt without the handler. */
+  private hideStop(cause: StopCause): void {
+    const hasCheckpoint = this.openedCheckpoint ?? this.assignment.checkpoint;
+    const stages = hasCheckpoint && !this.isResumable && this.mayReturn() ? (this.checkpoint as AbandoningCheckpoint).hideStop() : undefined;
+    if (!stages) return;
+    const reason = (this.parkedBy = new Stopped(cause));
+    this.abortStages(reason);
+    void stages.then(() => {
+      this.isRunning = false;
+      this.reject?.(reason);
+    });
+  }
+
+  /** Returns the time for which the running stages may delay an error. It ends shortly before the time limit, so the error stands. */
+  private timeForStagesMs(error: unknown): number {
+    const { run_timeout_ms: limitMs = 0 } = this.assignment;
+    const leftMs = limitMs > 0 ? this.runAt + limitMs - Math.min(limitMs / 10, 1000) - performance.now() : DEFAULTS.JobSpec.runTimeoutMs;
+    const outcome = outcomeOfError(error);
+    return Math.max(0, Math.min(leftMs, outcome.outcome === 'failed' && outcome.final ? this.graceMs : Infinity, TIMER_MS_MAX));
+  }
+
+  private abort(reason: unknown): void {
+    if (this.parkedBy) return;
+    const controller = (this.controller ??= new AbortController());
+    // An exception in one of the signal's listeners belongs to this attempt.
+    current.run({ context: this.context, attempt: this }, () => {
+      controller.abort(reason);
+    });
+    this.abortStages(reason);
+  }
+
+  private abortStages(reason: unknown): void {
+    const controller = this.stageController;
+    if (controller) current.run({ context: this.context, attempt: this, isInStage: true }, controller.abort.bind(controller), reason);
+  }
+
+  /** Calls a handler, and then exactly one of the two callbacks. */
+  private call(handler: () => unknown, resolve: (result: unknown) => void, reject: (error: unknown) => void): void {
+    const settle = (callback: (value: unknown) => void, value: unknown): void => {
+      if (!this.reject) return;
+      this.reject = undefined;
+      clearTimeout(this.graceTimer);
+      clearTimeout(this.stagesTimer);
+      callback(value);
+    };
+    const conclude = (callback: (value: unknown) => void, value: unknown): void => {
+      // If the handler has blocked the event loop beyond its time limit, its remaining work must stop too.
+      if (this.checksStopsAtEnd()) this.link.readStops();
+      // An interrupted handler cannot succeed, and an uncaught error takes precedence over its consequences.
+      if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.stopReason);
+      else settle(callback, value);
+    };
+    const onResult = (result: unknown): void => {
+      this.isRunning = false;
+      const stages = this.resumable?.afterInterruption();
+      if (stages) void stages.then(conclude.bind(undefined, resolve, result));
+      // Node.js reports the handler's unhandled rejections before it runs an immediate.
+      else if (this.link.isIsolated) setImmediate(conclude, resolve, result);
+      else conclude(resolve, result);
+    };
+    const onError = (error: unknown): void => {
+      this.isRunning = false;
+      const fail = this.afterError.bind(this, conclude.bind(undefined, reject, error));
+      // The other stages of a failed Promise.all() may finish, so that the retry neither repeats nor overlaps them.
+      const interrupted = this.resumable?.afterInterruption();
+      const stages = this.wasInterrupted || interrupted ? undefined : this.openedCheckpoint?.finish();
+      if (interrupted) {
+        void interrupted.then(fail);
+      } else if (stages) {
+        const expired = new Promise((expire) => (this.stagesTimer = setTimeout(expire, this.timeForStagesMs(error))));
+        void Promise.race([stages, expired]).then(fail);
+      } else {
+        fail();
+      }
+    };
+    this.reject = (error) => {
+      settle(reject, error);
+    };
+    this.isRunning = true;
+    let result: unknown;
+    try {
+      this.controller?.signal.throwIfAborted();
+      result = handler();
+      if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function') {
+        this.settled = Promise.resolve(result).then(onResult, onError);
+        return;
+      }
+    } catch (error) {
+      onError(error);
+      return;
+    }
+    onResult(result);
+  }
+}

@@ -1,0 +1,150 @@
+// Keeps the relay of an outbox running: polls the table, and replaces a connection that fails or does not respond.
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Client } from '../client/client';
+import { ChronosError } from '../common/errors';
+import { settlesWithin } from '../common/middleware';
+import { Transient } from '../common/transport';
+import { PAGE_ROWS, relayRows, reportRows } from './rows';
+import { REPORT_MS, ScopeLock } from './scope';
+import { Table } from './table';
+
+const POLL_MS = 200;
+const RECONNECT_MS = 1000;
+/** A rejected token is tried at this interval, because a node throttles frequent failures. */
+const RETRY_TOKEN_MS = 5000;
+const DATABASE_TIMEOUT_MS = 15_000;
+/** A stopping relay has this long to delete the rows that it has submitted. */
+const STOP_MS = 3000;
+const CLOSE_MS = 500;
+// PostgreSQL does not notice a lost client while it waits, so it must give up first. Otherwise abandoned sessions would pile
+// up behind a lock, or keep the locks of their rows. A stricter isolation level could abort the application's commits.
+const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '10s';
+  SET LOCAL idle_in_transaction_session_timeout = '10s'; SET LOCAL jit = off`;
+/** @internal */
+export const OWN_CONNECTION = 'a relay needs a connection of its own, outside any pool; pass a function such as () => new pg.Client(URL)';
+
+/** A `Client` of the package pg that is not connected yet. The relay connects and ends it. */
+export interface RelayConnection {
+  connect(): Promise<unknown>;
+  query(text: string, values?: string[]): Promise<{ rows: unknown[] }>;
+  end(): Promise<unknown>;
+  on(event: 'error', listener: (error: Error) => void): unknown;
+}
+
+/** Returns a new client each time. It can be asynchronous, for example to fetch a password. */
+export type RelayFactory = () => RelayConnection | PromiseLike<RelayConnection>;
+
+export interface RelayOptions {
+  /** Receives the errors of rows and connections. By default they are written to standard error. */
+  log?: ((message: string) => void) | undefined;
+}
+
+/** A running relay. `Outbox.startRelay` creates it. */
+export interface OutboxRelay {
+  /** Stops the relay, and closes its connection. It takes at most a few seconds. */
+  stop(): Promise<void>;
+}
+
+/** @internal */
+export class Relay implements OutboxRelay {
+  readonly #stopping = new AbortController();
+  readonly #aborted = new AbortController();
+  readonly #done: Promise<void>;
+
+  constructor(
+    private readonly client: Client,
+    private readonly table: string,
+    private readonly create: RelayFactory,
+    private readonly log: (message: string) => void,
+  ) {
+    this.#done = this.#run();
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    if (!(await settlesWithin(this.#done, STOP_MS))) this.#aborted.abort();
+    await this.#done;
+  }
+
+  /** Waits, and returns false if the relay must stop. */
+  async #pause(ms: number): Promise<boolean> {
+    const { signal } = this.#stopping;
+    if (ms > 0) await sleep(ms, undefined, { signal }).catch(() => undefined);
+    return !signal.aborted;
+  }
+
+  /** Returns the result of a database operation. Throws if it takes too long, or if the relay is aborted. */
+  #limited<T>(operation: Promise<T>): Promise<T> {
+    const { signal } = this.#aborted;
+    return new Promise((resolve, reject) => {
+      const expire = (): void => {
+        cleanUp();
+        reject(new Error(`no response within ${DATABASE_TIMEOUT_MS / 1000} seconds`));
+      };
+      const timer = setTimeout(expire, signal.aborted ? 0 : DATABASE_TIMEOUT_MS);
+      const cleanUp = (): void => {
+        clearTimeout(timer);
+        signal.removeEventListener('abort', expire);
+      };
+      signal.addEventListener('abort', expire);
+      operation.finally(cleanUp).then(resolve, reject);
+    });
+  }
+
+  async #run(): Promise<void> {
+    do {
+      try {
+        const connection = await this.#limited(Promise.resolve(this.create()).then(checked));
+        // An unhandled event would end the process. The next query reports the loss of the connection.
+        connection.on('error', () => undefined);
+        await this.#poll(connection).finally(() => close(connection));
+      } catch (error) {
+        // If a host has several addresses, Node.js reports an AggregateError without a message.
+        if (!this.#aborted.signal.aborted) this.log(`cannot access the outbox table: ${String(error instanceof AggregateError ? error.errors[0] : error)}`);
+      }
+    } while (await this.#pause(RECONNECT_MS));
+  }
+
+  async #poll(connection: RelayConnection): Promise<void> {
+    await this.#limited(connection.connect());
+    const transact = async (text: string, values: string[]): Promise<unknown[]> => {
+      await connection.query(BEGIN);
+      const { rows } = await connection.query(text, values);
+      await connection.query('COMMIT');
+      return rows;
+    };
+    const table = new Table(this.table, (text, values) => this.#limited(transact(text, values)));
+    await table.checkWritable();
+    const lock = new ScopeLock(this.client, table, this.log, this.#aborted.signal);
+    let nextReport = performance.now() + RECONNECT_MS;
+    // The pages start small, so that large rows on a slow connection cannot exceed the timeout every time.
+    for (let limit = 1, waitMs = 0; await this.#pause(waitMs); limit = Math.min(limit * 8, PAGE_ROWS)) {
+      try {
+        const rows = await lock.ready(limit);
+        if (rows.length > 0) await relayRows(this.client, table, rows, this.log, this.#aborted.signal);
+        waitMs = rows.length > 0 ? 0 : POLL_MS;
+      } catch (error) {
+        if (!(error instanceof ChronosError)) throw error;
+        this.log(`cannot submit outbox rows: ${error.code}: ${error.message}`);
+        waitMs = error instanceof Transient ? RECONNECT_MS : RETRY_TOKEN_MS;
+      }
+      if (performance.now() < nextReport) continue;
+      nextReport = performance.now() + REPORT_MS;
+      await reportRows(table, this.log);
+    }
+  }
+}
+
+/** Throws if a factory has returned a pool, a client of a pool, or no client. The relay could not replace such a connection. */
+function checked(connection: RelayConnection): RelayConnection {
+  const given = Object(connection) as Record<string, unknown> & { release?(): void };
+  if (!('idleCount' in given || 'release' in given) && ['connect', 'query', 'end', 'on'].every((name) => typeof given[name] === 'function')) return connection;
+  given.release?.(); // Otherwise each try would take another client from the application's pool.
+  throw new TypeError(OWN_CONNECTION);
+}
+
+/** Ends a connection. `end` waits for the server, so the socket of a connection that hangs must be destroyed. */
+async function close(connection: RelayConnection): Promise<void> {
+  await settlesWithin(connection.end().catch(() => undefined), CLOSE_MS);
+  (connection as { connection?: { stream?: { destroy?(): void } } }).connection?.stream?.destroy?.();
+}

@@ -1,0 +1,305 @@
+// Helpers for the unit tests of applications. They need no cluster.
+import type { App } from '../app';
+import { countsOf, LOCAL_ID, localMembers } from '../client/batch';
+import type { Context, TaskContext } from '../common/context';
+import { matchAcrossCopies } from '../common/copies';
+import { current } from '../common/current';
+import { abortError, ChronosError, JobFailed, Stopped } from '../common/errors';
+import { addToJSON, camelCase, encode } from '../common/json';
+import { runExitHooks } from '../common/middleware';
+import { wireForm } from '../common/options';
+import { type JobRequest, replacedKey, retriesOf } from '../common/request';
+import { type Checkpoint, DEFAULTS, type Job as JobInfo, type Member } from '../common/schema';
+import { checkOptions } from '../common/settings';
+import { inputOf } from '../common/snapshot';
+import { endedError } from '../handler/attempt';
+import { encodeProgress } from '../handler/outcome';
+import { loadAbandonment } from '../stages/abandoning';
+import type { AttemptCheckpoint } from '../stages/checkpoint';
+import { watchHandler } from '../stages/open-transactions';
+import { ResumableCheckpoint, type ResumableOwner } from '../stages/resumable';
+import { divert, TEST_ID } from './diversion';
+import { EagerCluster } from './eager';
+
+export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'progress' | 'throwIfStopped'>> {
+  /** Receives the handler's progress reports. */
+  onProgress?: (fraction: number, text: string) => void;
+  /** For a callback, these are the results of its batch. An Error stands for a failed member. */
+  results?: readonly unknown[];
+  /** The name of the task that produced all `results`, or one name for each. Its `result` schema converts them. */
+  resultTasks?: string | readonly string[];
+  /** The same for each key of `inputs`, in a strict app. */
+  inputTasks?: Readonly<Record<string, string>>;
+  /** The handler resumes from this checkpoint. */
+  checkpoint?: Checkpoint | undefined;
+  /** Receives the whole checkpoint after each save and each stage. */
+  onSave?: ((checkpoint: Checkpoint) => void) | undefined;
+  /**
+   * When the stage with this name has been saved and no other is running, the handler is stopped, and `run` throws Interrupted.
+   * For a resumable task, a drain starts instead, so the handler continues to its next unfinished stage.
+   */
+  interruptAfter?: string | undefined;
+  /** The value of `context.draining`. If it is true, `run` throws Interrupted where a worker would return the job. */
+  draining?: boolean | undefined;
+}
+
+export interface EagerOptions {
+  /** If true, an outcome that would differ on a cluster is an error instead of a warning. */
+  exact?: boolean | undefined;
+  /**
+   * If true, each handler is stopped and resumed whenever a stage has been saved and no other is running, unless its job has
+   * `maxAttempts: 1`. A resumable one is stopped when it calls its next stage, as in a deployment.
+   */
+  interrupt?: boolean | undefined;
+}
+
+/** `run` has stopped the handler between two stages. To resume it, pass `checkpoint` to another call. */
+export class Interrupted extends Error {
+  override name = 'Interrupted';
+
+  constructor(readonly checkpoint: Checkpoint) {
+    super('the handler was interrupted between two stages');
+  }
+}
+
+matchAcrossCopies({ Interrupted });
+
+function memberOf(app: App, value: unknown, position: number, task = ''): Member {
+  const member = { position, task, jobId: 'jtest', reused: false, exitCode: 0, termSignal: 0 };
+  if (value instanceof Error) {
+    return { ...member, state: 'JOB_STATE_FAILED', failureReason: 'FAILURE_REASON_ERROR', message: String(value) };
+  }
+  const result = app.client.decode(encode(value, 'a result'));
+  const outcome = { state: 'JOB_STATE_COMPLETED', failureReason: 'FAILURE_REASON_UNSPECIFIED', message: '', result };
+  return camelCase({ ...member, ...outcome }) as Member;
+}
+
+interface OwnSignal {
+  signal: AbortSignal;
+  abort?: (reason: unknown) => void;
+  /** Stops following the test's signal. */
+  detach?: () => void;
+}
+
+/** Returns the signal of an attempt, which follows the test's signal. If `canAbort` is true, `abort` aborts it too. */
+function signalOf(canAbort: boolean, given = new AbortController().signal): OwnSignal {
+  if (!canAbort) return { signal: given };
+  const controller = new AbortController();
+  const follow = (): void => {
+    controller.abort(given.reason);
+  };
+  if (given.aborted) follow();
+  else given.addEventListener('abort', follow, { once: true });
+  return { signal: controller.signal, abort: controller.abort.bind(controller), detach: given.removeEventListener.bind(given, 'abort', follow) };
+}
+
+/** Runs one attempt, and returns its result as the cluster would store it. */
+async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<unknown> {
+  const { onProgress, results, resultTasks, inputTasks = {}, signal: given, ...others } = options;
+  const { checkpoint = {}, onSave, interruptAfter, draining = false, ...fields } = others;
+  const { abortOnFailure } = app.registry.rules;
+  const { signal, abort, detach } = signalOf(abortOnFailure || draining || interruptAfter !== undefined, given);
+  const taskAt = (position: number) => (typeof resultTasks === 'string' ? resultTasks : resultTasks?.[position]);
+  const task = job.task?.name ?? '';
+  const isItem = fields.item !== undefined;
+  const { decode } = app.client;
+  const members = results?.map((value, position) => memberOf(app, value, position, taskAt(position)));
+  const batch = members && { [LOCAL_ID]: { batch: LOCAL_ID, ...countsOf(members) } };
+  let stored = encode(checkpoint, 'the checkpoint');
+  let interruption: Stopped | undefined;
+  let graceTimer: NodeJS.Timeout | undefined;
+  let isDue = draining;
+  let interrupt: (error: Stopped) => void;
+  const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
+  const wantsReturn = (): boolean => isDue && job.maxAttempts !== 1;
+  const isResumable = app.registry.tasks.get(task)?.isResumable === true;
+  const owner: ResumableOwner = {
+    recordsNesting: isResumable,
+    allowsTransactions: true,
+    sendSave(number, text) {
+      stored = text;
+      queueMicrotask(state.acknowledge.bind(state, number));
+      onSave?.(decode(text) as Checkpoint);
+    },
+    throwIfStopped: signal.throwIfAborted.bind(signal),
+    wantsReturn,
+    interruptsAfter(name) {
+      isDue ||= name === interruptAfter;
+      return wantsReturn();
+    },
+    returnJob(aborts) {
+      interruption = new Stopped('shutdown');
+      if (aborts) {
+        const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
+        resumable?.onShutdown(context, graceMs);
+        abort?.(interruption);
+        graceTimer = setTimeout(interrupt, graceMs, interruption);
+      } else {
+        interrupt(interruption);
+      }
+    },
+    mayBeLost: () => false,
+    isShuttingDown: () => isDue,
+    warn: process.emitWarning.bind(process),
+  };
+  const Type = isResumable ? ResumableCheckpoint : loadAbandonment().AbandoningCheckpoint;
+  const state: AttemptCheckpoint = new Type(task, decode(stored) as Checkpoint, app.registry.codec, owner);
+  const resumable = state instanceof ResumableCheckpoint ? state : undefined;
+  const context: TaskContext = {
+    jobId: 'jtest',
+    originId: fields.jobId ?? 'jtest',
+    attempt: 1,
+    failures: 0,
+    isLastAttempt: (fields.failures ?? 0) >= retriesOf(job),
+    fencingToken: 1,
+    labels: { ...job.labels } as Context['labels'],
+    queue: job.queue ?? 'default',
+    schedule: '',
+    tickMs: 0,
+    lastCompletedTickMs: undefined,
+    upstreamFailures: [],
+    params: Object.fromEntries(Object.entries(fields.typedParams ?? {}).map(([name, value]) => [name, String(value ?? '')])),
+    typedParams: {},
+    step: isItem ? 'test' : '',
+    runId: '',
+    memberOf: isItem ? 'jteststep' : (job.inBatch ?? ''),
+    position: 0,
+    traceparent: job.traceparent ?? '',
+    tracestate: job.tracestate ?? '',
+    ...fields,
+    inputs: decode(encode({ ...fields.inputs, ...batch }, 'the inputs')) as Context['inputs'],
+    input: decode(encode(inputOf(job.task) ?? fields.item, 'the input')),
+    item: decode(encode(fields.item, 'the item')),
+    task,
+    signal,
+    throwIfStopped() {
+      signal.throwIfAborted();
+    },
+    get draining() {
+      return resumable ? isDue : draining;
+    },
+    get saved() {
+      return state.saved;
+    },
+    save: state.save.bind(state),
+    stage: state.stage.bind(state),
+    log: fields.log ?? console.log,
+    progress(fraction, text = '') {
+      const progress = encodeProgress(fraction, text);
+      onProgress?.(progress.done_milli / 1000, progress.text);
+    },
+  };
+  addToJSON(context);
+  if (resumable) watchHandler(context);
+  if (members) localMembers.set(context, members);
+  // Like a worker, it lets the running stages of a resumable handler end.
+  const complete = async (handler: () => unknown, stages: ResumableCheckpoint): Promise<unknown> => {
+    try {
+      const result = await handler();
+      await stages.afterInterruption();
+      return result;
+    } catch (error) {
+      await (stages.afterInterruption() ?? stages.finish());
+      throw error;
+    }
+  };
+  const invoke = (handler: () => unknown): Promise<unknown> => Promise.race([interrupted, resumable ? complete(handler, resumable) : handler()]).finally(() => {
+    clearTimeout(graceTimer);
+    if (interruption) throw interruption;
+  });
+  const result = current.run({ context }, () => app.registry.execute(context, inputTasks, invoke));
+  const json = await result.catch((error: unknown) => {
+    if (interruption) return '';
+    if (abortOnFailure) abort?.(abortError(error));
+    throw error;
+  }).finally(() => {
+    detach?.();
+    state.close(endedError());
+  });
+  if (interruption) throw new Interrupted(decode(stored) as Checkpoint);
+  resumable?.reportUnused(context.jobId);
+  return decode(json);
+}
+
+/**
+ * Runs one attempt of a task in this thread, and returns its result. JSON, schemas and middleware apply as on a
+ * worker. The handler's exceptions propagate, and an invalid input or result throws Final. The options set the context.
+ */
+export async function run<Result>(app: App, job: JobRequest<Result>, options: RunOptions = {}): Promise<Result> {
+  return (await app.client.schemas.readResult(job.task?.name ?? '', await attempt(app, job, options), 'the result')) as Result;
+}
+
+/**
+ * Calls the app's `onProcessStart` functions, then `body`, and then the `onProcessExit` functions, as a worker's process
+ * does. Returns the result of `body`. The failure of an exit function causes a warning.
+ */
+export async function lifespan<Result>(app: App, body: () => Result | PromiseLike<Result>): Promise<Result> {
+  for (const hook of app.registry.startHooks) await hook();
+  try {
+    return await body();
+  } finally {
+    await runExitHooks(app.registry.exitHooks, (message) => {
+      process.emitWarning(`chronos: ${message}`);
+    });
+  }
+}
+
+const uniqueKeyOf = (job: JobRequest): string => JSON.stringify([job.queue?.length ? job.queue : 'default', job.unique?.key]);
+
+/**
+ * Calls `body`, and returns the jobs that it submitted through the app, except those that were replaced. They are
+ * checked like on a node, but not sent to a cluster. Several captures can run at the same time.
+ */
+export async function capture(app: App, body: () => unknown): Promise<JobRequest[]> {
+  const jobs: JobRequest[] = [];
+  let count = 0;
+  const submit = (job: JobRequest): { job_id: string } => {
+    if (replacedKey(job)) jobs.splice(0, Infinity, ...jobs.filter((other) => uniqueKeyOf(other) !== uniqueKeyOf(job)));
+    jobs.push(job);
+    return { job_id: `${TEST_ID}${++count}` };
+  };
+  await divert(app.client, 'capture()', { submit }, body);
+  return jobs;
+}
+
+/**
+ * Calls `body`, and runs each task that it submits in this process before the submit returns, with its retries and
+ * without delays, time limits or process hooks. Returns the finished jobs. Throws JobFailed for a failed job whose
+ * outcome `body` has not read. If an outcome would differ on a cluster, as for a debounced job, it warns. With `exact`,
+ * it also throws UNIMPLEMENTED.
+ */
+export async function eager(app: App, body: () => unknown, options: EagerOptions = {}): Promise<JobInfo[]> {
+  checkOptions('eager()', options, ['exact', 'interrupt']);
+  const cluster = new EagerCluster(app, options.interrupt === true);
+  await divert(app.client, 'eager()', cluster, body);
+  const [difference] = options.exact ? cluster.differences : [];
+  if (difference) throw new ChronosError('UNIMPLEMENTED', `${difference}; test this case with a cluster, or omit the option exact`);
+  for (const job of cluster.unnoticed) throw new JobFailed(job);
+  return [...cluster.jobs.values()];
+}
+
+/**
+ * Runs each member of a batch that `capture` recorded, and then its callback. Returns the callback's result. A member's
+ * exception propagates, unless the callback's `when` lets it run after failures. If ANY_FAILED is not met, the result
+ * is null.
+ */
+export async function runBatch(app: App, jobs: readonly JobRequest[]): Promise<unknown> {
+  const callbacks = jobs.filter((job) => job.after?.[0]?.startsWith(LOCAL_ID));
+  const [callback] = callbacks;
+  if (!callback || callbacks.length > 1) {
+    throw new Error(`expected the captured jobs of one batch with a callback, but found ${callbacks.length} callbacks`);
+  }
+  const { when = 'DEPENDENCY_RULE_ALL_SUCCESS' } = wireForm(callback);
+  const results: unknown[] = [];
+  const members = jobs.filter((job) => job.inBatch === callback.after?.[0]);
+  for (const member of members) {
+    try {
+      results.push(await attempt(app, member, { position: results.length }));
+    } catch (error) {
+      if (when === 'DEPENDENCY_RULE_ALL_SUCCESS') throw error;
+      results.push(error instanceof Error ? error : new Error(String(error)));
+    }
+  }
+  const isNeeded = when !== 'DEPENDENCY_RULE_ANY_FAILED' || results.some((result) => result instanceof Error);
+  return isNeeded ? run(app, callback, { results, resultTasks: members.map(({ task }) => task?.name ?? '') }) : null;
+}

@@ -1,0 +1,188 @@
+// The options of a worker, with their checks and defaults.
+import * as os from 'node:os';
+import { resolve } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { inspect } from 'node:util';
+import { APP_LABEL, LABELS_MAX } from '../common/namespace';
+import { isContainer } from '../common/paths';
+import { checkOptions } from '../common/settings';
+import type { Registry } from '../handler/registry';
+import { isInspectable } from './debugging';
+import type { PoolOptions } from './pool';
+
+export interface WorkerOptions {
+  /** At most this many handlers run at a time. The default is 10, or the number of CPUs with `isolate`. */
+  concurrency?: number | undefined;
+  /** If true, a namespaced app also runs the jobs that were submitted under its plain task names. */
+  plainNames?: boolean | undefined;
+  /**
+   * The worker takes only the jobs of these queues. The default is the queues of its token, or else all queues. An
+   * object has the concurrency of each queue.
+   */
+  queues?: readonly string[] | Readonly<Record<string, number>> | undefined;
+  /** The worker uses this token instead of the app's, which then needs only the role submitter. */
+  token?: string | undefined;
+  /** The worker's token is in this file, which is read again when it changes. */
+  tokenFile?: string | undefined;
+  /** The worker's id is this name and a random suffix. The default is the host name. */
+  name?: string | undefined;
+  /** A job's `require` and `prefer` select workers by these labels. */
+  labels?: Readonly<Record<string, string>> | undefined;
+  /** While handlers are short, the worker fetches up to this many jobs in advance: 1,024 by default, or 0 for none. */
+  prefetch?: number | undefined;
+  /**
+   * The worker prefetches the jobs that it completes in this time: 30 by default, and at most 250. A larger value keeps it
+   * busy if the cluster's commits are slow. If you set it, `prefetch` has no default limit. If the worker is
+   * killed, the prefetched jobs that have one attempt fail.
+   */
+  prefetchMs?: number | undefined;
+  /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
+  drainTimeoutMs?: number | undefined;
+  /** The worker stops after it has had no job for this long. By default, it keeps running. */
+  exitWhenIdleMs?: number | undefined;
+  /** Receives warnings, such as an unreachable node. By default they are written to standard error. */
+  log?: ((message: string) => void) | undefined;
+  /**
+   * If true, the worker wraps the method `write` of stdout and stderr, so that printed text becomes the job's output.
+   * Without `isolate`, text from the callback of a shared connection can reach another job's output. The default is false,
+   * except with `isolate` in edition 1. `Context.log` always works.
+   */
+  captureLogs?: boolean | undefined;
+  /**
+   * This option is for edition 1, in which a worker without `isolate` kills the subprocesses and threads of a handler that
+   * it stops, except those that it recognizes as shared helpers. If this is true, it makes no such exception, and also
+   * kills those of a handler that throws and those that an abandoned handler starts later. If it is false, it kills none.
+   */
+  killLeftovers?: boolean | undefined;
+  /**
+   * Runs each handler in a process that the worker can kill. Each process runs a script up to its call of `app.run()`.
+   * The value is the script's path or URL, or true for the main script.
+   */
+  isolate?: boolean | string | URL | undefined;
+  /**
+   * If true, as in edition 2, and the worker was started with --inspect, each process of `isolate` opens an inspector port
+   * on 127.0.0.1.
+   */
+  inspectProcesses?: boolean | undefined;
+  /** With `isolate`, a process is replaced after this many attempts. */
+  maxJobs?: number | undefined;
+  /** With `isolate`, a process is replaced if it has more resident memory than this after an attempt. */
+  maxMemoryMiB?: number | undefined;
+}
+
+const OPTIONS = [
+  'concurrency',
+  'queues',
+  'plainNames',
+  'token',
+  'tokenFile',
+  'name',
+  'labels',
+  'prefetch',
+  'prefetchMs',
+  'drainTimeoutMs',
+  'exitWhenIdleMs',
+  'log',
+  'captureLogs',
+  'killLeftovers',
+  'isolate',
+  'inspectProcesses',
+  'maxJobs',
+  'maxMemoryMiB',
+] as const;
+const SLOTS_MAX = 10_000;
+const PREFETCH_MS_MAX = 250;
+
+type SessionOptions = Omit<WorkerOptions, 'queues'> & { queues?: readonly string[] | undefined };
+
+function wholeNumber(name: string, value: number, min: number, max = SLOTS_MAX): number {
+  if (Number.isInteger(value) && value >= min && value <= max) return value;
+  throw new RangeError(`${name} must be a whole number from ${min} to ${max}, but it is ${inspect(value)}`);
+}
+
+function limit(name: 'maxJobs' | 'maxMemoryMiB', options: WorkerOptions): number {
+  const value = options[name];
+  if (value === undefined) return Infinity;
+  if (!options.isolate) throw new TypeError(`${name} replaces handler processes, so it needs the option isolate`);
+  return wholeNumber(name, value, 1, Number.MAX_SAFE_INTEGER);
+}
+
+function argvOf(script: true | string | URL, isEmbedded: boolean): string[] {
+  if (script instanceof URL || String(script).startsWith('file:')) return [fileURLToPath(String(script))];
+  if (script !== true) return [resolve(script)];
+  // With --eval, the first argument is not a script.
+  if (isEmbedded || !process.argv[1] || process.execArgv.some((flag) => /^(-e|-p|-pe|--eval|--print)\b/.test(flag))) {
+    throw new TypeError('isolate cannot run this program again; set it to the path of a script that calls app.run()');
+  }
+  return process.argv.slice(1);
+}
+
+function matches(pattern: string, queue: string): boolean {
+  return new RegExp(`^${pattern.replace(/[^\w*]/g, '\\$&').replaceAll('*', '.*')}$`).test(queue);
+}
+
+/** @internal Returns true if the session of the app's own queue takes the jobs that other programs submit without one. */
+export function addsDefaultQueue(sessions: readonly SessionOptions[], { schemas, tasks }: Registry): boolean {
+  const isServed = sessions.some(({ queues = [], plainNames }) => plainNames === true || queues.some((queue) => matches(queue, 'default')));
+  return schemas.prefix !== '' && !isServed && ![...tasks.values()].some(({ queue }) => ['', 'default'].includes(queue));
+}
+
+/** @internal Returns the options of each session of a worker. */
+export function splitByQueue(options: WorkerOptions): SessionOptions[] {
+  checkOptions('a worker', options, OPTIONS);
+  const limits: unknown = options.queues;
+  if (!isContainer(limits) || Array.isArray(limits)) return [options as SessionOptions];
+  if (Symbol.iterator in limits) throw new TypeError('queues must be an array or a plain object');
+  const queues = Object.keys(limits);
+  if (queues.length === 0) return [{ ...options, queues }];
+  if (options.concurrency !== undefined) throw new TypeError('queues has the concurrency of each queue, so remove concurrency');
+  for (const queue of queues) {
+    const other = queues.find((name) => name !== queue && matches(queue, name));
+    if (other) throw new RangeError(`queues has two limits for the queue ${other}, because ${queue} matches it too`);
+  }
+  return queues.map((queue) => (
+    { ...options, queues: [queue], concurrency: wholeNumber(`the concurrency of ${queue}`, limits[queue] as number, 1) }
+  ));
+}
+
+/** @internal */
+export type ResolvedOptions = ReturnType<typeof resolveWorkerOptions>;
+
+/** @internal Fills in the defaults of a session's options. Throws if an option is invalid. */
+export function resolveWorkerOptions(options: SessionOptions, registry: Registry, isEmbedded: boolean, addsDefault: boolean) {
+  const { appName, schemas, rules } = registry;
+  if (options.plainNames && !schemas.prefix) throw new TypeError('plainNames needs an app with the option namespaced');
+  const hasRoom = Object.keys(options.labels ?? {}).length < LABELS_MAX;
+  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = Boolean(isolate) && rules.captureLogs } = options;
+  // Node.js has availableParallelism since 18.14.
+  const cpus = (): number => (os as Partial<typeof os>).availableParallelism?.() ?? Math.max(os.cpus().length, 1);
+  const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
+  if (!(drainTimeoutMs >= 0)) throw new RangeError('drainTimeoutMs must be a number that is not negative');
+  if (!((options.exitWhenIdleMs ?? 1) > 0)) throw new RangeError('exitWhenIdleMs must be a positive number');
+  if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
+  if (isolate && options.killLeftovers === false) throw new TypeError('with isolate, killLeftovers cannot be false');
+  if (isolate && !rules.trackLeftovers && process.platform === 'win32') {
+    throw new TypeError('isolate needs process groups, which Windows lacks; run the worker in WSL or in a container');
+  }
+  if (options.killLeftovers && !rules.trackLeftovers) {
+    throw new TypeError('killLeftovers needs an app with the option trackLeftovers; remove it, and use isolate to end the programs of an attempt');
+  }
+  const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
+  const { inspectProcesses: inspects = rules.inspectProcesses } = options;
+  const pool: PoolOptions | undefined = isolate
+    ? { argv: argvOf(isolate, isEmbedded), size: concurrency, opensInspectors: inspects && isInspectable(), ...limits }
+    : undefined;
+  const isLimitedByTime = options.prefetchMs !== undefined && options.prefetch === undefined;
+  return {
+    ...options,
+    labels: appName && hasRoom ? { [APP_LABEL]: appName, ...options.labels } : options.labels,
+    extraQueues: addsDefault && options.queues?.includes(appName) ? ['default'] : [],
+    concurrency,
+    drainTimeoutMs,
+    capturesLogs,
+    pool,
+    prefetch: Math.min(isLimitedByTime ? Infinity : wholeNumber('prefetch', options.prefetch ?? 1024, 0), SLOTS_MAX - concurrency),
+    prefetchMs: wholeNumber('prefetchMs', options.prefetchMs ?? 30, 1, PREFETCH_MS_MAX),
+    name: options.name ?? os.hostname().replace(/[^\w.-]/g, '-').slice(0, 48),
+  };
+}

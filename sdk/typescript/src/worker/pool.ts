@@ -1,0 +1,406 @@
+// Runs each handler in a separate process, and replaces the processes that have exited or must not be used again.
+//
+// A process gets another attempt only if the last one has completed. Otherwise the process and its programs end before
+// the attempt is reported, so nothing overlaps a retry. A replacement starts after the exit, so there are never more
+// than `size` processes.
+import { type ChildProcess, spawn } from 'node:child_process';
+import type { Duplex } from 'node:stream';
+import type { Assignment, SaveReply } from '../common/assignment';
+import type { Outcome } from '../common/context';
+import { type StopCause, Stopped } from '../common/errors';
+import { reencode } from '../common/json';
+import { EXIT_HOOKS_MS, settlesWithin, SUCCESS_HOOKS_MS } from '../common/middleware';
+import { monotonicMs } from '../common/time';
+import { backoffMs } from '../common/transport';
+import { Attempt, isExpiry } from '../handler/attempt';
+import { describe, outcomeOfError } from '../handler/outcome';
+import type { Registry } from '../handler/registry';
+import { kill, killGroup, killIsolated, newTag } from './kill';
+import { type Finished, FROM_WORKER_FD, type FromProcess, MARKER, markOf, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
+import { TAG } from './proc';
+import type { Host, Runner } from './runner';
+import { NO_SERIAL } from './threads';
+
+export interface PoolOptions {
+  /** The script that calls `app.run()`, and its arguments. */
+  argv: readonly string[];
+  size: number;
+  opensInspectors: boolean;
+  maxJobs: number;
+  maxBytes: number;
+}
+
+interface Job {
+  serial: number;
+  assignment: Assignment;
+  hasStarted: boolean;
+  /** It is set at the first request to stop. */
+  hasExpired?: boolean;
+  hasCalledHooks?: boolean;
+}
+
+export interface Member {
+  readonly child: ChildProcess;
+  /** The programs that the process starts inherit this tag. */
+  readonly tag: string;
+  /** A process that is `reporting` runs success hooks. One that is `leaving` has been asked to exit. */
+  state: 'starting' | 'idle' | 'busy' | 'reporting' | 'leaving';
+  job?: Job | undefined;
+  /** The hooks for an abandoned job wait for the process's last message, which shows whether it has called them. */
+  abandoned?: { job: Job; error: Stopped };
+  /** This attempt is reported when the process and its programs have ended. */
+  unreported?: { serial: number; outcome: Outcome<string>; job: Job | undefined } | undefined;
+  jobs: number;
+  /** This is true if the process understands the message "drain". */
+  knowsDrain?: boolean;
+  /** These are the values in the last such message. */
+  isDraining?: boolean;
+  isShuttingDown?: boolean;
+  /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
+  timer: NodeJS.Timeout;
+  /** If the pool has killed a process that was starting, this is the reason. */
+  problem?: string;
+}
+
+const START_MS = 60_000;
+const RESTART_DELAY_MS_MAX = 10_000;
+/** A handler process must not compete for the debugger's port, or watch files itself. */
+const WORKER_ONLY_FLAG = /^--(inspect(?!-publish-uid)|watch)/;
+const FLAGS_WITH_VALUE = ['--inspect-port', '--watch-path', '--watch-kill-signal'];
+
+function isAlive({ exitCode, signalCode }: ChildProcess): boolean {
+  return exitCode === null && signalCode === null;
+}
+
+function canStart({ state, child }: Member): boolean {
+  return state === 'idle' && isAlive(child);
+}
+
+/** Kills a handler process with its group and its descendants. */
+export function killTree(child: ChildProcess): void {
+  const { pid } = child;
+  if (!pid) return;
+  if (isAlive(child)) killGroup(pid);
+  else kill(-pid);
+}
+
+export class Pool implements Runner {
+  private readonly members = new Set<Member>();
+  private readonly restarts = new Set<NodeJS.Timeout>();
+  private readonly tasks: string[];
+  /** These calls of success hooks wait for an idle process, and precede new attempts. */
+  private readonly successCalls: ToProcess[] = [];
+  private onReported: (() => void) | undefined;
+  private wasReady = false;
+  private startFailures = 0;
+  /** It is set once the pool is closing. */
+  private onEmpty: (() => void) | undefined;
+
+  constructor(
+    private readonly registry: Registry,
+    protected readonly host: Host,
+    private readonly options: PoolOptions,
+  ) {
+    this.tasks = [...registry.tasks.keys()];
+    for (let i = 0; i < options.size; i++) this.add();
+  }
+
+  get isFree(): boolean {
+    return this.find(canStart) !== undefined;
+  }
+
+  get isIdle(): boolean {
+    return !this.find((member) => member.state === 'busy');
+  }
+
+  start(serial: number, assignment: Assignment): undefined {
+    const member = this.find(canStart);
+    if (!member) throw new Error('no handler process is idle');
+    member.state = 'busy';
+    member.job = { serial, assignment, hasStarted: false };
+    this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0, tag: this.tagOf(member, serial) });
+    this.sendDrain(member);
+    this.send(member, { type: 'run', serial, assignment: { ...assignment, sent_at_ms: monotonicMs() } });
+  }
+
+  stop(serial: number, cause: StopCause): void {
+    const member = this.find(({ job }) => job?.serial === serial);
+    if (!member?.job) return;
+    member.job.hasExpired ??= isExpiry(cause, member.job.assignment);
+    this.send(member, { type: 'stop', cause });
+  }
+
+  receiveSaveReply(reply: SaveReply): void {
+    const member = this.find(({ job }) => job?.serial === reply.serial);
+    if (!member?.job) return;
+    if (reply.isStale) member.job.hasExpired ??= false;
+    this.send(member, { type: 'saved', reply });
+  }
+
+  announceDrain(): void {
+    for (const member of this.members) if (member.job) this.sendDrain(member);
+  }
+
+  private sendDrain(member: Member): void {
+    const [isDraining, isShuttingDown] = [this.host.isDraining(), this.host.isShuttingDown()];
+    if (!member.knowsDrain || (isDraining === (member.isDraining ?? false) && isShuttingDown === (member.isShuttingDown ?? false))) return;
+    Object.assign(member, { isDraining, isShuttingDown });
+    this.send(member, { type: 'drain', isDraining, isShuttingDown });
+  }
+
+  abandon(serial: number, cause: StopCause): void {
+    const member = this.find(({ job, unreported }) => (job ?? unreported)?.serial === serial);
+    if (!member) return;
+    killTree(member.child);
+    this.killPrograms(member);
+    this.reportDeferred(member);
+    if (!member.job) return;
+    member.abandoned = { job: member.job, error: new Stopped(cause) };
+    this.retire(member);
+  }
+
+  reportSuccess(assignment: Assignment, result: string): void {
+    this.successCalls.push({ type: 'success', assignment, result });
+    this.announce();
+  }
+
+  async close(): Promise<void> {
+    for (const { job } of [...this.members]) if (job) this.abandon(job.serial, 'shutdown');
+    const reported = new Promise<void>((resolve) => (this.onReported = resolve));
+    this.announce();
+    if (!(await settlesWithin(reported, START_MS))) this.host.log('no process was available for an onSuccess function');
+    return new Promise((resolve) => {
+      this.onEmpty = resolve;
+      this.restarts.forEach(clearTimeout);
+      for (const member of this.members) {
+        if (member.state === 'starting' || member.state === 'reporting') killTree(member.child);
+        else if (member.state === 'idle') this.retire(member);
+      }
+      if (this.members.size === 0) resolve();
+    });
+  }
+
+  private find(matches: (member: Member) => boolean): Member | undefined {
+    for (const member of this.members) if (matches(member)) return member;
+    return undefined;
+  }
+
+  private send({ child }: Member, message: ToProcess): void {
+    (child.stdio[FROM_WORKER_FD] as Duplex).write(`${reencode(message)}\n`);
+  }
+
+  /** Starts the waiting calls of success hooks, and reports how many processes remain for attempts. */
+  private announce(): void {
+    for (let member, call; (member = this.find(canStart)) && (call = this.successCalls.shift()); ) {
+      member.state = 'reporting';
+      member.timer = setTimeout(killTree, SUCCESS_HOOKS_MS, member.child);
+      this.send(member, call);
+    }
+    if (this.successCalls.length === 0 && !this.find(({ state }) => state === 'reporting')) this.onReported?.();
+    this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
+  }
+
+  protected add(): void {
+    if (this.onEmpty) return;
+    const flags = process.execArgv.filter(
+      (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
+    );
+    if (this.options.opensInspectors) flags.push('--inspect=127.0.0.1:0');
+    const tag = newTag();
+    let child: ChildProcess;
+    try {
+      child = spawn(process.execPath, [...flags, ...this.options.argv], {
+        env: { ...process.env, [TAG]: tag, [MARKER]: markOf(this.host.capturesLogs, this.registry.rules.trackLeftovers) },
+        stdio: ['ignore', 'inherit', 'inherit', 'pipe', 'pipe'],
+        // The process leads a group, so that its subprocesses can be killed after it has crashed.
+        detached: true,
+      });
+    } catch (error) {
+      this.startFailed((error as Error).message);
+      return;
+    }
+    if (!child.pid) {
+      child.on('error', (error) => {
+        this.startFailed(error.message);
+      });
+      return;
+    }
+    const timer = setTimeout(() => {
+      member.problem = `it was not ready within ${START_MS} ms`;
+      killTree(child);
+    }, START_MS);
+    const member: Member = { child, tag, state: 'starting', jobs: 0, timer };
+    this.members.add(member);
+    child.stdio[FROM_WORKER_FD]?.on('error', () => undefined); // The process has exited, which is handled below.
+    readLines(child.stdio[TO_WORKER_FD] as Duplex, this.receive.bind(this, member), () => undefined);
+    child.on('exit', killTree.bind(undefined, child));
+    // This event follows the process's last message.
+    child.on('close', (code, signal) => {
+      this.exited(member, signal ? `was killed by ${signal}` : `exited with code ${String(code)}`);
+    });
+  }
+
+  private receive(member: Member, line: string): void {
+    let message: FromProcess;
+    try {
+      message = JSON.parse(line) as FromProcess;
+    } catch {
+      killTree(member.child); // The process was killed during a write, or a handler has written to the pipe.
+      return;
+    }
+    const job = member.job ?? member.abandoned?.job;
+    if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
+    // The handler can end before the poller's own request to stop arrives.
+    if (message.type === 'returning' && job) job.hasExpired ??= false;
+    if (message.type === 'ready') this.ready(member, message.tasks, message.knowsDrain === true);
+    else if (message.type === 'reported') this.reuse(member, message.rssBytes);
+    else if (message.type === 'log' && message.isAdvice) this.host.advise?.(message.message);
+    else if (message.type === 'log') this.host.log(message.message);
+    else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
+    else if (message.type !== 'finished') this.host.post(message);
+    else if (member.job) this.finished(member, member.job.serial, message);
+  }
+
+  /** Reports an attempt that has completed. Any other attempt is reported when its process has exited. */
+  protected finished(member: Member, serial: number, { outcome, isRunning, rssBytes }: Finished): void {
+    this.host.readStops();
+    const wasStopped = member.job?.hasExpired !== undefined;
+    if (outcome.outcome === 'completed' && !wasStopped) {
+      this.host.post({ type: 'kept', serial });
+      this.reuse(member, rssBytes);
+      this.host.finish(serial, outcome, true);
+      return;
+    }
+    // The time limit can pass during the exit hooks, and must not replace the handler's own outcome.
+    if (outcome.outcome !== 'completed' && !wasStopped) this.host.post({ type: 'failed', serial, outcome });
+    this.host.post({ type: 'deferred', serial });
+    member.unreported = { serial, outcome, job: member.job };
+    // The handler has outlasted its grace period after an uncaught error.
+    if (isRunning) killTree(member.child);
+    this.retire(member);
+  }
+
+  /** Returns the tag of the programs that must end if an attempt is stopped. */
+  protected readonly tagOf: (member: Member, serial: number) => string = ({ tag }) => tag;
+
+  /** Kills all programs that the process has started, including those that have left its process group. */
+  protected killPrograms({ child, tag }: Member): void {
+    if (child.pid) killIsolated(child.pid, tag);
+  }
+
+  /** Counts a job or a call of success hooks, and makes the process idle unless it has reached one of its limits. */
+  protected reuse(member: Member, rssBytes: number): void {
+    const wasReporting = member.state === 'reporting';
+    clearTimeout(member.timer);
+    member.job = undefined;
+    member.state = 'idle';
+    if (++member.jobs >= this.options.maxJobs || rssBytes > this.options.maxBytes) this.retire(member);
+    else if (wasReporting || this.successCalls.length > 0) this.announce();
+  }
+
+  /** Reports the attempt that has waited for the end of the process, if any. */
+  private reportDeferred(member: Member): void {
+    const { unreported } = member;
+    member.unreported = undefined;
+    if (!unreported) return;
+    const { serial, outcome, job } = unreported;
+    if (job && !job.hasCalledHooks && job.hasExpired === undefined) this.reportExpiry(job.assignment, outcome);
+    this.host.finish(serial, outcome, true);
+  }
+
+  /** Calls the failure hooks if the exit of a process has taken so long that the total timeout prevents another attempt. */
+  private reportExpiry(assignment: Assignment, outcome: Outcome<string>): void {
+    if (assignment.ends_at_ms === undefined) return;
+    const attempt = new Attempt(NO_SERIAL, assignment, this.host);
+    if (Date.now() >= assignment.ends_at_ms) attempt.stop('cancelled', true);
+    if (outcome.outcome === 'completed') return;
+    void attempt.reportFailure(this.registry, outcome.outcome === 'failed' && new Error(outcome.message), outcome);
+  }
+
+  private ready(member: Member, tasks: string[], knowsDrain: boolean): void {
+    const missing = this.tasks.filter((task) => !tasks.includes(task));
+    if (missing.length > 0) {
+      member.problem = `its app lacks the tasks ${missing.join(', ')}, so restart the worker if its code has changed`;
+      killTree(member.child);
+      return;
+    }
+    clearTimeout(member.timer);
+    member.state = 'idle';
+    member.knowsDrain = knowsDrain;
+    this.wasReady = true;
+    this.startFailures = 0;
+    this.announce();
+  }
+
+  /** Asks a process to run its exit hooks and to exit. */
+  protected retire(member: Member): void {
+    member.state = 'leaving';
+    member.job = undefined;
+    member.timer = setTimeout(killTree, EXIT_HOOKS_MS + 1000, member.child);
+    this.send(member, { type: 'exit' });
+    this.announce();
+  }
+
+  /** Starts the replacement of a process that was asked to exit, and has done so. */
+  protected replaceRetired(): void {
+    this.add();
+  }
+
+  private exited(member: Member, how: string): void {
+    const { state, job, abandoned } = member;
+    this.killPrograms(member);
+    this.reportDeferred(member);
+    if (abandoned) this.reportCrash(abandoned.job, abandoned.error);
+    clearTimeout(member.timer);
+    this.members.delete(member);
+    if (this.onEmpty) {
+      if (this.members.size === 0) this.onEmpty();
+    } else if (state === 'starting') {
+      this.startFailed(member.problem ?? `it ${how}`);
+    } else if (state === 'leaving') {
+      this.replaceRetired();
+    } else {
+      const message = `the handler's process ${how}`;
+      const activity = state === 'reporting' ? ` during onSuccess, which may take at most ${SUCCESS_HOOKS_MS} ms` : '';
+      this.announce();
+      this.host.log(`${message}${job?.hasStarted ? ` during job ${job.assignment.attempt.job_id}` : activity}; replacing it`);
+      if (job?.hasStarted) this.reportCrash(job, new Error(message));
+      const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
+      if (job?.hasStarted) this.host.finish(job.serial, outcome, true);
+      else if (job) this.host.post({ type: 'unstarted', serial: job.serial });
+      this.add();
+    }
+  }
+
+  private startFailed(problem: string): void {
+    if (this.onEmpty) return;
+    const message = `a handler process failed to start: ${problem}`;
+    if (!this.wasReady) {
+      this.host.fail(new Error(`${message}; ${this.options.argv[0] ?? ''} must call app.run()`));
+      return;
+    }
+    this.host.log(`${message}; retrying`);
+    const timer = setTimeout(
+      () => {
+        this.restarts.delete(timer);
+        this.add();
+      },
+      backoffMs(++this.startFailures + 3, RESTART_DELAY_MS_MAX),
+    );
+    this.restarts.add(timer);
+  }
+
+  private reportCrash(job: Job, error: Error): void {
+    const attempt = new Attempt(job.serial, job.assignment, this.host);
+    const { context } = attempt;
+    if (error instanceof Stopped) attempt.stop(error.cause, job.hasExpired);
+    if (!job.hasCalledHooks) void attempt.reportFailure(this.registry, error, outcomeOfError(error));
+    for (const hook of this.registry.crashHooks) {
+      Promise.resolve()
+        .then(() => hook(error, context))
+        .catch((cause: unknown) => {
+          this.host.log(`a process crash hook failed: ${describe(cause)}`);
+        });
+    }
+  }
+}

@@ -1,0 +1,114 @@
+// The main thread of a handler process. It runs one attempt at a time for the isolated worker that started it.
+import { writeSync } from 'node:fs';
+import { getHeapStatistics } from 'node:v8';
+import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
+import { sharedByCopies } from '../common/copies';
+import { decode } from '../common/json';
+import { runExitHooks } from '../common/middleware';
+import { isFirstAdvice } from '../common/warnings';
+import { Attempt, type Link } from '../handler/attempt';
+import type { Registry } from '../handler/registry';
+import { captureStreams } from './capture';
+import { killDescendants, ownTag } from './kill';
+import { type FromProcess, MARKER, readMark, TO_WORKER_FD, type ToProcess, type WatchdogOptions } from './pipes';
+import { NO_SERIAL } from './threads';
+import { loadTracking } from './tracking';
+import { handleUncaughtErrors } from './uncaught';
+
+const mark = sharedByCopies('mark', () => {
+  const value = process.env[MARKER] ?? '';
+  // Programs that a handler starts must not inherit the mark.
+  Reflect.deleteProperty(process.env, MARKER);
+  return value;
+});
+
+/** This is true in a process that an isolated worker has started to run handlers. */
+export const isHandlerProcess: boolean = mark !== '';
+
+/** Writes synchronously, so that the worker has a handler's output even if the process is killed next. */
+function send(message: FromProcess): void {
+  const data = Buffer.from(`${JSON.stringify(message)}\n`);
+  for (let at = 0; at < data.length; ) at += writeSync(TO_WORKER_FD, data, at);
+}
+
+function log(message: string): void {
+  send({ type: 'log', message });
+}
+
+/** Returns the resident memory of this process. On Linux without /proc, it returns the memory that V8 has allocated. */
+function residentBytes(): number {
+  try {
+    return process.memoryUsage.rss();
+  } catch {
+    const heap = getHeapStatistics();
+    return heap.total_physical_size + heap.external_memory;
+  }
+}
+
+/** @internal Runs attempts until the worker ends the process. The promise is rejected if a start hook fails. */
+export async function serve(registry: Registry): Promise<never> {
+  // A supervisor may signal all processes of a service. The worker decides when this one stops.
+  for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => undefined);
+  const { capturesLogs, tracksLeftovers } = readMark(mark);
+  const tracking = tracksLeftovers ? loadTracking() : undefined;
+  const AttemptType = tracking?.TrackedAttempt ?? Attempt;
+  handleUncaughtErrors();
+  tracking?.intercept();
+  if (capturesLogs) captureStreams();
+  const { port1: port, port2 } = new MessageChannel();
+  const workerData: WatchdogOptions = { port: port2, tags: tracking || !ownTag() ? [] : [ownTag()] };
+  new Thread(WATCHDOG_SOURCE, { eval: true, workerData, transferList: [port2], execArgv: [] }).unref();
+
+  let attempt: Attempt | undefined;
+  let isDraining = false;
+  let isShuttingDown = false;
+  const receive = (line: string): void => {
+    const message = decode(line) as ToProcess;
+    if (message.type === 'stop') {
+      attempt?.stop(message.cause);
+    } else if (message.type === 'saved') {
+      attempt?.receiveSaveReply(message.reply);
+    } else if (message.type === 'drain') {
+      ({ isDraining, isShuttingDown = false } = message);
+    } else if (message.type === 'run') {
+      const started = (attempt = new AttemptType(message.serial, message.assignment, link));
+      send({ type: 'started' });
+      started.run(registry, (outcome) => {
+        attempt = undefined;
+        const leftovers = tracking?.endLeftovers(started);
+        send({ type: 'finished', outcome, isRunning: started.isRunning, ...leftovers, rssBytes: residentBytes() });
+      });
+    } else if (message.type === 'success') {
+      void new AttemptType(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
+        send({ type: 'reported', rssBytes: residentBytes() });
+      });
+    } else {
+      void runExitHooks([...registry.flushes, ...registry.exitHooks], log).then(() => {
+        killDescendants([process.pid]);
+        process.exit(0);
+      });
+    }
+  };
+  const link: Link = {
+    isIsolated: true,
+    capturesLogs,
+    post: send,
+    log,
+    readStops() {
+      for (let next; attempt && (next = receiveMessageOnPort(port)); ) receive(next.message as string);
+    },
+    isDraining() {
+      link.readStops();
+      return isDraining;
+    },
+    isShuttingDown: () => isShuttingDown,
+    advise(message) {
+      if (isFirstAdvice(message)) send({ type: 'log', message, isAdvice: true });
+    },
+  };
+
+  for (const hook of registry.startHooks) await hook();
+  port.on('message', receive);
+  send({ type: 'ready', tasks: [...registry.tasks.keys()], knowsDrain: true });
+  return new Promise(() => undefined);
+}

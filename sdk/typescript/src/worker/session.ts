@@ -1,0 +1,317 @@
+// The main thread's half of a worker's session with the cluster. It passes assignments to a runner; poller.ts, in its
+// own thread, talks to the cluster.
+import { setImmediate as nextIteration } from 'node:timers/promises';
+import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
+import type { Client } from '../client/client';
+import type { Assignment } from '../common/assignment';
+import type { SaveEvent } from '../common/assignment';
+import type { Outcome } from '../common/context';
+import { tokenSource } from '../common/credentials';
+import { current } from '../common/current';
+import { ChronosError, Stopped } from '../common/errors';
+import { type ProcessHooks, runExitHooks } from '../common/middleware';
+import { Transport } from '../common/transport';
+import { isFirstAdvice } from '../common/warnings';
+import { Attempt } from '../handler/attempt';
+import { describe, outcomeOfError } from '../handler/outcome';
+import type { Registry } from '../handler/registry';
+import { isInspectable } from './debugging';
+import { Lifelines } from './lifeline';
+import { LocalRunner } from './local';
+import type { ResolvedOptions } from './options';
+import { Pool } from './pool';
+import type { Host, Runner } from './runner';
+import { NO_SERIAL, type PollerOptions, Shared } from './threads';
+import type { StopRequest, ToMain, ToPoller } from './threads';
+import { loadTracking } from './tracking';
+
+/** After starting handlers for this long, the worker lets the event loop process other events. */
+const TIME_SLICE_MS = 10;
+/** A group of saves is passed to the poller at this size, so that the cluster commits it while other handlers run. */
+const SAVES_MAX = 128;
+const RESOLVED = Promise.resolve();
+
+/** The settings that all sessions of a worker share. */
+interface Common extends Pick<PollerOptions, 'isEmbedded' | 'hasSiblings'> {
+  hooks: ProcessHooks;
+  /** This is called when `isIdle` has changed. */
+  onIdle: () => void;
+}
+
+/** @internal */
+export class Session {
+  /** This promise is fulfilled with the worker's id, or with undefined if the session stops before it registers. */
+  readonly registered: Promise<string | undefined>;
+  /** This promise is fulfilled when the poller has ended, with the error that stopped it, if any. */
+  readonly exited: Promise<Error | undefined>;
+  /** This promise is settled like `Worker.done` when the hooks have run too. */
+  readonly done: Promise<void>;
+  /** This is true if the session has had no job for `exitWhenIdleMs`. */
+  isIdle = false;
+
+  readonly #registry: Registry;
+  /** The names of the tasks, by the plain names that the session also serves. */
+  readonly #aliases = new Map<string, string>();
+  readonly #drainTimeoutMs: number;
+  readonly #onLog: (message: string) => unknown;
+  readonly #decode: (text: string) => unknown;
+  readonly #shared = new Shared();
+  readonly #thread: Thread;
+  readonly #transport: Transport;
+  readonly #runner: Runner;
+  readonly #link: Host;
+  /** The assignments that have not started. `serial` belongs to `assignments[next]`. */
+  readonly #deliveries: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
+  #lifelines: Lifelines | undefined;
+  #failure: Error | undefined;
+  #isStopping = false;
+  /** This is true during an operator's drain. */
+  #isDrained = false;
+  /** The poller receives these saves when the current promise callbacks have run, or before any other message. */
+  readonly #saves: SaveEvent[] = [];
+  #starting = false;
+  #notification: NodeJS.Immediate | undefined;
+
+  constructor({ settings, decode }: Client, registry: Registry, options: ResolvedOptions, { hooks, onIdle, ...common }: Common) {
+    const { concurrency, prefetch, prefetchMs, name, pool, capturesLogs, drainTimeoutMs, queues, labels } = options;
+    const names = [...registry.tasks.keys()];
+    if (options.plainNames) for (const task of names) this.#aliases.set(task.slice(registry.schemas.prefix.length), task);
+    for (const task of names) this.#aliases.delete(task);
+    this.#registry = registry;
+    const token = tokenSource(options) ?? settings.token;
+    this.#transport = new Transport({ ...settings, token }); // It throws if a file is unreadable.
+    this.#drainTimeoutMs = drainTimeoutMs;
+    this.#decode = decode;
+    this.#onLog = options.log ?? warn;
+    const { port1: stops, port2 } = new MessageChannel();
+    const served = [...names, ...this.#aliases.keys()];
+    const definitionOf = (name: string) => registry.tasks.get(this.#aliases.get(name) ?? name);
+    const workerData: PollerOptions = {
+      settings: { ...settings, token },
+      identity: { tasks: served, queues, name, labels, version: `typescript ${SDK_VERSION}` },
+      extraQueues: options.extraQueues,
+      finalTimeouts: served.filter((task) => !definitionOf(task)?.retriesTimeouts),
+      successTasks: served.filter((task) => definitionOf(task)?.successHooks.length),
+      concurrency,
+      prefetch,
+      prefetchMs,
+      idleMs: options.exitWhenIdleMs ?? Infinity,
+      ...common,
+      isIsolated: pool !== undefined,
+      isInspectable: isInspectable(),
+      memory: this.#shared.memory,
+      stops: port2,
+    };
+    // The thread must not inherit options that load the application's modules, such as --import.
+    this.#thread = new Thread(POLLER_SOURCE, { eval: true, workerData, transferList: [port2], execArgv: [] });
+    const stop = ({ serial, cause }: StopRequest): void => {
+      this.#runner.stop(serial, cause);
+    };
+    stops.on('message', stop);
+    const host = this.#host(capturesLogs, () => {
+      for (let next; (next = receiveMessageOnPort(stops)); ) stop(next.message as StopRequest);
+    });
+    this.#link = host;
+    this.#runner = createRunner(registry, host, options, hooks);
+
+    let onReady: (workerId: string | undefined) => void;
+    this.registered = new Promise((resolve) => (onReady = resolve));
+    this.exited = new Promise<Error | undefined>((resolve) => {
+      let failure: Error | undefined = new Error('the poller thread of the worker exited unexpectedly');
+      this.#thread.on('message', (message: ToMain) => {
+        if (message.type === 'idle') {
+          this.isIdle = message.isIdle;
+          onIdle();
+        } else if (message.type === 'ready') onReady(message.workerId);
+        else if (message.type === 'log') this.log(message.message);
+        else if (message.type !== 'exit') this.#receive(message);
+        else failure = message.error && new ChronosError(...message.error);
+      });
+      this.#thread.on('error', (error) => (failure = error));
+      this.#thread.on('exit', () => {
+        resolve(this.#failure ?? failure);
+      });
+    });
+    this.done = this.exited.then(async (failure) => {
+      stops.close();
+      this.#lifelines?.stop(false);
+      onReady(undefined);
+      this.#deliveries.length = 0;
+      if (failure && common.isEmbedded) this.log(`the worker has stopped and takes no more jobs: ${failure.message}`);
+      await this.#runner.close();
+      await runExitHooks(registry.flushes, host.log.bind(host));
+      if (failure) throw failure;
+    });
+  }
+
+  /** Starts to stop the session, like `Worker.stop`. */
+  drain(timeoutMs = this.#drainTimeoutMs): void {
+    this.#post({ type: 'drain', timeoutMs });
+    this.#isStopping = true;
+    this.#runner.announceDrain?.();
+  }
+
+  /** Stops the session without releasing any job. */
+  retire(): void {
+    this.#post({ type: 'retire' });
+  }
+
+  #host(capturesLogs: boolean, readStops: () => void): Host {
+    return {
+      isIsolated: false,
+      capturesLogs,
+      readStops,
+      isDraining: () => this.#isStopping || this.#isDrained,
+      isShuttingDown: () => this.#isStopping,
+      outlastsReturn: () => !this.#isStopping,
+      runsAtMostOnce: () => this.#runner.runsAtMostOnce === true,
+      post: this.#post.bind(this),
+      log: this.log.bind(this),
+      advise: (message) => {
+        if (isFirstAdvice(message)) this.log(message);
+      },
+      finish: this.#finish.bind(this),
+      setCapacity: (capacity) => {
+        this.#post({ type: 'capacity', capacity });
+        this.#wake();
+      },
+      fail: (error) => {
+        this.#failure ??= error instanceof Error ? error : new Error(describe(error));
+        this.#post({ type: 'drain', timeoutMs: 0 });
+      },
+    };
+  }
+
+  #post(message: ToPoller | SaveEvent): void {
+    if (message.type !== 'save') {
+      this.#postSaves();
+      this.#thread.postMessage(message);
+      return;
+    }
+    const count = this.#saves.push(message);
+    if (count === 1) process.nextTick(this.#postSaves);
+    else if (count >= SAVES_MAX) this.#postSaves();
+  }
+
+  readonly #postSaves = (): void => {
+    if (this.#saves.length > 0) this.#thread.postMessage({ type: 'saves', saves: this.#saves.splice(0) } satisfies ToPoller);
+  };
+
+  /** Logs outside of any attempt, so that the message does not become a job's output. It never throws. */
+  log(message: string): void {
+    current
+      .run(undefined, async () => await this.#onLog(message))
+      .catch((error: unknown) => {
+        current.run(undefined, warn, `${message} (the log function failed: ${describe(error)})`);
+      });
+  }
+
+  #receive(message: ToMain): void {
+    if (message.type === 'assign') {
+      const { assignments } = this.#decode(message.response) as { assignments: Assignment[] };
+      for (const assignment of assignments) this.#complete(assignment);
+      if (!message.canSave) for (const assignment of assignments) assignment.cannot_save = true;
+      if (message.timesStages) for (const assignment of assignments) assignment.times_stages = true;
+      this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
+    } else if (message.type === 'saved') {
+      for (const reply of message.replies) this.#runner.receiveSaveReply(reply);
+    } else if (message.type === 'abandon') {
+      this.#post({ type: 'abandoning' });
+      this.#runner.abandon(message.serial, message.cause);
+      this.#post({ type: 'abandoned', serial: message.serial });
+    } else if (message.type === 'timeout') {
+      const attempt = new Attempt(NO_SERIAL, this.#parse(message.assignment), this.#link);
+      attempt.stop('timeout');
+      void attempt.reportFailure(this.#registry, attempt.signal.reason, outcomeOfError(new Stopped('timeout')));
+    } else if (message.type === 'stored') {
+      this.#runner.reportSuccess(this.#parse(message.assignment), message.result);
+    } else if (message.type === 'drained') {
+      this.#isDrained = message.isDrained;
+      this.#runner.announceDrain?.();
+    } else if (message.type === 'cursor') {
+      this.#lifelines = new Lifelines(this.#transport, message.cursor, this.#post.bind(this, { type: 'lifeline' }));
+    } else if (message.type === 'left') {
+      this.#lifelines?.stop(true);
+    } else {
+      this.#post({ type: 'pong' });
+    }
+    this.#wake();
+  }
+
+  #parse(text: string): Assignment {
+    const assignment = this.#decode(text) as Assignment;
+    this.#complete(assignment);
+    return assignment;
+  }
+
+  /** Adds the facts that only the worker knows to an assignment that has just arrived. */
+  #complete(assignment: Assignment): void {
+    const fullName = this.#aliases.get(assignment.task);
+    if (fullName) [assignment.omitted_prefix, assignment.task] = [fullName.slice(0, -assignment.task.length), fullName];
+    if (assignment.ends_in_ms) assignment.ends_at_ms = Date.now() + assignment.ends_in_ms;
+    const task = this.#registry.tasks.get(assignment.task);
+    task?.checkPolicy(assignment);
+    if (assignment.retry_delay_ms) return;
+    // A node of release 0.5.0 or older does not send the job's policy, so that of the task is assumed.
+    const retries = task?.retries ?? 0;
+    assignment.retry_delay_ms = (assignment.failures ?? 0) < retries ? 1 : -1;
+  }
+
+  #wake(): void {
+    if (!this.#starting && this.#deliveries.length > 0) void this.#startHandlers();
+  }
+
+  async #startHandlers(): Promise<void> {
+    this.#starting = true;
+    let sliceEnd = performance.now() + TIME_SLICE_MS;
+    for (let delivery; this.#runner.isFree && (delivery = this.#deliveries[0]); ) {
+      const serial = delivery.serial++;
+      const assignment = delivery.assignments[delivery.next++];
+      if (delivery.next >= delivery.assignments.length) this.#deliveries.shift();
+      // After a suspension of the process, this thread can run before the poller has released the waiting jobs.
+      if (!assignment || process.uptime() > delivery.expiresAtS || !this.#shared.claim(serial)) continue;
+      const attempt = this.#runner.start(serial, assignment);
+      // If the handler returns without waiting, its result is recorded before the next one can block the thread.
+      if (attempt && !attempt.ended) await RESOLVED;
+      if (attempt && !attempt.ended) await afterMicrotasks();
+      if (performance.now() > sliceEnd) {
+        await nextIteration();
+        sliceEnd = performance.now() + TIME_SLICE_MS;
+      }
+    }
+    this.#starting = false;
+  }
+
+  #finish(serial: number, outcome: Outcome<string>, inOrder: boolean): void {
+    if (inOrder || outcome.outcome !== 'completed' || !this.#shared.writeResult(serial, outcome.result)) {
+      this.#post({ type: 'outcome', serial, outcome });
+    }
+    // While more handlers are running or about to run, their reports can share a request.
+    if (this.#deliveries.length > 0 || !this.#runner.isIdle) this.#notification ??= setImmediate(this.#notify);
+    else this.#notify();
+    this.#wake();
+  }
+
+  readonly #notify = (): void => {
+    clearImmediate(this.#notification);
+    this.#notification = undefined;
+    this.#post({ type: 'results' });
+  };
+}
+
+function createRunner(registry: Registry, host: Host, { pool, concurrency, killLeftovers }: ResolvedOptions, hooks: ProcessHooks): Runner {
+  if (!registry.rules.trackLeftovers) return pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, hooks);
+  const { TrackingPool, TrackingRunner } = loadTracking();
+  return pool ? new TrackingPool(registry, host, pool) : new TrackingRunner(registry, host, concurrency, hooks, killLeftovers);
+}
+
+/** If it is called from a promise callback, it waits until all such callbacks, including new ones, have run. */
+function afterMicrotasks(): Promise<void> {
+  return new Promise((resolve) => {
+    process.nextTick(resolve);
+  });
+}
+
+function warn(message: string): void {
+  console.error(`chronos: ${message}`);
+}
