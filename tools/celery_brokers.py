@@ -74,7 +74,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=int, default=peers.ROUNDS, help="the number of rounds")
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
-    parser.add_argument("--query", default="edition=2", help="the options in the broker URL of Chronos")
+    parser.add_argument("--query", default="", help="the options in the broker URL of Chronos")
     sync_delay.add_option(parser)
     parser.add_argument("--dir", default=".", help="keep the servers' data below this directory")
     parser.add_argument("--json", metavar="FILE", help="also write the results to this file")

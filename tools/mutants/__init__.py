@@ -16,7 +16,7 @@ PARTS = (
     "isolation", "tasks", "cron", "secrets", "circuits", "workflows", "founding", "whole_runs", "sustained", "hosts",
     "batches", "revisions", "calendars", "notifications", "lost_log",
     "python_sdk", "typescript_sdk", "verdict", "host_permit", "prune", "pauses", "checkpoints",
-    "approvals", "lasting", "expiry",
+    "approvals", "lasting", "expiry", "celery_transport",
 )
 
 ANY_RULE: set[str] = importlib.import_module("mutants.any_rule").ANY_RULE

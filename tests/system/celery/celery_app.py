@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import time
+import unittest.mock
 
 from celery import Celery, Task, signals
 from celery.worker.control import control_command
@@ -29,6 +30,8 @@ if CONTROL_EXCHANGE := os.environ.get("APP_CONTROL_EXCHANGE"):
 if os.environ.get("APP_SUBSCRIBES"):
     app.conf.task_queues = [Queue("plain"), Queue("own", Exchange("own"), "own"),
                             Queue("audit", Exchange("orders", "topic"), "order.#")]
+if os.environ.get("APP_BINDS_REGIONS"):
+    app.conf.task_queues = [Queue("regions", Exchange("regions", "topic"), "eu.*")]
 if os.environ.get("APP_COUNTS_CHORDS"):  # As with Redis, the member sends the body. A chord can have only one member.
     backend = type(app.backend)
     backend.implements_incr, backend.client = True, property(lambda self: self)
@@ -293,6 +296,23 @@ def delay_checks(instance, **_):
         return original(method, *args, **request)
 
     broker.call = call
+
+
+def reporting_level(application, level):
+    """Returns a patch that alters the feature level in the cluster's status."""
+    broker = application.connection_for_read().transport.broker
+
+    def call(method, *args, original=broker.call, **request):
+        response = original(method, *args, **request)
+        return {**response, "feature_level": level} if method == "GetClusterStatus" else response
+
+    return unittest.mock.patch.object(broker, "call", call)
+
+
+@signals.celeryd_after_setup.connect
+def alter_level(instance, **_):
+    if level := os.environ.get("APP_FEATURE_LEVEL"):
+        reporting_level(instance.app, int(level)).start()
 
 
 @control_command()

@@ -23,7 +23,7 @@ sdk = importlib.import_module("chronos_tasks")
 class World:
     """A cluster and the application. `options` are those of the broker's URL."""
 
-    def __init__(self, cluster, options=f"timeout={SECONDS}", scheme="http"):
+    def __init__(self, cluster, options=PATIENT, scheme="http"):
         self.cluster, self.options, self.scheme = cluster, options, scheme
         self.directory = pathlib.Path(cluster.directory)
         (self.directory / "results").mkdir()

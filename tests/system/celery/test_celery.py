@@ -5,11 +5,15 @@ Method: this process sends the tasks of celery_app.py to stock workers. No case 
 that do are in test_celery_faults.py.
 """
 import datetime
+import http.server
+import json
 import os
 import random
 import shlex
 import signal
+import socket
 import subprocess
+import threading
 import time
 import unittest.mock
 
@@ -466,17 +470,57 @@ def test_token(c, w):
     c.equal("the tokens suffice for commands during a pause", list(inspect.ping()), ["allowed@test"])
 
 
-def test_unusable_cluster(c):
-    cluster = Cluster(1, workers=False, flags=["--cluster.hold_level", "6"])
-    w = World(cluster)
-    error = raised(lambda: w.tasks.add.delay(1, 1))
-    c.check("below feature level 7, a send raises with the remedy",
-            isinstance(error, ImproperlyConfigured) and "chronos cluster finalize" in str(error), error)
-    argv, env = w.command("worker", "-P", "solo")
+def test_old_cluster(c, w):
+    """The node's status is altered, because no cluster of this release works below feature level 9."""
+    url = f"{w.url()}&keep=7"  # No other case has checked the cluster with this URL.
+    app = celery.Celery(broker=url, set_as_current=False)
+    with w.tasks.reporting_level(app, 8):
+        error = raised(lambda: app.send_task("add", queue="old"))
+    c.require("below feature level 9, a send raises with the remedy",
+              isinstance(error, ImproperlyConfigured) and "chronos cluster finalize" in str(error), error)
+    argv, env = w.command("worker", "-P", "solo", APP_BROKER=url, APP_FEATURE_LEVEL="8")
     code, out, err = processes.run(argv, SECONDS, env=env)
-    c.check("and a worker does not start", code in EXIT_CODES and "needs feature level 7" in out + err, out + err)
-    cluster.must("cluster", "finalize")
-    c.equal("the same sender works after the upgrade", w.jobs(w.tasks.add.delay(1, 1))[0].state, "pending")
+    c.check("and a worker does not start",
+            code in EXIT_CODES and "needs feature level 9, but the cluster has 8" in out + err, out + err)
+    with w.tasks.reporting_level(app, 9):
+        c.equal("the same sender works after the upgrade", w.jobs(app.send_task("add", queue="old"))[0].state,
+                "pending")
+
+
+class WaitingNode(http.server.BaseHTTPRequestHandler):
+    """Responds like a node whose cluster cannot raise its feature level yet."""
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        body = json.dumps({"code": "UNAVAILABLE", "detail": "the cluster waits for node 3"}).encode()
+        self.send_response(503)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+def test_waiting_cluster(c, w):
+    """The missing member accepts connections, but never responds."""
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), WaitingNode) as node, \
+            socket.create_server(("127.0.0.1", 0)) as missing:
+        threading.Thread(target=node.serve_forever, daemon=True).start()
+        addresses = f"127.0.0.1:{node.server_port},127.0.0.1:{missing.getsockname()[1]}"
+        url = w.url(addresses=addresses).replace(w.options, "timeout=3")
+        worker = w.start("waiting", "-P", "solo", APP_BROKER=url)
+        error = raised(lambda: celery.Celery(broker=url, set_as_current=False).send_task("add"))
+        c.check("a send raises the node's message",
+                isinstance(error, OperationalError) and "waits for node 3" in str(error), error)
+        c.check("a worker logs it, and keeps trying", checks.poll_for(
+            lambda: w.log("waiting").count("waits for node 3") > 1, SECONDS, 0.2) and worker.poll() is None)
+        worker.kill()
+        node.shutdown()
+
+
+def test_unreachable_cluster(c):
+    w = World(cluster := Cluster(1, workers=False))
     app = celery.Celery(broker=w.url().replace(w.options, "timeout=1"), set_as_current=False)
     checks.wait_for(lambda: not raised(lambda: app.send_task("add")), SECONDS)
     cluster.nodes[0].kill()
@@ -485,9 +529,8 @@ def test_unusable_cluster(c):
 
 
 def test_killed_worker(c):
-    # The lifeline moves the jobs after the lease. A stall of the machine must stay below lost_after.
-    w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s",
-                                               "--worker.lost_after", "60s"]))
+    # The lifeline moves the jobs after the lease, long before lost_after.
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s"]))
     worker = w.start("killed", "-c", "2")
     early, late = w.tasks.early.delay("early"), w.tasks.late.delay("late")
     pids = w.await_start("early"), w.await_start("late")
@@ -521,6 +564,6 @@ if __name__ == "__main__":
                             test_cluster_pause, test_revoke_race, test_consumer_restart, test_new_worker,
                             test_mingle_errors, test_mingle_timeout, test_warm_shutdown, test_shutdown_without_backend,
                             test_custom_strategy, test_retry_without_binding, test_closed_channel,
-                            test_unsupported_settings, test_token),
-               test_killed_greenlet, test_embedded_workers, test_unusable_cluster, test_killed_worker,
+                            test_unsupported_settings, test_old_cluster, test_waiting_cluster, test_token),
+               test_killed_greenlet, test_embedded_workers, test_unreachable_cluster, test_killed_worker,
                on_failure=world.print_logs)

@@ -15,8 +15,8 @@ import celery
 from celery.exceptions import ImproperlyConfigured
 
 from tests.system.lib import checks, processes
-from tests.system.lib.cluster import FEATURE_LEVEL, Cluster
-from tests.system.celery.celery_world import PATIENT, PYTHON, SECONDS, World, raised, stop, value
+from tests.system.lib.cluster import Cluster
+from tests.system.celery.celery_world import PYTHON, SECONDS, World, raised, stop, value
 
 MIB = 1 << 20
 transport = importlib.import_module("chronos_tasks.celery")
@@ -181,8 +181,7 @@ def test_rejected_batch(c, w):
 
 
 def test_restart(c):
-    w = World(Cluster(1, workers=False), f"edition=2&{PATIENT}")
-    checks.wait_for(lambda: w.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.1)
+    w = World(Cluster(1, workers=False))
     monitor, node, events = Monitor(w.url()), w.cluster.nodes[0], transport._events
     is_held, may_read = threading.Event(), threading.Event()
 
@@ -216,16 +215,8 @@ def error_of_monitor(url):
     return isinstance(error, ImproperlyConfigured) and str(error)
 
 
-def test_unavailable(c):
-    w = World(Cluster(1, workers=False, flags=["--cluster.hold_level", "7"]), f"edition=2&{PATIENT}")
-    worker = w.start("held", "-P", "solo", "-E")
-    c.equal("a held cluster runs tasks and their retries", value(w.tasks.flaky.delay()), 2)
-    stop(worker)
-    c.equal("and the worker says once why it has no events", w.log("held").count("they need release 0.8.0"), 1)
-    c.check("and why keep does not apply", "the option keep needs feature level 8" in w.log("held"))
-    c.check("a monitor gets the remedy", "chronos cluster finalize" in error_of_monitor(w.url()))
-    w.cluster.must("cluster", "finalize")
-    checks.wait_for(lambda: w.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.1)
+def test_tokens(c):
+    w = World(Cluster(1, workers=False))
     w.cluster.token = next(word for word in w.cluster.must("auth", "enable").split() if word.startswith("chr_"))
 
     def url(name, *flags):
@@ -250,9 +241,7 @@ def test_unavailable(c):
 
 
 if __name__ == "__main__":
-    world = World(Cluster(3, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
-                  f"edition=2&{PATIENT}")
-    checks.wait_for(lambda: world.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.1)
+    world = World(Cluster(3, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
     checks.run(*checks.bind(world, test_broadcasts, test_monitor, test_large_events, test_rejected_batch,
                             test_failover),
-               test_restart, test_unavailable, on_failure=world.print_logs)
+               test_restart, test_tokens, on_failure=world.print_logs)

@@ -19,8 +19,8 @@ import unittest.mock
 import kombu
 
 from tests.system.lib import checks, processes
-from tests.system.lib.cluster import FEATURE_LEVEL, Cluster
-from tests.system.celery.celery_world import SECONDS, World, raised, stop, value
+from tests.system.lib.cluster import Cluster
+from tests.system.celery.celery_world import PATIENT, SECONDS, World, raised, stop, value
 
 LOST_AFTER = 12
 THAW_SECONDS = 2  # A worker that was frozen has this long to stop the tasks that it has lost.
@@ -52,8 +52,8 @@ def new_world():
     os.environ["CHRONOS_TLS_CA"] = f"{secrets}/ca.crt"
     for node in cluster.nodes:
         start_node(node)
-    w = World(cluster, scheme="https")
-    checks.wait_for(lambda: w.call("GetClusterStatus")["feature_level"] == FEATURE_LEVEL, SECONDS, 0.2)
+    w = World(cluster, f"{PATIENT}&lost_after=cluster&kill_worker=true", "https")
+    checks.wait_for(lambda: not w.call("GetClusterStatus")["feature_level_pending"], SECONDS, 0.2)
     w.env["APP_BROKER"] = w.url(cluster.must("token", "create", "celery", "--role", "submitter", "--kind", "task",
                                              "--allow", "work").strip())
     return w

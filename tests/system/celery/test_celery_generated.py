@@ -5,7 +5,7 @@ Each sequence runs twice, on a new node and on a new Redis server, with real wor
 result backend and the client write a ledger, and celery_generated/oracle.py compares the two. After each operation, a
 run waits until its workers have nothing left to do. At the end, all remaining tasks run. The operations are:
 
-    app edition=N prefetch=N tasks=N queues=N       the settings, and the numbers of additional tasks and queues
+    app topics=T prefetch=N tasks=N queues=N        T is amqp, kombu or unset; the last two add tasks and queues
     worker NAME POOL SIZE QUEUES [quiet] [events] [autoscale]    QUEUES is "all", or letters for -Q
     stop NAME warm|interrupt|command|cold|kill      SIGTERM, SIGINT, the command shutdown, SIGQUIT or SIGKILL
     send ID KIND ACK ROUTE                          see KINDS, ACKS and ROUTES in celery_generated/plan.py
@@ -21,9 +21,6 @@ run waits until its workers have nothing left to do. At the end, all remaining t
     subscriber ID, broadcast ID                     a worker binds its own queue to the topic or a fanout exchange
     backlogs ID POOL                                another worker starts with a long and a short backlog
     outage down|frozen short|long [finish] [send]   during it, the running tasks finish, or the client sends a task
-
-The seed chooses the edition, unless EDITION sets it. RELEASE names the checkout of a release, whose SDK is then tested
-with the same rules, but without the edition in its URL.
 """
 import collections
 import compileall
@@ -45,9 +42,7 @@ if not (shutil.which("redis-check-rdb") and all(map(importlib.util.find_spec, ("
 from tests.system.sdk import fork_server  # noqa: E402
 from tests.system.celery.celery_generated import brokers, oracle, plan, run  # noqa: E402
 
-RELEASE = os.environ.get("RELEASE")
-EDITION = int(os.environ.get("EDITION", 0))
-SEEDS = (1, 2, 4, 7, 9, 11, 19, 20, 25)  # Together they have both editions, all pools, add-ons and competing backlogs.
+SEEDS = (1, 2, 4, 7, 9, 11, 20, 25, 32)  # They cover each value of topics, all pools, add-ons and backlogs.
 REFERENCE_RUNS_MAX = 3
 # Each worker and client is a fork of an interpreter that has imported these modules.
 PRELOADED = ("celery.bin.celery", "celery.apps.worker", "celery.app.amqp", "celery.app.builtins", "celery.app.control",
@@ -97,10 +92,10 @@ def execute(sequence):
         steps = plan.Plan(sequence).finish().steps
     except plan.Undefined:
         return generated.Result([], trace=["the order of the remaining tasks is not defined"])
-    edition = steps[-1].after.settings["edition"]
+    topics = steps[-1].after.settings["topics"]
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         on_redis = pool.submit(run_reference, steps)
-        history = run_on(lambda directory, port: brokers.Chronos(directory, port, 1 if RELEASE else edition), steps)
+        history = run_on(lambda directory, port: brokers.Chronos(directory, port, topics), steps)
         reference, stalls = on_redis.result()
     if reference.stall and not has_reconnected(steps, reference):
         number, cause, detail = reference.stall
@@ -108,7 +103,7 @@ def execute(sequence):
     else:
         violations, uses = oracle.judge(steps, reference, history)
     verbs, words = collections.Counter(step.verb for step in steps), collections.Counter(f.word for f in history.facts)
-    counts = {f"in edition {edition}": 1, "steps": len(steps), "facts": len(history.facts), "workers": verbs["worker"],
+    counts = {f"with topics {topics}": 1, "steps": len(steps), "facts": len(history.facts), "workers": verbs["worker"],
               "runs of tasks": words["start"], "replies": words["reply"], "purges": verbs["purge"],
               "outages": verbs["outage"], "sends in outages": words["sent in an outage"],
               "repetitions on Redis": len(stalls), "unfinished runs on Redis": int(bool(reference.stall)),
@@ -119,7 +114,7 @@ def execute(sequence):
 if __name__ == "__main__":
     base = pathlib.Path(temporary_directory())
     # A compiled copy saves CPU time in each process, and leaves no bytecode in the checkout.
-    sdk = pathlib.Path(RELEASE or ROOT) / "sdk/python/chronos_tasks"
+    sdk = ROOT / "sdk/python/chronos_tasks"
     compileall.compile_dir(shutil.copytree(sdk, base / "chronos_tasks"), quiet=1)
     environment = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{base}:{os.environ['PYTHONPATH']}", "C_FORCE_ROOT": "1",
                    "PYTHONDONTWRITEBYTECODE": "1", "PYTHONWARNINGS": "ignore",
@@ -128,4 +123,4 @@ if __name__ == "__main__":
         forks = {pool: stack.enter_context(contextlib.closing(fork_server.ForkServer(
             processes.start, first + PRELOADED, environment)))
             for pool, first in ((None, ()), ("gevent", ("tests.system.celery.celery_generated.green",)))}
-        generated.main(lambda rng: plan.generate(rng, EDITION), execute, SEEDS, parallel=len(SEEDS))
+        generated.main(plan.generate, execute, SEEDS, parallel=len(SEEDS))

@@ -43,7 +43,7 @@ class Brokers:
         self.server = Redis(self.directory, free_base_port(1))
         self.redis, self.chronos = (
             celery.Celery(broker=url, backend=f"{self.server.url}/1", set_as_current=False)
-            for url in (self.server.url, f"{PREFIX}http://{self.cluster.addresses}?edition=2&{PATIENT}"))
+            for url in (self.server.url, f"{PREFIX}http://{self.cluster.addresses}?{PATIENT}"))
         self.client = sdk.Client(f"http://{self.cluster.addresses}", timeout=SECONDS)
         self.broker = self.chronos.connection_for_write().transport.broker
         (programs := self.directory / "bin").mkdir()

@@ -1,14 +1,17 @@
 #!/usr/bin/env tools/python
-"""Goal: the Celery transport has the options and editions of the manual, and matches Redis where users expect it to.
+"""Goal: the Celery transport has the options of the manual, and matches Redis where users expect it to.
 
-Method: this process sends the tasks of celery_app.py to stock workers, with edition 2 unless a case says otherwise.
+Method: this process sends the tasks of celery_app.py to stock workers.
 """
+import collections
 import importlib
+import itertools
 import os
 import re
 import signal
 import socket
 import ssl
+import subprocess
 import time
 import unittest.mock
 
@@ -18,11 +21,12 @@ from celery.concurrency import prefork
 from celery.exceptions import ImproperlyConfigured
 from kombu.exceptions import OperationalError
 
-from tests.system.lib import checks, manual
+from tests.system.lib import checks, manual, processes
 from tests.system.lib.cluster import Cluster
 from tests.system.celery.celery_world import PATIENT, PREFIX, SECONDS, World, raised, sdk, stop, value
 
 transport = importlib.import_module("chronos_tasks.celery")
+KEEP_SECONDS = itertools.count(3600)
 
 
 def app_with(w, options, **settings):
@@ -31,31 +35,48 @@ def app_with(w, options, **settings):
     return app
 
 
-def test_editions(c, w):
-    rows = re.findall(r"^\| `(.+?)` \| `(.+?)` \| `(.+?)` \|", manual.section("docs/reference/editions.md", "Celery"),
-                      re.M)
-    first, second = transport._options.EDITIONS.values()
-    c.equal("the manual has exactly the table of the transport", rows,
-            [(name, first[name], second[name]) for name in {**first, **second}])
-    c.check("each row is a difference", all(old != new for _, old, new in rows))
+def test_url(c, w):
+    table = manual.section("docs/reference/celery.md", "The broker URL")
+    rows = re.findall(r"^\| `(\w+)` \| (?:`(.+?)`|None) \|", table, re.M)
+    c.equal("the manual has exactly the defaults of the transport", dict(rows), transport._options.DEFAULTS)
 
-    def lost_after_ms(options):
-        result = app_with(w, f"timeout={SECONDS}&send_timeout=none&{options}").send_task("add", queue="unserved")
-        return w.jobs(result)[0].raw["spec"]["lost_after_ms"]
+    def spec(options):
+        found = w.jobs(app_with(w, f"{PATIENT}&{options}").send_task("add", queue="unserved"))[0].raw["spec"]
+        return found["lost_after_ms"], found["keep_ms"]
 
-    c.equal("edition 1 is the default, and an option overrides the edition",
-            list(map(lost_after_ms, ["", "edition=2", "edition=2&lost_after=7", "lost_after=cluster&edition=2"])),
-            [0, 3600_000, 7000, 0])
-    for option, remedy in ("edition=3", "upgrade the package"), ("kill_worker=1", "kill_worker=true|false"):
+    c.equal("a job has the defaults, unless an option overrides them",
+            list(map(spec, ["", "lost_after=7", "lost_after=cluster&keep=cluster"])),
+            [(3600_000, 86400_000), (7000, 86400_000), (0, 0)])
+    c.equal("the options with only one value change nothing",
+            spec("edition=2&confirm_receipt=true&wait_in_task=true"), spec(""))
+    for option, remedy in {"edition=1": "remove it", "edition=3": "remove it", "confirm_receipt=false": "remove it",
+                           "wait_in_task=false": "remove it", "kill_worker=1": "kill_worker=true|false",
+                           "topics=": "topics=kombu|amqp"}.items():
         error = raised(lambda: app_with(w, option).send_task("add"))
-        c.check(f"{option} is rejected", isinstance(error, ImproperlyConfigured) and remedy in str(error), error)
+        c.check(f"{option} is rejected",
+                isinstance(error, ImproperlyConfigured) and option in str(error) and remedy in str(error), error)
+    advised = str(raised(lambda: app_with(w, "edition=1").send_task("add"))).split()[-1]
+    c.equal("the options that its error advises instead of edition=1 work", spec(advised), (0, 0))
+
+
+def test_overlap_warning(c, w):
+    def warns(name, pool, options):
+        worker = w.start(name, "-P", pool, "-c", "1", "-Q", name, "--without-mingle", APP_BROKER=w.url() + options)
+        value(w.tasks.add.apply_async((1, 1), queue=name))
+        stop(worker)
+        return "can overlap its retry" in w.log(name)
+
+    c.check("a pool that cannot stop a task with acks_late warns", warns("undecided", "threads", ""))
+    c.equal("unless the URL has chosen, or the pool is prefork",
+            [warns("accepted", "threads", "&kill_worker=false"), warns("declared", "threads", "&edition=2"),
+             warns("forking", "prefork", "")], [False] * 3)
 
 
 def test_keep(c, w):
-    kept, removed = (app_with(w, f"{PATIENT}&{options}") for options in ("edition=1", "edition=2&keep=1"))
+    kept, removed = (app_with(w, f"{PATIENT}&keep={keep}") for keep in ("cluster", 1))
     results = [kept.send_task("add", (1, 1)), removed.send_task("fail", (1,)), w.tasks.add.delay(1, 1),
                removed.send_task("add", (1, 1))]
-    c.equal("edition 2 keeps a job for a day", [w.jobs(r)[0].raw["spec"]["keep_ms"] for r in results],
+    c.equal("by default, a job is kept for a day", [w.jobs(r)[0].raw["spec"]["keep_ms"] for r in results],
             [0, 1000, 86400_000, 1000])
     worker = w.start("keep", "-P", "solo")
     checks.wait_for(lambda: not w.jobs(results[-1]), SECONDS, 0.2)
@@ -67,24 +88,23 @@ def test_keep(c, w):
 
 
 def test_purge(c, w):
-    for edition in 1, 2:
-        queue = f"shared{edition}"
-        app = app_with(w, f"{PATIENT}&edition={edition}", task_default_queue=queue)
-        due = [app.send_task("add"), app.send_task("add", countdown=-5)]
-        future = app.send_task("add", countdown=86400)
-        spec = w.jobs(due[0])[0].raw["spec"]
-        old = w.call("SubmitJob", spec={"task": spec["task"], "queue": queue, "labels": {"celery.id": "old"}})["job_id"]
-        others = [w.call("SubmitJob", spec={"queue": queue, **payload})["job_id"]
-                  for payload in ({"shell": "true"}, {"task": {"name": "add", "input": {"queue": queue}}})]
-        with app.connection_for_write() as connection:
-            declare = connection.default_channel.queue_declare
-            c.equal(f"in edition {edition}, the size counts Celery's due messages, also those of release 0.7.0",
-                    [declare(queue, passive=True).message_count, declare(queue).message_count, tuple(declare(queue))],
-                    [3, 3, (queue, 3, 0)])
-        c.equal("a purge removes them", (app.control.purge(), [w.jobs(result)[0].state for result in due],
-                                         w.client.job(old).info().state), (3, ["cancelled"] * 2, "cancelled"))
-        c.equal("and spares a future ETA, a command and a task of another SDK",
-                [w.jobs(future)[0].state, *(w.client.job(job).info().state for job in others)], ["pending"] * 3)
+    queue = "mixed"
+    app = app_with(w, PATIENT, task_default_queue=queue)
+    due = [app.send_task("add"), app.send_task("add", countdown=-5)]
+    future = app.send_task("add", countdown=86400)
+    spec = w.jobs(due[0])[0].raw["spec"]
+    old = w.call("SubmitJob", spec={"task": spec["task"], "queue": queue, "labels": {"celery.id": "old"}})["job_id"]
+    others = [w.call("SubmitJob", spec={"queue": queue, **payload})["job_id"]
+              for payload in ({"shell": "true"}, {"task": {"name": "add", "input": {"queue": queue}}})]
+    with app.connection_for_write() as connection:
+        declare = connection.default_channel.queue_declare
+        c.equal("the size counts Celery's due messages, also those that release 0.7.0 has stored",
+                [declare(queue, passive=True).message_count, declare(queue).message_count, tuple(declare(queue))],
+                [3, 3, (queue, 3, 0)])
+    c.equal("a purge removes them", (app.control.purge(), [w.jobs(result)[0].state for result in due],
+                                     w.client.job(old).info().state), (3, ["cancelled"] * 2, "cancelled"))
+    c.equal("and spares a future ETA, a command and a task of another SDK",
+            [w.jobs(future)[0].state, *(w.client.job(job).info().state for job in others)], ["pending"] * 3)
     w.cluster.must("queue", "set", queue, "--max-pending", "1")
     with unittest.mock.patch("chronos_tasks.celery._worker.sending_app", lambda: app):
         deferred = app.send_task("add"), app.send_task("add", countdown=86400)
@@ -110,19 +130,54 @@ def test_long_backlog(c, w):
     c.check("without reading them all", read < 152, read)
 
 
+def route(w, options, key, *bindings):
+    """Sends a task to a topic exchange with these pairs of a queue and a pattern. Returns its queues, or the error."""
+    exchange, patterns = kombu.Exchange("topics", "topic"), collections.defaultdict(list)
+    for name, pattern in bindings:
+        patterns[name].append(kombu.binding(exchange, pattern))
+    # Applications with the same URL share their connections and bindings, so each call has its own URL.
+    app = app_with(w, f"{PATIENT}&keep={next(KEEP_SECONDS)}&{options}", task_default_queue=bindings[0][0],
+                   task_queues=[kombu.Queue(name, bindings=bound) for name, bound in patterns.items()])
+    result = app.AsyncResult(celery.uuid())
+    error = raised(lambda: app.send_task("add", exchange=exchange, routing_key=key, task_id=result.id))
+    queues = sorted(job.queue for job in w.jobs(result))
+    return error if error and not queues else queues
+
+
 def test_topics(c, w):
-    exchange = kombu.Exchange("topics", "topic")
-    patterns = {"one": "eu.*", "urgent": "eu.*.urgent", "all": "eu.#", "inner": "#.fr.#"}
-    queues = [kombu.Queue(name, exchange, pattern) for name, pattern in patterns.items()]
+    bindings = ("one", "eu.*"), ("urgent", "eu.*.urgent"), ("all", "eu.#"), ("inner", "#.fr.#")
+    keys = "eu", "eu.fr", "eu.de.urgent", "eu.de"
+    for option in "topics=amqp", "edition=2":
+        c.equal(f"with {option}, * is one word, and # is any number of words",
+                [route(w, option, key, *bindings) for key in (*keys, "fr")],
+                [["all"], ["all", "inner", "one"], ["all", "urgent"], ["all", "one"], ["inner"]])
+    for option in "topics=kombu", "edition=2&topics=kombu":
+        c.equal(f"with {option}, each is one or more words", [route(w, option, key, *bindings) for key in keys[1:]],
+                [["all", "one"], ["all", "one", "urgent"], ["all", "one"]])
 
-    def receivers(options, key):
-        app = app_with(w, f"{PATIENT}&{options}", task_queues=queues, task_default_queue="all")
-        return sorted(job.queue for job in w.jobs(app.send_task("add", queue="all", routing_key=key)))
 
-    c.equal("* is one word, and # is any number of words",
-            [receivers("edition=2", key) for key in ("eu", "eu.fr", "eu.de.urgent", "fr")],
-            [["all"], ["all", "inner", "one"], ["all", "urgent"], ["inner"]])
-    c.equal("edition 1 has Kombu's rules", receivers("edition=1", "eu.de.urgent"), ["all", "one", "urgent"])
+def test_ambiguous_topics(c, w):
+    for pattern, key, reading in (("eu.*", "eu.de.urgent", "kombu"), ("*", "eu.de", "kombu"), ("eu.#", "eu", "amqp"),
+                                  ("#.eu", "eu", "amqp"), ("a.#.z", "a.z", "amqp"), ("eu.*", "eu.", "amqp"),
+                                  ("eu*", "euu", "kombu"), ("*eu", "*eu", "amqp")):
+        error = route(w, "", key, ("every", "#"), ("disputed", pattern))
+        c.check(f"without a choice, {key} is sent to no queue if one has {pattern}",
+                isinstance(error, sdk.ChronosError) and all(part in str(error) for part in (
+                    f"key {key!r}", f"binding {pattern!r} of the queue disputed only with topics={reading}",
+                    "add topics=amqp to broker_url")), error)
+    bindings = ("one", "eu.*"), ("all", "eu.#"), ("exact", "eu.de"), ("other", "us.*"), ("invalid", "*eu")
+    c.equal("a send works if both readings agree", [route(w, "", key, *bindings) for key in ("eu.de", "eu.*", "us.ny")],
+            [["all", "exact", "one"], ["all", "one"], ["other"]])
+    c.equal("also if they reach a queue through different bindings",
+            [route(w, "", key, ("both", "eu.*"), ("both", "eu.#"), ("both", "eu")) for key in ("eu", "eu.de.urgent")],
+            [["both"]] * 2)
+    queue = kombu.Queue("regions", kombu.Exchange("regions", "topic"), "eu.*")
+    result = app_with(w, f"{PATIENT}&topics=kombu").send_task("flaky", queue=queue, routing_key="eu.de.urgent")
+    worker = w.start("regions", "-P", "solo", "--without-mingle", APP_BINDS_REGIONS="1")
+    checks.wait_for(lambda: {"completed", "failed"} & {job.state for job in w.jobs(result)}, SECONDS, 0.1)
+    c.equal("a waiting task that only Kombu's reading has routed can retry in its queue",
+            [job.queue for job in w.jobs(result)], ["regions"] * 3)
+    stop(worker)
 
 
 def test_queue_order(c, w):
@@ -258,37 +313,13 @@ def test_patched_resolver(c, w):
         c.equal("a client works if getaddrinfo() has the arguments of eventlet's", client.demand("empty"), 0)
 
 
-def test_lowered_level(c, w):
-    """The node's responses are altered, as if the cluster had been restored from a backup with level 7."""
-    with w.app.connection_for_write() as connection:
-        broker = connection.transport.broker
-    for code in "INVALID_ARGUMENT", "FAILED_PRECONDITION":
-        session = transport._session.Session(broker, "restored", {}, receive=print, cancel=print, kill=print,
-                                             upkeep=unittest.mock.AsyncMock(), upkeep_interval=SECONDS)
-        rejections = []
-
-        async def exchange(node, path, body, timeout, original=session._exchange, code=code, rejections=rejections):
-            if b"confirms_receipt" in body:
-                rejections.append(code)
-                raise sdk.ApiError(code, "the field is too new")
-            return {**await original(node, path, body, timeout), **({"level": 7} if rejections else {})}
-
-        session._exchange, session.confirms_receipt = exchange, True
-        session.offer(["add"], ["restored"], 1)
-        session.await_registration()
-        c.equal(f"after {code}, a worker polls without confirms_receipt",
-                (rejections, session.worker_id in [x["id"] for x in w.call("GetClusterStatus")["workers"]]),
-                ([code], True))
-        session.leave()
-
-
 def test_outage(c):
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s"]),
-              f"edition=2&{PATIENT}&lost_after=4")
+              f"{PATIENT}&lost_after=4")
     worker, node = w.start("threads", "-P", "threads", "-c", "2"), w.cluster.nodes[0]
     early, late = w.tasks.early.delay("early"), w.tasks.late.delay("late")
     w.await_start("early"), w.await_start("late")
-    hasty = app_with(w, "edition=2")
+    hasty = app_with(w, "")
     checks.wait_for(lambda: not raised(lambda: hasty.send_task("add", queue="unserved")), SECONDS)
     node.freeze()
     started = time.monotonic()
@@ -307,15 +338,41 @@ def test_outage(c):
     stop(worker)
 
 
+def test_sends_of_beat(c):
+    w = World(Cluster(1, workers=False))
+    url, node = w.url().replace(PATIENT, "send_timeout=1"), w.cluster.nodes[0]
+    argv, env = w.command("--quiet", "beat", "--schedule", f"{w.directory}/schedule", "--loglevel", "info", "--logfile",
+                          f"{w.directory}/beat.log", APP_BROKER=url)
+    beat = processes.start(argv, env=env, stdout=subprocess.DEVNULL)
+
+    def interrupt():
+        """Stops the node until beat has waited for longer than send_timeout, or has skipped a task."""
+        count = len(list(w.client.jobs()))
+        checks.wait_for(lambda: len(list(w.client.jobs())) > count, SECONDS, 0.1)
+        waits = w.log("beat").count("waiting for the cluster")
+        node.kill()
+        checks.wait_for(lambda: w.log("beat").count("waiting for the cluster") > waits + 1
+                        or "Message Error" in w.log("beat"), SECONDS, 0.1)
+
+    interrupt()
+    node.start()
+    interrupt()
+    c.equal("beat can stop while it waits for the cluster", stop(beat), 0)
+    node.start()
+    c.equal("it has skipped no task", w.log("beat").count("Message Error"), 0)
+    # The node may have stored the last task before it was killed.
+    unsent = w.log("beat").count("Sending due task often") - len(list(w.client.jobs(task="early")))
+    c.check("and has sent each one once, except the last", unsent in (0, 1), unsent)
+
+
 def test_sends_of_tasks(c):
     """No process of the pool has sent a task before the outage, which outlasts Kombu's retries and the time limits."""
-    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]))
     t, node, url = w.tasks, w.cluster.nodes[0], w.url().replace(PATIENT, "timeout=1")
     pools = "prefork", "threads", "gevent", "solo"
     workers = [w.start(pool, "-P", pool, "-c", "2", "-Q", pool, APP_BROKER=url) for pool in pools]
-    staying = [w.start("main", "-c", "6", APP_BROKER=url),
-               w.start("first", "-P", "solo", "-Q", "first", APP_BROKER=url.replace("edition=2", "edition=1"))]
-    for name in *pools, "main", "first":
+    staying = w.start("main", "-c", "6", APP_BROKER=url)
+    for name in *pools, "main":
         checks.wait_for(lambda name=name: w.app.control.ping([f"{name}@test"], SECONDS), SECONDS, 0.2)
     limit = 8 * checks.patience()
 
@@ -323,7 +380,7 @@ def test_sends_of_tasks(c):
         return (t.late.s(key).set(**options) | t.size.s()).on_error(t.errback.s()).delay()
 
     chains = {pool: chain(pool, queue=pool) for pool in pools} | {"limited": chain("limited", soft_time_limit=limit)}
-    retried, old = [t.late_patient.delay("late"), t.patient.delay("early")], chain("old", queue="first")
+    retried = [t.late_patient.delay("late"), t.patient.delay("early")]
     limited = [t.parent.apply_async(("soft",), soft_time_limit=limit),
                t.parent.apply_async(("hard",), time_limit=limit),
                t.parent.apply_async(("green",), time_limit=limit, queue="gevent")]
@@ -331,7 +388,7 @@ def test_sends_of_tasks(c):
     value(member)
     body = t.total.s()
     summed = body.freeze()
-    keys = *chains, "late", "early", "old", "soft", "hard", "green"
+    keys = *chains, "late", "early", "soft", "hard", "green"
     for key in keys:
         w.await_start(key)
     # This task sends the body of a chord if the backend has no counters.
@@ -344,7 +401,6 @@ def test_sends_of_tasks(c):
     checks.wait_for(lambda: all("waiting for the cluster" in w.log(pool) for pool in pools), SECONDS, 0.1)
     for worker in workers:
         worker.terminate()
-    c.equal("in edition 1, the send of a task fails", type(value(old.parent)), OperationalError)
     c.equal("time limits end a task that waits in its own code", [type(value(r)).__name__ for r in limited[:2]],
             ["SoftTimeLimitExceeded", "TimeLimitExceeded"])
     checks.wait_for(lambda: w.log("main").count("Soft time limit") == 3 and "Hard time limit" in w.log("gevent"),
@@ -358,13 +414,12 @@ def test_sends_of_tasks(c):
             {(len(w.ledger("errback", key)), len(w.ledger("start", key))) for key in chains}, {(0, 1)})
     c.equal("the body of a chord runs", value(summed), 3)
     c.equal("retry() works with and without acks_late", list(map(value, retried)), ["late", "early"])
-    c.equal("the jobs of the failed tasks have failed", {w.job(r).state for r in (*limited, old.parent)}, {"failed"})
-    for worker in staying:
-        stop(worker)
+    c.equal("the jobs of the failed tasks have failed", {w.job(r).state for r in limited}, {"failed"})
+    stop(staying)
 
 
 def test_overtaken_retry(c):
-    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]))
     worker = w.start("overtaken", "-c", "2", APP_BROKER=w.url().replace(PATIENT, "timeout=2"))
     result, node = w.tasks.overtaken.delay("retry"), w.cluster.nodes[0]
     w.await_start("retry")
@@ -385,7 +440,7 @@ def test_overtaken_retry(c):
 
 def test_interrupted_chord(c):
     """The member of each chord waits to send the body. The errback `size` has one parameter, so Celery sends it."""
-    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]))
     worker = w.start("cold", "-c", "3", APP_BROKER=w.url().replace(PATIENT, "timeout=1"), APP_COUNTS_CHORDS="1")
     limited = w.tasks.late.apply_async(("limited",), time_limit=1, chord=w.tasks.size.s())
     c.check("after a hard time limit, the job's error allows for a pending chord",
@@ -467,38 +522,29 @@ def test_stamps(c, w):
 def test_failed_host(c):
     """A frozen worker keeps its connections open, like one whose host has failed."""
     lease = f"{round(5 * checks.patience())}s"
-    w = World(Cluster(1, workers=False, flags=["--worker.lease", lease, "--worker.heartbeat_interval", "1s"]),
-              f"edition=2&{PATIENT}")
-    frozen = (w.start("frozen", "-P", "threads", "-c", "4"),
-              w.start("first", "-P", "solo", "-Q", "first", APP_BROKER=w.url().replace("edition=2", "edition=1")))
+    w = World(Cluster(1, workers=False, flags=["--worker.lease", lease, "--worker.heartbeat_interval", "1s"]))
+    frozen = w.start("frozen", "-P", "threads", "-c", "4")
     running = w.tasks.early.delay("running-early"), w.tasks.late.delay("running-late")
     w.await_start("running-early"), w.await_start("running-late")
-    value(w.tasks.add.apply_async((1, 2), queue="first"))
-    for worker in frozen:
-        worker.send_signal(signal.SIGSTOP)
+    frozen.send_signal(signal.SIGSTOP)
     w.open("early"), w.open("late")
     sent = w.tasks.early.delay("early"), w.tasks.late.delay("late")
-    kept = w.tasks.add.apply_async((1, 2), queue="first")
-    for result in *sent, kept:
+    for result in sent:
         w.job(result, "running")
-    other = w.start("other", "-P", "solo", "-Q", "celery,first")
+    other = w.start("other", "-P", "solo")
     c.equal("the tasks that a failed worker is assigned run on another one",
             [(job.state, job.raw["worker_id"].partition(".")[0]) for job in map(w.job, sent)],
             [("completed", "other")] * 2)
-    checks.wait_for(lambda: sum(x["state"] == "unreachable" for x in w.call("GetClusterStatus")["workers"]) == 2,
+    checks.wait_for(lambda: sum(x["state"] == "unreachable" for x in w.call("GetClusterStatus")["workers"]) == 1,
                     SECONDS, 0.1)
-    c.equal("its running tasks stay, and so does a task of a worker with edition 1",
-            [(job.state, job.raw["attempt"]) for result in (*running, kept) for job in w.jobs(result)],
-            [("running", 1)] * 3)
+    c.equal("its running tasks stay", [(job.state, job.raw["attempt"]) for result in running for job in w.jobs(result)],
+            [("running", 1)] * 2)
     stop(other)
-    for worker in frozen:
-        worker.send_signal(signal.SIGCONT)
+    frozen.send_signal(signal.SIGCONT)
     w.open("running-early"), w.open("running-late")
     c.equal("a worker that returns finishes its tasks, and runs new ones",
-            [w.job(result).state for result in (*running, kept, w.tasks.late.delay("running-early"))],
-            ["completed"] * 4)
-    for worker in frozen:
-        stop(worker)
+            [w.job(result).state for result in (*running, w.tasks.late.delay("running-early"))], ["completed"] * 3)
+    stop(frozen)
     c.equal("it does not start the tasks that have moved",
             [len(w.ledger("start", key)) for key in ("early", "late", "running-late")], [1] * 3)
 
@@ -529,12 +575,11 @@ def test_use_ssl(c):
 
 
 if __name__ == "__main__":
-    world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]),
-                  f"edition=2&{PATIENT}")
-    checks.run(*checks.bind(world, test_editions, test_keep, test_purge, test_long_backlog, test_topics,
-                            test_subscriber, test_growing_pool, test_gevent_start, test_large_application,
-                            test_blocked_loop,
-                            test_prefetch_of_large_application, test_disabled_prefetch, test_patched_resolver,
-                            test_lowered_level, test_stamps, test_queue_order),
-               test_outage, test_sends_of_tasks, test_interrupted_chord, test_failed_host, test_use_ssl,
-               test_stopped_pool, test_overtaken_retry, on_failure=world.print_logs)
+    world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m", "--worker.lost_after", "10m"]))
+    checks.run(*checks.bind(world, test_url, test_keep, test_purge, test_long_backlog, test_topics,
+                            test_ambiguous_topics, test_subscriber, test_growing_pool, test_gevent_start,
+                            test_large_application, test_blocked_loop, test_prefetch_of_large_application,
+                            test_disabled_prefetch, test_patched_resolver, test_stamps, test_queue_order,
+                            test_overlap_warning),
+               test_outage, test_sends_of_beat, test_sends_of_tasks, test_interrupted_chord, test_failed_host,
+               test_use_ssl, test_stopped_pool, test_overtaken_retry, on_failure=world.print_logs)

@@ -14,7 +14,7 @@ from tests.system.celery.celery_generated import plan  # noqa: E402
 from tests.system.celery.celery_generated.oracle import Fact, History, judge  # noqa: E402
 
 STEPS = plan.Plan(["worker w solo 1 all", "send t1 ok late a", "send t2 ok late topic:mail.eu",
-                   "ask w scheduled"]).steps
+                   "ask w scheduled", "send t3 ok late topic:orders.eu.urgent"]).steps
 START, STATE = Fact(1, "start", "t1", {"worker": "w"}), Fact(None, "state", "t1", ["SUCCESS", None])
 REJECTED = {"raised": "ChronosError"}
 
@@ -42,6 +42,10 @@ def test_differences(c):
     c.equal("a message without a queue is rejected", kinds([unrouted], [unrouted._replace(value=REJECTED)]), [])
     c.equal("a difference is required", kinds([unrouted], [unrouted]), ["send ok topic: `sent` differs"])
     c.equal("it excuses no other send", kinds([routed], [routed._replace(value=REJECTED)]), ["send ok: `sent` differs"])
+    ambiguous = Fact(4, "sent", "t3", None)
+    c.equal("an ambiguous topic must be rejected",
+            [kinds([ambiguous], [fact]) for fact in (ambiguous._replace(value=REJECTED), ambiguous)],
+            [[], ["send ok topic: `sent` differs"]])
     scheduled = Fact(3, "reply", "scheduled", ["w", ["t1"]])
     c.equal("no task is scheduled", kinds([scheduled], [scheduled._replace(value=["w", []])]), [])
     c.equal("but the worker must reply", kinds([scheduled], []), ["ask scheduled: `reply` differs"])

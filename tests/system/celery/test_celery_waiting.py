@@ -5,13 +5,11 @@ Method: this process sends the tasks of celery_app.py to stock workers. The alar
 test_node_queue_health.c tests them in simulated time.
 """
 import os
-import re
-import unittest.mock
 import urllib.request
 
 from tests.system.lib import checks
 from tests.system.lib.cluster import Cluster
-from tests.system.celery.celery_world import PATIENT, SECONDS, World, raised, stop, value
+from tests.system.celery.celery_world import SECONDS, World, raised, stop
 
 REPORTS = "&report_waiting=true"
 
@@ -122,29 +120,7 @@ def test_quiet(c, w):
                 "only for a task" in str(raised(lambda: w.call("SubmitJob", spec={"shell": "true", **field}))))
 
 
-def test_level_8(c):
-    w = World(Cluster(1, workers=False, flags=["--cluster.hold_level", "8"]),
-              f"edition=2&{PATIENT}{REPORTS}&queue_order_strategy=round_robin")
-    worker = w.start("held", "-P", "solo", "-Q", "celery,other")
-    result, job = fail_once(w, "celery")
-    c.equal("at level 8, a retry is a scheduled job", job["wait_reason"], "WAIT_REASON_SCHEDULED")
-    c.equal("inspect scheduled works", scheduled(w), [[result.id]])
-    c.equal("the worker warns once of each option",
-            sorted(re.findall(r"(\S+) needs feature level 9", w.log("held"))),
-            ["queue_order_strategy=round_robin", "report_waiting"])
-    c.equal("the cluster rejects the new fields", [getattr(raised(call), "code", "") for call in (
-        lambda: w.call("SubmitJob", spec={"task": {"name": "add"}, "quiet": True}),
-        lambda: w.call("SubmitJob", spec={"task": {"name": "add"}, "resubmission": {"failures": 1}}),
-        lambda: w.call("ListJobs", exclude_task="add"))],
-        ["INVALID_ARGUMENT", "INVALID_ARGUMENT", "FAILED_PRECONDITION"])
-    with w.app.connection_for_write() as connection, unittest.mock.patch.object(connection.transport.broker,
-                                                                                "_level", 9):
-        c.equal("a sender that remembers level 9 after a restore still sends",
-                value(w.tasks.add.apply_async((1, 2), retries=1)), 3)
-    stop(worker)
-
-
 if __name__ == "__main__":
-    world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]), f"edition=2&{PATIENT}")
-    checks.run(*checks.bind(world, test_default, test_retries, test_causes, test_scheduled, test_quiet), test_level_8,
+    world = World(Cluster(1, workers=False, flags=["--worker.lease", "5m"]))
+    checks.run(*checks.bind(world, test_default, test_retries, test_causes, test_scheduled, test_quiet),
                on_failure=world.print_logs)

@@ -74,7 +74,7 @@ class Channel(virtual.Channel):
 
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         super().__init__(connection, **kwargs)
-        if connection.broker.has_amqp_topics:
+        if connection.broker.topics != "kombu":
             self.exchange_types["topic"] = _routing.TopicExchange(self)
 
     def exchange_declare(self, exchange: str | None = None, type: str = "direct", *args: Any, **kwargs: Any) -> None:
@@ -109,8 +109,8 @@ class Channel(virtual.Channel):
         if message["headers"].get("retries") and is_task and get_current_worker_task():
             message["properties"].setdefault(ERROR_PROPERTY, _retry_cause(message["headers"]["task"]))
         publish = functools.partial(self._publish, message, exchange, routing_key, is_task)
-        if (is_task and self.connection.broker.waits_in_task and get_current_worker_task()
-                and _worker.sending_app() in self.connection.apps()):
+        is_in_task = get_current_worker_task() and _worker.sending_app() in self.connection.apps()
+        if is_task and (is_in_task or _outage.is_beat_calling()):
             return _outage.outlast(publish, message["headers"]["task"])
         return publish()
 
@@ -143,7 +143,7 @@ class Channel(virtual.Channel):
             worker.reply = message
 
     def _queues_for(self, exchange: str, routing_key: str) -> list[str]:
-        """Returns the queues that receive a message. Raises ChronosError if there are none."""
+        """Returns the queues that receive a message. Raises ChronosError if there are none, or if that is ambiguous."""
         if exchange:  # Celery declares only one queue for each message, and expects the broker to know the others.
             for queue in [queue for app in self.connection.apps() for queue in app.amqp.queues.values()]:
                 if exchange in [bound.exchange.name for bound in (queue, *queue.bindings) if bound.exchange]:
@@ -151,7 +151,10 @@ class Channel(virtual.Channel):
         return self._bound_queues(exchange, routing_key)
 
     def _bound_queues(self, exchange: str, routing_key: str) -> list[str]:
-        names = {*self._lookup(exchange, routing_key), _routing.queue_of_current_task(exchange, routing_key)}
+        known_queue = _routing.queue_of_current_task(exchange, routing_key)
+        if exchange and not self.connection.broker.topics and self.typeof(exchange).type == "topic":
+            _routing.check_topic(self.get_table(exchange), exchange, routing_key, known_queue)
+        names = {*self._lookup(exchange, routing_key), known_queue}
         if queues := sorted(str(name) for name in names if name):
             return queues
         raise ChronosError(f"no queue is bound to the exchange {exchange!r} with the routing key {routing_key!r}; "

@@ -69,6 +69,6 @@ def purge(broker: Broker, queue: str) -> int:
         count += len(page["pending_job_ids"])
         if not (token := page["next_page_token"]):
             break
-    # A sender of release 0.7.0 omits the label.
+    # A job that release 0.7.0 has stored lacks the label.
     return count + sum(len(cancel(broker, job)) for job in _due_jobs(broker, queue)
                        if QUEUE_LABEL not in job["spec"]["labels"])

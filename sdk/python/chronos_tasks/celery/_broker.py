@@ -25,13 +25,8 @@ from . import _options
 
 Message = dict[str, Any]
 
-LEVEL = 7
-KEEP_LEVEL = 8  # JobSpec.keep_ms needs this feature level.
-HEALTH_LEVEL = 9  # The HEALTH_FIELDS of a JobSpec need this feature level.
-HEALTH_FIELDS = "resubmission", "quiet"
+LEVEL = 9  # The cluster must have at least this feature level.
 FAILURES_MAX = 10 ** 9  # The limit of Resubmission.failures.
-LEVEL_SECONDS = 60.0  # A new connection reads a level below HEALTH_LEVEL again after this time.
-TOO_NEW = "INVALID_ARGUMENT", "FAILED_PRECONDITION"  # An old node and a low level reject a new field in these ways.
 ERROR_PROPERTY = "chronos_error"  # In the message of a retry, this property describes the cause.
 ID_LABEL = "celery.id"
 CONTROL_LABEL = "celery.control"  # A worker's registration for tasks names its control queue in this label.
@@ -71,10 +66,7 @@ class Broker:
         self.timeout, self._send_timeout = int(options["timeout"]), _options.seconds(options["send_timeout"])
         self.lost_after_ms = 1000 * _options.seconds(options["lost_after"])
         self._keep_ms = 1000 * _options.seconds(options["keep"])
-        self.kills_worker = options["kill_worker"] == "true"
-        self.confirms_receipt = options["confirm_receipt"] == "true"
-        self.waits_in_task = options["wait_in_task"] == "true"
-        self.has_amqp_topics = options["topics"] == "amqp"
+        self.kill_worker, self.topics = options["kill_worker"], options["topics"]
         self.queue_order = options["queue_order_strategy"]
         self.reports_waiting = options["report_waiting"] == "true"
         self.priority_sign = -1 if options["first_priority"] == "lowest" else 1
@@ -83,19 +75,18 @@ class Broker:
         self._client = Client(addresses, token=token, tls=tls, timeout=self.timeout)
         self._hasty_calls, self._probes = (Calls(self._client._calls._endpoints, timeout, None)
                                            for timeout in (self._send_timeout, PROBE_TIMEOUT))
-        self._probing_until = -math.inf
-        self._level, self._level_read = 0, -math.inf
+        self._probing_until, self._outage = -math.inf, ""  # `_outage` is the error that has started the probing.
+        self._has_level = False
 
     def check(self) -> None:
         """Raises ImproperlyConfigured if the cluster cannot be a broker, or Disconnected if it may be one later."""
         try:
             # Unlike the status, this method needs a quorum.
             if time.monotonic() < self._probing_until:
-                self._send(self._probes, "ListQueues", 0, {"page_size": 1})
+                self._probe()
             else:
                 self.call("ListQueues", page_size=1)
-            is_recent = self._level >= HEALTH_LEVEL or time.monotonic() < self._level_read + LEVEL_SECONDS
-            if is_recent and self._level >= (KEEP_LEVEL if self._keep_ms else LEVEL):
+            if self._has_level:
                 return
             status = self.call("GetClusterStatus")
         except ApiError as error:
@@ -103,40 +94,33 @@ class Broker:
             if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
                 advice = "Celery needs a token with --role submitter, and its workers also need --allow work"
             raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; {advice}") from None
-        self._level, self._level_read = status["feature_level"], time.monotonic()
-        if self._level < LEVEL:
-            cause = f"Celery needs feature level {LEVEL}, but the cluster has {self._level}"
+        if status["feature_level"] < LEVEL:
+            cause = f"Celery needs feature level {LEVEL}, but the cluster has {status['feature_level']}"
             if status.get("feature_level_pending"):
                 raise Disconnected(f"{cause}, and is about to raise it")
             raise ImproperlyConfigured(f"{cause}; upgrade all nodes, and run `chronos cluster finalize` if the upgrade "
                                        "is held")
+        self._has_level = True
+
+    def _probe(self) -> None:
+        """Raises Disconnected with the cause of the outage if it continues. A probe is too short to learn the cause."""
+        try:
+            self._send(self._probes, "ListQueues", 0, {"page_size": 1})
+        except Disconnected:
+            raise Disconnected(self._outage) from None
 
     def retention(self, limit_ms: float = math.inf) -> dict[str, Any]:
-        """Returns the fields of a JobSpec for the option keep. The cluster must have been checked."""
-        if self._keep_ms and self._level < KEEP_LEVEL:
-            _options.warn_once("", "keep", f"the option keep needs feature level {KEEP_LEVEL}, so the cluster's "
-                               "retention applies; upgrade all nodes, and run `chronos cluster finalize` if the "
-                               "upgrade is held")
-        return {"keep_ms": min(self._keep_ms, limit_ms)} if self._keep_ms and self._level >= KEEP_LEVEL else {}
-
-    def quiet(self) -> dict[str, Any]:
-        """Returns the fields of a JobSpec that must raise no alarm. The cluster must have been checked."""
-        return {"quiet": True} if self._level >= HEALTH_LEVEL else {}
+        """Returns the fields of a JobSpec for the option keep."""
+        return {"keep_ms": min(self._keep_ms, limit_ms)} if self._keep_ms else {}
 
     def health(self, message: Message) -> dict[str, Any]:
-        """Returns the HEALTH_FIELDS for a task message. The cluster must have been checked."""
+        """Returns the fields of a JobSpec that decide how a task message counts toward the health of its task."""
         headers = message["headers"]
         if headers.get(REVOKED_HEADER):
-            return self.quiet()
+            return {"quiet": True}
         failures = headers.get("retries")
         # Celery's task chord_unlock uses retries to poll for the members of a chord.
         if not isinstance(failures, int) or failures < 1 or headers["task"] == "celery.chord_unlock":
-            return {}
-        if self._level < HEALTH_LEVEL:
-            if self.reports_waiting:
-                _options.warn_once("", "report_waiting", f"report_waiting needs feature level {HEALTH_LEVEL} to report "
-                                   "retries; upgrade all nodes, and run `chronos cluster finalize` if the upgrade is "
-                                   "held")
             return {}
         details = {"as_retry": True, "error": safe_text(message["properties"].get(ERROR_PROPERTY, ""), 200)}
         return {"resubmission": {"failures": min(failures, FAILURES_MAX), **(details if self.reports_waiting else {})}}
@@ -147,8 +131,8 @@ class Broker:
             return self._send(self._client._calls, method, wait_ms, request)
         try:
             return self._send(self._hasty_calls, method, wait_ms, request)
-        except Disconnected:
-            self._probing_until = time.monotonic() + PROBING_SECONDS
+        except Disconnected as error:
+            self._outage, self._probing_until = str(error), time.monotonic() + PROBING_SECONDS
             raise
 
     def _send(self, calls: Calls, method: str, wait_ms: int, request: dict[str, object]) -> dict[str, Any]:
@@ -162,14 +146,7 @@ class Broker:
 
     def submit(self, spec: dict[str, Any], key: str = "") -> str:
         """Submits a job with an optional idempotency key, and returns its id. Raises Rejected or Disconnected."""
-        key = key or _new_key()
-        try:
-            return str(self.call("SubmitJob", spec=spec, idempotency_key=key)["job_id"])
-        except Rejected as error:
-            # A restore can lower the level. If the level has risen instead, an earlier try may have used the key.
-            if error.code not in (*TOO_NEW, "ALREADY_EXISTS") or without_health(spec) == spec:
-                raise
-        return str(self.call("SubmitJob", spec=without_health(spec), idempotency_key=key)["job_id"])
+        return str(self.call("SubmitJob", spec=spec, idempotency_key=key or _new_key())["job_id"])
 
     def jobs(self, **filters: object) -> Iterator[dict[str, Any]]:
         """Yields the matching jobs, and reads each page when it is needed."""
@@ -191,10 +168,6 @@ class Broker:
 
 
 broker_of = functools.cache(Broker)  # Kombu creates many short-lived connections, which share one client.
-
-
-def without_health(spec: dict[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in spec.items() if name not in HEALTH_FIELDS}
 
 
 def safe_name(name: str, limit: int = 128, punctuation: str = "._-") -> str:

@@ -80,7 +80,7 @@ def broadcast(broker: Broker, exchange: str, message: Message, body: str | bytes
                     replies.jobs.append(broker.submit({
                         "task": {"name": TASK, "input": {"method": command["method"], **pack(message)}},
                         "queue": safe_name(exchange), "require": _selector(worker["id"]),
-                        "max_attempts": MAX_ATTEMPTS, **broker.retention(KEEP_MS), **broker.quiet()}))
+                        "max_attempts": MAX_ATTEMPTS, "quiet": True, **broker.retention(KEEP_MS)}))
     except Disconnected as error:
         if not replies.is_hello:
             raise
@@ -136,7 +136,7 @@ def submit_reply(broker: Broker, queue: str, job_id: str, reply: dict[str, Any] 
     try:
         if reply:
             spec = {"task": {"name": TASK, "input": reply}, "queue": queue, "labels": {REPLY_LABEL: job_id},
-                    "require": _selector("none"), **broker.retention(KEEP_MS), **broker.quiet()}
+                    "require": _selector("none"), "quiet": True, **broker.retention(KEEP_MS)}
             broker.call("CancelJob", job_id=broker.submit(spec))
     except (ApiError, Disconnected) as error:
         log.warning("cannot reply to the command in job %s: %s", job_id, error)

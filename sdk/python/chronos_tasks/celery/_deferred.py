@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Any
 
 from .._common.errors import ApiError
-from ._broker import HEALTH_LEVEL, MAX_ATTEMPTS, Broker, safe_name, safe_text, task_spec, unpack, without_health
+from ._broker import MAX_ATTEMPTS, Broker, safe_name, safe_text, task_spec, unpack
 from ._session import Attempt, Session
 
 TASK = "chronos:celery-deferred"
@@ -31,8 +31,8 @@ def submit(broker: Broker, control_queue: str, spec: dict[str, Any], key: str, d
     # Because of this key, only the oldest message for a queue is tried.
     unique = {"key": safe_name(f"{control_queue}.{spec['queue']}"), "on_conflict": "UNIQUE_CONFLICT_WAIT"}
     broker.submit({"task": {**spec["task"], "name": TASK}, "queue": control_queue, "max_attempts": MAX_ATTEMPTS,
-                   "labels": spec["labels"], "unique": unique, **broker.retention(),
-                   **(broker.quiet() if spec.get("quiet") else {})}, key)
+                   "labels": spec["labels"], "unique": unique, "quiet": spec.get("quiet", False),
+                   **broker.retention()}, key)
 
 
 async def move(broker: Broker, session: Session, attempt: Attempt) -> None:
@@ -40,8 +40,6 @@ async def move(broker: Broker, session: Session, attempt: Attempt) -> None:
     value, job_id = attempt.assignment["input"], attempt.assignment["attempt"]["job_id"]
     try:
         spec = task_spec(broker, value["queue"], unpack(value))
-        if attempt.registration.level < HEALTH_LEVEL:  # A restore can lower the level.
-            spec = without_health(spec)
         await session.call("SubmitJob", spec=spec, idempotency_key=f"celery-deferred-{job_id}")
     except Exception as error:
         code = getattr(error, "code", "UNAVAILABLE" if isinstance(error, OSError) else "INVALID_ARGUMENT")

@@ -45,7 +45,6 @@ BATCH_BYTES = 200 << 10
 DATA_BYTES = 256 << 10  # The limit of SendBroadcastRequest.data.
 SENDERS_MAX = 10_000
 TOKEN_CODES = "UNAUTHENTICATED", "PERMISSION_DENIED"
-RELEASE_CODES = "NOT_FOUND", "UNIMPLEMENTED", "FAILED_PRECONDITION"  # The node or the feature level is too old.
 
 
 class Event(NamedTuple):
@@ -64,9 +63,6 @@ def cause_of(error: ApiError, queue: str) -> str:
     """Returns the message for a rejected call."""
     if error.code in TOKEN_CODES:
         return f"Celery's events are unavailable: {error.message}; use a token that includes the queue {queue}"
-    if error.code in RELEASE_CODES:
-        return (f"Celery's events are unavailable: {error.message}; they need release 0.8.0 on all nodes, and `chronos "
-                "cluster finalize` if the upgrade is held")
     return (f"a request for Celery's events was rejected: {error.message}; if there is a proxy, check that it accepts "
             "frequent requests of 350 KiB")
 
@@ -138,7 +134,7 @@ class Sender:
         except Disconnected as error:  # The tasks' calls report an outage.
             log.debug("cannot send Celery's events: %s", error)
         except ApiError as error:
-            if error.code not in TOKEN_CODES + RELEASE_CODES:
+            if error.code not in TOKEN_CODES:
                 warn_once(self._queue, f"events {error.code}", cause_of(error, self._queue))
                 self._batch = b""
                 return

@@ -1,7 +1,4 @@
-"""The options of the broker's URL, their defaults in each edition, and Celery's TLS setting.
-
-docs/reference/editions.md has the same table of editions. Other code reads an option, and never the edition.
-"""
+"""The options of the broker's URL, and Celery's TLS setting."""
 from __future__ import annotations
 
 import re
@@ -14,17 +11,15 @@ from celery.exceptions import ImproperlyConfigured
 from .._common.credentials import tls_files
 from .._common.log import WarnOnce
 
-FORMS = {"edition": "1|2", "timeout": "SECONDS", "send_timeout": "SECONDS|none", "lost_after": "SECONDS|cluster",
+FORMS = {"timeout": "SECONDS", "send_timeout": "SECONDS|none", "lost_after": "SECONDS|cluster",
          "keep": "SECONDS|cluster", "kill_worker": "true|false", "topics": "kombu|amqp",
-         "confirm_receipt": "true|false", "wait_in_task": "true|false", "first_priority": "highest|lowest",
-         "queue_order_strategy": "round_robin|oldest", "report_waiting": "true|false"}
-DEFAULTS = {"timeout": "10", "first_priority": "highest", "queue_order_strategy": "", "report_waiting": "false"}
-EDITIONS = {
-    "1": {"lost_after": "cluster", "kill_worker": "true", "send_timeout": "none", "topics": "kombu", "keep": "cluster",
-          "confirm_receipt": "false", "wait_in_task": "false"},
-    "2": {"lost_after": "3600", "kill_worker": "false", "send_timeout": "4", "topics": "amqp", "keep": "86400",
-          "confirm_receipt": "true", "wait_in_task": "true"},
-}
+         "first_priority": "highest|lowest", "queue_order_strategy": "round_robin|oldest",
+         "report_waiting": "true|false"}
+# An empty value means that the URL has made no choice, which causes a warning or an error where the choice matters.
+DEFAULTS = {"timeout": "10", "send_timeout": "4", "lost_after": "3600", "keep": "86400", "kill_worker": "",
+            "topics": "", "first_priority": "highest", "queue_order_strategy": "", "report_waiting": "false"}
+FIXED = {"edition": "2", "confirm_receipt": "true", "wait_in_task": "true"}  # These options have only one value.
+EDITION_CHOICES = {"kill_worker": "false", "topics": "amqp"}
 TLS_FILES = "ca_certs", "certfile", "keyfile"  # These are keys of broker_use_ssl. For Redis, they start with "ssl_".
 warn_once = WarnOnce()
 
@@ -32,12 +27,19 @@ warn_once = WarnOnce()
 def parse(query: str) -> dict[str, str]:
     """Returns the value of every option. Raises ImproperlyConfigured for an invalid one."""
     given = dict(urllib.parse.parse_qsl(query, keep_blank_values=True))
+    if given.get("edition") == "1":
+        raise ImproperlyConfigured("broker_url has edition=1, which no longer exists; remove it, and to keep its "
+                                   "values, add lost_after=cluster&keep=cluster&send_timeout=none&kill_worker=true&"
+                                   "topics=kombu")
     for name, value in given.items():
-        if name not in FORMS or not re.fullmatch(FORMS[name].replace("SECONDS", "[1-9][0-9]*"), value):
+        if name in FIXED:
+            if value != FIXED[name]:
+                raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; remove it, because only "
+                                           f"{name}={FIXED[name]} is supported")
+        elif name not in FORMS or not re.fullmatch(FORMS[name].replace("SECONDS", "[1-9][0-9]*"), value):
             usage = ", ".join(f"{known}={form}" for known, form in FORMS.items() if known == name or name not in FORMS)
-            advice = ", or upgrade the package chronos-tasks" if name == "edition" else ""
-            raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; use {usage}{advice}")
-    return {**DEFAULTS, **EDITIONS[given.pop("edition", "1")], **given}
+            raise ImproperlyConfigured(f"broker_url has the invalid option {name}={value}; use {usage}")
+    return {**DEFAULTS, **(EDITION_CHOICES if "edition" in given else {}), **given}
 
 
 def queue_order(in_url: str, transport_options: dict[str, Any] | None) -> str:

@@ -1,7 +1,7 @@
-"""Makes the sends of a running task wait for the cluster, and keeps a delayed send from corrupting a result.
+"""Makes the sends of tasks and of beat wait for the cluster, and keeps a delayed send from corrupting a result.
 
-If such a send raises an error, Celery ends the task's chain or chord in the result backend, which running the task
-again cannot undo. The wait therefore has no limit of its own.
+If a task's send raises an error, Celery ends its chain or chord in the result backend, which running the task again
+cannot undo. Beat would log the error and skip the periodic task. The wait therefore has no limit of its own.
 """
 from __future__ import annotations
 
@@ -30,6 +30,11 @@ def _is_in_task_function() -> bool:
     callers = {frame.f_code for frame, _ in traceback.walk_stack(None)}
     codes = [getattr(task.run, "__code__", None) for task in _task_stack.stack if task.name != "celery.chord_unlock"]
     return any(code is None or code in callers for code in codes)
+
+
+def is_beat_calling() -> bool:
+    """Returns True if the caller is beat's scheduler. Beat can load the transport after its signal beat_init."""
+    return any(frame.f_globals.get("__name__") == "celery.beat" for frame, _ in traceback.walk_stack(None))
 
 
 def _is_called_by(function: str) -> bool:

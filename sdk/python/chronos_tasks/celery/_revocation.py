@@ -53,7 +53,7 @@ def revoke(broker: Broker, control_queue: str, jobs: list[Job]) -> None:
     for (queue, task, label), members in kinds.items():
         cancelled: set[str] = set()
         try:
-            if len(members) < MANY or not label:  # A sender of release 0.7.0 omits the label.
+            if len(members) < MANY or not label:  # A job that release 0.7.0 has stored lacks the label.
                 for job in members:
                     cancelled.update(_backlog.cancel(broker, job))
             else:

@@ -1,4 +1,4 @@
-"""Topic exchanges with the wildcards of AMQP, and the bindings that a sender may not know."""
+"""The two readings of the wildcards in a topic, and the bindings that a sender may not know."""
 from __future__ import annotations
 
 import functools
@@ -9,6 +9,7 @@ from typing import Any
 from celery._state import get_current_worker_task
 from kombu.transport.virtual import exchange
 
+from .._common.errors import ChronosError
 from ._options import warn_once
 
 QUEUE_PROPERTY = "chronos_queue"  # A worker stores the name of a received message's queue in this property.
@@ -30,6 +31,28 @@ class TopicExchange(exchange.TopicExchange):
 
     def lookup(self, table: Iterable[tuple[str, str, str]], exchange: str, routing_key: str, default: Any) -> set[str]:
         return {queue for pattern, _, queue in table if matches(pattern, routing_key)}
+
+
+def _matches_in_kombu(regex: str, routing_key: str) -> bool:
+    try:
+        return bool(re.match(regex, routing_key))
+    except re.error:  # Kombu does not escape a "*" inside a word, so a pattern such as "*x" is invalid there.
+        return False
+
+
+def check_topic(table: list[tuple[str, str, str]], exchange: str, routing_key: str, known_queue: str | None) -> None:
+    """Raises ChronosError if a key reaches other queues with the wildcards of AMQP than with those of Kombu.
+
+    `table` has the pattern, Kombu's regular expression and the queue of each binding. The message reaches `known_queue`
+    in any case.
+    """
+    amqp = {queue: pattern for pattern, _, queue in table if matches(pattern, routing_key)}
+    kombu = {queue: pattern for pattern, regex, queue in table if _matches_in_kombu(regex, routing_key)}
+    if disputed := sorted((amqp.keys() ^ kombu.keys()) - {known_queue}):
+        cases = ", and ".join(f"the binding {(amqp | kombu)[queue]!r} of the queue {queue} only with "
+                              f"topics={'amqp' if queue in amqp else 'kombu'}" for queue in disputed)
+        raise ChronosError(f"the routing key {routing_key!r} of the exchange {exchange!r} matches {cases}; add "
+                           "topics=amqp to broker_url to route as with RabbitMQ, or topics=kombu as with Redis")
 
 
 def queue_of_current_task(exchange: str, routing_key: str) -> str | None:

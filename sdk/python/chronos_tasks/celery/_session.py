@@ -36,8 +36,8 @@ from .._common.jobs import to_json
 from .._common.log import log
 from .._worker.lifeline import Lifelines
 from .._worker.system import lease_time
-from .._worker.worker import FATAL, LOST_STOP, RETURN_LEVEL
-from ._broker import TOO_NEW, Broker
+from .._worker.worker import FATAL, LOST_STOP
+from ._broker import Broker
 from ._log_thread import LogThread, native
 from ._options import warn_once
 
@@ -46,8 +46,6 @@ REFILL_PAUSE = 0.02  # A worker with enough tasks delays its next poll by at mos
 OFFER_PAUSE = 0.02  # Celery adds its queues one by one, so an offer is sent when it has lasted for this many seconds.
 SURPLUS_WAIT = 0.5  # An attempt beyond the worker's limit is returned if it has not started within this many seconds.
 NAMES_MAX, NAMES_BYTES, QUEUES_MAX = 1000, 32 << 10, 100  # The limits of PollTasksRequest.
-RECEIPT_LEVEL = 8  # PollTasksRequest.confirms_receipt needs this feature level.
-ROUND_ROBIN_LEVEL = 9  # PollTasksRequest.round_robin needs this feature level.
 NO_TASK = "chronos:none"  # A worker without queues offers only this task, because an empty list means all queues.
 
 
@@ -58,7 +56,6 @@ class Registration:
     slots_max: float = math.inf  # This is finite while the worker is at its limit.
     worker_id: str = ""
     cursor: str = ""
-    level: int = 0  # The cluster's feature level, from the last response.
     heartbeat: float = 0
     lease: float = 0
     confirmed: float = 0  # The last successful poll was sent at this lease_time().
@@ -345,15 +342,12 @@ class Session:
             is_urgent = bool(self.held) and sent + r.heartbeat - r.confirmed > 0.75 * r.lease
             running = [{"attempt": a.assignment["attempt"]} for a in self.attempts()
                        if a.registration is r and not (a.once or a.cancelled)]
-            options = {"confirms_receipt": True} if self.confirms_receipt and r.level >= RECEIPT_LEVEL else {}
-            if r.level >= RETURN_LEVEL:
-                options["returns_assignments"] = True
-            if len(self._queues) > 1 and r.level and self._alternates(r.level):
-                options["round_robin"] = True
+            options = {"confirms_receipt": self.confirms_receipt, "returns_assignments": True,
+                       "round_robin": len(self._queues) > 1 and self._alternates()}
             body = to_json({**self._identity, **sent_work, **options, "cursor": r.cursor, "running": running,
                             "no_wait": is_urgent or self._failures > 0 or r.registered is not sent_work})
             timeout = r.heartbeat + max((r.lease - r.heartbeat) / 3, 1.0) if r.cursor else TRY_TIMEOUT
-            poll = r.poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout, r if options else None))
+            poll = r.poll = asyncio.ensure_future(self._send("/v1/workers/poll", body, timeout))
             await asyncio.wait([poll])
             if not poll.cancelled() and (response := poll.result()):
                 if r.cursor:
@@ -370,17 +364,13 @@ class Session:
         while r.cursor and await self._send("/v1/workers/poll", body, TRY_TIMEOUT) is None:
             pass
 
-    def _alternates(self, level: int) -> bool:
+    def _alternates(self) -> bool:
         """Returns True if the cluster is to alternate between the queues. Warns if their order may be unexpected."""
         if not self.queue_order:
             warn_once("", "queue_order", "this worker receives the oldest task of any of its queues, so a backlog in "
                       "one delays the others; add queue_order_strategy=round_robin to broker_url to alternate as Redis "
                       "does, or queue_order_strategy=oldest to keep this order")
-        elif self.queue_order == "round_robin" and level < ROUND_ROBIN_LEVEL:
-            warn_once("", "queue_order", f"queue_order_strategy=round_robin needs feature level {ROUND_ROBIN_LEVEL}, "
-                      "so this worker receives the oldest task of any of its queues; upgrade all nodes, and run "
-                      "`chronos cluster finalize` if the upgrade is held")
-        return self.queue_order == "round_robin" and level >= ROUND_ROBIN_LEVEL
+        return self.queue_order == "round_robin"
 
     async def _pause(self) -> None:
         """Lets more slots become free. Otherwise short tasks would need a poll and a commit for every one or two."""
@@ -407,7 +397,6 @@ class Session:
                 self._cancel(attempt)
         r.worker_id, r.cursor, r.confirmed = response["worker_id"], response["cursor"], sent
         r.heartbeat, r.lease = response["heartbeat_interval_ms"] / 1000, response["lease_ms"] / 1000
-        r.level = response["level"]
 
     async def _report_loop(self, r: Registration) -> None:
         has_reports = r.has_reports = asyncio.Event()
@@ -482,20 +471,14 @@ class Session:
         self.report(attempt, "RELEASED", None, started=attempt.started,
                     message="the worker lost contact with the cluster")
 
-    async def _send(self, path: str, body: bytes, timeout: float,
-                    level_of: Registration | None = None) -> dict[str, Any] | None:
-        """Sends a request once. Returns None after a temporary error and a pause, and raises ApiError after others.
-
-        If the body relies on the level of a registration, a rejection resets that level, which a restore can lower.
-        """
+    async def _send(self, path: str, body: bytes, timeout: float) -> dict[str, Any] | None:
+        """Sends a request once. Returns None after a temporary error and a pause, and raises ApiError after others."""
         node = self._endpoints.current
         try:
             response = await self._exchange(node, path, body, timeout)
         except (OSError, ApiError) as cause:
             error = connection_error(node, cause) if isinstance(cause, OSError) else cause
-            if level_of and error.code in TOO_NEW:
-                level_of.level = 0
-            elif error.code in FATAL:
+            if error.code in FATAL:
                 raise
             self._endpoints.failed(node)
             self._failures += 1

@@ -106,8 +106,8 @@ class Tasks:
             _scheduled.install(broker, self.session, labels[CONTROL_LABEL])
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
-        self.session.can_stop_tasks = self.can_kill or broker.kills_worker
-        self.session.confirms_receipt = broker.confirms_receipt
+        self.session.can_stop_tasks = self.can_kill or broker.kill_worker == "true"
+        self.session.confirms_receipt = True
         self.session.queue_order = queue_order(broker.queue_order, consumer.app.conf.broker_transport_options)
         self.session.on_imbalance = self._release_surplus
         self._consumer = consumer

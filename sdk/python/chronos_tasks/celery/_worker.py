@@ -29,8 +29,11 @@ HONORED_OPTIONS = {"max_retries", "interval_start", "interval_step", "interval_m
                    "confirm_publish", "x-max-priority", "queue_order_strategy"}
 
 
-def _check(controller: Any, kills_itself: bool) -> None:
-    """Raises ImproperlyConfigured for a setting that cannot work, and warns of those that work only in part."""
+def _check(controller: Any, may_overlap: bool) -> None:
+    """Raises ImproperlyConfigured for a setting that cannot work, and warns of those that work only in part.
+
+    `may_overlap` is true if the pool cannot stop one task, and the URL does not set kill_worker.
+    """
     app = controller.app
     if isinstance(app.backend, RPCBackend):
         raise ImproperlyConfigured("Chronos cannot carry rpc:// results; set result_backend to a database or Redis")
@@ -43,9 +46,10 @@ def _check(controller: Any, kills_itself: bool) -> None:
     if ignored := sorted({*(app.conf.broker_transport_options or ()), *arguments} - HONORED_OPTIONS):
         log.warning("Chronos ignores these entries of broker_transport_options and queue_arguments: %s; remove them, "
                     "and separate applications by their queues", ", ".join(ignored))
-    if kills_itself and any(task.acks_late for task in app.tasks.values()):
-        log.warning("this pool cannot stop one task, so the worker kills itself if it is cut off from the cluster for "
-                    "lost_after while a task with acks_late runs; to avoid that, add edition=2 to broker_url")
+    if may_overlap and any(task.acks_late for task in app.tasks.values()):
+        log.warning("this pool cannot stop one task, so a task with acks_late can overlap its retry if the worker is "
+                    "cut off from the cluster for lost_after; add kill_worker=true to broker_url to kill the worker "
+                    "instead, or kill_worker=false to accept that")
     for name, task in app.tasks.items():
         if has_own_strategy(task):
             log.warning("task %s has its own Strategy; if that runs the task itself, the task may start twice, and its "
@@ -59,7 +63,7 @@ class Worker:
         self._broker, self._consumer = broker, controller.consumer
         self.app = controller.app
         self.tasks = Tasks(broker, self._consumer)
-        _check(controller, broker.kills_worker and not self.tasks.can_kill)
+        _check(controller, not (self.tasks.can_kill or broker.kill_worker))
         if controller.task_events:
             _events.check(broker, self.app.conf.event_exchange)
         self._grouping = _events.Grouping(self._consumer)

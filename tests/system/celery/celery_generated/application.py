@@ -164,6 +164,8 @@ class Client:
 
     def send(self, name, kind, task, route):
         exchange_type, _, key = route.partition("/")
+        if key in SETTINGS.get("unsent_keys", ()):
+            return
         options = {"queue": route}
         # On Redis, a connection treats an exchange that it has not declared as direct.
         if exchange := {"direct": JOBS, "topic": EVENTS}.get(exchange_type):

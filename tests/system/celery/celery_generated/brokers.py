@@ -111,13 +111,12 @@ class Redis(Broker):
 
 
 class Chronos(Broker):
-    def __init__(self, directory, port, edition):
+    def __init__(self, directory, port, topics):
         self.directory, self.port = directory, port
-        self.url = f"chronos_tasks.celery.Transport+http://127.0.0.1:{port}"
-        self.patient_url = self.url  # With this URL, the client's calls do not fail on a busy machine.
-        if edition > 1:
-            self.url += f"?edition={edition}&queue_order_strategy=round_robin"
-            self.patient_url = f"{self.url}&send_timeout=120"
+        self.url = f"chronos_tasks.celery.Transport+http://127.0.0.1:{port}?queue_order_strategy=round_robin"
+        self.url += "" if topics == "unset" else f"&topics={topics}"
+        # With this URL, the client's calls do not fail on a busy machine.
+        self.patient_url = f"{self.url}&send_timeout=120"
         os.mkdir(directory / "node", 0o700)
         self.start()
 

@@ -14,7 +14,8 @@ from tests.system.celery.celery_generated import brokers
 
 # Each reason is from the manual's pages on Celery.
 DIFFERENCES = {
-    "topic": "In edition 2, `*` in a binding matches exactly one word, as with RabbitMQ and in Celery's manual.",
+    "topic": "With `topics=amqp`, `*` in a binding matches exactly one word, as with RabbitMQ and in Celery's manual.",
+    "ambiguous": "Without the option `topics`, a send raises an error if its queues depend on that option.",
     "purge": "A purge spares future ETAs. Redis spares only those that a running worker holds.",
     "revoke": "A revocation cancels the waiting job, so it outlasts a restart of the workers.",
     "outcome": "A worker reports an outcome until the cluster has it. Redis repeats a task whose ack was lost.",
@@ -43,8 +44,10 @@ class History:
 
 class Reference(brokers.Redis):
     def settings(self, state):
-        """Applies the differences "topic" and "revoke". The latter is like the option --statedb of all workers."""
-        return {"wildcards": {"*": r"[^\.]+"} if state.settings["edition"] > 1 else {}, "revoked": state.revoked}
+        """Applies the differences "topic", "ambiguous" and "revoke". The last is like --statedb in all workers."""
+        return {"wildcards": {"*": r"[^\.]+"} if state.settings["topics"] == "amqp" else {},
+                "unsent_keys": [route.partition(":")[2] for route in state.ambiguous_routes()],
+                "revoked": state.revoked}
 
     def purge(self, state, purge):
         """Applies the difference "purge"."""
@@ -74,7 +77,8 @@ def intended(fact, step):
         case "reply", "scheduled", [worker, list()]:
             return "scheduled", [worker, []]
         case "sent", _, None if step.verb == "send" and not step.after.route(step.arguments[-1]):
-            return "no queue", {"raised": "ChronosError"}
+            is_ambiguous = step.arguments[-1] in step.after.ambiguous_routes()
+            return "ambiguous" if is_ambiguous else "no queue", {"raised": "ChronosError"}
         case "subscriber", _, "runs the task":
             return "subscriber", "logs a warning"
         case "broadcast", _, {"sent": None, "worker runs": True}:

@@ -11,7 +11,8 @@ QUEUES = "abcst"  # The application binds a and b to one direct key, s to "order
 ROUTES = {"a": "a", "b": "b", "c": "c", "direct:shared": "ab", "direct:mail": "c", "direct:unbound": "",
           "topic:orders.eu": "s", "topic:orders.urgent": "st", "topic:orders.eu.urgent": "t", "topic:mail.eu": "",
           "topic:orders.eu.paris": ""}
-LOOSE_ROUTES = {"topic:orders.eu.urgent": "st", "topic:orders.eu.paris": "s"}  # In edition 1, "*" spans words.
+KOMBU_ROUTES = {"topic:orders.eu.urgent": "st", "topic:orders.eu.paris": "s"}  # For Kombu, "*" spans words.
+TOPICS = {"amqp": {}, "kombu": KOMBU_ROUTES, "unset": dict.fromkeys(KOMBU_ROUTES, "")}  # These override ROUTES.
 ACKS = ("early", "late", "requeue", "strict", "custom")  # See the tasks of application.py.
 EARLY_ACKS = {"early", "custom"}
 POOLS = {"prefork", "threads", "solo", "gevent"}
@@ -67,7 +68,7 @@ class State:
     """The state after a step, once the workers have nothing left to do. Each op_ method applies an operation."""
 
     def __init__(self):
-        self.settings = {"edition": 2, "tasks": 0, "queues": 0, "prefetch": 4}
+        self.settings = {"topics": "unset", "tasks": 0, "queues": 0, "prefetch": 4}
         self.names = set()  # All names of tasks and workers so far.
         self.workers = {}
         self.waiting, self.future, self.revoked = [], [], []
@@ -88,7 +89,10 @@ class State:
         return bool(worker.running if worker.pool == "solo" else worker.pool == "gevent" and self.backlog(worker))
 
     def route(self, route):
-        return (ROUTES | LOOSE_ROUTES if self.settings["edition"] == 1 else ROUTES)[route]
+        return (ROUTES | TOPICS[self.settings["topics"]])[route]
+
+    def ambiguous_routes(self):
+        return list(KOMBU_ROUTES) if self.settings["topics"] == "unset" else []
 
     def _name(self, name):
         require(name not in self.names)
@@ -144,7 +148,8 @@ class State:
 
     def op_app(self, *settings):
         require(not self.names)
-        self.settings.update({name: int(value) for name, value in (setting.split("=") for setting in settings)})
+        self.settings.update({name: value if name == "topics" else int(value)
+                              for name, value in (setting.split("=") for setting in settings)})
 
     def op_worker(self, name, pool, size, queues, *flags):
         self._name(name)
@@ -254,7 +259,6 @@ class State:
 
     def op_backlogs(self, name, _pool):
         self._name(name)
-        require(self.settings["edition"] > 1)  # Only this URL has the option queue_order_strategy.
 
     def op_stop(self, name, how):
         worker, = self._obedient(name)
@@ -272,7 +276,6 @@ class State:
         del self.workers[name]
 
     def op_outage(self, how, length, *flags):
-        require(self.settings["edition"] > 1 or length == "short" and "send" not in flags)
         if how == "down":  # Celery then replaces its consumer on Redis, and forgets the state of its pool.
             require(not any(self.backlog(worker) or worker.has_new_queue or "autoscale" in worker.flags
                             for worker in self.workers.values()))
@@ -435,11 +438,11 @@ def _draw(rng, verb, state, number):
     return []
 
 
-def generate(rng, edition=None):
-    """Returns a sequence. The seed chooses the edition unless it is given."""
-    drawn = rng.choice([1, 2, 2, 2, 2])
+def generate(rng):
+    """Returns a sequence."""
+    topics = rng.choice(["kombu", "amqp", "unset", "unset", "unset"])
     while True:
-        plan = Plan([f"app edition={edition or drawn} prefetch={rng.choice('144')} {_weighted(rng, SIZES)}"])
+        plan = Plan([f"app topics={topics} prefetch={rng.choice('144')} {_weighted(rng, SIZES)}"])
         first_worker, length = rng.choice([1, 1, 1, 4]), rng.randint(18, 28)
         while len(plan.steps) < length:
             needs_worker = len(plan.steps) >= first_worker and not plan.state.workers and rng.random() < 0.5

@@ -1,0 +1,25 @@
+"""Bugs of the Celery transport in the routing of topics, the sends of beat and the check of the cluster."""
+from mutants import system_test
+
+BROKER = "sdk/python/chronos_tasks/celery/_broker.py"
+CHANNEL = "sdk/python/chronos_tasks/celery/__init__.py"
+OPTIONS = "sdk/python/chronos_tasks/celery/_options.py"
+ROUTING = "sdk/python/chronos_tasks/celery/_routing.py"
+
+
+def options(part: str, says: str) -> dict[str, object]:
+    return system_test("celery/test_celery_options.py", part, says=says)
+
+
+MUTANTS = [
+    ("celery-topic-gains-a-queue-silently", ROUTING, "amqp.keys() ^ kombu.keys()", "kombu.keys() - amqp.keys()",
+     options("test_ambiguous_topics", "eu is sent to no queue")),
+    ("celery-retry-disputes-its-own-queue", ROUTING, " - {known_queue}", "",
+     options("test_ambiguous_topics", "can retry in its queue")),
+    ("celery-url-loses-its-choice-of-topics", OPTIONS, ', "topics": "amqp"}', "}",
+     options("test_topics", "is one word")),
+    ("celery-beat-skips-tasks-in-an-outage", CHANNEL, "(is_in_task or _outage.is_beat_calling())", "is_in_task",
+     options("test_sends_of_beat", "it has skipped no task")),
+    ("celery-accepts-a-low-feature-level", BROKER, 'status["feature_level"] < LEVEL', 'status["feature_level"] < 8',
+     system_test("celery/test_celery.py", "test_old_cluster", says="a send raises with the remedy")),
+]
