@@ -23,11 +23,11 @@ from celery.concurrency.asynpool import AsynPool, _get_job_writer
 from celery.exceptions import Ignore, Retry, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.worker import state
 
-from .._calls import log
-from .._handler import OUTPUT_BYTES
-from .._programs import kill_descendants
-from .._system import lease_time
-from .._worker import SLOTS_MAX
+from .._common.log import log
+from .._handler.context import OUTPUT_BYTES
+from .._worker.programs import kill_descendants
+from .._worker.system import lease_time
+from .._worker.worker import SLOTS_MAX
 from . import _scheduled
 from ._broker import (CONTROL_LABEL, ID_LABEL, REVOKED_HEADER, Broker, Message, describe, eta_of, safe_name, safe_text,
                       task_name, unpack)
@@ -106,8 +106,8 @@ class Tasks:
             _scheduled.install(broker, self.session, labels[CONTROL_LABEL])
         self.receivers: dict[str, Receiver] = {}  # Kombu's callback for each queue of the cluster.
         self.can_kill = isinstance(consumer.pool, prefork.TaskPool)
-        self.session.can_stop_tasks = self.can_kill or broker.kills_worker
-        self.session.confirms_receipt = broker.confirms_receipt
+        self.session.can_stop_tasks = self.can_kill or broker.kill_worker == "true"
+        self.session.confirms_receipt = True
         self.session.queue_order = queue_order(broker.queue_order, consumer.app.conf.broker_transport_options)
         self.session.on_imbalance = self._release_surplus
         self._consumer = consumer
