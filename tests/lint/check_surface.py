@@ -33,7 +33,6 @@ MUTANTS = [
     ("job.proto", "@default 5m", "@default 6m", "message JobSpec: run_timeout_ms has changed"),
     ("_app.py", "drain_timeout: float = 20", "drain_timeout: float = 21",
      "python App.run(): drain_timeout has changed"),
-<<<<<<< HEAD
     ("_app.py", "strict: bool | None = None", "strict: bool | None = False",
      "python App.__init__(): strict has changed"),
     ("*client.py", "def close(self)", "def close(self, how)", "python Client.close(): how is new and required"),
@@ -49,27 +48,6 @@ MUTANTS = [
 ]
 # Types that only the SDK returns may get new properties: the file, the interface and its public name.
 RETURNED = [("schema.ts", "Job", "JobInfo"), ("schedules.ts", "ScheduleChanges", "ScheduleChanges")]
-=======
-    ("sdk/python/chronos_tasks/_common/editions.py", "strict=False", "strict=True",
-     "python App.__init__(): strict has changed"),
-    ("sdk/python/chronos_tasks/_client/client.py", "def close(self)", "def close(self, how)",
-     "python Client.close(): how is new and required"),
-    ("sdk/typescript/src/index.ts", "export { useSentry }", "export { useSentry as sentry }",
-     "typescript useSentry() is missing"),
-    ("sdk/typescript/src/client/client.ts", "30_000", "31_000",
-     "typescript ClientOptions: callTimeoutMs default 30000 is missing"),
-    ("sdk/typescript/src/common/context.ts", "interface Context {", "interface Context { added: 1;",
-     "typescript Context: added is new and required"),
-    ("sdk/typescript/src/common/context.ts", " jobId:", " jobId?:", "typescript Context: jobId has changed"),
-    ("sdk/typescript/src/client/job.ts", "interface WaitOptions {", "interface WaitOptions { added: 1;",
-     "typescript WaitOptions: added is new and required"),
-    ("sdk/typescript/src/common/request.ts", "interface TraceContext {", "interface TraceContext { added: 1;",
-     "typescript TraceContext: added is new and required"),
-]
-# Types that only the SDK returns may get new properties: the file, the interface and its public name.
-RETURNED = [("sdk/typescript/src/common/schema.ts", "Job", "JobInfo"),
-            ("sdk/typescript/src/client/schedules.ts", "ScheduleChanges", "ScheduleChanges")]
->>>>>>> celery
 
 
 def compare(old, new):

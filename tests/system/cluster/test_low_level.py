@@ -109,7 +109,7 @@ def test_recover(c: Checks, m: Machine) -> None:
     node = m.cluster.nodes[0]
     m.run("recover", "--force-new-cluster", "--yes", "--data-dir", node.data_dir)
     # A recovered cluster awaits the worker's previous process for these times, which are long in the golden cluster.
-    node.flags = ["--worker.lease", "3s", "--worker.lost_after", "3s"]
+    node.flags = ["--worker.heartbeat_interval", "1s", "--worker.lease", "3s", "--worker.lost_after", "3s"]
     node.start()
     check_working(c, m)
 
