@@ -6,7 +6,7 @@ Method: every relative link and #anchor of the Markdown files must exist, also e
 path in `backticks` that begins with a folder of the repository; the settings of src/common/config/config.c
 must appear in examples/chronos.yaml; examples/ and
 docs/ configurations must be accepted by the program when it is built. Of the user pages,
-only the upgrade page and the reference may mention a feature level.
+only the upgrade page may mention an edition, an earlier release or its feature level.
 The indexes of the manual and of the decision records must be complete.
 Usage: check_docs.py [BUILD_DIR]   (without a built program the configurations are not tried: an error)
 """
@@ -22,6 +22,7 @@ FOLDERS = ("src", "docs", "tests", "tools", "proto", "cmake", "examples")
 COMMAND_LINE_ONLY = {"member", "worker.labels", "config", "print-config", "die-with-parent",
                      "bootstrap", "join", "new-admin-token"}
 DOCS = pathlib.Path(ROOT, "docs")
+HISTORY = re.compile(r"\beditions?\b|\blevel(\]\([^)]*\))?\s+[1-9]\b|\b(release|before|from|of)\s+0\.[1-9]\.0(?![.\d]\d)", re.I)
 GENERATED_PAGE = "<!-- `make docs` generates this page "
 
 
@@ -97,16 +98,15 @@ def check_quotations(problems):
 
 
 def check_manual(problems: list[str]) -> int:
-    """Checks where the manual mentions feature levels. Returns its handwritten words."""
+    """Checks that the manual describes only this release. Returns its handwritten words."""
     words = 0
     for page in sorted(DOCS.rglob("*.md")):
         text = page.read_text(encoding="utf-8")
         if page.is_relative_to(DOCS / "internals") or GENERATED_PAGE in text:
             continue
         words += len(text.split())
-        may_name_level = page.name == "upgrade.md" or page.parent.name in ("reference", "edition-1")
-        if not may_name_level and re.search(r"feature\s+level(\]\([^)]*\))?\s+\d", text, re.I):
-            problems.append(f"{page.relative_to(ROOT)}: names a feature level; move that to docs/operations/upgrade.md")
+        if page.name != "upgrade.md" and (found := HISTORY.search(text)):
+            problems.append(f"{page.relative_to(ROOT)}: mentions {found[0]!r}; move that to docs/operations/upgrade.md")
     return words
 
 

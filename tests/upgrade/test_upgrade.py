@@ -303,6 +303,8 @@ def upgrade_nodes(c, w):
     w.work(c)
     code, _, err = cli("cluster", "finalize", address=second.address)
     c.check("the finalization names the old node", code == 1 and f"node {last.id} " in err, (code, err))
+    code, _, err = cli("cluster", "finalize", address=last.address)
+    c.check("and fails through the old node", code == 1 and "runs an older release" in err, (code, err))
     check_old_level(c, w, "with a new leader and one old node")
     apply_with_both_clis(c, w)
     w.lead(c, last)

@@ -239,7 +239,11 @@ def configuration_page(rows: list[list[str]]) -> str:
         "server refuses to start with an unknown key, a wrong type, a value out of range or an invalid combination.\n"
         "[examples/chronos.yaml](../../examples/chronos.yaml) is a complete file.",
         *(f"## {title}\n\n" + table("Setting, Default, Values, Description", (setting_row(*row) for row in section))
-          for title, section in sections))
+          for title, section in sections),
+        "## Settings without effect\n\n" + table("Setting, Accepted value, Description", [
+            ["`edition`", "`2`", "It is also accepted as an option of commands, in schedule files and by the SDKs. In a "
+             "Celery URL, it stands for `topics=amqp` and `kill_worker=false`."],
+            ["`node.bootstrap_once`, `node.keep_longer_pauses`", "`true`", "A node always behaves in this way."]]))
 
 
 def metrics_page(rows: list[list[str]]) -> str:

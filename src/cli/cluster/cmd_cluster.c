@@ -5,6 +5,7 @@
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
+#include "core/fsm/fsm_limits.h"
 #include "lib/diagnosis/verdict.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -421,16 +422,31 @@ bool cluster_serves_reads(const Chronos__V1__GetClusterStatusResponse *s) {
     return s->leader_id != 0 && (s->feature_level >= FEATURE_LEVEL_MIN || s->feature_level_pending);
 }
 
-static void print_finalized(const void *m) {
-    const Chronos__V1__FinalizeUpgradeResponse *res = m;
-
-    printf("The feature level is %s %u.\n", res->changed ? "now" : "already", res->feature_level);
-}
-
 static int run_finalize(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
+    const struct cli_common *common = values;
     const Chronos__V1__FinalizeUpgradeRequest req = CHRONOS__V1__FINALIZE_UPGRADE_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
+    const Chronos__V1__FinalizeUpgradeResponse *res;
+    struct client_error e;
+    int r = cli_connect(common, &c);
 
-    return cli_query(values, "cluster finalize", &req.base, print_finalized);
+    if (r != 0)
+        return r;
+    if (cli_try(c, &req.base, &reply, &e) != 0)
+        return cli_fail("cluster finalize", &e);
+    res = (const void *) reply;
+    /* A node of the previous release reports success at its own highest level. */
+    if (!res->changed && res->feature_level < FSM_FEATURE_LEVEL_MAX)
+        return cli_error(
+            "cluster finalize: the contacted node runs an older release, so the "
+            "feature level remains %" PRIu32 "; upgrade all nodes first",
+            res->feature_level);
+    if (common->output == CLI_JSON)
+        return cli_print_message(reply);
+    printf("The feature level is %s %" PRIu32 ".\n", res->changed ? "now" : "already",
+           res->feature_level);
+    return EXIT_CODE_OK;
 }
 
 static const struct arg_command cmd_finalize = {

@@ -107,7 +107,8 @@ static bool is_dead(struct replica *r, uint64_t id, struct alarm *ret) {
     return true;
 }
 
-/* Omits the alarm "upgrade", because a member that has not applied the rise yet still reports it. */
+/* Omits the alarm "upgrade", because a member that has not applied the rise yet still reports it.
+ */
 static void add_report(const struct peer *p, struct section *s) {
     for (size_t i = 0; p && i < p->alarms_count; i++)
         if (p->alarms[i].kind != ALARM_NONE && !alarm_is(&p->alarms[i], ALARM_UPGRADE_WAITS))
