@@ -12,6 +12,7 @@ release 0.3.0, in which a retried job did not take its unique key until the node
 import json
 import os
 import pathlib
+import shutil
 import signal
 import tarfile
 import time
@@ -21,7 +22,7 @@ import urllib.request
 import grpc
 
 from tests.system.lib import checks, clocks, golden, rpc
-from tests.system.lib.cluster import Cluster, cli, reserve_ports, temporary_directory
+from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, Node, cli, reserve_ports, temporary_directory
 
 GOLDEN = pathlib.Path(__file__).resolve().parents[2] / "golden/diverged"
 # The stored configuration contains the nodes' addresses, so every run must use the same ones.
@@ -42,6 +43,26 @@ def upgraded_cluster(name):
     w = new_cluster()
     for n in w.nodes:
         golden.unpack(GOLDEN / name / f"node{n.id}.tar.xz", n.data_dir)
+    return w
+
+
+def minority_cluster():
+    """Returns a stopped cluster in which node 3 has diverged, and no node knows that yet.
+
+    The golden cluster "minority" would repair that node before it does any work, which system.alarm_advice tests. Three different
+    states reach the working feature level without a repair, and node 2 then gets a copy of the state of node 1."""
+    w = upgraded_cluster("all-different")
+    for n in w.nodes:
+        n.flags = ["--worker.enabled=false"]
+        n.start()
+    checks.wait_for(lambda: all(s and s.feature_level == FEATURE_LEVEL for s in map(Node.status, w.nodes)), 30)
+    await_same_index(w)
+    for n in w.nodes:
+        n.kill(signal.SIGTERM)
+        os.unlink(n.log_path)
+    source, target = (pathlib.Path(n.data_dir, "state") for n in w.nodes[:2])
+    shutil.rmtree(target)
+    shutil.copytree(source, target)
     return w
 
 
@@ -111,7 +132,7 @@ def check_recovered(c, w, expected_pending):
 # ---- tests -------------------------------------------------------------------------------------
 
 def test_quarantine_and_repair(c):
-    w = upgraded_cluster("minority")
+    w = minority_cluster()
     one, two, bad = w.nodes
     before = inspect(bad)
     for n in w.nodes:
@@ -167,7 +188,7 @@ def test_quarantine_and_repair(c):
 
 
 def test_diverged_leader(c):
-    w = upgraded_cluster("minority")
+    w = minority_cluster()
     one, two, bad = w.nodes
     start(one, passive=True)
     start(bad)

@@ -214,7 +214,7 @@ def test_one_request(c, w):
 
 def test_trace_context(c, w):
     members = [f"v{i}={'x' * 96}" for i in range(6)]
-    for state, header, expected in (("a=1,\tb=2", (), "a=1, b=2"), (",".join(members), (), ",".join(members[:5])),
+    for state, header, expected in (("a=1,\tb=2", (), "a=1,\tb=2"), (",".join(members), (), ",".join(members[:5])),
                                     ("a=1", ("--header", f"traceparent={TRACE[:-1]}0"), None)):
         code = w.cluster.cli("job", "submit", "--wait", "--http", w.server.url + "/trace", *header,
                              env={"TRACEPARENT": TRACE, "TRACESTATE": state})[0]
@@ -589,7 +589,9 @@ def test_level_6_workflows(c):
         w.cluster.start()
 
     for level, expected in ((7, failed), (6, omitted)):
-        w = Fixture(1, flags=("--worker.http_allow", "127.0.0.1"))
+        # After a restore, open runs wait for worker.lost_after.
+        w = Fixture(1, flags=("--worker.http_allow", "127.0.0.1", "--worker.heartbeat_interval", "1s",
+                              "--worker.lease", "4s", "--worker.lost_after", "4s"))
         define("kept", description="first")
         define("kept")
         define("edited")

@@ -20,7 +20,7 @@ import socket
 import time
 
 from tests.system.lib import checks, clocks, golden, golden_content, rpc
-from tests.system.lib.cluster import Cluster, cli, temporary_directory
+from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli, temporary_directory
 
 GOLDEN = pathlib.Path(__file__).resolve().parents[2] / "golden/node"
 # The lease keeps the golden worker from being declared lost, which would change its record.
@@ -92,6 +92,10 @@ def start_copy(directory, want):
     return w
 
 
+def await_level(node):
+    checks.wait_for(lambda: node.status().feature_level == FEATURE_LEVEL, 20)
+
+
 def check_node(c, directory, want):
     name = want["file"]
     w = start_copy(directory, want)
@@ -101,6 +105,7 @@ def check_node(c, directory, want):
         c.equal(f"{name}: {part} is read as it was", found[part], want["facts"][part])
     node.start()
     c.require(f"{name}: the node starts", w.wait_ready(), node.log()[-800:])
+    await_level(node)
     # A single node of several reads what it has applied: after a start that is not yet all.
     checks.wait_for(lambda: jobs_of(node.client) == want["jobs"], 10)
     c.equal(f"{name}: the jobs", jobs_of(node.client), want["jobs"])
@@ -132,6 +137,7 @@ def check_backup(c, directory, want):
     c.require(f"{want['file']}: it is restored", code == 0, err)
     node.start()
     c.require(f"{want['file']}: the new cluster starts", w.wait_ready(), node.log()[-800:])
+    await_level(node)
     checks.wait_for(lambda: jobs_of(node.client) == want["jobs"], 10)
     c.equal(f"{want['file']}: the jobs", jobs_of(node.client), want["jobs"])
     c.equal(f"{want['file']}: the keys", keys_of(node.client, want["keys"]), want["keys"])

@@ -64,11 +64,11 @@ def test_restore(c: Checks, w: Fixture) -> None:
         code, _, err = w.cluster.cli("restore", str(backup), "--dry-run", *options)
         c.check(f"a dry run with {options[0]} exits with {expected}", code == expected and text in err, err)
     level = w.json("backup", "inspect", str(backup))["feature_level"]
-    newer.write_bytes(with_level(backup.read_bytes(), level, level + 1))
+    newer.write_bytes(with_level(backup.read_bytes(), level, 99))
     target = w.dir / "target"
     code, _, err = w.cluster.cli("restore", str(newer), "--data-dir", str(target), "--node-id", "1", "--peer-address",
                                  w.node.peer_address)
-    c.check("a newer backup is rejected", code == 1 and f"feature level {level + 1}" in err, err)
+    c.check("a newer backup is rejected", code == 1 and "feature level 99" in err, err)
     c.check("nothing is written", not pathlib.Path(target).exists())
 
     w.node.kill()

@@ -52,7 +52,7 @@ export type DayMatch = 'DAY_MATCH_OR' | 'DAY_MATCH_AND';
 /** MissedPolicy selects the handling of ticks that could not be processed within 2 seconds, for example during an outage. */
 export type MissedPolicy = 'MISSED_POLICY_ONCE' | 'MISSED_POLICY_SKIP' | 'MISSED_POLICY_ALL';
 
-/** OverlapPolicy selects the handling of a tick while an earlier run of the same schedule is open. With RUN_ON_EACH, the policy applies to each worker separately from feature level 4 on. */
+/** OverlapPolicy selects the handling of a tick while an earlier run of the same schedule is open. With RUN_ON_EACH, the policy applies to each worker separately. */
 export type OverlapPolicy = 'OVERLAP_POLICY_SKIP' | 'OVERLAP_POLICY_BUFFER_ONE' | 'OVERLAP_POLICY_BUFFER_ALL' | 'OVERLAP_POLICY_CANCEL_OTHER' | 'OVERLAP_POLICY_TERMINATE_OTHER' | 'OVERLAP_POLICY_ALLOW' | 'OVERLAP_POLICY_REPLACE_WAITING';
 
 /** SkippedDayPolicy selects the handling of a tick on a day that a calendar in ScheduleSpec.skip_days contains. */
@@ -123,9 +123,9 @@ export interface Http {
   pollMs: number;
   /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with `body`. */
   sendInputs: boolean;
-  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response is UTF-8 text or JSON and cannot be passed on, for example because it exceeds 64 KiB. It requires feature level 5. */
+  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response is UTF-8 text or JSON and cannot be passed on, for example because it exceeds 64 KiB. */
   noResult: boolean;
-  /** If true, a job with dependents fails whenever its response cannot be passed to them. If false, it does not fail for a response that is not UTF-8 text, such as an image, and the inputs of the dependents omit that response. It requires feature level 6. */
+  /** If true, a job with dependents fails whenever its response cannot be passed to them. If false, it does not fail for a response that is not UTF-8 text, such as an image, and the inputs of the dependents omit that response. */
   requireResult: boolean;
 }
 
@@ -143,9 +143,9 @@ export interface Approval {
   prompt?: string;
   /** These notifiers receive the request when the step opens, and "none" disables it. By default, it goes to the recipients of the notification rules for the workflow and for the step's queue. Limits: at most 8 elements. */
   notifyTo?: string[];
-  /** If true, a caller that started or reran the run cannot approve the step, and a rerun reuses the approval only for the same definition and parameters. It requires authentication. It requires feature level 9. */
+  /** If true, a caller that started or reran the run cannot approve the step, and a rerun reuses the approval only for the same definition and parameters. It requires authentication. */
   secondPerson?: boolean;
-  /** This policy determines whether a rejection is a failure of the run. It requires feature level 9. */
+  /** This policy determines whether a rejection is a failure of the run. */
   onReject?: RejectPolicy;
 }
 
@@ -171,7 +171,7 @@ export interface Retry {
   factorMilli: number;
   /** The delay stops growing at this many milliseconds. The value must not be less than delayMs. If it is unset and delayMs exceeds the default, delayMs is used. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days). */
   maxDelayMs: number;
-  /** Each delay is shortened at random by up to this fraction, in thousandths. With 500, a delay of 60 seconds becomes 30 to 60 seconds. Limits: at most 1,000. It requires feature level 7. */
+  /** Each delay is shortened at random by up to this fraction, in thousandths. With 500, a delay of 60 seconds becomes 30 to 60 seconds. Limits: at most 1,000. */
   jitterMilli: number;
   /** The job is not retried after these exit codes. Code 75 (EX_TEMPFAIL) is retried even if it is listed. Limits: at most 255 elements; 1 to 255 each. */
   finalExitCodes: number[];
@@ -203,43 +203,43 @@ export interface JobSpec {
   shell?: string;
   /** The job does nothing and succeeds. */
   noop?: Noop;
-  /** The job calls a function in an application worker. It requires feature level 4. */
+  /** The job calls a function in an application worker. */
   task?: Task;
-  /** The job sends an HTTP request from a worker. It requires feature level 4. */
+  /** The job sends an HTTP request from a worker. */
   http?: Http;
-  /** The job is a batch. It stands for a group of other jobs, its members, which are added with inBatch. It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** The job is a batch. It stands for a group of other jobs, its members, which are added with inBatch. It cannot be set in the job of a schedule. */
   batch?: Batch;
-  /** The job waits for a decision. It must be a step of a workflow. It requires feature level 8. */
+  /** The job waits for a decision. It must be a step of a workflow. */
   approval?: Approval;
   /** This name is shown in lists and notifications. It need not be unique. Limits: at most 255 bytes; no control characters. */
   name: string;
-  /** These variables are added to the job's minimal environment. A name must match [A-Za-z_][A-Za-z0-9_]* and must not start with CHRONOS_. Names that start with LD_ require feature level 4. The variables take effect only after the switch to the job's user. NAME=VALUE has the same size limit as an argument. Limits: at most 1,000 entries; at most 255 bytes per key. */
+  /** These variables are added to the job's minimal environment. A name must match [A-Za-z_][A-Za-z0-9_]* and must not start with CHRONOS_. The variables take effect only after the switch to the job's user. NAME=VALUE has the same size limit as an argument. Limits: at most 1,000 entries; at most 255 bytes per key. */
   env: Record<string, string>;
-  /** Each key is an environment variable that receives the value of the named secret when an attempt starts. The secret must be available to the job's queue. The variables follow the rules of `env`, and override envFile. The values are masked in the job's output. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
+  /** Each key is an environment variable that receives the value of the named secret when an attempt starts. The secret must be available to the job's queue. The variables follow the rules of `env`, and override envFile. The values are masked in the job's output. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. */
   secrets: Record<string, string>;
-  /** Like secrets, but each variable receives the path of a file that contains the value. Only the job's user can read the file, and it is removed when the attempt ends. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. It requires feature level 4. */
+  /** Like secrets, but each variable receives the path of a file that contains the value. Only the job's user can read the file, and it is removed when the attempt ends. Limits: at most 100 entries; at most 255 bytes per key; at most 128 bytes per value; no control characters. */
   secretFiles: Record<string, string>;
-  /** Each attempt reads NAME=VALUE lines from this absolute path on the worker, with the permissions of the job's user and the syntax of systemd's EnvironmentFile. They override env. The file's contents never enter the replicated log or a backup. Limits: at most 4,095 bytes; no control characters. It requires feature level 2. */
+  /** Each attempt reads NAME=VALUE lines from this absolute path on the worker, with the permissions of the job's user and the syntax of systemd's EnvironmentFile. They override env. The file's contents never enter the replicated log or a backup. Limits: at most 4,095 bytes; no control characters. */
   envFile: string;
-  /** The job runs as this user of the worker's host, with that user's groups, HOME, USER, LOGNAME and SHELL. Only workers that allow the user (worker.users) receive the job. The default is worker.defaultUser, or else the worker's own user. Limits: at most 64 bytes; only the characters `A-Za-z0-9._@$-`. It requires feature level 2. */
+  /** The job runs as this user of the worker's host, with that user's groups, HOME, USER, LOGNAME and SHELL. Only workers that allow the user (worker.users) receive the job. The default is worker.defaultUser, or else the worker's own user. Limits: at most 64 bytes; only the characters `A-Za-z0-9._@$-`. */
   user: string;
-  /** The job runs in this directory: an absolute path, or "~" or "~/PATH" for the user's home, which requires feature level 2. By default, each attempt gets a new private directory that is removed afterwards. Limits: at most 4,095 bytes; no control characters. */
+  /** The job runs in this directory: an absolute path, or "~" or "~/PATH" for the user's home. By default, each attempt gets a new private directory that is removed afterwards. Limits: at most 4,095 bytes; no control characters. */
   workingDir: string;
-  /** If true, the job starts as under cron. It gets cron's variables instead of the default ones, and a worker that runs as root opens a PAM session for it, which checks the account and applies /etc/environment, the default locale and limits.conf. It requires feature level 4. */
+  /** If true, the job starts as under cron. It gets cron's variables instead of the default ones, and a worker that runs as root opens a PAM session for it, which checks the account and applies /etc/environment, the default locale and limits.conf. */
   likeCron: boolean;
-  /** If true, processes that remain when the command exits keep running, and their further output is discarded. By default they are killed. A timeout or a cancellation still terminates all of them. It cannot be combined with memoryBytes, cpuMilli or tasks. It requires feature level 4. */
+  /** If true, processes that remain when the command exits keep running, and their further output is discarded. By default they are killed. A timeout or a cancellation still terminates all of them. It cannot be combined with memoryBytes, cpuMilli or tasks. */
   leaveRunning: boolean;
-  /** These exit codes also count as success. Limits: at most 255 elements; 1 to 255 each. It requires feature level 5. */
+  /** These exit codes also count as success. Limits: at most 255 elements; 1 to 255 each. */
   okExitCodes: number[];
-  /** If an attempt prints something, its host mails the output to these recipients with its sendmail program, as cron does. They are addresses or local users, separated by commas. A failure raises the alarm sendmail. Limits: at most 255 bytes; no control characters. It requires feature level 5. */
+  /** If an attempt prints something, its host mails the output to these recipients with its sendmail program, as cron does. They are addresses or local users, separated by commas. A failure raises the alarm sendmail. Limits: at most 255 bytes; no control characters. */
   mailTo: string;
-  /** If set, the job runs in a Podman container. Its workingDir is then a path in the container. It requires feature level 4. */
+  /** If set, the job runs in a Podman container. Its workingDir is then a path in the container. */
   container?: Container;
   /** The job belongs to this queue. A queue does not have to be created first. The default is default. Limits: at most 128 bytes; only the characters `A-Za-z0-9._-`. */
   queue: string;
-  /** This key, such as a customer or a database, groups jobs for QueueSettings.maxRunningPerKey, QueueSettings.ratePerKey, QueueSettings.fair and QueueSettings.breaker. The default for an HTTP job is the host and port of its URL. Limits: at most 128 bytes; no control characters. It requires feature level 2. */
+  /** This key, such as a customer or a database, groups jobs for QueueSettings.maxRunningPerKey, QueueSettings.ratePerKey, QueueSettings.fair and QueueSettings.breaker. The default for an HTTP job is the host and port of its URL. Limits: at most 128 bytes; no control characters. */
   limitKey: string;
-  /** This field sets the priority. The job is ordered as if it had been submitted this many milliseconds earlier. A negative value lowers the priority. Limits: -315,360,000,000 (-3,650 days) to 315,360,000,000 (3,650 days). It requires feature level 2. */
+  /** This field sets the priority. The job is ordered as if it had been submitted this many milliseconds earlier. A negative value lowers the priority. Limits: -315,360,000,000 (-3,650 days) to 315,360,000,000 (3,650 days). */
   headStartMs: number;
   /** These labels can be used to filter jobs. Limits: at most 32 entries; at most 63 bytes per key; at most 255 bytes per value; no control characters. */
   labels: Record<string, string>;
@@ -251,51 +251,51 @@ export interface JobSpec {
   outputLimitBytes: number;
   /** The job fails with WORKER_LOST when this many attempts have been lost with their worker. This field does not retry a command that fails; set retry for that. With 1 and no retry policy, the command runs at most once. If the value is above 1, a task's first lost attempt is not counted if its worker was also running other jobs, because one of those may have caused the crash. The default is 3. Limits: at most 100. */
   maxAttempts: number;
-  /** The processes of an attempt may use this many bytes of memory in total, and no swap. An attempt that exceeds the limit fails with OUT_OF_MEMORY. By default there is no limit. Limits: 0 or 1,048,576 (1 MiB) to 9,223,372,036,854,775,807. It requires feature level 2. */
+  /** The processes of an attempt may use this many bytes of memory in total, and no swap. An attempt that exceeds the limit fails with OUT_OF_MEMORY. By default there is no limit. Limits: 0 or 1,048,576 (1 MiB) to 9,223,372,036,854,775,807. */
   memoryBytes: number;
-  /** The processes of an attempt may use this many thousandths of a CPU in total, so 1500 is 1.5 CPUs. By default there is no limit. Limits: 0 or 10 to 1,000,000. It requires feature level 2. */
+  /** The processes of an attempt may use this many thousandths of a CPU in total, so 1500 is 1.5 CPUs. By default there is no limit. Limits: 0 or 10 to 1,000,000. */
   cpuMilli: number;
-  /** An attempt may have this many processes and threads at a time. By default there is no limit. Limits: at most 4,194,304. It requires feature level 2. */
+  /** An attempt may have this many processes and threads at a time. By default there is no limit. Limits: at most 4,194,304. */
   tasks: number;
-  /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. It requires feature level 2. */
+  /** If true, the job may also start on a host that cannot enforce memoryBytes, cpuMilli or tasks. At least one of these limits must be set. */
   limitsOptional: boolean;
   /** If the worker is unreachable for this many milliseconds, the attempt is declared lost and the job starts on another worker. The last allowed attempt of a command is not declared lost until its time limit has passed. The default is the cluster's worker.lostAfter setting. Limits: 0 to 31,536,000,000 (365 days), or -1 (wait until the time limit). */
   lostAfterMs: number;
-  /** This is the policy for running a failed job again. If it is absent, a failed job is not retried. It requires feature level 2. */
+  /** This is the policy for running a failed job again. If it is absent, a failed job is not retried. */
   retry?: Retry;
-  /** The job fails with QUEUE_TIMEOUT if it is ready to start and waits this many milliseconds for a worker. The timer restarts for each attempt. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
+  /** The job fails with QUEUE_TIMEOUT if it is ready to start and waits this many milliseconds for a worker. The timer restarts for each attempt. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). */
   queueTimeoutMs: number;
-  /** The job fails with TOTAL_TIMEOUT if it has not finished this many milliseconds after it could first start. This includes all attempts and delays. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It requires feature level 2. */
+  /** The job fails with TOTAL_TIMEOUT if it has not finished this many milliseconds after it could first start. This includes all attempts and delays. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). */
   totalTimeoutMs: number;
-  /** This field prevents duplicate jobs. (To prevent duplicate runs of a schedule, use its overlap policy.) If the field is set, at most one unfinished job can have the key. It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** This field prevents duplicate jobs. (To prevent duplicate runs of a schedule, use its overlap policy.) If the field is set, at most one unfinished job can have the key. It cannot be set in the job of a schedule. */
   unique?: Unique;
-  /** The job runs only on workers whose labels match this selector, such as "gpu=true, zone in (a,b), !spot". The forms "key!=value" and "key not in (a,b)" also exist, and the label "worker" is the worker's id. The job waits while no worker matches. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
+  /** The job runs only on workers whose labels match this selector, such as "gpu=true, zone in (a,b), !spot". The forms "key!=value" and "key not in (a,b)" also exist, and the label "worker" is the worker's id. The job waits while no worker matches. Limits: at most 1,000 bytes; no control characters. */
   require: string;
-  /** Among the eligible workers, those that match this selector are preferred. The syntax is that of `require`. Limits: at most 1,000 bytes; no control characters. It requires feature level 2. */
+  /** Among the eligible workers, those that match this selector are preferred. The syntax is that of `require`. Limits: at most 1,000 bytes; no control characters. */
   prefer: string;
-  /** The job runs only on the worker with this id. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
+  /** The job runs only on the worker with this id. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. */
   host: string;
-  /** RUN_ON_EACH creates one job for each matching worker, up to 1,000. In each of these jobs, runOn is RUN_ON_ONE and host is the job's worker. If no worker matches, one job is created and waits for the first match. RUN_ON_EACH cannot be combined with host or unique. It requires feature level 2. */
+  /** RUN_ON_EACH creates one job for each matching worker, up to 1,000. In each of these jobs, runOn is RUN_ON_ONE and host is the job's worker. If no worker matches, one job is created and waits for the first match. RUN_ON_EACH cannot be combined with host or unique. */
   runOn: RunOn;
-  /** The job does not start before this timestamp. It cannot be combined with delayMs. Limits: 0 to 253,402,300,799,999 (the end of 9999-12-31). It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** The job does not start before this timestamp. It cannot be combined with delayMs. Limits: 0 to 253,402,300,799,999 (the end of 9999-12-31). It cannot be set in the job of a schedule. */
   runAtMs: number;
-  /** The job does not start until this many milliseconds after the submit. It cannot be combined with runAtMs. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** The job does not start until this many milliseconds after the submit. It cannot be combined with runAtMs. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. */
   delayMs: number;
-  /** With UNIQUE_CONFLICT_REPLACE, each replacement restarts delayMs, so frequent submits could postpone the job forever. This field limits the total delay, in milliseconds from the submit of the first job that was replaced. The value must not be less than delayMs. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** With UNIQUE_CONFLICT_REPLACE, each replacement restarts delayMs, so frequent submits could postpone the job forever. This field limits the total delay, in milliseconds from the submit of the first job that was replaced. The value must not be less than delayMs. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. */
   maxDelayMs: number;
-  /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. Limits: at most 100 elements. It cannot be set in the job of a schedule. */
   after: string[];
-  /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in `after` have finished. The rule in `when` ignores a step that was skipped because nothing had failed. The steps of these runs and the jobs in `after` may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in `after` have finished. The rule in `when` ignores a step that was skipped because nothing had failed. The steps of these runs and the jobs in `after` may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. */
   afterRun: string[];
-  /** This rule specifies how the upstream jobs must finish. It requires `after` or `afterRun`. It cannot be set in the job of a schedule. It requires feature level 2. */
+  /** This rule specifies how the upstream jobs must finish. It requires `after` or `afterRun`. It cannot be set in the job of a schedule. */
   when: DependencyRule;
-  /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have `unique`, RUN_ON_EACH, `after` or `afterRun`. Limits: at most 64 bytes. It cannot be set in the job of a schedule. It requires feature level 5. */
+  /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have `unique`, RUN_ON_EACH, `after` or `afterRun`. Limits: at most 64 bytes. It cannot be set in the job of a schedule. */
   inBatch: string;
-  /** If the job completes or is cancelled, it is removed after this many milliseconds, unless the cluster's Retention removes it earlier. QueueSettings.removeAfterMs overrides this field. Limits: 0 or 1,000 (1 second) to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. It requires feature level 8. */
+  /** If the job completes or is cancelled, it is removed after this many milliseconds, unless the cluster's Retention removes it earlier. QueueSettings.removeAfterMs overrides this field. Limits: 0 or 1,000 (1 second) to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. */
   keepMs?: number;
-  /** If set, the job is a task that its client has submitted again after a failure, instead of using a retry policy. It cannot be set in the job of a schedule. It requires feature level 9. */
+  /** If set, the job is a task that its client has submitted again after a failure, instead of using a retry policy. It cannot be set in the job of a schedule. */
   resubmission?: Resubmission;
-  /** If true, the job is a task that raises no alarm, however long it waits and however it ends. It is meant for a client's own bookkeeping. It cannot be set in the job of a schedule. It requires feature level 9. */
+  /** If true, the job is a task that raises no alarm, however long it waits and however it ends. It is meant for a client's own bookkeeping. It cannot be set in the job of a schedule. */
   quiet?: boolean;
 }
 
@@ -313,7 +313,7 @@ export interface EarlierAttempt {
   finishedAtMs: number;
   /** This field describes how the attempt ended. */
   end: AttemptEnd;
-  /** This is the worker's explanation, truncated to 200 bytes. From feature level 6 on, a failed attempt keeps 1 KiB. */
+  /** This is the worker's explanation, truncated to 1 KiB for a failed attempt, and otherwise to 200 bytes. */
   message: string;
   /** This is the exit code, if the command started and exited. */
   exitCode: number;
@@ -323,9 +323,9 @@ export interface EarlierAttempt {
   outputBytes: number;
   /** This is the cause of the failure, if end is ATTEMPT_END_FAILED. */
   failureReason: FailureReason;
-  /** The attempt had ended this many milliseconds before finishedAtMs, for example because its worker was stopped or unreachable. It is 0 for a delay of less than one second, for a task, and below feature level 8. */
+  /** The attempt had ended this many milliseconds before finishedAtMs, for example because its worker was stopped or unreachable. It is 0 for a delay of less than one second, for a task, and if no delay was recorded. */
   reportDelayMs?: number;
-  /** These are the last 4 KiB of a failed attempt's output, which for a task end with the traceback. A job keeps 16 KiB of them and drops the oldest first. They require feature level 5, and ListJobs returns them only with withOutput. */
+  /** These are the last 4 KiB of a failed attempt's output, which for a task end with the traceback. A job keeps 16 KiB of them and drops the oldest first. ListJobs returns them only with withOutput. */
   outputTail: string;
 }
 
@@ -375,7 +375,7 @@ export interface Stage {
   name?: string;
   /** This is the JSON value that the stage returned. */
   result?: unknown;
-  /** If set, the stage took this long. Older nodes reject the field, so send it only if a response had a level of at least 9. */
+  /** If set, the stage took this long. */
   durationMs?: number;
   /** If true, the stage ran inside another stage. Send it under the same condition as durationMs. */
   nested?: boolean;
@@ -435,7 +435,7 @@ export interface Job {
   scheduleRevision: number;
   /** This is the timestamp of the schedule's tick, without spread and jitter. */
   tickMs: number;
-  /** This is the newest earlier tick of the schedule that had completed when the run was created, or 0 if there is none. It is the same for all attempts, steps, manual retries and reruns of the run. It requires feature level 8. */
+  /** This is the newest earlier tick of the schedule that had completed when the run was created, or 0 if there is none. It is the same for all attempts, steps, manual retries and reruns of the run. */
   lastCompletedTickMs?: number;
   /** If nonzero, the running job's worker has been unreachable since this timestamp. */
   unreachableSinceMs: number;
@@ -495,11 +495,11 @@ export interface Job {
   position: number;
   /** If the job is a member of a step, this is its item. */
   item?: unknown;
-  /** This is the reason why the job is pending. Releases up to 0.5.0 do not set it. */
+  /** This is the reason why the job is pending. */
   waitReason: WaitReason;
   /** This is the error of a failed job, in one line. A job that has neither failed nor completed has the error of its latest failed attempt. */
   lastError: string;
-  /** The last attempt ran for this many milliseconds, at least 1. It is 0 if no attempt has started, and if the last one is still running or was lost. Unlike finishedAtMs - startedAtMs, it never includes the wait for a retry. From feature level 8 on, it also excludes the time by which a command worker's report was late. */
+  /** The last attempt ran for this many milliseconds, at least 1. It is 0 if no attempt has started, and if the last one is still running or was lost. Unlike finishedAtMs - startedAtMs, it never includes the wait for a retry. It also excludes the time by which a command worker's report was late. */
   durationMs: number;
   /** RunJobsNow has added this many retries to those of the retry policy. */
   extraRetries: number;
@@ -553,31 +553,31 @@ export interface ListJobsRequest {
   withOutput: boolean;
   /** The job must be a run of this schedule. Limits: at most 1,024 bytes. */
   schedule: string;
-  /** The job must have all of these labels. Keys must not be empty. Limits: at most 32 entries. It may be ignored below feature level 2. */
+  /** The job must have all of these labels. Keys must not be empty. Limits: at most 32 entries. */
   labels: Record<string, string>;
-  /** The job must be a task with this name. Limits: at most 1,024 bytes. It may be ignored below feature level 4. */
+  /** The job must be a task with this name. Limits: at most 1,024 bytes. */
   task: string;
-  /** The job must not be a run of any of these schedules. Releases before 0.5.0 do not know this field. Limits: at most 100 elements; at most 1,024 bytes each. */
+  /** The job must not be a run of any of these schedules. Limits: at most 100 elements; at most 1,024 bytes each. */
   excludeSchedules: string[];
-  /** If true, commandContains also searches the job's input and the values of Job.params. Releases before 0.5.0 do not know this field. */
+  /** If true, commandContains also searches the job's input and the values of Job.params. */
   searchInputs: boolean;
-  /** The job's error must contain this string. A job that has neither failed nor completed has the error of its latest failed attempt. Over gRPC, releases before 0.5.0 ignore this field and the following ones, so check the cluster's feature level before you act on the result. Limits: at most 1,024 bytes. It requires feature level 5. */
+  /** The job's error must contain this string. A job that has neither failed nor completed has the error of its latest failed attempt. Limits: at most 1,024 bytes. */
   errorContains: string;
-  /** The job's input, which is that of a task, the body of an HTTP job or Job.item, must contain this string. JSON escapes in the input are decoded. With the form KEY=VALUE, an object at any depth must have that member with exactly that value, or a form must have that field. Limits: at most 1,024 bytes. It requires feature level 5. */
+  /** The job's input, which is that of a task, the body of an HTTP job or Job.item, must contain this string. JSON escapes in the input are decoded. With the form KEY=VALUE, an object at any depth must have that member with exactly that value, or a form must have that field. Limits: at most 1,024 bytes. */
   inputMatches: string;
-  /** If true, the job must be an open failure: it has failed, and has not been retried, rerun or dismissed. It requires feature level 5. */
+  /** If true, the job must be an open failure: it has failed, and has not been retried, rerun or dismissed. */
   openFailures: boolean;
-  /** The job must be an open failure in the group with this FailureGroup.cause. Limits: at most 16 bytes. It requires feature level 5. */
+  /** The job must be an open failure in the group with this FailureGroup.cause. Limits: at most 16 bytes. */
   cause: string;
-  /** If true, the response contains groups of the matching open failures instead of jobs, and pageSize limits the groups. If there are several pages, add up the groups that have the same cause. It requires feature level 5. */
+  /** If true, the response contains groups of the matching open failures instead of jobs, and pageSize limits the groups. If there are several pages, add up the groups that have the same cause. */
   groupByError: boolean;
-  /** The job must have all of these values in Job.params. Limits: at most 32 entries; at most 64 bytes per key. It requires feature level 6. */
+  /** The job must have all of these values in Job.params. Limits: at most 32 entries; at most 64 bytes per key. */
   params: Record<string, string>;
-  /** The job must have this Job.submittedBy. Limits: at most 1,024 bytes. It requires feature level 6. */
+  /** The job must have this Job.submittedBy. Limits: at most 1,024 bytes. */
   submittedBy: string;
-  /** The job must be pending for one of these reasons. The fields cause and groupByError then apply to the jobs that have a lastError, instead of open failures. Over gRPC, releases up to 0.5.0 ignore this field. It requires feature level 6. */
+  /** The job must be pending for one of these reasons. The fields cause and groupByError then apply to the jobs that have a lastError, instead of open failures. */
   waiting: WaitReason[];
-  /** The job must not be a task with this name. Limits: at most 1,024 bytes. It requires feature level 9. */
+  /** The job must not be a task with this name. Limits: at most 1,024 bytes. */
   excludeTask?: string;
 }
 
@@ -621,17 +621,17 @@ export interface ListJobsResponse {
 
 /** NotifyRule selects the events that cause a notification and the notifiers that receive it. A schedule, a queue and the cluster can each have a rule. A field that is unset is inherited from the queue's rule, then from the rule of the longest queue pattern that matches, and then from the cluster's rule. */
 export interface NotifyRule {
-  /** These notifiers receive the notifications, and "none" disables them. If no rule sets this field, all notifiers without onlyNamed receive them. Limits: at most 8 elements. It requires feature level 3. */
+  /** These notifiers receive the notifications, and "none" disables them. If no rule sets this field, all notifiers without onlyNamed receive them. Limits: at most 8 elements. */
   to: string[];
-  /** These events cause a notification: "broken" (a job failed, or a schedule started failing), "fixed" (the job's manual retry completed, or the schedule recovered), "missed" (a tick did not run), "late" (a start or finish deadline passed), "long" (a run exceeded longerThanMs), "finished" (any job or run finished), "output" (a job finished and had printed something; feature level 4) and, only in the cluster's rule, "alarm" (a cluster alarm was raised or cleared). "none" disables all of them. If no rule sets this field, the events are broken, fixed and alarm. The CLI calls the first two "failed" and "recovered". It requires feature level 3. */
+  /** These events cause a notification: "broken" (a job failed, or a schedule started failing), "fixed" (the job's manual retry completed, or the schedule recovered), "missed" (a tick did not run), "late" (a start or finish deadline passed), "long" (a run exceeded longerThanMs), "finished" (any job or run finished), "output" (a job finished and had printed something) and, only in the cluster's rule, "alarm" (a cluster alarm was raised or cleared). "none" disables all of them. If no rule sets this field, the events are broken, fixed and alarm. The CLI calls the first two "failed" and "recovered". */
   when: string[];
-  /** A schedule is reported as failing after this many consecutive runs that failed or did not happen. If no rule sets this field, it is 1. It requires feature level 3. */
+  /** A schedule is reported as failing after this many consecutive runs that failed or did not happen. If no rule sets this field, it is 1. */
   after: number;
-  /** While a schedule keeps failing, the first failed run after this many milliseconds causes a reminder. If no rule sets this field, there are no reminders. Limits: 0 or at least 60,000 (1 minute), or -1 (no reminders). It requires feature level 3. */
+  /** While a schedule keeps failing, the first failed run after this many milliseconds causes a reminder. If no rule sets this field, there are no reminders. Limits: 0 or at least 60,000 (1 minute), or -1 (no reminders). */
   remindMs: number;
-  /** These notifiers receive the "output" event, regardless of the other fields. Use it to send a job's output to other recipients than its failures. "none" overrides an inherited list. Limits: at most 8 elements. It requires feature level 4. */
+  /** These notifiers receive the "output" event, regardless of the other fields. Use it to send a job's output to other recipients than its failures. "none" overrides an inherited list. Limits: at most 8 elements. */
   outputTo: string[];
-  /** This policy selects whether the notifiers that the rule of a queue or queue pattern names receive the queue's alarms. If no rule sets this field, they do. The rule of a schedule cannot set it. It requires feature level 9. */
+  /** This policy selects whether the notifiers that the rule of a queue or queue pattern names receive the queue's alarms. If no rule sets this field, they do. The rule of a schedule cannot set it. */
   queueAlarms?: QueueAlarmPolicy;
 }
 
@@ -645,9 +645,9 @@ export interface Step {
   when: DependencyRule;
   /** The step runs this job. It cannot have RUN_ON_EACH. Its labels override those of the schedule. */
   job: JobSpec;
-  /** If true, cancelling the run does not cancel this step, so that it can clean up. It requires the rule ALL_DONE or ANY_FAILED. OVERLAP_POLICY_TERMINATE_OTHER and cancelling the step's own job still stop it. It requires feature level 5. */
+  /** If true, cancelling the run does not cancel this step, so that it can clean up. It requires the rule ALL_DONE or ANY_FAILED. OVERLAP_POLICY_TERMINATE_OTHER and cancelling the step's own job still stop it. */
   runIfCancelled: boolean;
-  /** If set, the job runs once for each item of the result of this step, which must be a JSON array of at most 1,000 items. That step is an upstream step even if after omits it. Downstream steps receive the array of the results. It requires the rule ALL_SUCCESS, and an HTTP job requires sendInputs. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. It requires feature level 5. */
+  /** If set, the job runs once for each item of the result of this step, which must be a JSON array of at most 1,000 items. That step is an upstream step even if after omits it. Downstream steps receive the array of the results. It requires the rule ALL_SUCCESS, and an HTTP job requires sendInputs. Limits: at most 64 bytes; only the characters `A-Za-z0-9._-`. */
   forEach: string;
 }
 
@@ -685,13 +685,13 @@ export interface ScheduleSpec {
   cron: string[];
   /** There is no tick in a minute that one of these cron expressions selects. An expression with a seconds field excludes single seconds. Limits: at most 16 elements. */
   exclude: string[];
-  /** Ticks do not run on the days of these calendars, which must exist. The dates are read in timeZone. It cannot be combined with after, @manual or @reboot. Limits: at most 8 elements; at most 64 bytes each; only the characters `A-Za-z0-9._-`. It requires feature level 5. */
+  /** Ticks do not run on the days of these calendars, which must exist. The dates are read in timeZone. It cannot be combined with after, @manual or @reboot. Limits: at most 8 elements; at most 64 bytes each; only the characters `A-Za-z0-9._-`. */
   skipDays: string[];
-  /** This policy handles a tick on a skipped day. It requires skipDays. It requires feature level 5. */
+  /** This policy handles a tick on a skipped day. It requires skipDays. */
   onSkippedDay: SkippedDayPolicy;
-  /** The schedule depends on these upstream schedules. It runs when their runs for the same tick have finished. Up to 100 schedules can be connected in this way. It cannot be combined with cron, exclude, missed, spreadMs or jitterMs. Limits: at most 16 elements; at most 128 bytes each; only the characters `A-Za-z0-9._-`. It requires feature level 2. */
+  /** The schedule depends on these upstream schedules. It runs when their runs for the same tick have finished. Up to 100 schedules can be connected in this way. It cannot be combined with cron, exclude, missed, spreadMs or jitterMs. Limits: at most 16 elements; at most 128 bytes each; only the characters `A-Za-z0-9._-`. */
   after: string[];
-  /** This rule specifies how the upstream runs must finish. It requires `after`. It requires feature level 2. */
+  /** This rule specifies how the upstream runs must finish. It requires `after`. */
   when: DependencyRule;
   /** The expressions are evaluated in this IANA time zone, such as Europe/Berlin. The default is UTC. */
   timeZone: string;
@@ -711,7 +711,7 @@ export interface ScheduleSpec {
   catchupWindowMs: number;
   /** This policy handles a tick while an earlier run is open. */
   overlap: OverlapPolicy;
-  /** At most this many jobs of the schedule run on one worker at a time. By default, the schedule leaves a quarter of each worker's slots, and at least one, to other jobs, unless the worker has only one slot. To let the schedule use every slot, set a value that is not less than the worker's number of slots. A workflow has no limit by default. Limits: at most 10,000. It requires feature level 4. */
+  /** At most this many jobs of the schedule run on one worker at a time. By default, the schedule leaves a quarter of each worker's slots, and at least one, to other jobs, unless the worker has only one slot. To let the schedule use every slot, set a value that is not less than the worker's number of slots. A workflow has no limit by default. Limits: at most 10,000. */
   maxPerWorker: number;
   /** If true, the schedule is paused when a run fails after all its retries. */
   pauseOnFailure: boolean;
@@ -719,31 +719,31 @@ export interface ScheduleSpec {
   spreadMs: number;
   /** Each run is delayed by a different offset, between 0 and this many milliseconds. The offset is derived from the schedule's name and the tick. Limits: 0 to 31,622,400,000 (366 days). */
   jitterMs: number;
-  /** This is the start deadline: a run must start within this many milliseconds of its tick, plus spread and jitter. A missed deadline is recorded and can cause a notification; it does not stop the run. Manual runs are exempt. Limits: 0 to 31,622,400,000 (366 days). It requires feature level 3. */
+  /** This is the start deadline: a run must start within this many milliseconds of its tick, plus spread and jitter. A missed deadline is recorded and can cause a notification; it does not stop the run. Manual runs are exempt. Limits: 0 to 31,622,400,000 (366 days). */
   startWithinMs: number;
-  /** This is the finish deadline, in milliseconds. It is measured like startWithinMs and must be greater. Limits: 0 to 31,622,400,000 (366 days). It requires feature level 3. */
+  /** This is the finish deadline, in milliseconds. It is measured like startWithinMs and must be greater. Limits: 0 to 31,622,400,000 (366 days). */
   finishWithinMs: number;
-  /** A run is reported if it takes more than this many milliseconds from the start of its first attempt. A negative value is a multiple of Schedule.usualDurationMs in thousandths and must be below -1000, so -3000 means three times the usual duration. A multiple is never less than 10 seconds. This deadline also applies to manual runs. Limits: -1,000,000 to 31,622,400,000 (366 days). It requires feature level 3. */
+  /** A run is reported if it takes more than this many milliseconds from the start of its first attempt. A negative value is a multiple of Schedule.usualDurationMs in thousandths and must be below -1000, so -3000 means three times the usual duration. A multiple is never less than 10 seconds. This deadline also applies to manual runs. Limits: -1,000,000 to 31,622,400,000 (366 days). */
   longerThanMs: number;
-  /** Runs are removed this many milliseconds after they finish. The default is the cluster's Retention.runsMs. Limits: 0 or 1,000 (1 second) to 3,162,240,000,000 (36,600 days), or -1 (no limit). It requires feature level 2. */
+  /** Runs are removed this many milliseconds after they finish. The default is the cluster's Retention.runsMs. Limits: 0 or 1,000 (1 second) to 3,162,240,000,000 (36,600 days), or -1 (no limit). */
   removeAfterMs: number;
-  /** This many of the newest runs are kept, regardless of their age. It must not exceed keepRunsMax. The default is the cluster's Retention.lastRuns, unless the schedule has its own count or size limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
+  /** This many of the newest runs are kept, regardless of their age. It must not exceed keepRunsMax. The default is the cluster's Retention.lastRuns, unless the schedule has its own count or size limit. Limits: at most 9,007,199,254,740,992. */
   keepRuns: number;
-  /** At most this many finished runs are kept, regardless of their age. By default there is no limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
+  /** At most this many finished runs are kept, regardless of their age. By default there is no limit. Limits: at most 9,007,199,254,740,992. */
   keepRunsMax: number;
-  /** Finished runs may occupy at most this many bytes, including their output tails. By default there is no limit. Limits: at most 9,007,199,254,740,992. It requires feature level 2. */
+  /** Finished runs may occupy at most this many bytes, including their output tails. By default there is no limit. Limits: at most 9,007,199,254,740,992. */
   keepBytesMax: number;
   /** This rule selects the events of the schedule that cause a notification, and the notifiers that receive it. */
   notify?: NotifyRule;
   /** These labels can be used to filter schedules. Every run gets them too, and they count toward the job's label limit. Limits: at most 32 entries; at most 63 bytes per key; at most 255 bytes per value; no control characters. */
   labels: Record<string, string>;
-  /** Each tick runs this job. Either job or steps is required, except in a preview. Its labels override those of the schedule. For clients that predate steps, the server returns a workflow with a noop job in the queue of the first step, and accepts that job in an update. */
+  /** Each tick runs this job. Either job or steps is required, except in a preview. Its labels override those of the schedule. The server returns a workflow with a noop job in the queue of the first step, and accepts that job in an update. */
   job?: JobSpec;
-  /** Each tick creates a job for each of these steps, as one run. The schedule belongs to the queue of the first step. Limits: at most 100 elements. It requires feature level 4. */
+  /** Each tick creates a job for each of these steps, as one run. The schedule belongs to the queue of the first step. Limits: at most 100 elements. */
   steps: Step[];
-  /** Every run receives a value for each of these parameters, and a trigger can set nothing else. Limits: at most 32 elements. It requires feature level 5. */
+  /** Every run receives a value for each of these parameters, and a trigger can set nothing else. Limits: at most 32 elements. */
   params: Param[];
-  /** The command `schedule apply` records the file that owns the schedule here. An update without it keeps the stored value. Limits: at most 255 bytes; no control characters. It may be ignored below feature level 5. */
+  /** The command `schedule apply` records the file that owns the schedule here. An update without it keeps the stored value. Limits: at most 255 bytes; no control characters. */
   source: string;
 }
 
@@ -777,7 +777,7 @@ export interface RunOutcome {
   startedAtMs: number;
   /** The run finished at this timestamp. It is 0 while the run is open. */
   endedAtMs: number;
-  /** The run took this many milliseconds, including retry delays. It is 0 if open or never started. From feature level 8 on, it ends when the last command did, even if the result arrived later. */
+  /** The run took this many milliseconds, including retry delays. It is 0 if open or never started. It ends when the last command did, even if the result arrived later. */
   durationMs: number;
   /** This is the cause, if the run failed. */
   failureReason: FailureReason;
@@ -849,11 +849,11 @@ export interface TickOutcome {
   droppedByPause: boolean;
   /** If `run` describes a manual retry, this is its caller, if known. Only ListTicks sets this field. */
   retriedBy: string;
-  /** With TICK_REASON_HELD, this is true if the stop was a drain. It is false below feature level 7, and if a worker of release 0.6.0 has reported the tick. */
+  /** With TICK_REASON_HELD, this is true if the stop was recorded as a drain. */
   drained: boolean;
   /** With TICK_REASON_OVERLAP, this is true if an open run was waiting for an approval. The tick then misses no deadline. */
   awaitedApproval?: boolean;
-  /** With RUN_ON_EACH, this many matching workers got no job in this run because they were drained. A worker that was also lost counts in lostWorkers instead. It is 0 below feature level 8. */
+  /** With RUN_ON_EACH, this many matching workers got no job in this run because they were drained. A worker that was also lost counts in lostWorkers instead. */
   drainedWorkers?: number;
   /** These are up to five of those workers, ordered by id. */
   drainedWorkerIds?: string[];
@@ -903,17 +903,17 @@ export interface CronStart {
   lastPauseEndMs: number;
   /** The last pause of all schedules or of all work ended at this timestamp, or 0. */
   clusterResumedMs: number;
-  /** The last drain of the worker, or the last pause of any queue, ended at this timestamp. It is 0 if that is unknown, as it is below feature level 7. */
+  /** The last drain of the worker, or the last pause of any queue, ended at this timestamp. It is 0 if that is unknown. */
   hostResumedMs: number;
 }
 
-/** Schedule is a schedule with its current state. The fields from lastRun to lateRuns cover only the runs that finished at feature level 3 or higher. */
+/** Schedule is a schedule with its current state. The fields from lastRun to lateRuns cover only the runs whose outcome was recorded. */
 export interface Schedule {
   /** This is the current definition, with defaults filled in. */
   spec: ScheduleSpec;
   /** The version increases with each update. It never repeats for a name, even after a deletion. */
   version: number;
-  /** This is the number of the current definition. It starts at 1, and increases by 1 when an update changes anything but the source. It is 0 below feature level 5. */
+  /** This is the number of the current definition. It starts at 1, and increases by 1 when an update changes anything but the source. */
   revision: number;
   /** The generation increases when an update changes the times of the ticks. */
   generation: number;
@@ -929,7 +929,7 @@ export interface Schedule {
   pauseReason: string;
   /** This is the pause that pauseReason describes. */
   pauseScope: PauseScope;
-  /** This field is set only while all work is paused, when the other fields describe that pause. Releases up to 0.7.0 do not set it. */
+  /** This field is set only while all work is paused, when the other fields describe that pause. */
   ownPause?: OwnPause;
   /** Every tick up to this timestamp has a recorded outcome. */
   watermarkMs: number;
@@ -973,7 +973,7 @@ export interface Schedule {
   missed: number;
   /** These open runs, at most 100, have missed a deadline. */
   lateRuns: RunOutcome[];
-  /** This is the overall health. Releases before 0.4.0 do not set it. */
+  /** This is the overall health. */
   health?: ScheduleHealth;
   /** This many of openJobIds are running on a reachable worker. The others are waiting. */
   runningJobs: number;
@@ -991,7 +991,7 @@ export interface Schedule {
   postponedTickMs: number;
   /** This is true if a schedule outside the caller's scope depends on this one, which therefore cannot be deleted. */
   hasHiddenDependents: boolean;
-  /** This is the owner. Releases up to 0.5.0 do not set it. */
+  /** This is the owner. */
   owner?: ScheduleOwner;
   /** This is set if the schedule mirrors a crontab entry, and its worker is able to start entries itself. */
   cronStart?: CronStart;
@@ -1017,11 +1017,11 @@ export interface TriggerScheduleRequest {
   ignoreOverlap: boolean;
   /** This key makes the request safe to repeat. For 24 hours, the same key with the same request returns the first result. Limits: at most 128 bytes; no control characters. */
   idempotencyKey: string;
-  /** These variables are added to the job's environment, or override it, for this run only. The limits of JobSpec.env apply. For a workflow, they are the run's parameters, which every step receives, and may total 32 KiB. If the schedule declares parameters, this field is another name for params. It requires feature level 2. */
+  /** These variables are added to the job's environment, or override it, for this run only. The limits of JobSpec.env apply. For a workflow, they are the run's parameters, which every step receives, and may total 32 KiB. If the schedule declares parameters, this field is another name for params. */
   env: Record<string, string>;
-  /** These arguments are appended to the job's argv for this run only. The job's payload must be a command. It requires feature level 2. */
+  /** These arguments are appended to the job's argv for this run only. The job's payload must be a command. */
   args: string[];
-  /** These are values for the parameters that ScheduleSpec.params declares. The others take their defaults. It requires feature level 5. */
+  /** These are values for the parameters that ScheduleSpec.params declares. The others take their defaults. */
   params: Record<string, string>;
 }
 
@@ -1089,7 +1089,7 @@ export interface ApprovalStatus {
   reason?: string;
   /** This JSON value was given with the approval. */
   value?: unknown;
-  /** These circumstances, as far as they are in the caller's scope, bear on the decision. They are set while the step is open, except in ListRuns, and in the response of ApproveStep. A step that was cancelled while it was open, or that an unfinished rerun reuses, names only newer runs. Releases up to 0.8.0 lack this field and the next. */
+  /** These circumstances, as far as they are in the caller's scope, bear on the decision. They are set while the step is open, except in ListRuns, and in the response of ApproveStep. A step that was cancelled while it was open, or that an unfinished rerun reuses, names only newer runs. */
   warnings?: ApprovalWarning[];
   /** If true, the workflow is outside the caller's scope, so the warnings omit its pause, its edits and its deletion. */
   workflowHidden?: boolean;
