@@ -11,12 +11,11 @@ from ._common.schedules import ScheduleChanges
 from ._common.validate import validate
 from ._common.version import __version__
 from ._handler.context import Context, Final, RetryAfter, Snooze, Stopped, UpstreamFailure, context
-from ._handler.shared import shared
 
 __all__ = [
     "ApiError", "App", "ApprovalInfo", "ApprovalResult", "AsyncBatch", "AsyncClient", "AsyncJob", "AsyncRun", "Batch",
     "BatchError", "BatchProgress", "Checkpoint", "CheckpointError", "ChronosError", "Client", "Context", "Final", "Job",
     "JobCancelled", "JobFailed", "JobInfo", "JobRequest", "Member", "Options", "Progress", "ResultUnusable", "Retry",
     "RetryAfter", "Run", "RunInfo", "ScheduleChanges", "Snooze", "Step", "StepInfo", "Stopped", "Task", "TaskOptions",
-    "Unavailable", "UpstreamFailure", "WaitTimeout", "__version__", "context", "shared", "validate",
+    "Unavailable", "UpstreamFailure", "WaitTimeout", "__version__", "context", "validate",
 ]

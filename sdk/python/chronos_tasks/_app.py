@@ -14,7 +14,7 @@ import re
 import ssl
 import sys
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, Union, cast, overload
 
 from ._client.batches import is_batch_result
@@ -22,12 +22,12 @@ from ._client.calls import TraceHook
 from ._client.client import AsyncClient, AsyncJob, Client, Job
 from ._common.advice import PolicyCheck
 from ._common.credentials import Path
-from ._common.editions import defaults_of
 from ._common.errors import ChronosError
 from ._common.http import Endpoints
-from ._common.jobs import (JobRequest, Options, inherit, qualified, strings, without_conflicts, convert as
-                           _convert_options)
+from ._common.jobs import JobRequest, Options, inherit, qualified, strings, without_conflicts
+from ._common.jobs import convert as _convert_options
 from ._common.log import WarnOnce, log
+from ._common.naming import naming
 from ._common.runs import Step
 from ._common.schedules import OWNER_LABEL, Declarations, Namespace, Overlap, ScheduleChanges, schedule_spec, with_label
 from ._handler.context import Context
@@ -35,7 +35,6 @@ from ._handler.execute import retries_timeouts
 from ._handler.hooks import FailureHook, Hooks, SuccessHook, enter, middleware
 from ._handler.logs import configure_default, label_records
 from ._handler.signatures import Parameters
-from ._handler.switch import repeatable
 from ._handler.types import ResultTypes, TaskTypes
 
 if TYPE_CHECKING:
@@ -65,8 +64,7 @@ class TaskOptions(Options, total=False):
     on_failure: FailureHook | None
     on_success: SuccessHook | None
     check_policy: bool
-    supplied: Sequence[str] | None
-    cancel_tasks_on_failure: bool
+    supplied: Sequence[str]
     isolate: bool
     resumable: bool
 
@@ -94,24 +92,16 @@ def _flag(value: object, name: str) -> bool:
     return value
 
 
+def _names(value: Any, name: str) -> list[str]:
+    if not isinstance(value, Iterable):
+        raise TypeError(f"{name} must be a list of names, but it is {value!r}")
+    return strings(cast("Sequence[str]", value))
+
+
 def _program_name(module: Mapping[str, Any]) -> str:
     """Returns the top-level name of the module with these global variables, or "" if it has none."""
     name = str(getattr(module.get("__spec__"), "name", None) or module.get("__name__", ""))
     return pathlib.Path(module.get("__file__", "")).stem if name == "__main__" else name.partition(".")[0]
-
-
-def _name_and_address(meaning: str, first: Any, name: str, address: Any) -> tuple[str, Any]:
-    """Returns the name and the address of an app whose positional argument `first` has this meaning."""
-    if first is None:
-        return name, address
-    if meaning == "address" and address is not None:
-        raise TypeError("the first argument of App is its address, so address= cannot be given too")
-    if meaning == "address":
-        return name, first
-    if name or not isinstance(first, str) or re.search("[:,]", first):
-        raise TypeError(f"the first argument of App is its name in this edition; if {first!r} is an address, pass it "
-                        "as address=")
-    return first, address
 
 
 _CELERY_METHODS = {"delay": "submit(...)", "apply_async": "options(...).submit(...)", "s": "request(...)",
@@ -134,7 +124,6 @@ class Task(Generic[P, R, C]):
         self._types = TaskTypes(name, function, convert, app._strict)
         self._retry_on: Callable[[BaseException], object] | None = None
         self._retries_timeouts = True
-        self._cancels_tasks = False
         self._is_isolated = False
         self._is_resumable = False
         self._on_failure: FailureHook | None = None
@@ -166,7 +155,6 @@ class Task(Generic[P, R, C]):
         self._options = options
         self._spec: dict[str, Any]
         self._spec, self._fields = _convert_options(options, self.app._prefix)
-        self._plain = _convert_options(options) if self.app._prefix else None
         if self._spec.get("queue") is None and self.app._queue:
             self._spec["queue"] = self.app._queue
 
@@ -189,7 +177,7 @@ class Task(Generic[P, R, C]):
         merged = inherit(base, options)
         for name, value in options.items():
             if not self.app._strict and merged[name] is not value and merged[name] != value:
-                merged[name] = value  # Release 0.5.0 replaces the whole option.
+                merged[name] = value
                 self.app._warn_once(
                     self.name, name, f"a job of task {self.name} loses a part of the task's option {name}; repeat "
                     "that part in options(), or make the app strict")
@@ -204,9 +192,8 @@ class Task(Generic[P, R, C]):
             if len(self._checked) < 100:
                 self._checked.add(shape)
         arguments = self._types.encode_arguments(dict(zip(self._positional, args), **kwargs))
-        request: JobRequest[R] = JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}},
-                                            dict(self._fields), self._types.result_decoder(), self._plain)
-        return repeatable(request) if self._fields else request  # An outbox stores the request without a submit.
+        return JobRequest({**self._spec, "task": {"name": self.name, "input": arguments}}, dict(self._fields),
+                          self._types.result_decoder())
 
     def for_item(self) -> JobRequest[R]:
         """Describes the job of a step with for_each, whose arguments come from each item.
@@ -249,19 +236,11 @@ class _Decorator:
 class App:
     """A set of tasks and schedules, and the connection to their cluster.
 
-    Write `App("shop", edition=2)`. The edition selects the defaults of the other arguments. In edition 1, which applies
-    if none is given, the positional argument is the address instead of the name.
-
-    `name` identifies the app in the cluster. With `namespaced`, the names and keys of its tasks have the prefix
-    "NAME:", their default queue is NAME, and its schedules have the prefix "NAME.". With `convert`, the arguments and
-    results of tasks are converted by their annotations; otherwise they are plain JSON. `strict` also converts them,
-    and rejects any that would not arrive equal. Edition 2 is namespaced and strict. `defaults` has options for all
-    tasks. `plain_names` is for the switch to `namespaced`: the app also serves its tasks without the prefix, and takes
-    over the schedules without an owner that run them.
-
-    With `track_leftovers`, the default of edition 1, a worker tries to find the attempt that owns each thread, asyncio
-    task and program. With `max_memory_grace`, a process of such a worker that has reached its memory limit waits this
-    many seconds for its background work, instead of 5.
+    Write `App("shop")`. The names and keys of its tasks then have the prefix "shop:", their default queue is "shop",
+    and its schedules have the prefix "shop.". With `namespaced=False`, it uses all names as they are, and needs a name
+    only for schedules. The arguments and results of tasks are converted by their annotations, and rejected if they
+    would not arrive equal. With `strict=False`, they are plain JSON, or with `convert`, converted where they are
+    annotated. `defaults` has options for all tasks.
 
     With `debugger`, a worker's handlers can read the terminal, as breakpoint() does. Each kind of handler then runs one
     job at a time, without time limits, and logs are not captured. The other arguments are those of Client.
@@ -272,28 +251,14 @@ class App:
     _sync_command = "`chronos-tasks --sync-schedules`"
     task_class: type[Task[Any, Any, Any]] = Task  # A subclass can give its tasks more methods.
 
-    def __init__(self, first_argument: str | Sequence[str] | None = None, /, *, edition: int = 1, name: str = "",
-                 address: str | Sequence[str] | None = None, token: str | None = None, token_file: Path | None = None,
-                 tls: ssl.SSLContext | None = None, timeout: float = 30, trace: TraceHook | None = None,
-                 convert: bool = False, strict: bool | None = None, namespaced: bool | None = None,
-                 plain_names: bool = False, defaults: TaskOptions | None = None,
-                 on_failure: FailureHook | None = None, on_success: SuccessHook | None = None,
-                 track_leftovers: bool | None = None, max_memory_grace: float | None = None,
-                 debugger: bool = False) -> None:
-        preset = defaults_of(edition)
-        name, address = _name_and_address(preset.first_argument, first_argument, name, address)
-        namespaced = preset.namespaced if namespaced is None else namespaced
-        strict = preset.strict if strict is None else strict
-        self._track_leftovers = preset.track_leftovers if track_leftovers is None else track_leftovers
-        if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
-            raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
-        if namespaced and not name:
-            raise ValueError('a namespaced app needs a name, as in App(name="shop", edition=2)')
-        if namespaced and "." in name:  # The schedules of "shop.eu" would be inside the namespace "shop".
-            raise ValueError(f"the name of the namespaced app {name} cannot contain a dot; use - or _")
-        if plain_names and not namespaced:
-            raise ValueError("plain_names needs an app with namespaced=True")
-        self._set_max_memory_grace(max_memory_grace)
+    def __init__(self, app_name: str | None = None, /, *, name: str = "", address: str | Sequence[str] | None = None,
+                 token: str | None = None, token_file: Path | None = None, tls: ssl.SSLContext | None = None,
+                 timeout: float = 30, trace: TraceHook | None = None, convert: bool = False,
+                 strict: bool | None = None, namespaced: bool | None = None, defaults: TaskOptions | None = None,
+                 on_failure: FailureHook | None = None, on_success: SuccessHook | None = None, debugger: bool = False,
+                 edition: int | None = None) -> None:
+        name, namespaced = naming(app_name, name, namespaced, edition, address is not None)
+        strict = True if strict is None else strict
         self._allows_debugger = debugger
         self._isolates_all = False  # The option --isolate sets it.
         self._prefix = f"{name}:" if namespaced else ""
@@ -301,17 +266,14 @@ class App:
         self._program = _program_name(caller.f_globals if caller else {})
         self._defaults: dict[str, Any] = dict(defaults or {})
         self._queue: str = self._defaults.get("queue") or (name if namespaced else "")
-        if self._queue == "default":  # This option is added for the switch, so the earlier requests had no queue.
-            self._defaults.pop("queue", None)
         self._default_retry_on = _predicate(self._defaults.pop("retry_on", None))
         self._default_on_failure = _hook(self._defaults.pop("on_failure", None), "on_failure")
         self._default_on_success = _hook(self._defaults.pop("on_success", None), "on_success")
         self._default_filter_timeouts = self._defaults.pop("filter_timeouts", False)
         self._default_check_policy: bool = self._defaults.pop("check_policy", True)
-        self._default_supplied = self._defaults.pop("supplied", preset.supplied)
+        self._default_supplied = _names(self._defaults.pop("supplied", ()), "supplied")
         self._default_isolate = self._defaults.pop("isolate", False)
         self._default_resumable = _flag(self._defaults.pop("resumable", False), "resumable")
-        self._default_cancels_tasks = self._defaults.pop("cancel_tasks_on_failure", False)
         if keys := self._defaults.keys() & {"unique", "idempotency_key"}:
             raise ValueError(f"the option {min(keys)} cannot apply to all tasks of an app")
         _convert_options(self._defaults)  # This rejects an invalid option.
@@ -322,8 +284,7 @@ class App:
         self.tasks: dict[str, Task[Any, Any, Any]] = {}
         self._schedules: dict[str, dict[str, Any]] = {}
         self._schedule_names: dict[str, str] = {}  # The name with which each schedule was declared.
-        self._namespace = Namespace(name if namespaced else "", self._has_task, plain_names, "" if namespaced else name,
-                                    self._queue)
+        self._namespace = Namespace(name if namespaced else "", self._has_task, "" if namespaced else name, self._queue)
         self._convert, self._strict = convert or strict, strict
         self._results = ResultTypes(self._prefix)
         self._warn_once = WarnOnce()  # The client's own is not used, because a test can replace the client.
@@ -335,11 +296,6 @@ class App:
         self.client._strict = self.async_client._strict = strict
         self.client._results = self.async_client._results = self._results
         label_records()
-
-    def _set_max_memory_grace(self, seconds: float | None) -> None:
-        if seconds is not None and not (isinstance(seconds, (int, float)) and seconds >= 0):
-            raise ValueError(f"max_memory_grace must be a number of seconds, at least 0, but it is {seconds!r}")
-        self._max_memory_grace = seconds
 
     @overload
     def task(self, name: Callable[P, Coroutine[Any, Any, R]], /  # type: ignore
@@ -365,14 +321,12 @@ class App:
         and `on_success` are called as described for the methods of the same names, before the app's functions.
         Unless `check_policy` is false, a worker warns of a job that lacks the task's `retry` or `timeout`.
         `supplied` has the names of the arguments that the function's decorators add. With `isolate`, an async handler
-        has a process to itself, as a synchronous one always has. With `cancel_tasks_on_failure`, an app with
-        `track_leftovers` cancels the asyncio tasks of a failed attempt at once, even if the job cannot be retried.
-        Give a task with stages `resumable`: a deployment then interrupts it with an exception, so its cleanup runs.
+        has a process to itself, as a synchronous one always has. A deployment interrupts a `resumable` task between
+        two stages, with an exception, instead of letting it run until the drain timeout.
         """
-        cancels_tasks = options.pop("cancel_tasks_on_failure", self._default_cancels_tasks)
         isolate = options.pop("isolate", self._default_isolate)
         resumable = _flag(options.pop("resumable", self._default_resumable), "resumable")
-        supplied = options.pop("supplied", self._default_supplied)
+        supplied = _names(options.pop("supplied", self._default_supplied), "supplied")
         has_own_retry_on = "retry_on" in options
         check_policy = options.pop("check_policy", self._default_check_policy)
         retry_on = _predicate(options.pop("retry_on", self._default_retry_on))
@@ -392,9 +346,9 @@ class App:
                                    self._convert if convert is None else convert)
             task._retry_on, task._on_failure, task._on_success = retry_on, on_failure, on_success
             task._retries_timeouts = not (filter_timeouts and retry_on) or retries_timeouts(key, retry_on)
-            task._cancels_tasks, task._is_isolated, task._is_resumable = cancels_tasks, bool(isolate), resumable
-            if supplied is not None:
-                task._set_parameters(Parameters(key, function, strings(supplied)))
+            task._is_isolated, task._is_resumable = bool(isolate), resumable
+            if supplied:
+                task._set_parameters(Parameters(key, function, supplied))
             if check_policy:
                 task._check_policy = PolicyCheck(key, task._spec)
             if retry_on and "retry" not in merged and "retry" not in task._spec:
@@ -434,8 +388,8 @@ class App:
         self._load_tasks()
         former = {key: "" if (old := self._namespace.former(name)) in self._schedules else old
                   for key, name in self._schedule_names.items()}
-        declared = Declarations(self._name, self._sdk, self._program, self._served_tasks(True), self._schedules,
-                                self._namespace, former)
+        tasks = {*self.tasks, *(name.removeprefix(self._prefix) for name in self.tasks)}
+        declared = Declarations(self._name, self._sdk, self._program, tasks, self._schedules, self._namespace, former)
         return self.client._run(self.client._calls.sync_schedules(declared, dry_run))
 
     def _convertible_inputs(self, context: Context) -> list[str]:
@@ -465,10 +419,6 @@ class App:
         self._load_tasks()
         return self._prefix + plain_name in self.tasks
 
-    def _served_tasks(self, plain_names: bool) -> dict[str, Task[Any, Any, Any]]:
-        plain = {name.removeprefix(self._prefix): task for name, task in self.tasks.items() if plain_names}
-        return {**plain, **self.tasks}
-
     def _adds_default_queue(self, queues: list[str]) -> bool:
         """Returns True if the workers of the app's own queue take the jobs that other programs submit without one."""
         return bool(self._prefix) and not any(fnmatch.fnmatchcase("default", queue) for queue in queues) and not any(
@@ -490,7 +440,7 @@ class App:
 
     def _require_name(self) -> None:
         if not self._name:
-            raise ValueError('an app with schedules needs a name that identifies them, as in App(name="shop")')
+            raise ValueError('an app with schedules needs a name that identifies them, such as name="shop"')
 
     def around_task(self, function: AroundTask) -> AroundTask:
         """Registers a generator function that yields once, while a handler runs. The first one is outermost.
@@ -556,8 +506,8 @@ class App:
             labels: Mapping[str, str] | None = None, name: str = "python", prefetch: int = 256,
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
-            kill_leftovers: bool | None = None, complete_after_stop: bool = False, plain_names: bool = False,
-            reload: bool = False, exit_when_idle: float | None = None) -> None:
+            kill_leftovers: bool | None = None, complete_after_stop: bool = False, reload: bool = False,
+            exit_when_idle: float | None = None) -> None:
         """Runs a worker in the main thread until SIGTERM or SIGINT. Raises ChronosError if it cannot continue.
 
         Synchronous handlers run in `processes` processes, by default one for each CPU, and isolated async handlers in
@@ -565,7 +515,7 @@ class App:
         While synchronous handlers are short, the worker accepts up to `prefetch` jobs for each process. At shutdown,
         handlers have `drain_timeout` seconds to finish.
         If `queues` maps a queue to a number, that queue has its own processes, and the number replaces `processes`
-        and `async_concurrency`. With `plain_names`, a namespaced app also serves its tasks without their prefix.
+        and `async_concurrency`.
         The worker polls with `token` or `token_file` if one is given, while the app's clients keep the app's token.
         A process is replaced after `max_jobs` jobs, or after a job that leaves it with `max_memory` MiB.
         The programs, threads and tasks that an isolated handler leaves running are ended unless its job completes. If
@@ -598,11 +548,8 @@ class App:
                              "program, as in `chronos-tasks tasks:app`")
         if self._allows_debugger:  # Concurrent prompts would compete for the terminal, and would become job output.
             processes, async_concurrency, prefetch, capture_logs, limits = 1, 1, 1, False, dict.fromkeys(limits)
-        plain_names = plain_names or self._namespace.plain_names
-        program = Program(self._served_tasks(plain_names), self._hooks, max_jobs or math.inf, max_memory or math.inf,
-                          capture_logs, kill_leftovers, complete_after_stop, self._max_memory_grace,
-                          self._track_leftovers, self._isolates_all, self._allows_debugger)
-        _worker.check_options(program)
+        program = Program(dict(self.tasks), self._hooks, max_jobs or math.inf, max_memory or math.inf, capture_logs,
+                          kill_leftovers, complete_after_stop, self._isolates_all, self._allows_debugger)
         if reload and not _reload.is_supervised():
             _reload.supervise()
             return
@@ -612,7 +559,7 @@ class App:
         groups = [dataclasses.replace(shared, processes=limit, async_concurrency=limit, queues=[queue])
                   for queue, limit in limits.items() if limit]
         groups = [shared, *groups] if shared.queues or not groups else groups
-        if not plain_names and self._adds_default_queue(list(limits)):
+        if self._adds_default_queue(list(limits)):
             groups = [dataclasses.replace(group, extra_queues=("default",)) if self._name in group.queues else group
                       for group in groups]
         credentials = (token or None, token_file) if token or token_file else (self._token, self._token_file)

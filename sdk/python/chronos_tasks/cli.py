@@ -11,8 +11,8 @@ from ._common.schedules import describe
 __all__ = ["add_worker_arguments", "execute"]
 
 _RUN_OPTIONS = ("processes", "async_concurrency", "queues", "name", "prefetch", "drain_timeout", "token_file",
-                "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "complete_after_stop", "plain_names",
-                "reload", "exit_when_idle")
+                "max_jobs", "max_memory", "capture_logs", "kill_leftovers", "complete_after_stop", "reload",
+                "exit_when_idle")
 
 
 def _label(text: str) -> str:
@@ -48,11 +48,6 @@ def add_worker_arguments(parser: argparse.ArgumentParser, *, async_concurrency: 
         help="poll with the token in this file, and leave CHRONOS_TOKEN to the handlers' submits")
     add("--max-jobs", type=int, metavar="N", help="replace a process after this many jobs")
     add("--max-memory", type=float, metavar="MIB", help="replace a process that has this much memory after a job")
-    # These abbreviations are older than the next option, which would make them ambiguous.
-    add("--max-m", "--max-me", "--max-mem", "--max-memo", "--max-memor", dest="max_memory", type=float,
-        help=argparse.SUPPRESS)
-    add("--max-memory-grace", type=float, metavar="SECONDS",
-        help="in edition 1, time for the background work of a process that has reached --max-memory (default: 5)")
     add("--no-capture-logs", dest="capture_logs", action="store_false", default=None,
         help="do not store the log of a handler as the job's output")
     add("--kill-leftovers", action=argparse.BooleanOptionalAction,
@@ -60,8 +55,6 @@ def add_worker_arguments(parser: argparse.ArgumentParser, *, async_concurrency: 
              "a stop (default: after a failure or a stop)")
     add("--complete-after-stop", action="store_true", default=None,
         help="complete the job of a handler that catches a request to stop and returns, unless it timed out")
-    add("--plain-names", action="store_true", default=None,
-        help="in a namespaced app, also run the jobs that name a task without the app's prefix")
     add("--reload", action="store_true", default=None, help="restart when a source file changes, for development")
     add("--debugger", action="store_true", default=None,
         help="let breakpoint() and debuggers use the terminal: run one job at a time, without time limits")
@@ -84,9 +77,7 @@ def execute(app: App, options: Mapping[str, Any]) -> None:
         arguments = {name: options[name] for name in _RUN_OPTIONS if options.get(name) is not None}
         if isinstance(arguments.get("queues"), (list, tuple)) and any("=" in queue for queue in arguments["queues"]):
             arguments["queues"] = _concurrency(arguments["queues"])
-        # Subclasses override run(), so it gets no new argument.
-        if options.get("max_memory_grace") is not None:
-            app._set_max_memory_grace(options["max_memory_grace"])
+        # Subclasses override run(), so these options are not among its arguments.
         app._isolates_all = bool(options.get("isolate"))
         app._allows_debugger = app._allows_debugger or bool(options.get("debugger"))
         labels = options.get("labels") or ()

@@ -6,21 +6,19 @@ import { defined, inherit } from './client/inheritance';
 import type { Job, WaitOptions } from './client/job';
 import type { ScheduleOptions } from './client/schedule-calls';
 import { type Declaration, outdated, type ScheduleChanges, synchronize } from './client/schedules';
-import { policyCheck, warnOfIdleRetryOn, warnOfUnknownOptions } from './common/advice';
+import { policyCheck, warnOfIdleRetryOn } from './common/advice';
 import type { Context, TaskHandler } from './common/context';
 import { checkSchema, type Schema } from './common/conversion';
 import { tokenSource } from './common/credentials';
-import { type EditionOptions, resolveEdition } from './common/edition';
 import { Stopped } from './common/errors';
 import type { Hook, Middleware } from './common/middleware';
 import { Namespace } from './common/namespace';
-import { isSteps, type JobOptions, type JobRequest, prefixed, retriesOf, type Step, type SubmitOptions } from './common/request';
+import { naming, type NamingOptions } from './common/naming';
+import { checkJobOptions, isSteps, type JobOptions, type JobRequest, prefixed, type Step, type SubmitOptions } from './common/request';
 import { checkOptions } from './common/settings';
 import { snapshot } from './common/snapshot';
 import { type FailureHook, Registry, type SuccessHook } from './handler/registry';
-import { omittedPrefix, plainOptions, repeatable } from './handler/switch';
 import { checkInputDefaults, type InputDefaults } from './handler/task-schemas';
-import { hasSuspendedHandler } from './stages/abandoning';
 import type { WorkerOptions } from './worker/options';
 import { isHandlerProcess, serve } from './worker/serve';
 import { Worker } from './worker/worker';
@@ -46,8 +44,8 @@ interface SuccessOptions<Result = unknown> {
 
 interface StagedOptions {
   /**
-   * Set it for a task with stages. A deployment then interrupts the handler with `Stopped`, so that its `catch` and `finally` blocks
-   * run, and the job resumes when the handler has ended. Otherwise the handler is abandoned, and keeps its locks.
+   * If true, a deployment interrupts the handler between two stages with `Stopped`, so that its `catch` and `finally` blocks run.
+   * Otherwise the handler runs until the drain timeout. In both cases, the job resumes at its first unfinished stage.
    */
   resumable?: boolean | undefined;
 }
@@ -60,11 +58,7 @@ interface InputOptions {
   inputDefaults?: InputDefaults | undefined;
 }
 
-export interface AppOptions extends ClientOptions, EditionOptions {
-  /** This name marks the app's workers and schedules. It must be unique in the cluster. */
-  name?: string | undefined;
-  /** For the switch to `namespaced`: the app also runs its tasks without the prefix, and takes over their unowned schedules. */
-  plainNames?: boolean | undefined;
+export interface AppOptions extends ClientOptions, NamingOptions {
   /** The options of all tasks. A task's own options override them, field by field. */
   defaults?: (JobOptions & FailureOptions & SuccessOptions & StagedOptions & InputOptions) | undefined;
   /** This function is called like a task's `onFailure`, and after it, for all tasks. */
@@ -103,20 +97,8 @@ interface OwnOptions extends FailureOptions, StagedOptions {
   timeZone?: string | undefined;
 }
 
-const APP_OPTIONS = [
-  'name',
-  'edition',
-  'namespaced',
-  'plainNames',
-  'trackLeftovers',
-  'abortOnFailure',
-  'defaults',
-  'onFailure',
-  'onSuccess',
-] as const;
+const APP_OPTIONS = ['name', 'namespaced', 'defaults', 'onFailure', 'onSuccess'] as const;
 const SIGNALS = ['SIGTERM', 'SIGINT'] as const;
-/** The cleanup of an abandoned handler never ends its timers, so the process exits this long after a shutdown. */
-const SUSPENDED_EXIT_MS = 10_000;
 
 function checkName(name: string): void {
   if (typeof name === 'string' && /^[\w.:/-]{1,128}$/.test(name)) return;
@@ -170,7 +152,7 @@ export class Task<Input, Result> {
    * not affect the request.
    */
   request(input: Input, options?: SubmitOptions): JobRequest<Result> {
-    return repeatable(this.#describe(input, options, true));
+    return snapshot(this.#describe(input, options));
   }
 
   /** Describes the job of a step with `forEach`, whose input is each item. */
@@ -200,18 +182,14 @@ export class Task<Input, Result> {
     return this.#client.call(this.#describe(input, options), { timeoutMs, signal });
   }
 
-  /** Returns a request that shares its data with the caller, unless `copies` is true. */
-  #describe(input: Input, options: SubmitOptions | undefined, copies = false): JobRequest<Result> {
+  /** Returns a request that shares its data with the caller. */
+  #describe(input: Input, options: SubmitOptions | undefined): JobRequest<Result> {
     const merged = inherit(this.name, this.#options, options, this.#client.schemas.isStrict);
     const job: JobRequest<Result> = Object.assign({ task: { name: this.name, input } }, merged);
     if (this.#prefix && job.unique) job.unique = { ...job.unique, key: prefixed(this.#prefix, job.unique.key) };
     if (this.#prefix && job.idempotencyKey) job.idempotencyKey = prefixed(this.#prefix, job.idempotencyKey);
     if (this.#queue) job.queue ??= this.#queue;
-    const request = copies ? snapshot(job) : job;
-    if (this.#prefix && request.task && (copies || omittedPrefix())) {
-      plainOptions.set(request.task, { ...merged, unique: merged.unique && { ...merged.unique } });
-    }
-    return request;
+    return job;
   }
 }
 
@@ -228,22 +206,19 @@ export class App {
   readonly #onSuccess: SuccessHook | undefined;
   readonly #schedules = new Map<string, Declaration>();
 
-  constructor(options: AppOptions = {}) {
-    checkOptions('a client', options, [...APP_OPTIONS, ...CLIENT_OPTIONS]);
-    const { name = '', plainNames, defaults = {}, onFailure: appHook, onSuccess: appSuccessHook } = options;
-    const rules = resolveEdition(options);
-    const { namespaced } = rules;
-    if (!/^[\w.-]{0,63}$/.test(name)) {
-      throw new TypeError(`invalid app name "${name}"; use at most 63 letters, digits and ._-`);
-    }
-    if (namespaced && !name) {
-      throw new TypeError(`${options.namespaced ? 'a namespaced app' : 'an app of this edition'} needs a name; add the option name: 'NAME'`);
-    }
-    // The schedules of "shop.eu" would be inside the namespace "shop".
-    if (namespaced && name.includes('.')) throw new TypeError(`the name of the namespaced app ${name} cannot contain a dot; use - or _`);
-    if (plainNames && !namespaced) throw new TypeError('plainNames needs an app with the option namespaced');
+  /** Creates an app whose name is the namespace of its tasks, keys and schedules, and its default queue. */
+  constructor(name: string, options?: Omit<AppOptions, 'name'>);
+  /** Creates an app with the option `namespaced`. Without a namespace, it needs a name only for schedules. */
+  constructor(options?: AppOptions);
+  constructor(first: string | AppOptions = {}, second?: AppOptions) {
+    if (typeof first !== 'string' && second !== undefined) throw new TypeError("the first of two arguments of App must be its name, as in new App('shop', options)");
+    const options = typeof first === 'string' ? (second ?? {}) : first;
+    checkOptions('an app', options, [...APP_OPTIONS, ...CLIENT_OPTIONS], ['edition']);
+    const { name, isNamespaced } = naming(typeof first === 'string' ? first : undefined, options);
+    const { defaults = {}, onFailure: appHook, onSuccess: appSuccessHook } = options;
     const { retryOn, filterTimeouts, onFailure, onSuccess, checkPolicy, resumable, inputDefaults, ...jobDefaults } = defaults;
     checkInputDefaults(inputDefaults, 'the app');
+    checkJobOptions("an app's defaults", jobDefaults);
     if (jobDefaults.unique ?? (jobDefaults as SubmitOptions).idempotencyKey) {
       throw new TypeError('the options unique and idempotencyKey cannot apply to all tasks of an app');
     }
@@ -253,14 +228,14 @@ export class App {
     this.#inputDefaults = inputDefaults;
     this.#onFailure = appHook;
     this.#onSuccess = appSuccessHook;
-    this.client = new Client({ ...Object.fromEntries(CLIENT_OPTIONS.map((key) => [key, options[key]])), strict: rules.strict });
-    if (namespaced) {
+    this.client = new Client({ ...Object.fromEntries(CLIENT_OPTIONS.map((key) => [key, options[key]])), strict: options.strict ?? true });
+    if (isNamespaced) {
       this.client.schemas.prefix = `${name}:`;
-      this.client.namespace = new Namespace(name, (task) => this.registry.tasks.has(`${name}:${task}`), plainNames, '', jobDefaults.queue ?? name);
+      this.client.namespace = new Namespace(name, (task) => this.registry.tasks.has(`${name}:${task}`), '', jobDefaults.queue ?? name);
     } else {
-      this.client.namespace = new Namespace('', undefined, false, name, jobDefaults.queue);
+      this.client.namespace = new Namespace('', undefined, name, jobDefaults.queue);
     }
-    this.registry = new Registry(name, rules, this.client.schemas, this.client);
+    this.registry = new Registry(name, this.client.schemas, this.client);
   }
 
   /** Registers a task. Its input and its result travel as JSON. The options are the defaults of its jobs. */
@@ -297,9 +272,8 @@ export class App {
       this.schedule(`${this.#name}.${name.replace(/[:/]/g, '-')}`, cron, task.request(null), { timeZone });
     }
     const request = task.request(null);
-    warnOfUnknownOptions(fullName, request);
     if (retryOn && request.retry === undefined) warnOfIdleRetryOn(fullName, given.retryOn !== undefined);
-    const declared = { retries: retriesOf(request), queue: request.queue ?? '', checkPolicy: policyCheck(checkPolicy ? request : {}) };
+    const declared = { queue: request.queue ?? '', checkPolicy: policyCheck(checkPolicy ? request : {}) };
     this.registry.tasks.set(fullName, { handler, isResumable: resumable, ...declared, ...policy });
     return task;
   }
@@ -313,14 +287,14 @@ export class App {
     { input, result, inputDefaults = this.#inputDefaults, ...options }: RemoteTaskOptions<Input, Result, Given> = {},
   ): Task<Given, Result> {
     checkName(name);
+    checkJobOptions(`task ${name}`, options);
     checkSchema(input, `the option input of task ${name}`);
     checkSchema(result, `the option result of task ${name}`);
     checkInputDefaults(inputDefaults, `task ${name}`);
     const { schemas } = this.client;
     schemas.set(name, input, result, inputDefaults);
-    const { queue = schemas.prefix && name.startsWith(schemas.prefix) ? this.#name : '', ...others } = this.#defaults;
-    // The queue "default" is added for the switch to a namespace, so the earlier requests had no queue.
-    return new Task(this.client, name, inherit(name, queue === 'default' ? others : this.#defaults, options, true), queue);
+    const { queue = schemas.prefix && name.startsWith(schemas.prefix) ? this.#name : '' } = this.#defaults;
+    return new Task(this.client, name, inherit(name, this.#defaults, options, true), queue);
   }
 
   /** Declares a schedule or a workflow, with the arguments of `Client.schedule`. `syncSchedules` creates it. */
@@ -395,12 +369,6 @@ export class App {
       await worker.done;
     } finally {
       for (const signal of SIGNALS) process.off(signal, stop);
-      if (signals > 0 && hasSuspendedHandler()) {
-        setTimeout(() => {
-          worker.log('exiting, because a timer or connection of an abandoned handler may keep the process alive; create it inside a stage');
-          process.exit();
-        }, SUSPENDED_EXIT_MS).unref();
-      }
     }
   }
 
@@ -408,7 +376,6 @@ export class App {
     if (this.registry.tasks.size === 0) {
       throw new Error('the app has no tasks; register them before you start a worker');
     }
-    if (this.client.namespace.plainNames) options = { ...options, plainNames: true };
     const worker = new Worker(this.client, this.registry, options, isEmbedded);
     // The worker itself reports an unreachable cluster, and a submit reports an unusable token.
     this.#warnOfOutdatedSchedules(worker, options).catch(() => undefined);
@@ -418,9 +385,9 @@ export class App {
   /** Logs the declared schedules that need a synchronization, if the token can read them. */
   async #warnOfOutdatedSchedules(worker: Worker, options: WorkerOptions): Promise<void> {
     if (this.#schedules.size === 0) return;
-    const { settings, connection: own, decode } = this.client;
+    const { settings, connection: own } = this.client;
     const workerToken = settings.token ? undefined : tokenSource(options);
-    const connection = workerToken ? new Connection({ ...settings, token: workerToken }, own.callTimeoutMs, decode) : own;
+    const connection = workerToken ? new Connection({ ...settings, token: workerToken }, own.callTimeoutMs) : own;
     await worker.ready();
     const names = (await outdated(connection, this.#schedules)).join(', ');
     const problem = 'declared schedules are missing from the cluster or have other times';
@@ -428,6 +395,6 @@ export class App {
   }
 
   #requireName(): void {
-    if (!this.#name) throw new Error("an app with schedules needs a name; use new App({ name: 'NAME' })");
+    if (!this.#name) throw new Error("an app with schedules needs a name that identifies them, such as name: 'shop'");
   }
 }

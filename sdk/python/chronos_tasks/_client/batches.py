@@ -19,7 +19,6 @@ from .._common.errors import ApiError, ChronosError
 from .._common.jobs import JobInfo, JobRequest, State, strings, to_json, with_bulk_key
 from .._common.log import log
 from .._handler.context import Final, context, current
-from .._handler.switch import repeatable
 from .calls import BULK_JOBS, Call, Calls, backoff, is_full
 
 _REMEDY = ("if only generated values differ, such as a computed run_at or a random default, make them repeatable, or "
@@ -275,7 +274,7 @@ def requests_of(members: Iterable[JobRequest[Any]], callback: JobRequest[Any] | 
     requests = list(itertools.islice(members, MEMBERS_MAX + 1))
     if len(requests) > MEMBERS_MAX:
         raise ValueError("a batch has at most 100,000 members; use several batches")
-    return [repeatable(request, True) for request in ([*requests, callback] if callback else requests)]
+    return [*requests, callback] if callback else requests
 
 
 def _check(members: Sequence[JobRequest[Any]], callback: JobRequest[Any] | None) -> None:

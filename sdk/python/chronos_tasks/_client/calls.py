@@ -20,11 +20,12 @@ from .._common.advice import warn_of_day_fields
 from .._common.approvals import ApprovalInfo, parse_approval
 from .._common.errors import (ApiError, BatchTypeError, BatchValueError, ChronosError, JobCancelled, JobFailed,
                               ResultUnusable, Unavailable, WaitTimeout)
-from .._common.http import (BODY_WEIGHT, Endpoints, Request, Response, connection_error, fits_one_body, is_transient,
-                            weight)
+from .._common.http import (BODY_WEIGHT, Endpoints, Request, Response, Unreachable, connection_error, fits_one_body,
+                            is_transient, weight)
 from .._common.jobs import (AUTO_KEY_PREFIX, BULK_KEY_PREFIX, JobInfo, JobRequest, State, WaitReason, awaited_key,
                             parse_job, strings, task_name, to_json, unique_key)
 from .._common.log import WarnOnce, log
+from .._common.release import required, with_upgrade_advice
 from .._common.runs import RunInfo, parse_run, run_of_job
 from .._common.schedules import (NAMESPACE_LABEL, OWNER_LABEL, Declarations, Namespace, ScheduleChanges, owner_of,
                                  with_label)
@@ -106,8 +107,7 @@ def _outcome(result: dict[str, Any]) -> dict[str, Any] | ApiError:
     if not result["code"]:
         return result
     code = _CODES[result["code"]]
-    implied = "queue-full" if code == "RESOURCE_EXHAUSTED" else ""  # A node of release 0.4.0 sends no reason.
-    error = ApiError(code, result["message"], result.get("reason", implied))
+    error = ApiError(code, with_upgrade_advice(result["message"]), result.get("reason", ""))
     error.retry_after = result.get("retry_after_ms", 0) / 1000
     error.holder_id = result.get("holder_id", "")
     error.existing_job_id = result.get("existing_job_id", "")
@@ -175,8 +175,7 @@ def list_filter(queue: str, task: str, states: Iterable[State], labels: Mapping[
                 schedule: str, waiting: Iterable[WaitReason]) -> dict[str, Any]:
     reasons = [f"WAIT_REASON_{reason.upper()}" for reason in waiting]
     return {"queue": queue, "task": task, "states": [f"JOB_STATE_{state.upper()}" for state in states],
-            "labels": dict(labels or {}), "schedule": schedule, "page_size": 500,
-            **({"waiting": reasons} if reasons else {})}  # Older nodes reject the field.
+            "labels": dict(labels or {}), "schedule": schedule, "page_size": 500, "waiting": reasons}
 
 
 class Calls:
@@ -204,7 +203,7 @@ class Calls:
         """
         deadline = min(self._deadline() + wait, limit)
         per_try = min(TRY_TIMEOUT, max(self._timeout / len(self._endpoints.nodes), 1.0)) + wait
-        failures = 0
+        failures, last_response = 0, ""
         while True:
             node, credentials = self._endpoints.current, self._endpoints.credentials()
             response = yield Request(node, method, path, body, max(min(deadline - time.monotonic(), per_try), 0.001))
@@ -225,8 +224,12 @@ class Calls:
                     delay = max(delay, error.retry_after or 0.1)
                 else:
                     self._endpoints.failed(node)
+                if not isinstance(error, Unreachable):
+                    last_response = error.message
                 if time.monotonic() + delay >= deadline:
                     message = error.message + self._endpoints.advice(error)
+                    if last_response and isinstance(error, Unreachable):  # It can name the cause of the outage.
+                        message += f"; the last response was: {last_response}"
                     raise Unavailable("UNAVAILABLE", message, error.reason) from None
             yield delay
 
@@ -308,31 +311,20 @@ class Calls:
                     self._log_warnings(requests[i], outcome["warnings"])
         return [results[i] for i in range(len(items))]
 
-    def _send_jobs(self, items: list[bytes], keys_in_any_scope: bool) -> Call[dict[str, Any]]:
-        fields = b'"jobs":[%b]' % b",".join(items)
-        if keys_in_any_scope:
-            try:
-                return (yield from self._send("POST", "/v1/jobs/batch", b'{"keys_in_any_scope":true,%b}' % fields))
-            except ApiError as error:  # Release 0.8.0 rejects the field. Any other cause also fails the next try.
-                if error.code != "INVALID_ARGUMENT":
-                    raise
-        return (yield from self._send("POST", "/v1/jobs/batch", b"{%b}" % fields))
-
     def _send_bulk(self, items: list[bytes], divisible: bool,
                    keys_in_any_scope: bool = False) -> Call[list[dict[str, Any] | ApiError] | None]:
         """Returns the outcome of each job, or None if the list must be divided to find the job that was rejected.
 
-        A node rejects a whole body that it cannot parse. In release 0.4.0, it also does so for one job with a wrong
-        type or a forbidden queue. Raises ApiError for an error that no other request would avoid.
+        A node rejects a whole body that it cannot parse. Raises ApiError for an error that no other request would
+        avoid.
         """
+        body = b'{%b"jobs":[%b]}' % (b'"keys_in_any_scope":true,' * keys_in_any_scope, b",".join(items))
         try:
-            response = yield from self._send_jobs(items, keys_in_any_scope)
+            response = yield from self._send("POST", "/v1/jobs/batch", body)
         except ApiError as error:
-            if error.code not in ("INVALID_ARGUMENT", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED") or (
-                    error.reason == "guessing" or not divisible):
+            if error.code not in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") or error.reason == "guessing" or (
+                    not divisible):
                 raise
-            if error.code == "PERMISSION_DENIED":  # This raises again if the token cannot submit at all.
-                yield from self._tolerate("INVALID_ARGUMENT", "/v1/jobs/batch", {"jobs": []})
             return [error] if len(items) == 1 else None
         return list(map(_outcome, response["results"]))
 
@@ -404,39 +396,31 @@ class Calls:
         cancelled: set[str] = set()
         for start in range(0, len(ids), CANCEL_LIST_MAX):
             part = ids[start:start + CANCEL_LIST_MAX]
-            done = yield from self._cancel_list(part)
-            cancelled.update(done)
-            for job_id in part:  # This also finds the jobs that were cancelled before.
-                if job_id not in done and (yield from self._try_cancel("/v1/CancelJob", {"job_id": job_id})):
+            response = yield from self._send("POST", "/v1/CancelJobList", to_json({"job_ids": part}))
+            cancelled.update(response["pending_job_ids"], response["running_job_ids"])
+            for job_id in part:  # This finds the jobs that were cancelled before.
+                if job_id not in cancelled and (yield from self._try_cancel(job_id)):
                     cancelled.add(job_id)
         return sorted(cancelled)
 
-    def _cancel_list(self, job_ids: list[str]) -> Call[set[str]]:
-        """Returns the jobs that one call has cancelled, which are none if the node lacks the method."""
-        done = (yield from self._try_cancel("/v1/CancelJobList", {"job_ids": job_ids})) or {}
-        return {*done.get("pending_job_ids", ()), *done.get("running_job_ids", ())}
-
-    def _try_cancel(self, path: str, request: object) -> Call[dict[str, Any] | None]:
+    def _try_cancel(self, job_id: str) -> Call[bool]:
         try:
-            return (yield from self._send("POST", path, to_json(request)))
+            yield from self.cancel(job_id)
         except ApiError as error:
-            if error.code not in ("NOT_FOUND", "UNIMPLEMENTED", "FAILED_PRECONDITION"):
+            if error.code not in ("NOT_FOUND", "FAILED_PRECONDITION"):
                 raise
-        return None
+            return False
+        return True
 
     def run_now(self, job_id: str) -> Call[None]:
         yield from self._send("POST", "/v1/RunJobsNow", to_json({"job_id": job_id, "idempotency_key": _new_key()}))
 
     def demand(self, queue: str) -> Call[int]:
         found = (yield from self._send("POST", "/v1/GetQueue", to_json({"name": queue})))["queue"]
-        if "demand" not in found:
-            raise ApiError("UNIMPLEMENTED", "this node is too old to report the demand of a queue; upgrade it")
-        return int(found["demand"])
+        return int(required(found, "demand"))
 
     def retry(self, job_ids: Sequence[str], from_start: bool) -> Call[list[dict[str, Any] | ApiError]]:
-        request: dict[str, Any] = {"job_ids": job_ids}
-        if from_start:  # A node of release 0.7.0 rejects the field.
-            request["from_start"] = True
+        request = {"job_ids": job_ids, "from_start": from_start}
         return list(map(_outcome, (yield from self._send("POST", "/v1/RetryJobs", to_json(request)))["results"]))
 
     def retry_one(self, job_id: str, from_start: bool) -> Call[dict[str, Any]]:
@@ -457,36 +441,34 @@ class Calls:
         response = yield from self._send("POST", "/v1/ListJobs", to_json({**filters, "page_token": token}))
         return [parse_job(job) for job in response["jobs"]], response["next_page_token"]
 
-    def _predecessor(self, namespace: Namespace, former: str, new: Mapping[str, Any]) -> Call[dict[str, Any] | None]:
-        """Returns the ScheduleSpec that the app stored as `former` before its option `namespaced` changed, if any."""
+    def _reject_former(self, namespace: Namespace, former: str, name: str, new: Mapping[str, Any]) -> Call[None]:
+        """Raises ApiError if the app stored the schedule `name` as `former`, before its option `namespaced` changed.
+
+        Storing it again would run it twice, or lose its history and its pause.
+        """
         if not former:
-            return None
+            return
         try:
             found = (yield from self._send("POST", "/v1/GetSchedule", to_json({"name": former})))["schedule"]
         except ApiError as error:
             if error.code in ("NOT_FOUND", "PERMISSION_DENIED", "INVALID_ARGUMENT"):  # The name can be too long.
-                return None
+                return
             raise
         if namespace.owns(found, new):
-            return dict(found["spec"])
-        if namespace.app and owner_of(found).kind == "none":
-            remedy = "" if namespace.plain_names else "; if it is this app's, give the app the option plain_names"
-            self._warn_once(former, "namespace", f"schedule {former} is outside the namespace {namespace.app} and is "
-                            f'left as it is; to address it, use the name ":{former}"{remedy}')
-        return None
+            qualified = f"{namespace.app}:{former if namespace.app else name}"
+            raise ApiError("FAILED_PRECONDITION", (
+                f"schedule {name} is stored as {former}, from before the app's option namespaced changed; set "
+                f"namespaced={not namespace.app} again, or run `chronos schedule rename {former} {name}`, or delete "
+                f'{former}; if it belongs to another program, write "{qualified}" in this app'))
 
     def schedule(self, spec: dict[str, Any], namespace: Namespace, former: str) -> Call[None]:
+        yield from self._reject_former(namespace, former, spec["name"], spec)
+        yield from self._store_schedule(spec, namespace)
+
+    def _store_schedule(self, spec: dict[str, Any], namespace: Namespace) -> Call[None]:
         warn_of_day_fields(spec)
         if namespace.app:
             spec = {**spec, "labels": with_label(spec.get("labels") or {}, NAMESPACE_LABEL, namespace.app)}
-        if (yield from self._predecessor(namespace, former, spec)):
-            log.warning("renaming schedule %s to %s, because the app's namespace has changed", former, spec["name"])
-            try:
-                yield from self._tolerate("NOT_FOUND", "/v1/RenameSchedule", {"name": former, "new_name": spec["name"]})
-            except ApiError as error:
-                if error.code != "ALREADY_EXISTS":
-                    raise
-                yield from self._merge_predecessor(namespace, former, spec)
         deadline = self._deadline()
         # If another process creates the schedule between the first two steps, the third one updates it.
         for method, tolerated in (("Update", "NOT_FOUND"), ("Create", "ALREADY_EXISTS"), ("Update", "")):
@@ -495,34 +477,9 @@ class Calls:
                     log.warning("schedule %s: %s", spec["name"], warning)
                 return
 
-    def _merge_predecessor(self, namespace: Namespace, former: str, spec: dict[str, Any]) -> Call[None]:
-        """Deletes the former schedule if the app has stored it under both names. The other one receives its pause."""
-        if not (found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": former}))):
-            return
-        old, name = found["schedule"], spec["name"]
-        target = (yield from self._send("POST", "/v1/GetSchedule", to_json({"name": name})))["schedule"]
-        # A pause of all work hides a schedule's own pause.
-        is_hidden = old.get("pause_scope") == "PAUSE_SCOPE_ALL_WORK"
-        if is_hidden or not namespace.is_copy(target, old["spec"], spec):
-            problem = ('all work is paused; repeat the call after "chronos cluster resume"' if is_hidden
-                       else "may belong to another app; delete or rename one of them")
-            raise ApiError("ALREADY_EXISTS", f"schedule {former} cannot be renamed, because {name} exists and "
-                           + problem)
-        old_end, target_end = (int(x["paused_until_ms"]) or math.inf for x in (old, target))
-        if old["paused"] and (not target["paused"] or old_end > target_end
-                              or old.get("pause_scope") == "PAUSE_SCOPE_SCHEDULE" != target.get("pause_scope")):
-            pause = {"name": name, "until_ms": old["paused_until_ms"], "reason": old["pause_reason"]}
-            yield from self._send("POST", "/v1/PauseSchedule", to_json(pause))
-        yield from self._delete_predecessor(former)
-
     def delete_schedule(self, namespace: Namespace, name: str) -> Call[None]:
-        if (yield from self._predecessor(namespace, namespace.former(name), {})):
-            yield from self._delete_predecessor(namespace.former(name))
+        yield from self._reject_former(namespace, namespace.former(name), namespace.resolve(name), {})
         yield from self._delete_schedule(namespace.resolve(name))
-
-    def _delete_predecessor(self, name: str) -> Call[None]:
-        log.warning("deleting schedule %s, which the app stored before its namespace changed", name)
-        yield from self._delete_schedule(name)
 
     def _delete_schedule(self, name: str) -> Call[None]:
         yield from self._tolerate("NOT_FOUND", "/v1/DeleteSchedule", {"name": name})
@@ -553,6 +510,8 @@ class Calls:
                 existing[name] = item["spec"]
             if not (token := page["next_page_token"]):
                 break
+        for name, spec in specs.items():
+            yield from self._reject_former(declared.namespace, declared.former[name], name, spec)
         suspicious = declared.suspicious_deletions(list(existing.values()))
         for name in specs.keys() - existing:
             if found := (yield from self._tolerate("NOT_FOUND", "/v1/GetSchedule", {"name": name})):
@@ -564,9 +523,6 @@ class Calls:
                     raise ChronosError(f"schedule {name} exists and runs another job; delete it, or declare another "
                                        "name")
                 existing[name] = found["schedule"]["spec"]
-            elif old := (yield from self._predecessor(declared.namespace, declared.former[name], specs[name])):
-                existing.pop(old["name"], None)
-                existing[name] = old
         if suspicious:
             log.warning("deleting the schedules %s, which another program may have declared; if two programs use the "
                         "app name %s, give each its own name", ", ".join(suspicious), app)
@@ -579,26 +535,14 @@ class Calls:
         else:
             for name in specs:
                 try:
-                    yield from self.schedule(declared.labelled(name), declared.namespace, declared.former[name])
+                    yield from self._store_schedule(declared.labelled(name), declared.namespace)
                 except ApiError as error:
                     raise type(error)(error.code, f"schedule {name}: {error.message}", error.reason) from None
             for name in changes.deleted:
                 yield from self._delete_schedule(name)
         return changes
 
-    def trigger(self, namespace: Namespace, name: str, params: Params | None, ignore_overlap: bool,
-                key: str | None) -> Call[str]:
-        former = namespace.former(name)
-        if not (namespace.app and (yield from self._predecessor(namespace, former, {}))):
-            try:
-                return (yield from self._trigger(namespace.resolve(name), params, ignore_overlap, key))
-            except ApiError as error:
-                if error.code != "NOT_FOUND" or not (yield from self._predecessor(namespace, former, {})):
-                    raise
-        log.warning("triggering schedule %s, which the app stored before its namespace changed", former)
-        return (yield from self._trigger(former, params, ignore_overlap, key))
-
-    def _trigger(self, name: str, params: Params | None, ignore_overlap: bool, key: str | None) -> Call[str]:
+    def trigger(self, name: str, params: Params | None, ignore_overlap: bool, key: str | None) -> Call[str]:
         key = key or _new_key()
         env = {param: param_text(value) for param, value in dict(params or {}).items()}
         body = to_json({"name": name, "env": env, "ignore_overlap": ignore_overlap, "idempotency_key": key})

@@ -12,11 +12,10 @@ from .._common.approvals import ApprovalInfo
 from .._common.credentials import Path
 from .._common.errors import ApiError, BatchError, BatchValueError, Unavailable
 from .._common.http import AsyncTransport, Endpoints, Request, Response, Transport
-from .._common.jobs import JobInfo, JobRequest, State, WaitReason, awaited_key, replaced_key, with_bulk_key
+from .._common.jobs import JobInfo, JobRequest, State, WaitReason, awaited_key, qualified, replaced_key, with_bulk_key
 from .._common.runs import RunInfo, Step
 from .._common.schedules import Namespace, Overlap, schedule_spec
 from .._handler.hooks import Middleware, submitting
-from .._handler.switch import call_key
 from .._handler.types import ResultTypes
 from . import batches as _batches
 from .batches import BatchProgress, Member
@@ -93,7 +92,7 @@ class Client:
         `partial`, only that request fails, as does one with a lone surrogate or too deep nesting if all requests have
         idempotency keys. For 24 hours, a call with the same `idempotency_key` and requests returns the same jobs.
         """
-        key = call_key(self._prefix, idempotency_key)
+        key = qualified(self._prefix, idempotency_key)
         with submitting(self._middleware, with_bulk_key(requests, key)) as prepared:
             return _handles(prepared, self._run(self._calls.submit_many(prepared, partial=partial)), Job, self)
 
@@ -107,7 +106,7 @@ class Client:
         warning. With the default key, the call raises Final instead if the app is strict, or if the task has snoozed
         and the members differ. If a queue is full, the call waits until the client's timeout passes without progress.
         """
-        key = call_key(self._prefix, idempotency_key)
+        key = qualified(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = self._run(
@@ -168,8 +167,8 @@ class Client:
 
         If the schedule has no steps, its job has the run's id, and appears as a step with the schedule's name.
         """
-        key = call_key(self._prefix, idempotency_key)
-        return Run(self, self._run(self._calls.trigger(self._namespace, name, params, ignore_overlap, key)))
+        key = qualified(self._prefix, idempotency_key)
+        return Run(self, self._run(self._calls.trigger(self._namespace.resolve(name), params, ignore_overlap, key)))
 
     def run(self, run_id: str) -> Run:
         """Returns a handle for the id of a workflow's run, without contacting the cluster."""
@@ -398,7 +397,7 @@ class AsyncClient:
     async def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
                           partial: bool = False) -> list[AsyncJob[R]]:
         """See Client.submit_many."""
-        key = call_key(self._prefix, idempotency_key)
+        key = qualified(self._prefix, idempotency_key)
         with submitting(self._middleware, with_bulk_key(requests, key)) as prepared:
             results = await self._run_in_order(prepared, self._calls.submit_many(prepared, partial=partial))
             return _handles(prepared, results, AsyncJob, self)
@@ -406,7 +405,7 @@ class AsyncClient:
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,
                            name: str = "", idempotency_key: str | None = None) -> AsyncBatch[R]:
         """See Client.submit_batch."""
-        key = call_key(self._prefix, idempotency_key)
+        key = qualified(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \
                 submitting(self._middleware, _batches.requests_of(members, callback)) as prepared:
             submitted = await self._run(
@@ -457,8 +456,9 @@ class AsyncClient:
     async def trigger(self, name: str, params: Params | None = None, *, ignore_overlap: bool = False,
                       idempotency_key: str | None = None) -> AsyncRun:
         """See Client.trigger."""
-        key = call_key(self._prefix, idempotency_key)
-        return AsyncRun(self, await self._run(self._calls.trigger(self._namespace, name, params, ignore_overlap, key)))
+        key = qualified(self._prefix, idempotency_key)
+        call = self._calls.trigger(self._namespace.resolve(name), params, ignore_overlap, key)
+        return AsyncRun(self, await self._run(call))
 
     def run(self, run_id: str) -> AsyncRun:
         """See Client.run."""

@@ -36,7 +36,7 @@ def warn_once(message: str) -> None:
 
 def warn_of_plain_filter(namespace: Namespace, tasks: Container[str], task: str) -> None:
     """Logs that a list of jobs names one of the app's tasks without its namespace."""
-    if namespace.app and not namespace.plain_names and f"{namespace.app}:{task}" in tasks:
+    if namespace.app and f"{namespace.app}:{task}" in tasks:
         warn_once(f'jobs(task="{task}") omits the jobs of this app; pass "{namespace.app}:{task}", or use a separate '
                   "Client for jobs outside the namespace")
 

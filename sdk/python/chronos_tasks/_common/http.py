@@ -20,8 +20,10 @@ from typing import Any, NamedTuple, cast
 
 from .credentials import Path, has_saved_login, tls_files, tls_source, token_source
 from .errors import ApiError
+from .release import with_upgrade_advice
 from .version import __version__
 
+DEFAULT_ADDRESS = "127.0.0.1:7400"
 CONNECT_TIMEOUT = 3.0
 IDLE_MAX = 16  # Idle connections that a transport keeps for each node.
 BODY_WEIGHT = 1 << 20
@@ -60,7 +62,7 @@ class Request(NamedTuple):
     minimal: bool = False  # If it is true, the response may omit the fields that are empty, 0 or false.
 
 
-def _parse_address(address: str, tls: bool) -> Node:
+def parse_address(address: str, tls: bool) -> Node:
     try:
         url = urllib.parse.urlsplit(address if "://" in address else f"{'https' if tls else 'http'}://{address}")
         port = url.port or ({"http": 80, "https": 443}[url.scheme] if "://" in address else 7400)
@@ -77,13 +79,11 @@ class Endpoints:
     def __init__(self, address: str | Sequence[str] | None, token: str | None, token_file: Path | None,
                  tls: ssl.SSLContext | None) -> None:
         self._is_default = address is None and not os.environ.get("CHRONOS_ADDRESS")
-        self._may_be_name = isinstance(address, str) and address.replace("-", "_").isidentifier() and (
-            address != "localhost")
         if address is None:
-            address = os.environ.get("CHRONOS_ADDRESS") or "127.0.0.1:7400"
+            address = os.environ.get("CHRONOS_ADDRESS") or DEFAULT_ADDRESS
         wants_tls = bool(tls or any(tls_files()[:2]))
         addresses = address.split(",") if isinstance(address, str) else address
-        self.nodes = [_parse_address(a.strip(), wants_tls) for a in addresses or [""]]
+        self.nodes = [parse_address(a.strip(), wants_tls) for a in addresses or [""]]
         for node in self.nodes:
             if wants_tls and not node.tls and os.environ.get("CHRONOS_ALLOW_HTTP") != "1":
                 raise ValueError(f"the Chronos address http://{node.authority} is not encrypted, but TLS is "
@@ -111,9 +111,6 @@ class Endpoints:
                     "CHRONOS_TOKEN")
         if unreachable and self._is_default:
             return "; this is the default address, and CHRONOS_ADDRESS selects another"
-        if unreachable and self._may_be_name:
-            return (f"; if {self.current.host!r} is the name of an App, pass edition=2, because otherwise the first "
-                    "argument of App is its address")
         if unreachable and len(self.nodes) == 1:
             return "; no other address is configured, so if the cluster has more nodes, list them all for failover"
         return ""
@@ -203,7 +200,7 @@ class Response:
             if 200 <= self.status < 300:
                 return value
             if isinstance(value.get("code"), str):
-                error = ApiError(value["code"], value.get("detail", ""), value.get("reason", ""))
+                error = ApiError(value["code"], with_upgrade_advice(value.get("detail", "")), value.get("reason", ""))
                 error.holder_id = value.get("holder_id", "")
                 error.existing_job_id = value.get("existing_job_id", "")
                 if (delay := self.headers.get("retry-after", "")).isdecimal():

@@ -27,7 +27,7 @@ State = Literal["pending", "running", "completed", "failed", "cancelled"]
 WaitReason = Literal["queued", "scheduled", "retrying", "blocked"]
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
-_CONVERT_ADVICE = ("with App(convert=True), a task accepts and returns types such as datetime, Decimal, UUID and "
+_CONVERT_ADVICE = ("unless its conversion is off, a task accepts and returns types such as datetime, Decimal, UUID and "
                    "dataclasses, as its annotations declare")
 
 
@@ -173,7 +173,6 @@ class Options(TypedDict, total=False):
 _DURATIONS = ("kill_grace", "queue_timeout", "total_timeout", "delay", "max_delay", "head_start")
 _LIMITS = {"timeout": "run_timeout_ms", "lost_after": "lost_after_ms"}
 _REQUEST_FIELDS = ("idempotency_key", "traceparent", "tracestate")
-_DEFAULT_RETRIES = 2
 
 
 def _retry_fields(retry: int | Retry) -> dict[str, int] | None:
@@ -182,23 +181,17 @@ def _retry_fields(retry: int | Retry) -> dict[str, int] | None:
     fields = {"times": retry.times, "delay_ms": to_ms(retry.delay) or 1, "factor_milli": round(retry.factor * 1000)}
     if retry.max_delay is not None:
         fields["max_delay_ms"] = to_ms(retry.max_delay) or 1
-    if retry.jitter is not None:  # Older nodes reject the field.
+    if retry.jitter is not None:
         if not 0.001 <= retry.jitter <= 1:
             raise ValueError(f"jitter must be 0.001 to 1, or None for the default of 10%, but it is {retry.jitter!r}")
         fields["jitter_milli"] = round(retry.jitter * 1000)
     return fields if retry.times else None
 
 
-def declared_retry_delay(spec: Mapping[str, Any], failures: int) -> int:
-    """Returns the retry_delay_ms of an assignment by the policy in `spec`: -1 if no retry is left, or else 1."""
-    policy = spec.get("retry")
-    return -1 if policy is None or failures >= (policy.get("times") or _DEFAULT_RETRIES) else 1
-
-
 def without_conflicts(base: Mapping[str, Any], options: Mapping[str, Any], merges: bool = True) -> Mapping[str, Any]:
     """Returns `base` without the parts that would contradict or override the options.
 
-    If `merges` is false, a combination that release 0.5.0 accepts keeps its meaning.
+    If `merges` is false, as in an app that is not strict, `spec` stays and can override an option.
     """
     if not base.keys() & {"delay", "run_at", "spec"}:
         return base
@@ -295,8 +288,6 @@ class JobRequest(Generic[R]):
     spec: dict[str, Any]  # The JobSpec of the HTTP API.
     fields: dict[str, str] = field(default_factory=dict)  # The idempotency key and the trace context.
     decode: Callable[[Any], R] | None = field(default=None, compare=False, repr=False)  # It converts the JSON result.
-    # For a task of a namespaced app, these are the results of convert() without the namespace.
-    _plain: tuple[dict[str, Any], dict[str, str]] | None = field(default=None, compare=False, repr=False)
 
     @staticmethod
     def task(name: str, input: object = None, **options: Unpack[Options]) -> JobRequest[Any]:
@@ -333,7 +324,7 @@ class JobRequest(Generic[R]):
         return _request({"http": {
             "url": url, "method": method, "headers": dict(headers or {}), "body": body, "sign_with": sign_with,
             "secret_headers": dict(secret_headers or {}), "ok_status": list(ok_status), "poll_ms": to_ms(poll),
-            "send_inputs": send_inputs, **({"no_result": True} if no_result else {}),  # Older nodes reject it.
+            "send_inputs": send_inputs, **({"no_result": True} if no_result else {}),
         }}, options)
 
     @staticmethod
@@ -352,7 +343,7 @@ class JobRequest(Generic[R]):
         if timeout is not None and to_ms(timeout) <= 0:  # The API would treat 0 as the default.
             raise ValueError("the timeout of an approval must be positive; omit it for the default of 7 days")
         approval = {"prompt": prompt, "timeout_ms": to_ms(timeout or 0), "notify_to": strings(notify_to)}
-        if second_person:  # Older nodes reject these two fields.
+        if second_person:
             approval["second_person"] = True
         if on_reject == "skip":
             approval["on_reject"] = "REJECT_POLICY_SKIP"
@@ -463,7 +454,7 @@ class JobInfo:
 
     @property
     def wait_reason(self) -> WaitReason | None:
-        """Why the job is pending. It is None in other states, and if the node has release 0.5.0 or older."""
+        """Why the job is pending. It is None in other states."""
         reason = self.raw.get("wait_reason", "").removeprefix("WAIT_REASON_").lower()
         return None if reason == "unspecified" else reason or None
 

@@ -10,6 +10,7 @@ from typing import Any, Literal
 
 from .errors import ApiError, ChronosError
 from .jobs import JobRequest, check_request, snapshot, strings, task_name
+from .release import required
 from .runs import Step
 
 Overlap = Literal["skip", "buffer_one", "buffer_all", "cancel_other", "terminate_other", "allow"]
@@ -39,8 +40,7 @@ class Namespace:
 
     app: str = ""
     has_task: Callable[[str], bool] = field(default=lambda _: False)  # It takes a name without the app's prefix.
-    plain_names: bool = False  # If true, a schedule without an owner can be the app's from before it was namespaced.
-    previous: str = ""  # The name of an app that is not namespaced. It may have been before a rollback.
+    previous: str = ""  # The name of an app that is not namespaced. It may have been namespaced earlier.
     queue: str = ""  # The app's default queue.
 
     def resolve(self, name: str) -> str:
@@ -59,7 +59,7 @@ class Namespace:
                            f'that app; use a name without a colon, or ":{self.resolve(name)}" if that is intended')
 
     def former(self, name: str) -> str:
-        """Returns the name that the schedule had before the option `namespaced` changed, or "" if it is the same."""
+        """Returns the name that the schedule would have with the other value of `namespaced`, or "" if it is equal."""
         if self.previous:
             namespace = Namespace(self.previous)
             return namespace.resolve(namespace.former(name))
@@ -70,24 +70,10 @@ class Namespace:
         owner = owner_of(schedule)
         if self.previous:
             return owner.kind in ("app", "none") and schedule["spec"]["labels"].get(NAMESPACE_LABEL) == self.previous
-        if owner.kind != "none" or not self.plain_names:
+        if owner.kind != "none":
             return (owner.kind, owner.name) == ("app", self.app)
         work = self._work(schedule["spec"])
         return work == self._work(new) or any(task and self.has_task(task) for task, *_ in work)
-
-    def is_copy(self, schedule: Mapping[str, Any], *specs: Mapping[str, Any]) -> bool:
-        """Returns True if a Schedule is marked as the app's, or has no owner and the jobs of one of the definitions."""
-        app, owner = self.app or self.previous, owner_of(schedule)
-        if owner.kind != "none":
-            return (owner.kind, owner.name) == ("app", app)
-        if label := schedule["spec"]["labels"].get(NAMESPACE_LABEL):
-            return bool(label == app)
-
-        def jobs(spec: Mapping[str, Any]) -> object:
-            tasks = [(part.get("job") or {}).get("task") or {} for part in spec.get("steps") or [spec]]
-            return Namespace(app)._work(spec), [task.get("input") for task in tasks]
-
-        return jobs(schedule["spec"]) in map(jobs, specs)
 
     def _work(self, spec: Mapping[str, Any]) -> list[tuple[str, object]]:
         """Returns the task of each job of a ScheduleSpec, and its command or URL."""
@@ -128,7 +114,7 @@ class Declarations:
             groups.setdefault(spec["labels"].get(PROGRAM_LABEL, ""), []).append(spec)
         names = []
         for program, specs in groups.items():
-            deleted = [spec["name"] for spec in specs if spec["name"] not in (*self.specs, *self.former.values())]
+            deleted = [spec["name"] for spec in specs if spec["name"] not in self.specs]
             is_other = bool(program and self.program and program != self.program)
             is_unknown = len(deleted) == len(specs) and not any(
                 task_name(part.get("job") or {}) in self.tasks for spec in specs for part in (spec, *spec["steps"]))
@@ -165,11 +151,8 @@ class Owner:
 
 def owner_of(schedule: Mapping[str, Any]) -> Owner:
     """Returns the owner of a Schedule of the HTTP API."""
-    if owner := schedule.get("owner"):
-        return Owner(owner["kind"].removeprefix("OWNER_KIND_").lower(), owner["name"], owner["sdk"])
-    source, labels = schedule["spec"].get("source"), schedule["spec"]["labels"]  # The node is 0.5.0 or older.
-    kind = "file" if source else "app" if OWNER_LABEL in labels else "none"
-    return Owner(kind, source or labels.get(OWNER_LABEL, ""), labels.get(SDK_LABEL, ""))
+    owner = required(schedule, "owner")
+    return Owner(owner["kind"].removeprefix("OWNER_KIND_").lower(), owner["name"], owner["sdk"])
 
 
 def describe(changes: ScheduleChanges, dry_run: bool) -> list[str]:
@@ -193,8 +176,8 @@ def _step_fields(step: Step, queue: str) -> dict[str, Any]:
         job.setdefault("queue", queue)
     fields = {"name": step.name, "job": job, "after": strings(step.after),
               "when": f"DEPENDENCY_RULE_{step.when.upper()}"}
-    newer = {"run_if_cancelled": step.run_if_cancelled, "for_each": step.for_each}  # Older nodes reject these fields.
-    return {**fields, **{name: value for name, value in newer.items() if value}}
+    optional = {"run_if_cancelled": step.run_if_cancelled, "for_each": step.for_each}
+    return {**fields, **{name: value for name, value in optional.items() if value}}
 
 
 def schedule_spec(namespace: Namespace, name: str, cron: str | Sequence[str], job: JobRequest[Any] | Sequence[Step],

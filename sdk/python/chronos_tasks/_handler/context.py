@@ -19,13 +19,11 @@ from .._common.errors import CheckpointError, ChronosError, InvalidStage
 from .._common.frames import is_own
 from .._common.jobs import Duration, optional_time, to_ms
 from .._stages.checkpoint import ENDED, checked_name
-from .._stages.resumable import ResumableStages
-from .._stages.stages import Conversion, Conversions, Stages, Store
+from .._stages.protocols import Conversion, Conversions, Store
+from .._stages.stages import Stages
 
 if TYPE_CHECKING:
     from typing_extensions import ParamSpec
-
-    from .._stages.abandoning import Process
 
     P = ParamSpec("P")
 
@@ -52,7 +50,7 @@ class Final(Exception):
 class InvalidInput(Final):
     """The input does not fit the annotations. A newer worker may accept it, so the job is retried.
 
-    It derives from Final for the tests and middleware that were written for release 0.5.0.
+    It derives from Final, which the testing helpers raise for an invalid input.
     """
 
 
@@ -129,9 +127,8 @@ class Context:
     """The attempt that the current handler runs."""
 
     __slots__ = ("_assignment", "_notify", "_progress", "_phase", "_batch_names", "_is_final", "_convert_inputs",
-                 "_completes_after_stop", "_has_expired", "_omitted_prefix", "_store", "_stages", "_types",
-                 "_is_returned", "_is_resumable", "_abandoner", "is_async", "raise_on_return", "stop_reason",
-                 "__weakref__")
+                 "_completes_after_stop", "_has_expired", "_store", "_stages", "_types", "_is_returned",
+                 "_is_resumable", "is_async", "stop_reason", "__weakref__")
 
     def __init__(self, assignment: dict[str, Any], notify: Callable[[str, Any], None], is_async: bool,
                  completes_after_stop: bool = False) -> None:
@@ -141,7 +138,6 @@ class Context:
         self._phase = Phase.HANDLING
         self._is_final = False  # It is true if the attempt's failure must not be retried.
         self._has_expired = False  # It is true if the job's total timeout caused the request to stop.
-        self._omitted_prefix = ""  # This is the app's prefix if the job's name lacks it.
         self._convert_inputs: Callable[[Context, dict[str, Any]], dict[str, Any]] | None = None
         self._batch_names: set[str] = set()
         self._completes_after_stop = completes_after_stop
@@ -150,10 +146,7 @@ class Context:
         self._types: Conversions | None = None
         self._is_returned = False  # It is true if a stage has stopped the handler to return its job.
         self._is_resumable = False
-        self._abandoner: Process | None = None
         self.is_async = is_async  # It is true if the handler is an async function.
-        # If the handler of a task that is not resumable sets this, a drain raises Stopped instead of abandoning it.
-        self.raise_on_return = False
         # After a request to stop, this is "cancelled", "timeout", "shutdown" or "lost".
         self.stop_reason: str | None = None
 
@@ -194,7 +187,7 @@ class Context:
 
     @property
     def labels(self) -> dict[str, str]:
-        """The job's labels. A node of release 0.5.0 or older sends none."""
+        """The job's labels."""
         return dict(self._assignment.get("labels") or {})
 
     @property
@@ -260,8 +253,8 @@ class Context:
         params: dict[str, Any] = self.params
         for name, text in params.items():
             if not (kind := (self._assignment.get("param_types") or {}).get(name)):
-                raise ChronosError(f"the type of the parameter {name} is unknown, because its schedule was deleted or "
-                                   "the node is too old; read `params` instead")
+                raise ChronosError(f"the type of the parameter {name} is unknown, because its schedule was deleted; "
+                                   "read `params` instead")
             if kind in _PARAM_TYPES:
                 params[name] = _PARAM_TYPES[kind](text) if text else None
         return params
@@ -335,9 +328,8 @@ class Context:
     def stage(self, name: str, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> T:
         """Calls the function and saves its result, unless an earlier attempt has done so. Returns the result.
 
-        The result is converted like that of a task, according to the function's annotation. If the worker is draining,
-        it can return the job instead of starting the stage. In a resumable task, this call then raises Stopped. In any
-        other task, it never ends, unless the handler has set raise_on_return.
+        The result is converted like that of a task, according to the function's annotation. If the task is
+        resumable and its worker is draining, this call can raise Stopped to return the job before the stage.
         """
         name, call = checked_name(name), _bound(function, args, kwargs)
         return cast(T, self._own_stages().run(name, call, self._conversion(name, function)))
@@ -372,22 +364,18 @@ class Context:
         """Does the same as stage_async(), with the check of typed_stage()."""
         return await self.stage_async(name, function, *args, **kwargs)
 
-    def _attach(self, store: Store | None, is_resumable: bool, abandoner: Process | None = None) -> None:
-        """Connects the attempt to its checkpoint. A test cannot end its process, so it has no abandoner."""
-        self._store, self._is_resumable, self._abandoner = store, is_resumable, abandoner
+    def _attach(self, store: Store | None, is_resumable: bool) -> None:
+        """Connects the attempt to its checkpoint."""
+        self._store, self._is_resumable = store, is_resumable
         self._completes_after_stop &= not is_resumable
+        if self._assignment.get("checkpoint") and not self._has_ended:
+            self._own_stages()  # Its unused stages are reported even if the handler calls none.
 
     def _own_stages(self) -> Stages:
         if self._stages is None:
             with _creating_stages:
-                self._stages = self._stages or self._create_stages()
+                self._stages = self._stages or Stages(self)
         return self._stages
-
-    def _create_stages(self) -> Stages:
-        if self._is_resumable or self._store is None:  # Without a store, only `saved` works.
-            return ResumableStages(self)
-        from .._stages.abandoning import AbandoningStages
-        return AbandoningStages(self, self._abandoner)
 
     def _conversion(self, stage: str, function: Callable[..., Any]) -> Conversion:
         if self._types is None:  # The context belongs to a hook for a crash.
@@ -437,19 +425,6 @@ class Context:
         """Raises Stopped if the handler or middleware caught a request to stop, because the work may be incomplete."""
         if self.stop_reason and (self._is_returned or not self._completes_after_stop):
             raise Stopped(self.stop_reason)
-
-    # A worker with track_leftovers overrides the following methods, because it lets other jobs affect an outcome.
-
-    def _check_result(self) -> None:
-        """Raises an exception if the value that the handler has returned must be discarded."""
-
-    def _is_excused(self, error: BaseException, retries_timeouts: bool) -> bool:
-        """Returns True if the job runs again after this exception, without using a retry."""
-        return False
-
-    def _stop_decides_outcome(self) -> bool:
-        """Returns True if a request to stop takes precedence over the handler's exception."""
-        return bool(self.stop_reason)
 
 
 current: ContextVar[Context] = ContextVar("chronos_tasks.context")

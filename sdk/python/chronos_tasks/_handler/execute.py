@@ -36,7 +36,6 @@ class Executable(Protocol):
     _on_failure: FailureHook | None
     _on_success: SuccessHook | None
     _retries_timeouts: bool
-    _cancels_tasks: bool
     _is_isolated: bool
     _is_resumable: bool
 
@@ -90,7 +89,6 @@ def _arguments(task: Executable, context: Context) -> dict[str, Any]:
 
 def _result(task: Executable, context: Context, value: object) -> bytes:
     context._reject_late_result()
-    context._check_result()
     try:
         result = b"null" if value is None else to_json(task._types.encode_result(value))
     except (TypeError, ValueError, RecursionError) as error:
@@ -200,8 +198,6 @@ def _is_excluded(task: Executable, context: Context, error: BaseException) -> bo
 
 def _final_error(task: Executable, context: Context, error: BaseException) -> BaseException | None:
     """Applies retry_on. Returns the exception for the on_failure functions, or None unless the job now fails."""
-    if context._is_excused(error, task._retries_timeouts):
-        return None
     cause = deciding(error)
     if context._has_expired or context.stop_reason == "timeout":
         context._is_final = is_final(cause) or not task._retries_timeouts
@@ -210,7 +206,7 @@ def _final_error(task: Executable, context: Context, error: BaseException) -> Ba
         timeout = timeout_error("total timeout") if context._has_expired else timeout_error()
         timeout.__cause__ = error
         return timeout
-    if context._stop_decides_outcome() or isinstance(cause, Snooze):
+    if context.stop_reason or isinstance(cause, Snooze):
         return None
     context._is_final = is_final(cause) or not isinstance(cause, Final) and _is_excluded(task, context, error)
     is_last = context._is_last(cause.delay_ms if isinstance(cause, RetryAfter) else 0)
@@ -232,7 +228,6 @@ def _failing(task: Executable, context: Context, error: BaseException) -> Iterat
 
 def _bind(task: Executable, context: Context) -> None:
     context._convert_inputs, context._types = task._convert_inputs, task._types
-    context._omitted_prefix = task.name.removesuffix(context.task)
 
 
 def _call_hooks(task: Executable, name: str, hooks: Sequence[SuccessHook], subject: Callable[[], object],
@@ -310,8 +305,6 @@ async def execute_async(task: Executable, context: Context) -> bytes:
             result = await _call_async(task, context)
         return result
     except BaseException as error:
-        if context._stages and context._stages.is_abandoned:  # The attempt already has its outcome.
-            raise
         with _failing(task, context, error) as final:
             if final is not None:
                 await _call_hooks_async(task, "on_failure", failure_hooks(task), lambda: final, context)

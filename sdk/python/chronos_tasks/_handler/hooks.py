@@ -16,7 +16,6 @@ from typing import Any
 
 from .._common.jobs import JobRequest, check_request
 from .context import Context
-from .switch import repeatable
 
 Middleware = Callable[[Any], Any]  # It returns a context manager, which may be asynchronous.
 FailureHook = Callable[[BaseException, Context], object]
@@ -62,8 +61,7 @@ class Hooks:
     services: list[Callable[[Any, Any], contextlib.AbstractContextManager[object]]] = field(default_factory=list)
     process_start: list[Callable[[], object]] = field(default_factory=list)
     process_exit: list[Callable[[], object]] = field(default_factory=list)
-    # A separate thread calls these when an attempt is asked to stop, because its handler may be blocked. They are
-    # also called before the report of an abandoned handler, so they must tolerate a second call.
+    # A separate thread calls these when an attempt is asked to stop, because its handler may be blocked.
     stop: list[Callable[[Context], object]] = field(default_factory=list)
     process_crash: list[Callable[[Exception, Context], object]] = field(default_factory=list)
     failure: list[FailureHook] = field(default_factory=list)
@@ -155,7 +153,6 @@ def submitting(chain: list[Middleware], requests: list[JobRequest[Any]]) -> Iter
     """Runs the submit middleware around a block, and yields the requests to send."""
     for request in requests:
         check_request(request)
-    requests = [repeatable(request) if request._plain else request for request in requests]
     if chain:
         requests = [copy.deepcopy(request) for request in requests]  # Requests share the options of their task.
     with contextlib.ExitStack() as stack:

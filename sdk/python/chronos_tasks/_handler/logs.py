@@ -11,22 +11,18 @@ import logging.handlers
 import os
 import sys
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any, TextIO
 
 from .context import Context, current
 
 # The running attempt of a process that runs one at a time.
 sole_attempt: Context | None = None
-# Returns True if the calling thread works for that attempt. Only a worker with track_leftovers excludes any thread.
-works_for: Callable[[Context], bool] = bool
 
 
 def thread_attempt() -> Context | None:
     """Returns the attempt for which this thread works, if any. A new thread inherits no context variables."""
-    if attempt := current.get(None):
-        return attempt
-    return attempt if (attempt := sole_attempt) and works_for(attempt) else None
+    return current.get(None) or sole_attempt
 
 
 @functools.lru_cache(maxsize=None)
@@ -102,10 +98,6 @@ class Capture:
         self._pid = os.getpid()
         sources = _sources()
         sys.stdout, sys.stderr = _Tee(sys.stdout, self), _Tee(sys.stderr, self)  # type: ignore[assignment]
-        self._observe(sources)
-
-    def _observe(self, sources: Iterable[logging.Handler]) -> None:
-        """Arranges a call of copy() after each record that one of these handlers has emitted."""
         copier = _Copier(self)
         for source in sources:
             source.addFilter(_LastFilter(source, copier))

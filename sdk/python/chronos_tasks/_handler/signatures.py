@@ -2,7 +2,6 @@
 from __future__ import annotations
 
 import inspect
-import logging
 import sys
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -35,34 +34,24 @@ def _wrapper_signature(function: Callable[..., Any]) -> inspect.Signature | None
 
 
 class Parameters:
-    """The arguments that a task accepts. `supplied` has the names of those that its decorators add, if they are known.
+    """The arguments that a task accepts. `supplied` has the names of those that its decorators add."""
 
-    Otherwise, a wrapper with *args or **kwargs hides whether a missing argument is an error.
-    """
-
-    def __init__(self, task: str, function: Callable[..., Any], supplied: Sequence[str] | None = None) -> None:
-        self._task = task
+    def __init__(self, task: str, function: Callable[..., Any], supplied: Sequence[str] = ()) -> None:
         outer = _wrapper_signature(function) if hasattr(function, "__wrapped__") else signature_of(function)
-        self._is_exact, self._has_warned = outer is not None or supplied is not None, False
         whole = outer or signature_of(function)
-        if unknown := set(supplied or ()) - whole.parameters.keys():
+        if unknown := set(supplied) - whole.parameters.keys():
             raise TypeError(f"task {task} has no parameter {min(unknown)!r}; remove it from the option supplied")
-        parameters = [p for p in whole.parameters.values() if p.name not in (supplied or ())]
+        parameters = [p for p in whole.parameters.values() if p.name not in supplied]
         if any(p.kind in (p.POSITIONAL_ONLY, p.VAR_POSITIONAL) for p in parameters):
             raise TypeError(f"task {task} must accept all its arguments by name, because its input is a JSON object")
+        self._advice = "" if outer else (  # A wrapper with *args or **kwargs hides the arguments that it adds.
+            f"; if a decorator of task {task} supplies an argument, name that argument in the task's option supplied")
         self.signature = whole.replace(parameters=parameters)
         self.positional = [p.name for p in parameters if p.kind == p.POSITIONAL_OR_KEYWORD]
 
     def check(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        """Raises TypeError if the task does not accept a call, or if the names of its arguments are unknown."""
-        given = (self.signature.bind if self._is_exact else self.signature.bind_partial)(*args, **kwargs).arguments
-        missing = [p.name for p in self.signature.parameters.values()
-                   if p.name not in given and p.default is p.empty and p.kind != p.VAR_KEYWORD]
-        if missing and args and missing[0] in self.positional:
-            raise TypeError(f"missing a required argument: {missing[0]!r}; if a decorator of task {self._task} "
-                            "supplies an argument, name that argument in the task's option supplied")
-        if missing and not self._has_warned:
-            self._has_warned = True
-            logging.getLogger("chronos_tasks").warning(
-                "a call of task %s lacks the argument %s, so its job fails unless a decorator supplies it; give the "
-                "task the option supplied=%r, or supplied=[] to reject such calls", self._task, missing[0], missing)
+        """Raises TypeError if the task does not accept a call."""
+        try:
+            self.signature.bind(*args, **kwargs)
+        except TypeError as error:
+            raise TypeError(f"{error}{self._advice if str(error).startswith('missing') else ''}") from None

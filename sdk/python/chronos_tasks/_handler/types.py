@@ -52,7 +52,7 @@ class _Form(NamedTuple):
     """The fields that the JSON form of a record contains."""
 
     unset: bool  # It has the fields of a model that were not set.
-    derived: bool  # It has the fields of a dataclass with init=False, which release 0.5.0 cannot decode.
+    derived: bool  # It has the fields of a dataclass with init=False.
     literals: bool = False  # It has the unset fields that are annotated with Literal, such as a discriminator.
 
 
@@ -503,7 +503,7 @@ class TaskTypes:
         """Returns the JSON form of a result. If it is checked, raises Final unless it would arrive as it is."""
         if "return" not in self._hints and not self.strict:
             return encode(value) if self._enabled else value
-        forms = self._forms if self.strict else self._forms[-1:]  # In release 0.5.0, a result has all its fields.
+        forms = self._forms if self.strict else self._forms[-1:]
         encoded, problem = _encode_unchanged(self._hints.get("return"), value, "result", forms, self.strict)
         if problem:
             raise Final(f"cannot return the result of {self._name}: {problem}; correct the result or its annotation")
@@ -563,7 +563,7 @@ class ResultTypes(dict[str, TaskTypes]):
         self._prefix = prefix
 
     def _find(self, task: str) -> TaskTypes | None:
-        """A job from before the app was namespaced has the plain name."""
+        """A stored job from before the app was namespaced has the plain name."""
         return self.get(task) or self.get(self._prefix + task)
 
     def exist(self) -> bool:

@@ -8,8 +8,6 @@ from typing import Any, NamedTuple
 from .._common.errors import CheckpointError, InvalidStage
 from .._common.jobs import to_json
 
-LEVEL = 8  # Checkpoints and live output need this feature level.
-TIMING_LEVEL = 9  # From this level on, a worker can report the running stage, durations and nesting.
 MS_MAX = 2 ** 32 - 1
 BYTES_MAX = 64 << 10
 STAGES_MAX = 1000

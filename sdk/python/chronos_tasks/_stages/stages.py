@@ -3,171 +3,48 @@
 The handler sends only its changes. The Store applies them to the whole checkpoint one after another, so concurrent
 changes cannot overwrite each other. Any thread may call the methods here.
 
-A subclass decides how a stopping worker interrupts the handler: ResumableStages for a resumable task, and otherwise
-AbandoningStages.
+During a drain, the call of an unfinished stage in a resumable task raises Stopped, and the job is returned when the
+handler has ended. If other stages are running at a shutdown, the call is first *held* until they are saved. An
+immediate exception would make the handler release resources that those stages are using. From the first held call on,
+the job cannot complete. Any other task runs until the drain timeout, which stops it like a task without stages.
+
+Stopped may end only one task or thread of the handler, for which the rest then waits, as in Queue.join(). A handler
+that has not ended after half of kill_grace is therefore stopped. Until then, the drain timeout is ignored.
 """
 from __future__ import annotations
 
-import abc
 import asyncio
 import contextlib
 import inspect
 import json
 import threading
+import time
+import weakref
 from collections.abc import Awaitable, Callable, Iterator
 from contextvars import ContextVar
-from typing import Any, Protocol
+from typing import Any
 
 from .._common.drivers import finish
 from .._common.errors import CheckpointError, InvalidStage
 from .._common.jobs import parse_checkpoint, snapshot, to_json
 from .checkpoint import BYTES_MAX, ENDED, NULL, STALE, stored_in, subject_of
+from .open_transactions import has_uncommitted_changes, watching
+from .protocols import Conversion, Done, StagedContext, Store
+from .waits import is_being_cancelled, running_loop, wait_for_callback, wait_for_callback_async
 
-KILL_SOON = "kill soon"  # This reason follows a request to stop that a process may have deferred. See channel.py.
-Done = Callable[[str], None]  # It receives the problem of a save, or "" once the save is committed.
+POLL = 0.01  # Waits that a request to stop must end are checked at this interval.
+CANCEL_DELAY = 1.0  # Before Python 3.11, a task that may have been cancelled already has this long to clean up.
+NAMES_SHOWN = 10
 enclosing: ContextVar[Stages | None] = ContextVar("chronos_tasks.stage", default=None)  # It is set inside a stage.
 
 
-class Store(Protocol):
-    """The connection between the attempts of a process and their checkpoints. `context` is the handler's Context."""
-
-    allows_transactions: bool  # If true, uncommitted changes only cause a warning.
-
-    def is_draining(self) -> bool:
-        ...
-
-    def is_shutting_down(self) -> bool:
-        """Returns True during a drain that has a timeout. An operator's drain has none."""
-
-    def has_expired(self, context: Any) -> bool:
-        """Returns True if another worker may have started the job, as after a freeze of this one."""
-
-    def check(self) -> None:
-        """Raises CheckpointError if this process cannot save."""
-
-    def check_caller(self) -> None:
-        """Raises CheckpointError if the work of the calling code can still be rolled back."""
-
-    async def check_caller_async(self) -> None:
-        ...
-
-    def save(self, context: Any, stage: str, data: bytes, done: Done) -> None:
-        """Starts to save the result of a stage, or the value if `stage` is empty. Any thread may call `done`."""
-
-    def stop_later(self, seconds: float) -> None:
-        """Raises Stopped in the running synchronous handler after this time. The testing helpers cannot do that."""
-
-    def time_stage(self, context: Any, stage: str, is_running: bool) -> None:
-        """Reports that the function of a stage has started or ended."""
-
-    def mark_nested(self, context: Any, stage: str) -> None:
-        """Records in the next save of a stage that it has run inside another one."""
-
-    def interrupts_after(self, stage: str) -> bool:
-        """Returns True if a test interrupts the handler after this stage."""
+class _Held(BaseException):
+    """The call must wait for the running stages. It never reaches the handler."""
 
 
-class StagedContext(Protocol):
-    """The members of a handler's Context that its stages use. That class documents them."""
-
-    _assignment: dict[str, Any]
-    _completes_after_stop: bool
-    _is_returned: bool
-    _store: Store | None
-    is_async: bool
-    raise_on_return: bool
-    stop_reason: str | None
-
-    @property
-    def _notify(self) -> Callable[[str, Any], None]:
-        ...
-
-    @property
-    def job_id(self) -> str:
-        ...
-
-    @property
-    def task(self) -> str:
-        ...
-
-    @property
-    def _has_ended(self) -> bool:
-        ...
-
-    @property
-    def _is_failing(self) -> bool:
-        ...
-
-    def _interruption(self, reason: str) -> BaseException:
-        ...
-
-    def _is_current(self) -> bool:
-        ...
-
-    def _may_resume(self) -> bool:
-        ...
-
-    def _return_job(self) -> BaseException:
-        ...
-
-
-class Conversion(Protocol):
-    """The conversion of a stage's result. Both methods raise CheckpointError."""
-
-    def to_stored(self, result: Any) -> bytes:
-        ...
-
-    def from_stored(self, value: Any) -> Any:
-        ...
-
-
-class Conversions(Protocol):
-    """The source of the conversions of one task's stages."""
-
-    def of_stage(self, name: str, function: Callable[..., Any]) -> Conversion:
-        ...
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
-
-
-def wait_for_callback(start: Callable[[Done], None], seconds: float = -1) -> str:
-    """Passes a callback to `start`, and returns the argument with which any thread calls it.
-
-    Unless `seconds` is negative, it returns "" after that time.
-    """
-    problems: list[str] = []
-    finished = threading.Lock()  # Unlike an Event, it has no state that Stopped could leave inconsistent.
-    finished.acquire()
-
-    def wake(problem: str) -> None:
-        problems.append(problem)
-        finished.release()
-
-    start(wake)
-    return problems[0] if finished.acquire(timeout=seconds) else ""
-
-
-async def wait_for_callback_async(start: Callable[[Done], None], seconds: float = -1) -> str:
-    loop = asyncio.get_running_loop()
-    future: asyncio.Future[str] = loop.create_future()
-
-    def wake(problem: str) -> None:
-        if running_loop() is not loop:
-            with contextlib.suppress(RuntimeError):  # The loop has been closed.
-                loop.call_soon_threadsafe(wake, problem)
-        elif not future.done():
-            future.set_result(problem)
-
-    start(wake)
-    if seconds >= 0:
-        timer = loop.call_later(seconds, wake, "")
-        future.add_done_callback(lambda _: timer.cancel())
-    return await future
+def _listed(names: list[str]) -> str:
+    others = f" and {len(names) - NAMES_SHOWN} more" if len(names) > NAMES_SHOWN else ""
+    return f"stage{'s' * (len(names) > 1)} {', '.join(map(repr, names[:NAMES_SHOWN]))}{others}"
 
 
 def _encode_value(value: object) -> bytes:
@@ -177,11 +54,11 @@ def _encode_value(value: object) -> bytes:
         raise CheckpointError(f"cannot save the value: {error}") from None
 
 
-class Stages(abc.ABC):
+class Stages:
     """Its context creates it at the first use, so that other handlers do not pay for it."""
 
     def __init__(self, context: StagedContext) -> None:
-        stored = parse_checkpoint(stored_in(context._assignment))
+        stored = parse_checkpoint(raw := stored_in(context._assignment))
         self._context = context
         self._lock = threading.RLock()
         self._value = stored.value  # The last value that is known to be committed.
@@ -189,11 +66,19 @@ class Stages(abc.ABC):
         self._used: set[str] = set()  # The stages that are running, or that this attempt has saved or skipped.
         self._running: dict[str, bool] = {}  # A value is true if the stage has the context variables of the handler.
         self._on_idle: list[Done] = []  # These are called when no stage is running.
-        self._failed: set[str] = set()  # The last call of each of these stages has raised an exception.
         self._is_finishing = False  # It is true if the handler has raised an exception.
         self._is_stale = False
         self._runners: dict[str, object] = {}  # The asyncio task or the thread of each running stage.
-        self.is_abandoned = False
+        self._nested = {stage["name"] for stage in raw.get("stages") or () if stage.get("nested")}
+        self._imitates_drain = False
+        self._is_holding = False
+        self._has_reported_transaction = False
+        self._stop_at = 0.0  # Once the job is returned, the handler is stopped at this time.
+        self._handler: asyncio.Task[Any] | None = None  # It is set while an async handler is running.
+        self._has_cancelled_handler = False
+        # It is true once a call has raised an interruption. If the handler swallows that, a cursor could skip work.
+        self._has_interrupted = False
+        self._callers: weakref.WeakSet[asyncio.Task[Any]] = weakref.WeakSet()  # These tasks have received one.
 
     def saved(self) -> Any:
         return snapshot(self._value)
@@ -215,65 +100,167 @@ class Stages(abc.ABC):
         await self._store().check_caller_async()
         return self._store()  # The attempt may have changed meanwhile.
 
-    def runners(self) -> list[object]:
-        """Returns the asyncio task or the thread of each running stage."""
-        with self._lock:
-            return list(self._runners.values())
-
     # The interruption of the handler
-
-    @abc.abstractmethod
-    def _guard(self, call: Callable[[], Any]) -> Any:
-        """Makes a blocking call of stage() or save() for the handler."""
-
-    @abc.abstractmethod
-    async def _guard_async(self, call: Awaitable[Any]) -> Any:
-        ...
-
-    @abc.abstractmethod
-    def _check_drain(self, store: Store) -> None:
-        """Raises an exception if a drain keeps a stage from starting. The caller holds the lock."""
-
-    def _before_stage(self, store: Store, name: str) -> None:
-        """Is called in the caller's context when a stage has been claimed."""
-
-    @abc.abstractmethod
-    def _after_stage(self, store: Store, name: str) -> None:
-        """Applies the interruption that a test has requested after a saved stage. The caller holds the lock."""
-
-    @abc.abstractmethod
-    def intercept_stop(self, reason: str) -> bool:
-        """Receives a request to stop. Returns True if the process must not interrupt the handler."""
-
-    def needs_stop_hooks(self, reason: str) -> bool:
-        """Returns True if the stop hooks must be called now for a request with this reason."""
-        return reason != KILL_SOON
-
-    def exit_if_abandoned(self) -> None:
-        """Ends the process of a synchronous handler that is abandoned. Only the main thread may call it."""
-
-    def suspend_after_stop(self, release: Callable[[], object]) -> None:
-        """Does not return if a stop hook has caused an exception that an abandoned handler must not see."""
 
     def imitates_drain(self) -> bool:
         """Returns True if a test has started a drain during this attempt."""
-        return False
+        return self._imitates_drain
 
     def is_requeued(self) -> bool:
         """Returns True if the job resumes in another attempt, whatever the handler returns or raises."""
-        return self._context._is_returned
+        return self._is_holding or self._is_interrupted() and self._context._may_resume()
+
+    def _is_interrupted(self) -> bool:
+        return self._context.stop_reason in ("shutdown", "lost")
+
+    def _check_drain(self, store: Store) -> None:
+        """Raises an exception if a drain keeps a stage from starting. The caller holds the lock."""
+        self._check_hold()
+        context = self._context
+        is_draining = self._imitates_drain or context._is_resumable and store.is_draining()
+        if is_draining and context._may_resume() and not (context.stop_reason or self._is_finishing):
+            if not self._running:
+                raise self._interruption()
+            # A running stage may depend on a held one, and only the drain timeout ends that wait.
+            if (self._imitates_drain or store.is_shutting_down()) and not self._may_be_nested():
+                self._is_holding = True
+                raise _Held
+
+    def _check_hold(self) -> None:
+        if self._is_holding and not self._may_be_nested():
+            raise _Held
+
+    def _check_save(self) -> None:
+        """Raises an exception if the handler must not save its value now."""
+        if self._has_interrupted and not self._context._is_failing:
+            raise self._interruption()
+        with self._lock:
+            self._check_hold()
+
+    def _interruption(self) -> BaseException:
+        """Returns the exception that ends a call. Unless a request to stop has come first, the job is returned."""
+        context = self._context
+        if context.stop_reason and not context._is_returned:
+            return context._interruption(context.stop_reason)
+        if not self._stop_at:
+            self._stop_at = time.monotonic() + self._half_grace()
+            if self._handler:
+                loop = self._handler.get_loop()
+                loop.call_soon_threadsafe(loop.call_later, self._half_grace(), self._cancel_handler)
+            elif context._store and not context.is_async:
+                context._store.stop_later(self._half_grace())
+        return context._return_job()
+
+    def _half_grace(self) -> float:
+        return float(self._context._assignment["kill_grace_ms"] / 2000)
 
     def start_async(self) -> None:
-        """Is called in the task of a resumable async handler, before it starts."""
+        """Records the task of a resumable async handler, before the handler starts."""
+        self._handler = asyncio.current_task()
+
+    def _cancel_handler(self) -> None:
+        if self._handler:
+            self._has_cancelled_handler = self._handler.cancel()
+
+    def intercept_stop(self, reason: str) -> bool:
+        """Receives a request to stop. Returns True if the process must not interrupt the handler."""
+        if reason == "shutdown" and self._context._is_resumable and (names := list(self._running)):
+            self._context._notify("warning", (
+                f"the drain timeout has stopped {_listed(names)} of job {self._context.job_id}, whose work will be "
+                "repeated; make the timeout longer than the longest stage"))
+        return self.defers_stop(reason)
+
+    def defers_stop(self, reason: str) -> bool:
+        """Returns True while a handler that is returning its job has time to clean up."""
+        return reason == "shutdown" and time.monotonic() < self._stop_at
+
+    @contextlib.contextmanager
+    def _noting_interruption(self) -> Iterator[None]:
+        try:
+            yield
+        except BaseException as error:
+            if self._context.stop_reason:
+                self._has_interrupted = True
+                if running_loop() and (task := asyncio.current_task()):
+                    self._callers.add(task)
+            # A library can convert the interruption of a stage to its own error, which the handler would handle.
+            if isinstance(error, Exception) and self._is_interrupted():
+                raise self._interruption() from error
+            raise
+
+    def _await_stages(self) -> None:
+        while self._running and not self._context.stop_reason:
+            time.sleep(POLL)
+
+    def _guard(self, call: Callable[[], Any]) -> Any:
+        """Makes a blocking call of stage() or save() for the handler."""
+        with self._noting_interruption():
+            with contextlib.suppress(_Held):
+                return call()
+            self._await_stages()
+            raise self._interruption()
+
+    async def _guard_async(self, call: Awaitable[Any]) -> Any:
+        try:
+            with self._noting_interruption():
+                with contextlib.suppress(_Held):
+                    return await call
+                await wait_for_callback_async(self._call_when_idle)
+                raise self._interruption()
+        except BaseException as error:
+            if self._context._is_returned and not isinstance(error, GeneratorExit):
+                await asyncio.sleep(0)  # A handler that repeats the call in a loop must not block the other jobs.
+            raise
 
     def conclude(self) -> None:
         """Is called when the handler has returned or raised an exception. It can replace that outcome."""
+        if self._is_holding and not self._context.stop_reason:  # The handler has not waited for its held call.
+            self._await_stages()
+            raise self._interruption()
 
     async def conclude_async(self) -> None:
         """Does the same as conclude() on the handler's event loop."""
+        handler, self._handler = self._handler, None
+        if self._has_cancelled_handler:
+            getattr(handler, "uncancel", bool)()  # With the testing helpers, the task is that of the test.
+        try:
+            if self._is_holding and not self._context.stop_reason:
+                await wait_for_callback_async(self._call_when_idle)
+                raise self._interruption()
+            if self._has_cancelled_handler:
+                raise self._interruption()
+        finally:
+            if self._context.stop_reason:
+                await self._end_tasks()
+
+    async def _end_tasks(self) -> None:
+        """Cancels the running stages, and waits for the cleanup of the interrupted tasks, which gather() does not do.
+
+        The wait takes at most half of kill_grace, because a task can belong to the application and continue.
+        """
+        started, loop = time.monotonic(), running_loop()
+        cancelled: set[asyncio.Task[Any]] = set()
+        while (elapsed := time.monotonic() - started) < self._half_grace():
+            with self._lock:
+                runners = list(self._runners.values())
+            running = {each for each in runners if isinstance(each, asyncio.Task) and each.get_loop() is loop}
+            for task in running - cancelled:
+                if not is_being_cancelled(task) and (hasattr(task, "cancelling") or elapsed >= CANCEL_DELAY):
+                    cancelled.add(task)
+                    task.cancel()
+            await asyncio.sleep(POLL)  # Further tasks may reach their stages, as after the release of a semaphore.
+            if all(task.done() for task in {*running, *self._callers} - {asyncio.current_task()}):
+                return
 
     def report_unused(self) -> None:
-        """Is called when the handler has a result."""
+        """Warns of the saved stages that a handler with a result has not called."""
+        # A stage is saved after those that are nested in it, and skipping it skips them too.
+        last_skipped = max((i for i, name in enumerate(self._earlier) if name in self._used), default=0)
+        if names := [name for i, name in enumerate(self._earlier)
+                     if name not in self._used and not (i < last_skipped and name in self._nested)]:
+            self._context._notify("warning", (
+                f"job {self._context.job_id} has completed without using the saved {_listed(names)}; if a stage was "
+                "renamed, its work has run twice; this is expected for a stage whose item is no longer in its loop"))
 
     def _reject_on_loop(self, method: str) -> None:
         if self._context.is_async and running_loop():
@@ -281,11 +268,19 @@ class Stages(abc.ABC):
 
     # Saves
 
-    def _check_save(self) -> None:
-        """Raises an exception if the handler must not save its value now."""
-
     async def _check_changes(self, store: Store, stage: str, call: Callable[[], Any] | None, may_suspend: bool) -> None:
-        """Is called before the save of a stage, whose function is `call`, or of the value if `stage` is empty."""
+        """Checks the transactions before the save of a stage, whose function is `call`, or else of the value."""
+        if not (stage or self._context._is_resumable):  # Only a resumable task is watched outside of its stages.
+            return
+        if self._has_reported_transaction or not await has_uncommitted_changes(call, may_suspend):
+            return
+        remedy = "commit inside the stage, and open no transaction around it" if stage else "save after the commit"
+        message = (f"cannot save {subject_of(stage)}: a database transaction has uncommitted changes, which a "
+                   f"deployment or failure would roll back; {remedy}")
+        if not store.allows_transactions:
+            raise (InvalidStage if stage else CheckpointError)(message)
+        self._has_reported_transaction = True
+        self._context._notify("warning", f"unless the test has opened the transaction, a worker {message}")
 
     def _send(self, store: Store, stage: str, data: bytes, wake: Done) -> None:
         def done(problem: str) -> None:  # This runs even if the caller has stopped waiting.
@@ -352,12 +347,6 @@ class Stages(abc.ABC):
             return bool(self._running) and enclosing.get() is self
         return enclosing.get() is self or any(self._running.values())
 
-    def _may_return_job(self) -> bool:
-        return not self._context.stop_reason and self._context._may_resume()
-
-    def _check_deferred_stop(self) -> None:
-        """Raises an exception if a request to stop has not reached the handler yet. The caller holds the lock."""
-
     def _claim(self, store: Store, name: str, runner: object) -> bool:
         """Counts a stage as running and returns True, unless an earlier attempt has finished it. May raise Stopped."""
         context = self._context
@@ -371,7 +360,6 @@ class Stages(abc.ABC):
                 self._used.add(name)
                 return False
             self._raise_if_stopped()
-            self._check_deferred_stop()
             if store.has_expired(context):
                 raise context._interruption("lost")
             if self._is_finishing and not (context._is_failing or self._may_be_nested()):
@@ -391,14 +379,11 @@ class Stages(abc.ABC):
     @contextlib.contextmanager
     def _running_stage(self, store: Store, name: str) -> Iterator[None]:
         """Surrounds the call of a claimed stage and its save."""
-        self._before_stage(store, name)
+        if enclosing.get() is self:
+            store.mark_nested(self._context, name)
         token = enclosing.set(self)
         try:
             yield
-            self._failed.discard(name)
-        except BaseException:
-            self._failed.add(name)
-            raise
         finally:
             with self._lock:
                 self._running.pop(name, None)
@@ -409,13 +394,18 @@ class Stages(abc.ABC):
             with contextlib.suppress(ValueError):  # The garbage collector closes a coroutine in another context.
                 enclosing.reset(token)
         with self._lock:
-            self._after_stage(store, name)
+            self._imitates_drain |= store.interrupts_after(name)
 
     @contextlib.contextmanager
     def _calling(self, store: Store, name: str) -> Iterator[None]:
         """Surrounds the function of a stage."""
         try:
-            yield
+            with watching(is_stage=True):
+                try:
+                    store.time_stage(self._context, name, True)
+                    yield
+                finally:
+                    store.time_stage(self._context, name, False)
             self._raise_if_stopped()
         except BaseException:
             self._used.discard(name)  # The handler may repeat the stage.

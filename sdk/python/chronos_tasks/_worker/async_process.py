@@ -18,11 +18,11 @@ from typing import Any, NoReturn
 from .._common.log import log
 from .._handler.context import Context, Ending, Phase, current
 from .._handler.execute import call_success_hooks_async, execute_async
-from .._stages.resumable import is_being_cancelled
+from .._stages.waits import is_being_cancelled
 from . import gevent as _gevent
 from .channel import STOP, STOP_SIGNAL, Link, unframe
 from .executor import DefaultExecutor, unawaited_calls
-from .process import TOO_LATE, C, HandlerProcess, Program
+from .process import TOO_LATE, HandlerProcess, Program
 from .system import lease_time
 
 TASK_CLEANUP = 1.0  # At the exit, a cancelled task has this many seconds to clean up.
@@ -37,7 +37,7 @@ def _may_run_again(context: Context, ending: dict[str, Any]) -> bool:
     return not (context.stop_reason == "cancelled" or ending.get("final") or context.is_last_attempt)
 
 
-class AsyncProcess(HandlerProcess[C]):
+class AsyncProcess(HandlerProcess):
     """Create it in the task that has run the start hooks, and call serve() there."""
 
     def __init__(self, link: Link, program: Program, is_isolated: bool) -> None:
@@ -50,8 +50,6 @@ class AsyncProcess(HandlerProcess[C]):
         self._has_unread_stop = False
         self._earlier_tasks: set[asyncio.Task[Any]] = set()  # In an isolated process, these preceded the attempt.
         self._is_executor_exhausted = False
-        # Each abandoned attempt has its handler's task and the one that ends it. Neither may be garbage collected.
-        self._abandoned: dict[C, tuple[asyncio.Task[None], asyncio.Task[None]]] = {}
 
     async def serve(self) -> NoReturn:
         """Runs attempts until the process must exit or the parent shuts down the socket."""
@@ -63,12 +61,10 @@ class AsyncProcess(HandlerProcess[C]):
 
     async def _shut_down(self) -> NoReturn:
         # An exit hook that closes a connection pool would wait for the attempt's tasks.
-        if self._is_exiting and not self._abandoned:
+        if self._is_exiting:
             await self._cancel_tasks(self._earlier_tasks)
         await self._program.hooks.call_exit_hooks_async()
-        # Any task that is not known to have preceded an abandoned handler may contain its cleanup.
-        spared = asyncio.all_tasks() - self._earlier_tasks if self._abandoned else set()
-        await self._cancel_tasks({asyncio.current_task(), *spared})
+        await self._cancel_tasks({asyncio.current_task()})
         self._exit()
 
     async def _cancel_tasks(self, exceptions: set[Any]) -> None:
@@ -81,14 +77,11 @@ class AsyncProcess(HandlerProcess[C]):
 
     def _handle_stop_signal(self, *_: object) -> None:
         """Shows the parent which attempt is running, for as long as that attempt blocks the event loop."""
-        self._record_blocker()
-        self._loop.call_soon_threadsafe(STOP.pack_into, self._link.stop, 0, 0, b"")
-
-    def _record_blocker(self) -> None:
         self._has_unread_stop = True
         context = current.get(None)
         number = next((number for number, other in self._contexts.items() if other is context), 0)
         STOP.pack_into(self._link.stop, 0, number, b"")
+        self._loop.call_soon_threadsafe(STOP.pack_into, self._link.stop, 0, 0, b"")
 
     def _receive(self) -> None:
         """Handles the messages that have arrived from the parent."""
@@ -110,10 +103,10 @@ class AsyncProcess(HandlerProcess[C]):
                 self._start(*attempt)
         elif kind == "saved":
             self._store.finish(body)
-        elif kind != "stop":
-            super()._handle(number, kind, body)
-        elif number in self._running:
-            self._stop_attempt(number, body)
+        else:
+            assert kind == "stop", f"an async process has received the unexpected message {kind!r}"
+            if number in self._running:
+                self._stop_attempt(number, body)
 
     def _stop_attempt(self, number: int, reason: str) -> None:
         context = self._contexts[number]
@@ -133,13 +126,9 @@ class AsyncProcess(HandlerProcess[C]):
 
     def _cancel(self, number: int) -> None:
         if number in self._running and not self._contexts[number]._is_failing:
-            self._cancel_task(self._contexts[number], self._running[number])
+            self._running[number].cancel()
 
-    def _cancel_task(self, context: C, task: asyncio.Task[Any]) -> None:
-        """Cancels the task of a handler, or of one of its stages."""
-        task.cancel()
-
-    async def _run(self, number: int, context: C) -> None:
+    async def _run(self, number: int, context: Context) -> None:
         if number not in self._running:  # An eager task factory runs this before _start() has recorded the task.
             await asyncio.sleep(0)
         token = current.set(context)
@@ -151,10 +140,8 @@ class AsyncProcess(HandlerProcess[C]):
                 ending = assignment["result"]
                 self.send(number, "started", None)
                 await call_success_hooks_async(task, assignment["result"], context)
-            elif task._is_resumable or not self._abandoner:
-                ending = await execute_async(task, context)
             else:
-                ending = await self._abandoner.drive(execute_async(task, context), context)
+                ending = await execute_async(task, context)
             context._reject_late_result()
         except BaseException as error:
             ending, out_of_memory = self._ending_of(error, context)
@@ -162,17 +149,16 @@ class AsyncProcess(HandlerProcess[C]):
             os._exit(1)
         current.reset(token)
         context._advance(Phase.FINISHED)
-        if context not in self._abandoned:
-            await self._finish_attempt(number, context, ending, out_of_memory)
+        await self._finish_attempt(number, context, ending, out_of_memory)
 
-    def _ending_of(self, error: BaseException, context: C) -> tuple[Ending, bool]:
+    def _ending_of(self, error: BaseException, context: Context) -> tuple[Ending, bool]:
         ending, out_of_memory = super()._ending_of(error, context)
         if isinstance(error, asyncio.CancelledError) and not (context.stop_reason or self._is_isolated):
             assert isinstance(ending, dict)
             ending["output"] = FOREIGN_CANCELLATION + ending["output"]
         return ending, out_of_memory
 
-    async def _finish_attempt(self, number: int, context: C, ending: Ending, out_of_memory: bool) -> None:
+    async def _finish_attempt(self, number: int, context: Context, ending: Ending, out_of_memory: bool) -> None:
         self._read_timeout(context)
         del self._running[number]
         self._remove_attempt(number)
@@ -185,7 +171,7 @@ class AsyncProcess(HandlerProcess[C]):
         if self._is_exiting:
             self._closed.set()
 
-    async def _await_threads(self, number: int, context: C, ending: Ending, calls: list[Future[Any]]) -> None:
+    async def _await_threads(self, number: int, context: Context, ending: Ending, calls: list[Future[Any]]) -> None:
         """Delays the report of an attempt until its calls have returned, or until the process has exited."""
         self.send(number, "lingering", ("stopped" if context.stop_reason else "end", ending))
         futures = [asyncio.wrap_future(call) for call in calls]
@@ -212,7 +198,7 @@ class AsyncProcess(HandlerProcess[C]):
             self._loop.run_in_executor(None, has_run.set)
             self._loop.call_later(EXECUTOR_WAIT, check)
 
-    def _read_timeout(self, context: C) -> None:
+    def _read_timeout(self, context: Context) -> None:
         """Reads the requests to stop, because a handler may have blocked the event loop beyond its time limit."""
         if self._has_unread_stop:
             self._has_unread_stop, reason = False, context.stop_reason
@@ -225,7 +211,7 @@ def run_async(link: Link, program: Program, is_isolated: bool) -> None:
     """Runs the start hooks and the attempts, and ends the process."""
     async def serve() -> None:
         await program.hooks.call_start_hooks_async()
-        await AsyncProcess[Context](link, program, is_isolated).serve()
+        await AsyncProcess(link, program, is_isolated).serve()
 
     loop, pid = asyncio.new_event_loop(), os.getpid()
     asyncio.set_event_loop(loop)

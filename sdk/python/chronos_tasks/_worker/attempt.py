@@ -83,7 +83,7 @@ class Timings:
 class Attempt:
     __slots__ = ("state", "number", "assignment", "key", "received", "started", "progress", "stop_reason", "kill_at",
                  "log", "log_bytes", "waits", "waiting_since", "failure", "is_final", "result", "excused", "deferred",
-                 "shown_bytes", "saves", "is_kill_announced", "timings")
+                 "shown_bytes", "saves", "timings")
 
     def __init__(self, assignment: dict[str, Any], now: float) -> None:
         self.state = State.QUEUED  # Only advance() changes it.
@@ -95,7 +95,6 @@ class Attempt:
         self.progress: tuple[int, str] | None = None
         self.stop_reason = ""
         self.kill_at = math.inf
-        self.is_kill_announced = False
         self.log = b""  # The end of the handler's log, which has log_bytes in total.
         self.log_bytes = 0
         self.shown_bytes = 0  # A node has received the log up to this position as live output.

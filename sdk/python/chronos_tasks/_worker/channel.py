@@ -12,7 +12,6 @@ attempt, or 0 for a message about the process:
                        (number, "progress", (milli, text))
                        (number, "log", bytes)
                        (number, "warning", text)            a line for the worker's log and for the job's output
-                       (number, "advice", text)             a line that the worker logs only once
                        (number, "save", (save, stage, json))  a stage's result, or the value if the name is empty
                        (number, "stage", (stage, runs, time))  its function has started or ended, at this lease_time()
                        (number, "nested", stage)            the stage starts inside another one
@@ -24,8 +23,7 @@ attempt, or 0 for a message about the process:
                        (number, "exiting", (kind, ending))  "end" or "stopped", to be reported after the child's exit
                        (number, "lingering", (kind, ending))  the same, unless the attempt's threads end first
 
-Each side has one function that handles a message by its kind: Child._handle() and HandlerProcess._handle().
-_edition1/processes.py lists the further messages of a worker with track_leftovers.
+Child._handle() handles the messages of a child by their kind.
 
 An assignment with the key "result" belongs to a job that has completed. It runs the on_success functions instead of
 the handler.
@@ -36,8 +34,7 @@ A synchronous child starts an attempt only after it has read the attempt's numbe
 second socket. The parent holds the reading end too, so it can take back the tickets of unstarted
 attempts without any help from a busy child. The kernel gives each ticket to exactly one of them.
 
-If the app has stop hooks, a thread of the child reads each request to stop, as a STOP, from a third socket. A
-request that the child may have deferred is followed there by one with the reason KILL_SOON.
+If the app has stop hooks, a thread of the child reads each request to stop, as a STOP, from a third socket.
 
 A synchronous child does not read the channel during an attempt, so it receives "saved" on a fourth socket.
 """
@@ -60,8 +57,8 @@ STOP_SIGNAL = signal.SIGUSR1
 # A pool shares its status with all its children, and only the parent writes it. It has the lease_time() at which the
 # last successful poll was sent, followed by one byte for each flag.
 CONFIRMED = struct.Struct("d")
-STATUS_BYTES = CONFIRMED.size + 4
-DRAINING, SHUTTING_DOWN, CAN_SAVE, TIMES_STAGES = range(CONFIRMED.size, STATUS_BYTES)
+STATUS_BYTES = CONFIRMED.size + 2
+DRAINING, SHUTTING_DOWN = range(CONFIRMED.size, STATUS_BYTES)
 
 # These are the causes of a replacement that the parent distinguishes.
 OVERSIZED = "reached max_memory"

@@ -17,14 +17,12 @@ import socket
 import time
 import traceback
 from collections import deque
-from collections.abc import Callable, Container
+from collections.abc import Callable
 from typing import Any, Protocol
 
-from .._common.advice import warn_once
 from .._common.log import log
 from .._handler.context import Ending
 from .._stages.checkpoint import ENDED
-from .._stages.stages import KILL_SOON
 from . import gevent as _gevent
 from .attempt import Attempt, Change, State, Timings
 from .channel import ISOLATION, MAX_JOBS, STOP, STOP_SIGNAL, TICKET, Link, frame, unframe
@@ -153,7 +151,6 @@ class Child:
         self.deadline = self.born + (hooks_timeout or START_TIMEOUT)
         self.given = 0  # The process has received this many attempts.
         self._signalled_at = 0.0
-        self._kept: Container[int] = ()  # A kill does not end these detached programs.
         self._tag = f"{os.urandom(8).hex()}/"  # The programs of this process inherit it in their environment.
         self._loop = asyncio.get_running_loop()
         self._next_read: asyncio.TimerHandle | None = None  # While it is set, the loop does not watch the channel.
@@ -188,21 +185,17 @@ class Child:
     def _main(self, main: Callable[[Link], None], link: Link, parent: int, tie: int) -> None:
         """Runs in the new process, and never returns."""
         try:
-            had_terminal = detach(parent, (tie, self._tie))
+            detach(parent, (tie, self._tie))
             self.pool.descriptors.close_in_child()
-            self._prepare(had_terminal)
+            os.environ[TAG_VARIABLE] = os.environ.get(TAG_VARIABLE, "") + self._tag
+            if not self.pool.program.debug:
+                close_terminal_input()
             main(link)
             leave(0)
         except BaseException:
             traceback.print_exc()
         finally:
             leave(1)
-
-    def _prepare(self, had_terminal: bool) -> None:
-        """Sets the environment and the standard input that the programs of the new process inherit."""
-        os.environ[TAG_VARIABLE] = os.environ.get(TAG_VARIABLE, "") + self._tag
-        if not self.pool.program.debug:
-            close_terminal_input()
 
     @property
     def usable(self) -> bool:
@@ -264,18 +257,9 @@ class Child:
         else:
             STOP.pack_into(self._stop, 0, attempt.number, reason.encode())
         self.signal()
-        self._call_stop_hooks(attempt)
-
-    def announce_kill(self, attempt: Attempt) -> None:
-        """Lets the process call the stop hooks that it has deferred."""
-        attempt.is_kill_announced = True
-        self._call_stop_hooks(attempt, KILL_SOON)
-
-    def _call_stop_hooks(self, attempt: Attempt, reason: str = "") -> None:
         if self.pool.program.hooks.stop:
             with contextlib.suppress(OSError):
-                alert = STOP.pack(attempt.number, (reason or attempt.stop_reason).encode())
-                _gevent.raw(self._alerts).send(alert, socket.MSG_DONTWAIT)
+                _gevent.raw(self._alerts).send(STOP.pack(attempt.number, reason.encode()), socket.MSG_DONTWAIT)
 
     def repeat_stop(self, attempt: Attempt, now: float) -> None:
         """Repeats the signal. Python misses one that reaches another thread, or arrives just before a blocking call."""
@@ -309,16 +293,16 @@ class Child:
         if not self.killed:
             with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS denies a signal to zombies.
                 os.killpg(self.pid, signal.SIGSTOP)  # The handler must not react to the end of its programs.
-            if self.attempts and not self.pool.program.track_leftovers:
+            if self.attempts:
                 log_detached(self.pid)
-            kill_descendants(self.pid, self._kept)
+            kill_descendants(self.pid)
         self._kill_group()
 
     def kill_unrecorded(self) -> None:
         """Kills like kill(), but neither logs nor changes this object, so another thread can call it."""
         with contextlib.suppress(ProcessLookupError, PermissionError):
             os.killpg(self.pid, signal.SIGSTOP)
-            kill_descendants(self.pid, self._kept)
+            kill_descendants(self.pid)
             os.killpg(self.pid, signal.SIGKILL)
 
     def kill_orphans(self) -> None:
@@ -397,8 +381,6 @@ class Child:
         elif kind == "warning":
             log.warning("%s", body)
             attempt.add_log(f"{body}\n".encode())
-        elif kind == "advice":
-            warn_once(body)
         elif kind == "progress":
             attempt.progress = body
         elif kind == "save":

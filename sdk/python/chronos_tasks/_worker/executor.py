@@ -20,7 +20,7 @@ class DefaultExecutor(ThreadPoolExecutor):
 
     def submit(self, function: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
         future = super().submit(function, *args, **kwargs)
-        # A lookup has no effects. Both editions let the threads of a task that is not resumable continue.
+        # A lookup has no effects. The threads of a task that is not resumable continue.
         if (context := current.get(None)) and context._is_resumable and (
                 getattr(function, "__wrapped__", function) is not socket.getaddrinfo):
             setattr(future, "cancel", _recording_cancel(weakref.ref(future), context))

@@ -19,7 +19,7 @@ from .._common.log import log
 # All times are in seconds.
 RECONNECT_MIN = 0.2
 RECONNECT_MAX = 5.0
-RETRY_AFTER_ERROR = 10.0  # The node or the cluster's feature level may be too old.
+RETRY_AFTER_ERROR = 10.0
 KEEPALIVE = {"TCP_KEEPIDLE": 30, "TCP_KEEPINTVL": 10}
 
 
@@ -46,7 +46,7 @@ class Lifelines:
                     return  # A proxy is in between. If this were repeated, its port would match by chance some day.
                 delay = pause = RECONNECT_MIN
             except ApiError as error:
-                log.debug("node %s does not support a lifeline: %s", node.authority, error)
+                log.debug("node %s rejected a lifeline: %s", node.authority, error)
                 pause = RETRY_AFTER_ERROR
             except (OSError, asyncio.TimeoutError) as error:
                 log.debug("the lifeline to %s failed: %r", node.authority, error)

@@ -21,7 +21,6 @@ from .._common.errors import ChronosError
 from .._common.log import log
 from .._handler.context import Ending, failure
 from .._handler.execute import failure_hooks
-from .._stages.checkpoint import Draft
 from .attempt import RELEASED, Attempt, Change, State
 from .channel import STATUS_BYTES, Link
 from .child import Child, OwnDescriptors
@@ -31,7 +30,6 @@ from .process import Crash, Program, crash_context, needs_failure_hooks, report_
 SLOW_START = 2.0  # The worker takes no jobs for a process that needs longer than this to start.
 CRASH_HOOKS_TIMEOUT = 30.0  # A process that calls crash or failure hooks has this long for each attempt.
 RESTART_DELAY_MAX = 5.0
-KILL_NOTICE = 1.0  # The stop hooks that a process has deferred get this many seconds before the kill.
 
 
 class Pool(abc.ABC):
@@ -39,7 +37,6 @@ class Pool(abc.ABC):
 
     is_async = False
     is_shared = False  # It is true if a process runs several attempts at a time.
-    _child_class = Child
 
     def __init__(self, program: Program, size: int, descriptors: OwnDescriptors) -> None:
         self.program = program
@@ -102,7 +99,7 @@ class Pool(abc.ABC):
         for group in self._missing():
             if time.monotonic() >= self._restart_at and self._may_start(group):
                 try:
-                    self.children.append(self._child_class(self, self._main, group))
+                    self.children.append(Child(self, self._main, group))
                 except OSError as error:
                     self._start_failed(f"cannot start a handler process: {error}")
         if not any(child.only_calls_hooks for child in self.children):
@@ -133,8 +130,8 @@ class Pool(abc.ABC):
         crashes, self._crashes = self._crashes, []
         try:
             if crashes:
-                self.children.append(self._child_class(self, lambda _: report_crashes(crashes, self.program),
-                                                       hooks_timeout=CRASH_HOOKS_TIMEOUT * len(crashes)))
+                self.children.append(Child(self, lambda _: report_crashes(crashes, self.program),
+                                           hooks_timeout=CRASH_HOOKS_TIMEOUT * len(crashes)))
         except OSError as error:
             log.warning("cannot start a process for the on_process_crash functions: %s", error)
 
@@ -154,8 +151,6 @@ class Pool(abc.ABC):
                 self.queue_hooks(attempt, "")  # A handler that has blocked its event loop has not called on_failure.
             else:
                 attempt.stop_reason = ""  # The handler ended before the request.
-        elif kind == "end" and attempt.stop_reason in ("shutdown", "lost") and Draft.of(attempt.assignment).stages:
-            attempt.stop_reason = ""  # The request was deferred, so the handler's own outcome stands.
         self.ended(attempt, ending)
 
     def _end_attempts(self, child: Child, exit_text: str) -> None:
@@ -216,32 +211,20 @@ class Pool(abc.ABC):
         attempt.kill_at = min(attempt.kill_at, time.monotonic() + grace)
         if attempt.state in (State.SENT, State.RUNNING):
             self._child_of(attempt).ask_to_stop(attempt, reason)
-        self.announce_kill(attempt, time.monotonic())
-
-    def announce_kill(self, attempt: Attempt, now: float) -> None:
-        """Notifies the process once if the kill is near, and it may have deferred the request to stop."""
-        if now >= attempt.kill_at - KILL_NOTICE and attempt.stop_reason in ("shutdown", "lost") and (
-                not attempt.is_kill_announced):
-            self._child_of(attempt).announce_kill(attempt)
 
     def repeat_stop(self, attempt: Attempt, now: float) -> None:
         if attempt.state is State.STOPPING:
             self._child_of(attempt).repeat_stop(attempt, now)
 
-    def end_overdue(self, attempt: Attempt, now: float) -> bool:
-        """Kills the process of an attempt whose kill_at has passed. Returns False if the attempt may continue."""
+    def end_overdue(self, attempt: Attempt, now: float) -> None:
+        """Kills the process of an attempt whose kill_at has passed."""
         self._child_of(attempt).kill()
-        return True
-
-    def _prepare_close(self) -> None:
-        """Lets a subclass prepare its processes for the exit of the worker."""
 
     async def close(self) -> None:
         """Lets the idle processes run their exit hooks, and kills the others."""
         self.size = 0
         try:
             self._report_crashes()
-            self._prepare_close()
             for child in self.children:
                 if child.ready and not child.attempts:
                     child.retire()

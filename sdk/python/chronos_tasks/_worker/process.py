@@ -16,21 +16,17 @@ import threading
 import traceback
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, NoReturn, TypeVar, cast
+from typing import Any, NoReturn
 
 from .._common.errors import ChronosError
-from .._handler import logs as _logs
+from .._handler import logs
 from .._handler.context import RETURNED, Context, Ending, current, is_out_of_memory, raised
 from .._handler.execute import Executable, call_failure_hooks, timeout_error
 from .._handler.hooks import Hooks, logging_failure, synchronous
-from .._stages.stages import KILL_SOON
 from .channel import ISOLATION, MAX_JOBS, OVERSIZED, STARVED, STOP, Link, frame
 from .programs import kill_descendants, log_detached, own_children, repeat_kill, zombie_count
 from .remote_store import RemoteStore
 from .system import exit_process, own_memory
-
-if TYPE_CHECKING:
-    from .._stages.abandoning import Process
 
 TOO_LATE = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "started": False}  # The ending after an assignment's "start_by".
 LOST = {"outcome": "ATTEMPT_OUTCOME_RELEASED", "message": "the worker lost contact with the cluster"}
@@ -40,7 +36,6 @@ Crash = tuple[dict[str, Any], str, str]
 # application's own children, so it is replaced once it has this many zombies. It counts them after every few jobs.
 ZOMBIES_MAX = 100
 ZOMBIE_INTERVAL = 8
-C = TypeVar("C", bound=Context)
 
 
 @dataclass(frozen=True)
@@ -54,46 +49,40 @@ class Program:
     capture_logs: bool
     kill_leftovers: bool | None
     complete_after_stop: bool
-    max_memory_grace: float | None  # In seconds.
-    track_leftovers: bool
     isolate: bool  # It is true if all async handlers are isolated, whatever the options of their tasks.
     debug: bool  # It is true if handlers may wait in a debugger, and read the terminal.
-    create_abandoner: Callable[[Any], Process] | None = None  # The worker sets it, unless all tasks are resumable.
+
+    def __post_init__(self) -> None:
+        if self.kill_leftovers and (task := next(filter(self.shares_process, self.tasks.values()), None)):
+            raise ValueError(f"kill_leftovers cannot apply to task {task.name}, which shares its process with other "
+                             "jobs; give the task isolate=True, or remove the option")
 
     def shares_process(self, task: Executable) -> bool:
         """Returns True if the task's attempts run concurrently with others in one process."""
         return inspect.iscoroutinefunction(task.function) and not (self.isolate or task._is_isolated)
 
 
-class HandlerProcess(Generic[C]):
-    """The state of a handler process after its start hooks. C is the class of its attempts' contexts."""
-
-    _context_class: type[Context] = Context
-    _capture_class = _logs.Capture
+class HandlerProcess:
+    """The state of a handler process after its start hooks."""
 
     def __init__(self, link: Link, program: Program, is_isolated: bool) -> None:
         self._link = link
         self._program = program
         self._is_isolated = is_isolated
         self._is_exiting = False  # It is true once the report of an attempt waits for the exit of this process.
-        self._contexts: dict[int, C] = {}  # The running attempts, by number.
+        self._contexts: dict[int, Context] = {}  # The running attempts, by number.
         if program.hooks.stop:
             threading.Thread(target=self._read_alerts, name="chronos-stop", daemon=True).start()
         self._lock = threading.RLock()  # Handlers may log and report progress from any thread.
         self._pid = os.getpid()
         self._store = RemoteStore(link, program.hooks, self._stop_later)
-        self._abandoner = program.create_abandoner(self) if program.create_abandoner else None
         self._jobs = 0
         if program.capture_logs:
-            self._capture_class()
+            logs.Capture()
 
     def send(self, number: int, kind: str, body: object) -> None:
         with self._lock:
             self._link.channel.sendall(frame(number, kind, body))
-
-    def _handle(self, number: int, kind: str, body: Any) -> None:
-        """Handles a message from the parent. Each kind of process extends this method."""
-        raise AssertionError(f"a handler process has received the unexpected message {kind!r}")
 
     def _stop_later(self, seconds: float) -> None:
         """Implements Store.stop_later() in the process of synchronous handlers."""
@@ -105,32 +94,26 @@ class HandlerProcess(Generic[C]):
             number, data = STOP.unpack(alert)
             if not (context := self._contexts.get(number)) or context._is_failing:
                 continue
-            reason = data.decode()
-            if context._stages.needs_stop_hooks(reason) if context._stages else reason != KILL_SOON:
-                self._call_stop_hooks(context)
-
-    def _call_stop_hooks(self, context: Context) -> None:
-        for hook in self._program.hooks.stop:
-            hook(context)
+            if not (context._stages and context._stages.defers_stop(data.decode())):
+                for hook in self._program.hooks.stop:
+                    hook(context)
 
     def _add_attempt(self, number: int, assignment: dict[str, Any], notify: Callable[[int, str, Any], None],
-                     is_async: bool) -> C:
+                     is_async: bool) -> Context:
         """Creates and returns the context of an attempt that starts now."""
-        context = self._contexts[number] = cast(C, self._context_class(
-            assignment, functools.partial(notify, number), is_async, self._program.complete_after_stop))
-        context._attach(self._store, self._program.tasks[assignment["task"]]._is_resumable, self._abandoner)
-        if assignment.get("checkpoint") and not context._has_ended:
-            context._own_stages()  # A stop before the first call of a stage must not undo those of earlier attempts.
+        context = self._contexts[number] = Context(
+            assignment, functools.partial(notify, number), is_async, self._program.complete_after_stop)
+        context._attach(self._store, self._program.tasks[assignment["task"]]._is_resumable)
         if self._is_isolated:
             assert len(self._contexts) == 1 and not self._is_exiting, "an isolated process has another attempt"
-            _logs.sole_attempt = context
+            logs.sole_attempt = context
         return context
 
     def _remove_attempt(self, number: int) -> None:
         del self._contexts[number]
-        _logs.sole_attempt = None
+        logs.sole_attempt = None
 
-    def _ending_of(self, error: BaseException, context: C) -> tuple[Ending, bool]:
+    def _ending_of(self, error: BaseException, context: Context) -> tuple[Ending, bool]:
         """Returns the ending of a handler that raised an exception, and whether the process is out of memory."""
         if out_of_memory := is_out_of_memory(error):
             traceback.clear_frames(error.__traceback__)  # The handler's variables may hold all the memory.
@@ -150,19 +133,18 @@ class HandlerProcess(Generic[C]):
             return STARVED
         if self._is_oversized():
             return OVERSIZED
-        if not (self._jobs % ZOMBIE_INTERVAL or self._program.track_leftovers) and (
-                len(own_children()) >= ZOMBIES_MAX and zombie_count() >= ZOMBIES_MAX):
+        if not self._jobs % ZOMBIE_INTERVAL and len(own_children()) >= ZOMBIES_MAX and zombie_count() >= ZOMBIES_MAX:
             return "has many background programs that have exited"
         return MAX_JOBS if self._jobs >= self._program.max_jobs else ""
 
-    def _ends_leftovers(self, context: C, ending: Ending) -> bool:
+    def _ends_leftovers(self, context: Context, ending: Ending) -> bool:
         """Returns True if everything that a finished attempt has started must end before its report."""
         kill = self._program.kill_leftovers
         if context.is_async and not kill:  # The option must not remove the guarantee for which a task has isolate.
             kill = None
         return self._is_isolated and bool(context.stop_reason or (isinstance(ending, dict) if kill is None else kill))
 
-    def _report(self, number: int, context: C, ending: Ending, out_of_memory: bool) -> bool:
+    def _report(self, number: int, context: Context, ending: Ending, out_of_memory: bool) -> bool:
         """Sends the end of an attempt to the parent. Returns False if the process must be replaced."""
         self._is_exiting = self._ends_leftovers(context, ending)
         if cause := self._exhaustion(out_of_memory) or (ISOLATION if self._is_exiting else ""):

@@ -16,7 +16,6 @@ import time
 from collections.abc import Callable, Container, Iterable
 from typing import NamedTuple
 
-TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 KILL_WAIT = 1.0  # The worker waits this many seconds for killed programs to exit.
 # Programs inherit this variable. It consists of tags that each end with a slash, because workers can be nested.
 TAG_VARIABLE = "CHRONOS_OWNER_TAG"
@@ -26,17 +25,9 @@ class Process(NamedTuple):
     pid: int
     group: int
     is_zombie: bool
-    start_tick: int  # The start, in clock ticks since the boot.
-
-    def may_follow(self, boot_time: float) -> bool:
-        """Returns True unless the process started before this value of CLOCK_BOOTTIME."""
-        return self.start_tick + 1 > boot_time * TICKS_PER_SECOND
-
-    def is_in(self, ids: Container[int]) -> bool:
-        return self.pid in ids or self.group in ids
 
 
-def read_file(path: str) -> bytes:
+def _read_file(path: str) -> bytes:
     with open(path, "rb", buffering=0) as file:
         return file.read()
 
@@ -44,7 +35,7 @@ def read_file(path: str) -> bytes:
 def _children_of(pid: int | str) -> list[str]:
     """Returns the ids of a process's children. Raises OSError if a thread exits, or the kernel does not list them."""
     return [child for thread in os.listdir(f"/proc/{pid}/task")
-            for child in read_file(f"/proc/{pid}/task/{thread}/children").decode().split()]
+            for child in _read_file(f"/proc/{pid}/task/{thread}/children").decode().split()]
 
 
 def _all_processes() -> list[str]:
@@ -67,13 +58,13 @@ def _candidates(root: int) -> Iterable[str]:
     return _all_processes()
 
 
-def children_by_parent(root: int) -> dict[int, list[Process]]:
+def _children_by_parent(root: int) -> dict[int, list[Process]]:
     """Returns a table that includes all descendants of `root`."""
     table: dict[int, list[Process]] = {}
     for name in _candidates(root) if sys.platform == "linux" else ():
         with contextlib.suppress(OSError, ValueError, IndexError):
-            fields = read_file(f"/proc/{name}/stat").rpartition(b")")[2].split()
-            process = Process(int(name), int(fields[2]), fields[0] == b"Z", int(fields[19]))
+            fields = _read_file(f"/proc/{name}/stat").rpartition(b")")[2].split()
+            process = Process(int(name), int(fields[2]), fields[0] == b"Z")
             table.setdefault(int(fields[1]), []).append(process)
     return table
 
@@ -88,7 +79,7 @@ def own_children() -> set[int]:
         return set()
     with contextlib.suppress(OSError):
         return set(map(int, _children_of("self")))
-    return {child.pid for child in children_by_parent(os.getpid()).get(os.getpid(), ())}
+    return {child.pid for child in _children_by_parent(os.getpid()).get(os.getpid(), ())}
 
 
 def kill(pids: Iterable[int]) -> None:
@@ -98,33 +89,34 @@ def kill(pids: Iterable[int]) -> None:
             os.kill(pid, number)
 
 
-def trees(table: dict[int, list[Process]], roots: Iterable[Process],
-          omit: Callable[[Process], bool] = lambda _: False) -> list[Process]:
-    """Returns the processes and their descendants, except the trees of the processes that `omit` selects."""
-    found = [root for root in roots if not omit(root)]
+def _descendants(leader: int, kept: Container[int] = ()) -> list[Process]:
+    """Returns the descendants of a process, without the trees of the detached programs whose id or group is kept."""
+    def children(pid: int) -> list[Process]:
+        return [p for p in table.get(pid, ()) if p.group == leader or not (p.pid in kept or p.group in kept)]
+
+    table = _children_by_parent(leader)
+    found = children(leader)
     for process in found:
-        found.extend(child for child in table.get(process.pid, ()) if not omit(child))
+        found.extend(children(process.pid))
     return found
 
 
 def kill_descendants(leader: int, kept: Container[int] = ()) -> bool:
     """Kills the descendants of a handler process, except the detached ones in `kept`. Returns True if any ran."""
-    table = children_by_parent(leader)
-    found = trees(table, table.get(leader, ()), lambda p: p.group != leader and p.is_in(kept))
+    found = _descendants(leader, kept)
     kill(process.pid for process in found)
     return not all(process.is_zombie for process in found)
 
 
 def zombie_count() -> int:
     """Returns the number of this process's children that have exited, and for which nothing has waited."""
-    return sum(child.is_zombie for child in children_by_parent(os.getpid()).get(os.getpid(), ()))
+    return sum(child.is_zombie for child in _children_by_parent(os.getpid()).get(os.getpid(), ()))
 
 
 def log_detached(leader: int, pids: Iterable[int] | None = None) -> None:
     """Logs the detached programs that are about to be killed, by default those among the descendants of `leader`."""
     if pids is None:
-        table = children_by_parent(leader)
-        pids = [process.pid for process in trees(table, table.get(leader, ())) if not process.is_zombie]
+        pids = [process.pid for process in _descendants(leader) if not process.is_zombie]
     detached = []
     for pid in pids:
         with contextlib.suppress(OSError):
@@ -141,7 +133,7 @@ def find_tagged(tag: str) -> list[int]:
     found = []
     for name in _all_processes():
         with contextlib.suppress(OSError):
-            if tag.encode() in read_file(f"/proc/{name}/environ"):
+            if tag.encode() in _read_file(f"/proc/{name}/environ"):
                 found.append(int(name))
     return found
 

@@ -10,9 +10,9 @@ from collections.abc import Callable
 from .._common.errors import CheckpointError
 from .._handler.context import Context
 from .._handler.hooks import Hooks
-from .._stages.checkpoint import ENDED, LEVEL
-from .._stages.stages import Done
-from .channel import CAN_SAVE, CONFIRMED, DRAINING, SHUTTING_DOWN, TIMES_STAGES, Link, unframe
+from .._stages.checkpoint import ENDED
+from .._stages.protocols import Done
+from .channel import CONFIRMED, DRAINING, SHUTTING_DOWN, Link, unframe
 from .system import lease_time
 
 
@@ -47,19 +47,15 @@ class RemoteStore:
         self._stop_later(seconds)
 
     def time_stage(self, context: Context, stage: str, is_running: bool) -> None:
-        if self._link.status[TIMES_STAGES] and os.getpid() == self._pid:
+        if os.getpid() == self._pid:
             context._notify("stage", (stage, is_running, lease_time()))
 
     def mark_nested(self, context: Context, stage: str) -> None:
-        if self._link.status[TIMES_STAGES]:
-            context._notify("nested", stage)
+        context._notify("nested", stage)
 
     def check(self) -> None:
         if os.getpid() != self._pid:
             raise CheckpointError("a forked process cannot save; pass its result to the handler, and save it there")
-        if not self._link.status[CAN_SAVE]:
-            raise CheckpointError(f"checkpoints need feature level {LEVEL}; upgrade all nodes, and if the level is "
-                                  "held, run `chronos cluster finalize`")
 
     def check_caller(self) -> None:
         for hook in self._hooks.before_save:

@@ -16,8 +16,6 @@ from .._common.http import BODY_WEIGHT, Endpoints, is_transient, weight
 from .._stages.checkpoint import STALE, Draft, subject_of
 from .attempt import Attempt, Change, Key, Saves
 
-# A node that lags behind rejects a save until it has applied the feature level. It is tried this many times.
-LEVEL_TRIES = 20
 Post = Callable[[bytes], Awaitable[dict[str, Any]]]  # It sends the fields of a report request, or raises ApiError.
 
 
@@ -59,7 +57,6 @@ class Saver:
         self._post, self._lost, self._settled = post, lost, settled
         self._task: asyncio.Task[None] | None = None
         self._failures = 0
-        self._level_failures = 0
 
     def add(self, attempt: Attempt, change: Change) -> None:
         saves = attempt.saves = attempt.saves or Saves(Draft.of(attempt.assignment))
@@ -115,20 +112,18 @@ class Saver:
         try:
             response = await self._post(b'"reports":[%b]' % b",".join([saves.report for _, saves in batch]))
         except ApiError as error:
-            self._level_failures += error.code == "FAILED_PRECONDITION"
-            is_invalid = error.code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") and not error.reason
-            if is_invalid or error.code == "FAILED_PRECONDITION" and self._level_failures >= LEVEL_TRIES:
+            if error.code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") and not error.reason:
                 for _, saves in batch:
                     _reject(saves, error.message, len(batch) == 1)
                 return
-            if is_transient(error) or error.code == "FAILED_PRECONDITION":
+            if is_transient(error):
                 self._endpoints.failed(node)
                 self._failures += 1
                 await asyncio.sleep(backoff(self._failures, len(self._endpoints.nodes)))
             else:  # The polls handle a rejected token, and end the worker if no other one arrives.
                 await asyncio.sleep(1)
             return
-        self._failures = self._level_failures = 0
+        self._failures = 0
         # A minimal response has no results unless a save was stale or invalid.
         for (attempt, saves), result in zip(batch, response.get("results") or itertools.repeat({})):
             if saves.sent:  # Otherwise the attempt was discarded during the request.

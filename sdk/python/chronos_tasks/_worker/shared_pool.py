@@ -151,11 +151,11 @@ class SharedPool(Pool):
             del self._suspects[next(iter(self._suspects))]
 
     def conclude(self, attempt: Attempt, kind: str, ending: Ending) -> None:
-        if self._suspects and kind == "end" and not self.program.track_leftovers:
+        if self._suspects and kind == "end":
             self._suspects.pop(attempt.key[0], None)  # The job has run without harm.
         super().conclude(attempt, kind, ending)
 
-    def separate(self, child: Child, attempt: Attempt, cause: str) -> Ending:
+    def _separate(self, child: Child, attempt: Attempt, cause: str) -> Ending:
         """Assigns the job to a group for its next attempt, and returns the ending that releases it."""
         if child not in self._groups:
             self._groups[child] = itertools.cycle(self.next_numbers(GROUPS))
@@ -179,8 +179,8 @@ class SharedPool(Pool):
         if attempt.stop_reason == "timeout" and self._was_held_up(child, attempt) and (
                 not attempt.assignment.get("has_called_hooks")):
             attempt.stop_reason = ""
-        if self._may_be_innocent(child, attempt) and not (attempt.stop_reason or attempt.failure):
-            self.ended(attempt, self.separate(child, attempt, exit_text))
+        if len(child.attempts) > 1 and not (attempt.stop_reason or attempt.failure):
+            self.ended(attempt, self._separate(child, attempt, exit_text))
         else:
             super()._end_interrupted(child, attempt, exit_text)
 
@@ -188,11 +188,7 @@ class SharedPool(Pool):
         """Returns True if the attempt's time limit passed while another handler blocked the event loop."""
         return child.blocker() not in (None, attempt)
 
-    def _may_be_innocent(self, child: Child, attempt: Attempt) -> bool:
-        """Returns True if another attempt may have caused the loss of the process."""
-        return len(child.attempts) > 1
-
-    def end_overdue(self, attempt: Attempt, now: float) -> bool:
+    def end_overdue(self, attempt: Attempt, now: float) -> None:
         """Kills the process because the attempt has ignored a request to stop.
 
         A call of on_success must not make jobs run again. If jobs share its process, the kill follows their end, unless
@@ -217,7 +213,6 @@ class SharedPool(Pool):
                 log.warning("an on_success function of job %s has not stopped, or the event loop is blocked; handler "
                             "process %d is replaced when its running jobs have ended", attempt.key[0], child.pid)
             self.replace(child, "")
-        return True
 
     def _end_lingering(self, child: Child, attempt: Attempt, report: tuple[str, Ending], now: float) -> None:
         """Ends the wait for an attempt's threads, because the cluster will soon end the attempt itself.

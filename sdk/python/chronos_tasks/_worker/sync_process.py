@@ -13,17 +13,17 @@ from .._handler.context import Context, Ending, Phase, Stopped, current
 from .._handler.execute import call_success_hooks, execute
 from . import gevent as _gevent
 from .channel import LENGTH, STOP, STOP_SIGNAL, TICKET, Link
-from .process import TOO_LATE, C, HandlerProcess, Program
+from .process import TOO_LATE, HandlerProcess, Program
 from .system import lease_time
 
 
-class SyncProcess(HandlerProcess[C]):
-    def __init__(self, link: Link, program: Program, is_isolated: bool) -> None:
-        super().__init__(link, program, is_isolated)
+class SyncProcess(HandlerProcess):
+    def __init__(self, link: Link, program: Program) -> None:
+        super().__init__(link, program, is_isolated=True)
         self._stream = link.channel.makefile("rb")
         self._assignments: deque[tuple[int, dict[str, Any]]] = deque()  # These have arrived, and need their tickets.
         self._number = 0
-        self._running: C | None = None  # It is None while Stopped must not be raised.
+        self._running: Context | None = None  # It is None while Stopped must not be raised.
 
     def serve(self) -> NoReturn:
         """Runs one attempt at a time until the process must be replaced or the parent shuts down the sockets."""
@@ -33,22 +33,15 @@ class SyncProcess(HandlerProcess[C]):
         while is_usable and (ticket := self._link.tickets.recv(TICKET.size)):
             number, = TICKET.unpack(ticket)
             is_usable = self._run(number, self._assignment(number))
-        self._shut_down()
-
-    def _shut_down(self) -> NoReturn:
         self._program.hooks.call_exit_hooks()
         self._exit()
 
     def _receive(self) -> None:
-        """Waits for the next message from the parent, and handles it."""
+        """Waits for the next assignments from the parent."""
         size, = LENGTH.unpack(self._stream.read(LENGTH.size))
-        self._handle(*marshal.loads(self._stream.read(size)))
-
-    def _handle(self, number: int, kind: str, body: Any) -> None:
-        if kind == "run":
-            self._assignments.extend(enumerate(body, number))
-        else:
-            super()._handle(number, kind, body)
+        number, kind, body = marshal.loads(self._stream.read(size))
+        assert kind == "run", f"a synchronous process has received the unexpected message {kind!r}"
+        self._assignments.extend(enumerate(body, number))
 
     def _assignment(self, wanted: int) -> dict[str, Any]:
         """Returns the assignment of a ticket. It discards the earlier ones, which the parent has taken back."""
@@ -61,9 +54,7 @@ class SyncProcess(HandlerProcess[C]):
 
     def _check_stop(self, *_: object) -> None:
         target, reason = STOP.unpack_from(self._link.stop)
-        if (context := self._running) and context._stages:
-            context._stages.exit_if_abandoned()
-        if context and target == self._number and not context._is_failing:
+        if (context := self._running) and target == self._number and not context._is_failing:
             STOP.pack_into(self._link.stop, 0, 0, b"")
             if context._stages and context._stages.intercept_stop(reason.decode()):
                 return
@@ -126,4 +117,4 @@ class SyncProcess(HandlerProcess[C]):
 def run_sync(link: Link, program: Program) -> None:
     """Runs the start hooks and the attempts, and ends the process."""
     program.hooks.call_start_hooks()
-    SyncProcess[Context](link, program, True).serve()
+    SyncProcess(link, program).serve()

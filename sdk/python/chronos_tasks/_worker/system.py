@@ -13,7 +13,7 @@ import sys
 import termios
 import threading
 import time
-from collections.abc import Container, Iterator
+from collections.abc import Iterator
 from typing import NoReturn
 
 from .programs import kill_descendants, own_children, tie_group
@@ -69,15 +69,15 @@ def _kill_group_after_parent(tie: int) -> None:
     os.killpg(0, signal.SIGKILL)
 
 
-def detach(parent: int, tie: tuple[int, int]) -> bool:
+def detach(parent: int, tie: tuple[int, int]) -> None:
     """Gives a new child its own process group and signal handlers, and ties the group's life to the parent's.
 
     The child keeps the first end of the pipe `tie`, and the parent the second. If the parent's end closes, the group
-    is killed. Returns True if the child has left a controlling terminal.
+    is killed.
     """
     # A terminal suspends a background group of its session as soon as one member reads it or changes its settings.
     # Without a terminal, the child stays in the session, to which Linux can apply the worker's CPU priority.
-    if had_terminal := _has_controlling_terminal():
+    if _has_controlling_terminal():
         os.setsid()
     else:
         os.setpgid(0, 0)
@@ -98,7 +98,6 @@ def detach(parent: int, tie: tuple[int, int]) -> bool:
         os._exit(1)
     if reconfigure := getattr(sys.stdout, "reconfigure", None):
         reconfigure(line_buffering=True)  # A kill would lose buffered output.
-    return had_terminal
 
 
 def close_terminal_input() -> None:
@@ -129,16 +128,11 @@ def restoring_terminal() -> Iterator[None]:
                 termios.tcsetattr(0, termios.TCSANOW, settings)
 
 
-def memory_of(pid: int | str) -> float:
-    """Returns the resident memory of a process in MiB. Raises OSError if /proc does not show it."""
-    with open(f"/proc/{pid}/statm", "rb") as file:
-        return int(file.read().split()[1]) * mmap.PAGESIZE / 2 ** 20
-
-
 def own_memory() -> float:
     """Returns the resident memory of this process in MiB. Without /proc, it is the peak."""
     try:
-        return memory_of("self")
+        with open("/proc/self/statm", "rb") as file:
+            return int(file.read().split()[1]) * mmap.PAGESIZE / 2 ** 20
     except OSError:
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2 ** 20 if sys.platform == "darwin" else 2 ** 10)
 
@@ -152,10 +146,10 @@ def exit_process(code: int) -> NoReturn:
         os._exit(code)
 
 
-def leave(code: int, kept: Container[int] = ()) -> NoReturn:
-    """Ends this process with all its threads and programs, except the detached programs in `kept`."""
+def leave(code: int) -> NoReturn:
+    """Ends this process with all its threads and programs."""
     try:
         if own_children():
-            kill_descendants(os.getpid(), kept)
+            kill_descendants(os.getpid())
     finally:
         exit_process(code)

@@ -21,15 +21,16 @@ from typing import Any
 
 from .._client.calls import backoff
 from .._common.errors import ApiError, ChronosError
-from .._common.http import BODY_WEIGHT, AsyncTransport, Endpoints, Request, connection_error, fits_one_body, weight
-from .._common.jobs import declared_retry_delay, to_json
+from .._common.http import (BODY_WEIGHT, AsyncTransport, Endpoints, Request, Unreachable, connection_error,
+                            fits_one_body, weight)
+from .._common.jobs import to_json
 from .._common.log import log
+from .._common.release import LEVEL_MIN, check_level
 from .._common.version import __version__
 from .._handler.context import OUTPUT_BYTES, Ending, failure
 from .._handler.execute import success_hooks
-from .._stages.checkpoint import LEVEL, TIMING_LEVEL
 from .attempt import RELEASED, Attempt, Key, State, key_of
-from .channel import CAN_SAVE, CONFIRMED, DRAINING, SHUTTING_DOWN, TIMES_STAGES
+from .channel import CONFIRMED, DRAINING, SHUTTING_DOWN
 from .child import Child, OwnDescriptors
 from .console import nonblocking_logs
 from .isolated_pools import IsolatedAsyncPool, SyncPool
@@ -56,10 +57,11 @@ OUTPUT_TIMEOUT = 2.0
 DEADLOCK_AFTER = 1.0  # The worker warns if all its handlers have waited for other jobs this long.
 # The on_success functions of a job run like a second attempt, which the cluster does not know, with these limits.
 SUCCESS_LIMITS = {"run_timeout_ms": 10_000, "kill_grace_ms": 1000, "lost_after_ms": 0, "start_by": math.inf}
+POLL = "/v1/workers/poll"
 SLOTS_MAX = 10_000
+EXPLANATIONS_MAX = 10
 REPORT_WAIT_MS = 20  # The poll with the last report waits this long for the next job, which saves a request.
-REPORT_WAIT_LEVEL = 6  # A node of a cluster below this feature level may reject that field.
-RETURN_LEVEL = 9  # PollTasksRequest.returns_assignments needs this feature level.
+RETURN_LEVEL = LEVEL_MIN  # Only the Celery transport uses this name.
 EXPIRY_SLACK = 0.25  # An assignment can arrive this late, which delays the worker's estimate of its total timeout.
 MINIMAL_SLOTS = 32  # With this many slots, responses are large, and the worker requests their minimal form.
 FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
@@ -146,14 +148,13 @@ class Session:
         self._suspects = 0  # This many reports are sent singly, to find the one that the node rejected.
         self._replaced: Key | None = None  # The last report that was replaced by a failure.
         self._cursor = ""
-        self._level = 0  # The cluster's feature level, or 0 unless the previous poll succeeded.
-        self._may_return = False  # True if the cluster accepts the field returns_assignments.
         self._queues = [*settings.queues, *settings.extra_queues]
         self._lifelines: Lifelines | None = None
         self._heartbeat = 5.0
         self._lease = 15.0
         self._confirmed = 0.0  # The last successful poll was sent at this lease_time().
         self._failures = 0
+        self._explanations: set[str] = set()  # The nodes have responded with these errors during the current outage.
         self._rejected: object = None  # The credentials for which the worker awaits a replacement.
         self._warned: set[str] = set()  # The tasks that have had a warning about a deadlock.
         self._waiting_poll: asyncio.Task[dict[str, Any] | None] | None = None
@@ -315,16 +316,16 @@ class Session:
                    "name": settings.name, "version": f"python-{__version__}", "slots": self._slots, "running": running,
                    "draining": self._is_draining() or self._retiring, "leaving": leaving,
                    "no_wait": leaving or is_urgent or registers or self._failures > 0}
-        keys, level, self._level = self._next_reports(), self._level, 0
+        keys = self._next_reports()
         is_idle = not (self._attempts or request["draining"] or self._failures) and len(keys) == len(self._reports)
-        if keys and is_idle and level >= REPORT_WAIT_LEVEL:
+        if keys and is_idle:
             request["report_wait_ms"] = REPORT_WAIT_MS
-        if self._failures and self._may_return:
+        if self._failures and self._cursor:
             request["returns_assignments"] = True
         if keys or leaving:
-            response = await self._call("/v1/workers/poll", request, keys)
+            response = await self._call(POLL, request, keys)
         else:
-            poll = self._waiting_poll = self._loop.create_task(self._call("/v1/workers/poll", request, keys))
+            poll = self._waiting_poll = self._loop.create_task(self._call(POLL, request, keys))
             await asyncio.wait([poll])
             self._waiting_poll = None
             response = None if poll.cancelled() else poll.result()
@@ -376,12 +377,9 @@ class Session:
         node, credentials = self._endpoints.current, self._endpoints.credentials()
         try:
             response = await self._send(Request(node, "POST", path, body, self._timeout, self._slots >= MINIMAL_SLOTS))
+            if path == POLL:
+                check_level(response)
         except ApiError as error:
-            if "report_wait_ms" in request and error.code == "INVALID_ARGUMENT":
-                return None  # An older node may have taken over the address. The next poll omits the field.
-            if "returns_assignments" in request and error.code in ("INVALID_ARGUMENT", "FAILED_PRECONDITION"):
-                self._may_return = False  # A restore may have lowered the level.
-                return None
             if keys and error.code in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") and not error.reason:
                 self._isolate(keys, error)
             elif error.code == "UNAUTHENTICATED" or error.reason == "guessing":
@@ -393,20 +391,29 @@ class Session:
                 raise
             else:
                 self._endpoints.failed(node)
-                self._failures += 1
-                if self._failures & (self._failures - 1) == 0:
-                    log.warning("cannot reach the cluster, retrying: %s%s", error, self._endpoints.advice(error))
+                self._count_failure(error)
             return None
         if self._failures:
             log.info("reached the cluster again")
             self._active_at = time.monotonic()  # An outage is not idle time.
             self._failures = 0
+            self._explanations.clear()
         self._suspects = max(self._suspects - len(keys), 0)
         # A minimal response has no results unless a report was stale.
         for key, result in zip(keys, response.get("results") or itertools.repeat(None)):
             if report := self._reports.pop(key, None):
                 self._acknowledged(report[0], bool(result and result.get("stale")))
         return response
+
+    def _count_failure(self, error: ApiError) -> None:
+        """Logs an outage at growing intervals, and each new explanation of a node, which another one could hide."""
+        self._failures += 1
+        is_news = not (isinstance(error, Unreachable) or error.message in self._explanations
+                       or len(self._explanations) >= EXPLANATIONS_MAX)
+        if is_news:
+            self._explanations.add(error.message)
+        if is_news or self._failures & (self._failures - 1) == 0:
+            log.warning("cannot reach the cluster, retrying: %s%s", error, self._endpoints.advice(error))
 
     def _acknowledged(self, attempt: Attempt, is_stale: bool) -> None:
         """Starts the hooks that depend on the cluster's response to a report."""
@@ -465,11 +472,7 @@ class Session:
             log.info("worker %s is ready: %s", response["worker_id"], ", ".join(self.pool.program.tasks))
         # The first poll only returns a cursor. The second one registers the worker.
         self._active_at = min(self._active_at, now) if self._cursor else math.inf
-        self._cursor, self._level = response["cursor"], response.get("level", 0)
-        self._may_return = self._level >= RETURN_LEVEL
-        if self._level >= LEVEL:  # The level never falls, but a node that lags behind can report an older one.
-            self.pool.status[CAN_SAVE] = True
-            self.pool.status[TIMES_STAGES] |= self._level >= TIMING_LEVEL
+        self._cursor = response["cursor"]
         # An operator's drain only affects what the handlers see. The worker keeps polling, and the drain can end.
         self.pool.status[DRAINING] = self._drain_at is not None or response.get("drained", False)
         self._heartbeat = response["heartbeat_interval_ms"] / 1000
@@ -488,9 +491,6 @@ class Session:
         common = {"worker_id": response["worker_id"], "start_by": start_by, "arrived": now}
         for assignment in response.get("assignments", ()):
             assignment.update(common)
-            if not assignment.get("retry_delay_ms"):  # The node is 0.5.0 or older.
-                spec = self.pool.program.tasks[assignment["task"]]._spec
-                assignment["retry_delay_ms"] = declared_retry_delay(spec, assignment.get("failures", 0))
             if task := self.pool.program.tasks.get(assignment["task"]):
                 task._check_policy(assignment)
             attempt = Attempt(assignment, now)
@@ -606,7 +606,7 @@ class Session:
         running = self.pool.running()
         for attempt in running:
             self._check_limits(attempt, now)
-        if now >= self._live_output.due_at and self.pool.status[CAN_SAVE] and self.pool.program.capture_logs:
+        if now >= self._live_output.due_at and self.pool.program.capture_logs:
             self._live_output.send([attempt for attempt in running if attempt.key not in self._stale], now)
         if len(running) >= self._capacity and all(a.waits and now - a.waiting_since > DEADLOCK_AFTER for a in running):
             self._warn_of_deadlock(running)
@@ -649,7 +649,8 @@ class Session:
             child.kill_orphans()
 
     def _check_limits(self, attempt: Attempt, now: float) -> None:
-        if now >= attempt.kill_at and self.pool.end_overdue(attempt, now):
+        if now >= attempt.kill_at:
+            self.pool.end_overdue(attempt, now)
             return
         limit, lost_after = self._limits(attempt)
         silence = lease_time() - self._confirmed
@@ -658,7 +659,6 @@ class Session:
             self.pool.stop(attempt, "lost", STALE_GRACE if silence > lost_after else LOST_KILL * lost_after - silence)
         elif attempt.stop_reason:
             self.pool.repeat_stop(attempt, now)
-            self.pool.announce_kill(attempt, now)
         elif 0 < limit <= now - attempt.started:
             self.pool.stop(attempt, "timeout")
         elif self._drain_at is not None and now >= self._drain_at:
@@ -718,34 +718,14 @@ async def _serve(endpoints: Endpoints, pools: list[tuple[Pool, Settings]], exit_
 
 
 def _create_pool(program: Program, is_async: bool, is_shared: bool, size: int, descriptors: OwnDescriptors) -> Pool:
-    if is_async and not is_shared:
-        return IsolatedAsyncPool(program, size, descriptors)
-    if program.track_leftovers:
-        from .edition1 import pools  # No other worker may load the modules that wrap the standard library.
-        return pools.SharedPool(program, descriptors) if is_shared else pools.SyncPool(program, size, descriptors)
-    return SharedPool(program, descriptors) if is_shared else SyncPool(program, size, descriptors)
-
-
-def check_options(program: Program) -> None:
-    """Raises ValueError for an option that would have no effect, because it needs the owners of leftovers."""
-    if program.track_leftovers:
-        return
-    if program.max_memory_grace is not None:
-        raise ValueError("max_memory_grace needs an app with track_leftovers=True, because no other worker waits for "
-                         "background work; remove the option, and await that work in on_process_exit")
-    for task in filter(program.shares_process, program.tasks.values()):
-        if program.kill_leftovers or task._cancels_tasks:
-            option = "kill_leftovers" if program.kill_leftovers else "cancel_tasks_on_failure"
-            raise ValueError(f"{option} cannot apply to task {task.name}, which shares its process with other jobs; "
-                             "give the task isolate=True, or remove the option")
+    if is_shared:
+        return SharedPool(program, descriptors)
+    return (IsolatedAsyncPool if is_async else SyncPool)(program, size, descriptors)
 
 
 def run(endpoints: Endpoints, groups: list[Settings], program: Program, exit_when_idle: float | None) -> None:
     """Runs the worker. Each group of queues has its own pools."""
     endpoints.credentials()  # If a file is unusable, this raises before any process starts.
-    if not all(task._is_resumable for task in program.tasks.values()):
-        from .abandoning import create_abandoner  # No other worker may load this module.
-        program = dataclasses.replace(program, create_abandoner=create_abandoner)
     descriptors = OwnDescriptors()
     pools: list[tuple[Pool, Settings]] = []
     for kind in ((False, False), (True, False), (True, True)):

@@ -95,16 +95,11 @@ def install(app: App) -> None:
         cache.close()
     connection_created.connect(_note_thread)
     _statements.install(app)
-    around_async: Callable[[Context], AsyncIterator[None]] = _around_async
-    if app._track_leftovers:
-        from ._edition1 import async_middleware
-        around_async = async_middleware(_warn_of_rollback, _close_all)
     # These are outermost, because the project's own middleware and exit hooks can use the database.
-    app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, around_async)]
+    app._hooks.around_outcome = [middleware(around, allow_async=True) for around in (_around_sync, _around_async)]
     app._hooks.around_task[:0] = app._hooks.around_outcome
     app._hooks.process_exit.insert(0, _close_all)
-    # A worker with track_leftovers cannot find the owners of the calls in another executor.
-    if not app._track_leftovers and any(inspect.iscoroutinefunction(task.function) for task in app.tasks.values()):
+    if any(inspect.iscoroutinefunction(task.function) for task in app.tasks.values()):
         app._hooks.process_start.insert(0, _set_default_executor)
     connection_created.connect(_note_opener)
     app._hooks.before_save.append(_reject_transaction)

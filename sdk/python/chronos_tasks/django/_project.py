@@ -13,31 +13,49 @@ from django.core.exceptions import ImproperlyConfigured
 from django.utils.module_loading import autodiscover_modules
 
 from .. import App
-from .._common.editions import defaults_of
+from .._common.naming import MOVE, check_edition
 from . import _connections
 
 # Each async job can hold a database connection, and PostgreSQL allows 100 by default.
 ASYNC_CONCURRENCY = 20
 # The timeout is below the usual limit of a web server, so that a view can still respond during an outage.
-_DEFAULTS = {"NAME": "", "ADDRESS": None, "TOKEN": None, "TOKEN_FILE": None, "TLS": None, "TIMEOUT": 10, "IMPORTS": (),
-             "EDITION": 1, "NAMESPACED": None, "PLAIN_NAMES": False, "STRICT": None, "TRACK_LEFTOVERS": None,
-             "DEFAULTS": None}
+_DEFAULTS = {"NAMESPACE": None, "ADDRESS": None, "TOKEN": None, "TOKEN_FILE": None, "TLS": None, "TIMEOUT": 10,
+             "IMPORTS": (), "DEFAULTS": None, "STRICT": None, "NAME": "", "NAMESPACED": None}
+
+
+def _apply_namespace(values: dict[str, Any], has_edition: bool) -> None:
+    """Replaces the key NAMESPACE with the arguments of App for which it stands. See _common/naming.py."""
+    if (namespace := values.pop("NAMESPACE")) is not None:
+        if values["NAME"] or values["NAMESPACED"] is not None:
+            raise ImproperlyConfigured('CHRONOS["NAMESPACE"] replaces NAME and NAMESPACED; remove these keys')
+        values["NAME"], values["NAMESPACED"] = namespace, True
+    elif values["NAMESPACED"] is None:
+        if not has_edition:
+            raise ImproperlyConfigured(
+                "the setting CHRONOS does not state whether the project has a namespace; for a new project, write "
+                f'CHRONOS = {{"NAMESPACE": "{values["NAME"] or "shop"}"}}; for an existing project, add "NAMESPACED": '
+                f"False, which keeps the names of its tasks, queue, keys and schedules; {MOVE}")
+        values["NAMESPACED"] = True
+    if not isinstance(values["NAMESPACED"], bool):
+        raise ImproperlyConfigured('CHRONOS["NAMESPACED"] must be True or False; the key for a name is NAMESPACE')
+    if values["NAMESPACED"] and not values["NAME"]:
+        raise ImproperlyConfigured('the project has no name; write CHRONOS = {"NAMESPACE": "shop"}')
 
 
 def _read_settings() -> dict[str, Any]:
-    given = getattr(settings, "CHRONOS", {})
+    given = dict(getattr(settings, "CHRONOS", {}))
+    if has_edition := "EDITION" in given:
+        try:
+            check_edition(given.pop("EDITION"), 'CHRONOS["EDITION"]', '"NAMESPACED": False')
+        except ValueError as error:
+            raise ImproperlyConfigured(str(error)) from None
     for key in given:
         if key not in _DEFAULTS:
             raise ImproperlyConfigured(f"CHRONOS has the unknown key {key!r}; the keys are {', '.join(_DEFAULTS)}")
     if isinstance(given.get("IMPORTS"), str):
         raise ImproperlyConfigured('CHRONOS["IMPORTS"] must be a list of module names')
     values: dict[str, Any] = {**_DEFAULTS, **given}
-    try:
-        preset = defaults_of(values["EDITION"])
-    except ValueError as error:
-        raise ImproperlyConfigured(f'CHRONOS["EDITION"]: {error}') from None
-    if (preset.namespaced if values["NAMESPACED"] is None else values["NAMESPACED"]) and not values["NAME"]:
-        raise ImproperlyConfigured('set CHRONOS["NAME"], which is the prefix of a namespaced project')
+    _apply_namespace(values, has_edition)
     return values
 
 

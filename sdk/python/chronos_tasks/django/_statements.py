@@ -45,12 +45,6 @@ def _execute(execute: Callable[..., Any], sql: str, params: Any, many: bool, con
             _running.pop(driver, None)
         connection.close()
         raise
-    except Exception:
-        with _cancelling:
-            _running.pop(driver, None)
-        if attempt._stages:  # The error of a cancelled statement would run the cleanup of an abandoned handler.
-            attempt._stages.suspend_after_stop(connection.close)
-        raise
     finally:
         with _cancelling:
             _running.pop(driver, None)

@@ -97,10 +97,9 @@ class ChronosBackend(BaseTaskBackend, TaskSource):
         _find_tasks()
         for path, task in _tasks.items():
             if path not in _registered:
-                # Each job has its own options. This policy applies only if a node does not report the last attempt.
                 options = settings.TASKS.get(task.backend, {}).get("OPTIONS", {})
-                app.task(path, convert=False, retry=options.get("retry", app._defaults.get("retry")) or 0,
-                         resumable=options.get("resumable", app._default_resumable), check_policy=False)(_handler(task))
+                app.task(path, convert=False, retry=0, check_policy=False,  # Each job has its own options.
+                         resumable=options.get("resumable", app._default_resumable))(_handler(task))
                 _registered.add(path)
 
 
@@ -118,10 +117,7 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
         start = {"run_at": task.run_after.astimezone(timezone.utc)}  # Django makes TIME_ZONE the local time zone.
         options = {**without_conflicts(options, start, False), **start}
         call["run_after"] = options["run_at"].isoformat()
-    request = JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
-    if app._prefix:
-        request._plain = {"queue": queue if app._defaults.get("queue") else task.queue_name}, {}
-    return request
+    return JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
 
 
 def _find_tasks() -> None:

@@ -15,9 +15,9 @@ from .._common.jobs import JobRequest
 from .._common.log import log
 from .._handler.hooks import submitting
 from .._handler.logs import configure_default
-from ._relay import (DATABASE_TIMEOUT, PAGE_ROWS, POLL_INTERVAL, RETRY_MAX, RETRY_MIN, Submit, has_scoped_token, limits,
-                     storable, submit_rows)
-from ._table import ScopeLock, Table
+from ._relay import (DATABASE_TIMEOUT, PAGE_ROWS, POLL_INTERVAL, RETRY_MAX, RETRY_MIN, Submit, limits, storable,
+                     submit_rows)
+from ._table import Table
 
 if TYPE_CHECKING:
     from .._worker.child import OwnDescriptors
@@ -131,12 +131,11 @@ class Outbox:
                 driver = await connect(database)
             table = Table(self._table, functools.partial(query, driver))
             await table.check_writable()
-            lock = ScopeLock(table, lambda: self._app.client._run(has_scoped_token(self._app.client._calls)))
             # The pages start small, so that large rows on a slow connection cannot exceed the timeout every time.
             limit, wait, next_report = 1, 0.0, time.monotonic() + RETRY_MIN
             while not pause(wait):
                 try:
-                    if rows := await lock.ready(limit):
+                    if rows := await table.ready(limit):
                         await table.relay(rows, self._send)
                     limit, wait = min(limit * 8, PAGE_ROWS), 0 if rows else POLL_INTERVAL
                 except ApiError as error:

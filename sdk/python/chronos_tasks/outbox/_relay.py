@@ -107,11 +107,6 @@ def _send(calls: Calls, submits: list[Submit]) -> Call[list[dict[str, Any] | Api
     return outcomes
 
 
-def has_scoped_token(calls: Calls) -> Call[bool]:
-    token = (yield from calls._send("GET", "/v1/caller")).get("token") or {}
-    return bool(token.get("queues") or token.get("schedules"))
-
-
 def submit_rows(calls: Calls, rows: Mapping[int, Submit | ApiError]) -> Call[dict[int, ApiError]]:
     """Submits the valid rows, and returns all errors by row id. The submit middleware ran when the rows were stored."""
     valid = {row_id: row for row_id, row in rows.items() if isinstance(row, Submit)}

@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple
 
@@ -20,7 +19,6 @@ from ._relay import (RETRY_MAX, RETRY_MIN, ROW_BYTES, TEMPORARY_ERRORS, Submit, 
 
 KEY_BYTES = 1024  # A longer unique key is invalid, and might not fit into the index.
 RETRY_FULL = 5.0  # While a queue stays full, its rows are tried at this interval in seconds.
-KINDS = {True: "scoped", False: "unscoped"}
 
 Query = Callable[[str, object], Awaitable[list[tuple[Any, ...]]]]
 Send = Callable[[dict[int, "Submit | ApiError"]], Awaitable[dict[int, ApiError]]]
@@ -72,22 +70,6 @@ class Table:
         """Raises the driver's error if the relay could submit rows but not delete them, as on a standby server."""
         await self._query(f"DELETE FROM {self._name} WHERE false", None)
         await self._query(f"UPDATE {self._name} SET error = error, due = due, unique_key = NULL WHERE false", None)
-
-    async def lock(self, is_scoped: bool) -> bool:
-        """Takes the session's shared lock for this kind of token. Returns False if a relay has the other kind's lock.
-
-        A third lock serializes the calls, so that they cannot see each other's test.
-        """
-        return bool((await self._query(f"""
-            SELECT CASE WHEN pg_advisory_xact_lock({self._lock_key('test')}) IS NULL THEN false
-                WHEN pg_try_advisory_xact_lock({self._lock_key(KINDS[not is_scoped])})
-                THEN pg_try_advisory_lock_shared({self._lock_key(KINDS[is_scoped])}) ELSE false END""", None))[0][0])
-
-    async def unlock(self, is_scoped: bool) -> None:
-        await self._query(f"SELECT pg_advisory_unlock_shared({self._lock_key(KINDS[is_scoped])})", None)
-
-    def _lock_key(self, purpose: str) -> str:
-        return f"hashtextextended('chronos_outbox_{purpose}', '{self._name}'::regclass::oid::bigint)"
 
     async def ready(self, limit: int) -> list[Row]:
         """Returns new rows and rows to retry. Each kind has its own limit, so that neither can starve the other."""
@@ -143,32 +125,3 @@ class Table:
                 JOIN {self._name} AS job ON job.unique_key = cause.unique_key AND job.id > cause.id
                 ORDER BY job.id LIMIT 1""", None):
             report_blocked(*blocked)
-
-
-class ScopeLock:
-    """Keeps a relay with a scoped token and one with an unscoped token from using a table at the same time.
-
-    Below feature level 9, their idempotency keys are separate, so a row that both submit would become two jobs.
-    """
-
-    def __init__(self, table: Table, is_scoped: Callable[[], bool]) -> None:
-        self._table, self._is_scoped = table, is_scoped
-        self._held: bool | None = None
-        self._next_report = 0.0
-
-    async def ready(self, limit: int) -> list[Row]:
-        """Returns the rows that the relay may submit. The token can change, so it is checked for each page."""
-        if not (rows := await self._table.ready(limit)):
-            return []
-        if (is_scoped := self._is_scoped()) == self._held:
-            return rows
-        if self._held is not None:
-            await self._table.unlock(self._held)
-        self._held = is_scoped if await self._table.lock(is_scoped) else None
-        if self._held is not None:
-            return await self._table.ready(limit)  # The previous holder may have submitted the rows.
-        if time.monotonic() >= self._next_report:
-            self._next_report = time.monotonic() + RETRY_MAX
-            log.warning("this outbox relay waits, because its token is %s and that of another relay is %s; give all "
-                        "relays of the table the same kind of token", KINDS[is_scoped], KINDS[not is_scoped])
-        return []

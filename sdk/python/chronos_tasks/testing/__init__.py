@@ -15,7 +15,7 @@ from .._client.calls import Params, param_text
 from .._common.jobs import Checkpoint, JobRequest, Progress, parse_checkpoint, task_name, to_json
 from .._handler.context import Context, UpstreamFailure
 from .._handler.execute import execute, execute_async
-from .._handler.hooks import Hooks, synchronous
+from .._handler.hooks import synchronous
 from .._handler.types import encode
 from ._capture import Blocks, Recorder
 from ._eager import Runner, attempt_of, lacking_async_hooks, log_warning
@@ -137,9 +137,9 @@ def _execute(app: App, task: Task[Any, Any, Any], context: Context) -> bytes:
     """Runs a handler from synchronous code."""
     if not context.is_async:
         return execute(task, context)
+    call = functools.partial(execute_async, task, context)
     # With Django's adapter, the handler uses the connection of the test. It also exports context variables.
-    adapter = Hooks().run_coroutine if app._track_leftovers else task._hooks.run_coroutine
-    return bytes(contextvars.copy_context().run(adapter, functools.partial(execute_async, task, context)))
+    return bytes(contextvars.copy_context().run(task._hooks.run_coroutine, call))
 
 
 def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0,
@@ -157,8 +157,8 @@ def run(app: App, request: JobRequest[R], *, attempt: int = 1, failures: int = 0
     set the context.
 
     The handler resumes from `checkpoint`, and each checkpoint that it saves is appended to `saves`. After the stage
-    `interrupt_after`, or with `draining` before the next stage, it is stopped, and this function raises Interrupted.
-    For a resumable task, `interrupt_after` starts a drain, so the handler continues to its next unfinished stage.
+    `interrupt_after`, it is stopped when it calls its next unfinished stage, and this function raises Interrupted.
+    With `draining`, a resumable handler is stopped in the same way from its start.
     """
     with _attempt(app, request, attempt, failures, progress, inputs, params, step, run_id, upstream_failures, item,
                   position, results, checkpoint, saves, interrupt_after, draining, tick, last_completed_tick) as call:
@@ -285,8 +285,8 @@ def eager(app: App, *, propagate: bool = False, exact: bool = False,
     Retries, hooks, batches, `after` and the handles of jobs work as on a cluster, but nothing waits for a delay
     or has a time limit. With `propagate`, the submit raises the exception with which a job fails. If an outcome would
     differ on a cluster, as for a debounced job, a warning is logged. With `exact`, the block also raises RuntimeError.
-    With `interrupt`, each handler is stopped after every stage that it runs, and resumes in a new attempt. A
-    resumable one is stopped when it calls its next stage, as in a deployment.
+    With `interrupt`, each handler that has run a stage is stopped when it calls its next one, and resumes in a new
+    attempt.
     """
     differences: list[str] = []
     with Blocks.of(app).opened(lambda outer: Runner(outer, app, propagate, interrupt, differences)) as requests:

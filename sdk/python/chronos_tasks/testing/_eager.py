@@ -20,7 +20,7 @@ from .._client.batches import COUNTS
 from .._client.calls import Call, LocalStep
 from .._common.advice import DEFAULT_TIMEOUT_MS
 from .._common.errors import ApiError, WaitTimeout
-from .._common.jobs import (JobInfo, JobRequest, awaited_key, declared_retry_delay, parse_job, replaced_key, task_name,
+from .._common.jobs import (JobInfo, JobRequest, awaited_key, parse_job, replaced_key, task_name,
                             to_json, unique_key)
 from .._common.log import log
 from .._handler.context import RETURNED, Context, Phase, current, raised
@@ -30,9 +30,16 @@ from ._local_store import LocalStore
 
 SNOOZES_MAX = 100
 KILL_GRACE_MS = 10_000  # The default of a node.
+DEFAULT_RETRIES = 2
 INPUTS_BYTES = 1 << 20
 # These apps are inside a synchronous block of lifespan(), which cannot call their async start hooks.
 lacking_async_hooks: list[App] = []
+
+
+def _retry_delay(spec: dict[str, Any], failures: int) -> int:
+    """Returns the retry_delay_ms of an assignment by the policy in `spec`: -1 if no retry is left, or else 1."""
+    policy = spec.get("retry")
+    return -1 if policy is None or failures >= (policy.get("times") or DEFAULT_RETRIES) else 1
 
 
 @contextlib.contextmanager
@@ -45,13 +52,11 @@ def attempt_of(app: App, request: JobRequest[Any], job_id: str, number: int, fai
     assignment = {"attempt": {"job_id": job_id, "attempt": number, "fencing_token": number}, "task": task.name,
                   "input": spec["task"].get("input"), "queue": queue_of(request), "failures": failures,
                   "labels": spec.get("labels"), "member_of": spec.get("in_batch", ""),
-                  "retry_delay_ms": declared_retry_delay(spec, failures),
+                  "retry_delay_ms": _retry_delay(spec, failures),
                   "kill_grace_ms": spec.get("kill_grace_ms") or KILL_GRACE_MS,
                   "at_most_once": spec.get("max_attempts") == 1, **request.fields, **fields}
     context = Context(assignment, notify, inspect.iscoroutinefunction(task.function))
     context._attach(store, task._is_resumable)
-    if task._is_resumable and assignment.get("checkpoint"):
-        context._own_stages()  # Its unused stages are reported even if the handler calls none.
     if context.is_async and app in lacking_async_hooks:
         raise RuntimeError(f"task {task.name} needs the app's async on_process_start functions; use `async with "
                            "lifespan(app)`, and in it `await run_async()` or `await task.submit_async()`")

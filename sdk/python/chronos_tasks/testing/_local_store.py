@@ -9,7 +9,7 @@ from typing import Any
 from .._common.errors import CheckpointError
 from .._handler.context import Context
 from .._stages.checkpoint import ENDED, Draft
-from .._stages.stages import Done
+from .._stages.protocols import Done
 
 
 class LocalStore:

@@ -10,12 +10,11 @@ import { currentContext } from '../common/current';
 import { ChronosError, Final, hasCode } from '../common/errors';
 import { addToJSON } from '../common/json';
 import { wireForm } from '../common/options';
-import type { JobRequest } from '../common/request';
+import { type JobRequest, prefixed } from '../common/request';
 import type * as api from '../common/schema';
 import { snapshot } from '../common/snapshot';
 import { backoffMs, sleep } from '../common/transport';
 import { isBatchInput, type JobReader, MemberTasks } from '../handler/producers';
-import { callKey, repeatable } from '../handler/switch';
 import type { TaskSchemas } from '../handler/task-schemas';
 import type { Interceptor } from './connection';
 import { type Job, type JobCalls, type ResumeOptions, retryRequest, type WaitOptions } from './job';
@@ -227,7 +226,7 @@ export async function withBatchKey<T>(
     throw new ChronosError('INVALID_ARGUMENT', 'idempotencyKey must be a string; convert it with String()');
   }
   const context = currentContext();
-  if (key || !context) return submit(callKey(prefix, key));
+  if (key || !context) return submit(prefixed(prefix, key));
   const names = namesInUse.get(context) ?? new Set();
   // Numbering the calls would confuse two batches if a retry omits the first one.
   if (names.has(name)) throw new Final('a task that submits several batches must give each one its own name or key');
@@ -263,7 +262,7 @@ class Backoff {
 export function readMembers(members: Iterable<JobRequest>): JobRequest[] {
   const all: JobRequest[] = [];
   for (const member of members) {
-    if (all.push(snapshot(repeatable(member, true))) <= MEMBERS_MAX) continue;
+    if (all.push(snapshot(member)) <= MEMBERS_MAX) continue;
     throw new ChronosError('INVALID_ARGUMENT', 'a batch has at most 100,000 members, but there are more; use several batches');
   }
   return all;

@@ -1,18 +1,18 @@
 // The public methods of the client. Submits, waits and schedules have their own files, and share its Connection.
 import { warnOfPlainFilter } from '../common/advice';
 import { ChronosError, hasCode, WaitTimeout } from '../common/errors';
-import { camelCase, decode, encode, query } from '../common/json';
+import { camelCase, encode, query } from '../common/json';
 import type { Middleware } from '../common/middleware';
 import { Namespace, type Work } from '../common/namespace';
 import { wireForm, type WithDates } from '../common/options';
-import type { JobOptions, JobRequest, Step, SubmitOptions, TraceContext } from '../common/request';
+import { required } from '../common/release';
+import { prefixed, type JobOptions, type JobRequest, type Step, type SubmitOptions, type TraceContext } from '../common/request';
 import type * as api from '../common/schema';
 import type { Job as JobInfo } from '../common/schema';
 import { checkOptions, type ConnectionOptions } from '../common/settings';
 import { snapshot } from '../common/snapshot';
 import { resolveSettings, type Settings, Transient } from '../common/transport';
 import { checkExact } from '../common/values';
-import { callKey, repeatable } from '../handler/switch';
 import { TaskSchemas } from '../handler/task-schemas';
 import { Batch, type BatchOptions, BatchSubmit, readMembers, upstreamBatch, withBatchKey } from './batch';
 import { Connection, type Interceptor, LAST_RESPONSE_MS } from './connection';
@@ -32,26 +32,12 @@ export interface ClientOptions extends ConnectionOptions {
   callTimeoutMs?: number | undefined;
   /** Returns the trace context for a submit that has none of its own. */
   trace?: (() => TraceContext | undefined) | undefined;
-  /** If this is false, a large integer arrives as the nearest number instead of a bigint. */
-  useBigInt?: boolean | undefined;
-  /** If this is false, a Set or Map in an input becomes {} with a warning, instead of failing the submit. */
-  rejectCollections?: boolean | undefined;
-  /** If this is true, an input or result that JSON would change, such as a Date without a schema, is rejected. */
+  /** If this is true, an input or result that JSON would change, such as a Date without a schema, is rejected. It is the default of an app. */
   strict?: boolean | undefined;
 }
 
 /** @internal */
-export const CLIENT_OPTIONS = [
-  'address',
-  'token',
-  'tokenFile',
-  'tls',
-  'callTimeoutMs',
-  'trace',
-  'useBigInt',
-  'rejectCollections',
-  'strict',
-] as const;
+export const CLIENT_OPTIONS = ['address', 'token', 'tokenFile', 'tls', 'callTimeoutMs', 'trace', 'strict'] as const;
 
 /** The options of `submitMany` that apply to the whole call. */
 export interface SubmitManyOptions extends Pick<SubmitOptions, 'idempotencyKey'> {
@@ -69,8 +55,6 @@ export type JobFilter = WithDates<Omit<api.Input<api.ListJobsRequest>, 'pageToke
 export class Client {
   /** @internal */
   readonly settings: Settings;
-  /** @internal Parses JSON text that can contain inputs or results. */
-  readonly decode: (text: string) => unknown;
   /** @internal */
   readonly schemas: TaskSchemas;
   /** @internal */
@@ -90,9 +74,8 @@ export class Client {
     const callTimeoutMs = options.callTimeoutMs === 0 ? LAST_RESPONSE_MS : (options.callTimeoutMs ?? 30_000);
     if (!(callTimeoutMs >= 0)) throw new RangeError('callTimeoutMs must be a number that is not negative');
     this.schemas = new TaskSchemas(options.strict === true);
-    this.decode = options.useBigInt === false ? JSON.parse : decode;
-    this.connection = new Connection(this.settings, callTimeoutMs, this.decode);
-    this.#encoder = new Encoder(this.schemas, options.trace, options.rejectCollections !== false);
+    this.connection = new Connection(this.settings, callTimeoutMs);
+    this.#encoder = new Encoder(this.schemas, options.trace);
     this.#waits = new Waits(this.connection);
     this.#submits = new Submits(this, this.connection, this.#encoder, this.#waits);
     this.#schedules = new ScheduleCalls(this, this.connection, this.#encoder, () => this.#submits.newKey());
@@ -115,7 +98,7 @@ export class Client {
 
   /** Submits a job. When the promise is fulfilled, the job is on the disks of a majority of the nodes. */
   async submit<Result = unknown>(job: JobRequest<Result>): Promise<Job<Result>> {
-    return this.#submits.one(repeatable(job), this.connection.deadline());
+    return this.#submits.one(job, this.connection.deadline());
   }
 
   /**
@@ -128,12 +111,11 @@ export class Client {
     jobs: Iterable<JobRequest<Result>>,
     { idempotencyKey, partial = false }: SubmitManyOptions = {},
   ): Promise<Job<Result>[]> {
-    const key = callKey(this.schemas.prefix, idempotencyKey);
+    const key = prefixed(this.schemas.prefix, idempotencyKey);
     // An iterator can reuse its objects, whereas the jobs of an array are usually encoded at once.
     const copies = !Array.isArray(jobs) || (jobs as JobRequest[]).some((job) => this.#submits.needsPreparation(job));
     const all = Array.from(jobs, (given, i) => {
-      const request = repeatable(given, Boolean(key));
-      const job = copies ? snapshot(request) : request;
+      const job = copies ? snapshot(given) : given;
       return key && !job.idempotencyKey ? { ...job, idempotencyKey: bulkKey(key, i) } : job;
     });
     return this.#submits.around(all, async (requests) => {
@@ -181,7 +163,7 @@ export class Client {
     if (job.runOn === 'RUN_ON_EACH' || job.runOn === 'each') {
       throw new ChronosError('INVALID_ARGUMENT', 'RUN_ON_EACH creates several jobs; use submit() and wait for each');
     }
-    return this.#resultOf(await awaited(this.#submits.andWait(repeatable(job), deadline, options.signal)), job.task?.name);
+    return this.#resultOf(await awaited(this.#submits.andWait(job, deadline, options.signal)), job.task?.name);
   }
 
   /** Returns a handle for an existing job. It sends no request. */
@@ -224,9 +206,9 @@ export class Client {
     };
     for (let start = 0; start < ids.length; start += CANCEL_LIST_MAX) {
       const part = ids.slice(start, start + CANCEL_LIST_MAX);
-      const done = await this.json<api.CancelJobListResponse>('POST', '/v1/CancelJobList', { jobIds: part }).catch(tolerate);
-      for (const id of [...(done?.pendingJobIds ?? []), ...(done?.runningJobIds ?? [])]) cancelled.add(id);
-      // The rest had finished, unless the node lacks the method.
+      const done = await this.json<api.CancelJobListResponse>('POST', '/v1/CancelJobList', { jobIds: part });
+      for (const id of [...done.pendingJobIds, ...done.runningJobIds]) cancelled.add(id);
+      // This finds the jobs that were cancelled before.
       for (const id of part) if (!cancelled.has(id) && (await this.cancel(id).catch(tolerate))) cancelled.add(id);
     }
     return [...cancelled].sort();
@@ -246,8 +228,7 @@ export class Client {
   /** Returns the number of running jobs in a queue, plus the ready ones that its limits would allow to start. */
   async demand(queue: string): Promise<number> {
     const { demand } = (await this.json<{ queue: { demand?: number } }>('POST', '/v1/GetQueue', { name: queue })).queue;
-    if (demand === undefined) throw new ChronosError('UNIMPLEMENTED', 'this node is too old to report the demand of a queue; upgrade it');
-    return demand;
+    return required(demand, 'demand');
   }
 
   /** Iterates over the jobs that match the filter, newest first. Pages are read as they are needed. */

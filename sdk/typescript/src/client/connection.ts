@@ -1,5 +1,5 @@
 // Sends a client's requests to the cluster or to a test helper, and limits their number and duration.
-import { camelCase, encode } from '../common/json';
+import { camelCase, decode, encode } from '../common/json';
 import { type Settings, Transient, Transport } from '../common/transport';
 import type { Submitted } from './submitter';
 
@@ -29,7 +29,6 @@ export class Connection {
   constructor(
     private readonly settings: Settings,
     readonly callTimeoutMs: number,
-    readonly decode: (text: string) => unknown,
   ) {}
 
   get intercept(): Interceptor | undefined {
@@ -49,7 +48,7 @@ export class Connection {
   /** Sends a request with retries, and returns the response with names in camelCase. */
   async json<Response>(method: string, path: string, request?: object, deadline = this.deadline()): Promise<Response> {
     const text = await this.send(method, path, request ? encode(request, 'the request') : '', deadline);
-    return camelCase(this.decode(text)) as Response;
+    return camelCase(decode(text)) as Response;
   }
 
   close(): void {

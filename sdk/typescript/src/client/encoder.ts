@@ -1,7 +1,7 @@
 // Converts a job to the text of its submit. This checks its input, and adds generated defaults and a trace context.
 import { current } from '../common/current';
 import { encode, isPlain } from '../common/json';
-import { checkInput, encodeSpec, type JobRequest, schemaName, type TraceContext } from '../common/request';
+import { checkInput, encodeSpec, type JobRequest, type TraceContext } from '../common/request';
 import { inputOf } from '../common/snapshot';
 import { checkExact, sendable, type Sending } from '../common/values';
 import type { TaskSchemas } from '../handler/task-schemas';
@@ -14,11 +14,10 @@ export class Encoder {
   constructor(
     private readonly schemas: TaskSchemas,
     private readonly trace: (() => TraceContext | undefined) | undefined,
-    private readonly rejectsCollections: boolean,
   ) {}
 
   hasSchema(job: JobRequest): boolean {
-    return this.schemas.inputOf(schemaName(job.task)) !== undefined;
+    return this.schemas.inputOf(job.task?.name) !== undefined;
   }
 
   #traceFields(traceparent: string | undefined, tracestate: string | undefined): string {
@@ -55,7 +54,7 @@ export class Encoder {
 
   checkInput(input: unknown, json: string, hasSchema: boolean): void {
     if (this.schemas.isStrict && !hasSchema) checkExact(input, 'the input');
-    checkInput(input, json, this.rejectsCollections);
+    checkInput(input, json);
   }
 
   sending(task = ''): Sending {
@@ -65,7 +64,7 @@ export class Encoder {
   /** Encodes a job. If its task has a schema, the input must pass it, and gets its generated defaults. */
   prepare(job: JobRequest, earlier?: Sending['earlier']): string | Promise<string> {
     const submit = this.encode(job);
-    const schema = this.schemas.inputOf(schemaName(job.task));
+    const schema = this.schemas.inputOf(job.task?.name);
     if (!schema) return submit;
     const given = inputOf(job.task);
     const choice = this.schemas.inputDefaultsOf(job.task?.name);

@@ -42,14 +42,13 @@ function withoutStart(task: string, base: JobOptions, options: JobOptions, merge
   if (options.runAt ?? options.runAtMs) return defined({ ...base, ...noTime, delayMs: undefined, maxDelayMs: undefined });
   if (options.delayMs === undefined || !(base.runAt ?? base.runAtMs) || options.runAtMs === 0) return base;
   if (merges || options.delayMs > 0) return defined({ ...base, ...noTime });
-  // Release 0.5.0 accepts this combination.
   warnOnce(`the start time of task ${task} overrides the delayMs of its job; remove it from the task, or make the app strict`);
   return base;
 }
 
 /**
  * Returns `base` with the given options. If `merges` is true, a nested option inherits the fields that it omits, and so
- * does a unique key with the rule 'wait'. Otherwise, it loses them as in release 0.5.0, with a warning.
+ * does a unique key with the rule 'wait'. Otherwise, it loses them, with a warning.
  */
 export function inherit(task: string, base: JobOptions, options: JobOptions | undefined, merges: boolean): JobOptions {
   if (!options) return base;

@@ -18,10 +18,10 @@ export interface ResumeOptions {
   fromStart?: boolean | undefined;
 }
 
-/** @internal Returns the request that retries the jobs. It omits a field that is false, because older nodes reject it. */
+/** @internal Returns the request that retries the jobs. */
 export function retryRequest(jobIds: string[], options: ResumeOptions = {}): object {
   checkOptions('a retry', options, ['fromStart']);
-  return options.fromStart ? { jobIds, fromStart: options.fromStart } : { jobIds };
+  return { jobIds, fromStart: options.fromStart };
 }
 
 /** @internal The methods of the client that a job's handle calls. */

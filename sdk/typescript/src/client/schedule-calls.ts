@@ -1,19 +1,18 @@
 // Stores, deletes and triggers one schedule.
 import { warnOfDayFields } from '../common/advice';
-import { ChronosError } from '../common/errors';
+import { ChronosError, hasCode } from '../common/errors';
 import { encode } from '../common/json';
 import { LABELS_MAX, NAMESPACE_LABEL, type Work } from '../common/namespace';
 import { wireForm, type WithDates } from '../common/options';
-import { isSteps, type JobOptions, specOf, type Step, stepOf } from '../common/request';
+import { isSteps, type JobOptions, prefixed, specOf, type Step, stepOf } from '../common/request';
 import type * as api from '../common/schema';
 import { checkOptions } from '../common/settings';
 import { snapshot } from '../common/snapshot';
 import { sendable } from '../common/values';
-import { callKey } from '../handler/switch';
 import type { TaskSchemas } from '../handler/task-schemas';
 import type { Connection } from './connection';
 import type { Encoder } from './encoder';
-import { deleteIfExists, deletePredecessor, moveSchedule, predecessor, type ScheduleClient } from './schedule-moves';
+import { rejectFormer, type ScheduleClient } from './former-schedules';
 
 /** The other fields of a schedule's definition, such as `timeZone` and `overlap`. */
 export type ScheduleOptions = WithDates<
@@ -40,7 +39,7 @@ export class ScheduleCalls {
   /** Creates a schedule, or replaces its definition. */
   async put(...[name, cron, job, options]: Definition): Promise<api.Schedule> {
     const spec = await this.specOf(name, cron, job, options);
-    if (await predecessor(this.client, this.client.namespace.former(name), spec)) await moveSchedule(this.client, name, spec);
+    await rejectFormer(this.client, name, spec);
     const deadline = this.connection.deadline();
     let response: api.ScheduleResponse;
     try {
@@ -74,29 +73,19 @@ export class ScheduleCalls {
   }
 
   async delete(name: string): Promise<void> {
-    const former = this.client.namespace.former(name);
-    if (await predecessor(this.client, former)) await deletePredecessor(this.client, former);
-    await deleteIfExists(this.client, this.client.namespace.resolve(name));
+    await rejectFormer(this.client, name);
+    try {
+      await this.client.json('POST', '/v1/DeleteSchedule', { name: this.client.namespace.resolve(name) });
+    } catch (error) {
+      if (!hasCode(error, 'NOT_FOUND')) throw error;
+    }
   }
 
   /** Starts a run, and returns its id. */
   async trigger(name: string, params: Params, options: TriggerOptions): Promise<string> {
     checkOptions('a trigger', options, ['ignoreOverlap', 'idempotencyKey']);
-    [params, options] = [{ ...params }, { ...options }];
-    const former = this.client.namespace.former(name);
-    if (!this.client.namespace.app || !(await predecessor(this.client, former))) {
-      try {
-        return await this.#trigger(this.client.namespace.resolve(name), params, options);
-      } catch (error) {
-        if (!(error instanceof ChronosError && error.code === 'NOT_FOUND' && (await predecessor(this.client, former)))) throw error;
-      }
-    }
-    process.emitWarning(`chronos: triggering schedule ${former}, which the app stored before its namespace changed`);
-    return this.#trigger(former, params, options);
-  }
-
-  async #trigger(name: string, params: Params, options: TriggerOptions): Promise<string> {
-    const given = callKey(this.client.schemas.prefix, options.idempotencyKey);
+    name = this.client.namespace.resolve(name);
+    const given = prefixed(this.client.schemas.prefix, options.idempotencyKey);
     const idempotencyKey = given?.length ? given : this.newKey();
     const paramOf = (value: unknown): unknown => (['number', 'bigint', 'boolean'].includes(typeof value) ? String(value) : value);
     const env = Object.fromEntries(Object.entries(params).map(([key, value]) => [key, paramOf(value)]));

@@ -1,17 +1,17 @@
 // Makes the cluster's schedules match those that an app declares.
 import { isDeepStrictEqual } from 'node:util';
 import { ChronosError } from '../common/errors';
-import { encode, isUserData, query } from '../common/json';
-import { APP_LABEL, LABELS_MAX, NAMESPACE_LABEL, ownerOf, SDK_LABEL } from '../common/namespace';
+import { decode, encode, isUserData, query } from '../common/json';
+import { APP_LABEL, LABELS_MAX, ownerOf, SDK_LABEL } from '../common/namespace';
 import { isContainer } from '../common/paths';
 import { isSteps, type JobOptions, type Step } from '../common/request';
 import type * as api from '../common/schema';
 import { DEFAULTS, ENUM_VALUES } from '../common/schema';
 import type { Client } from './client';
 import type { Connection } from './connection';
+import { rejectFormer } from './former-schedules';
 import { programName } from './program';
 import type { ScheduleOptions } from './schedule-calls';
-import { predecessor } from './schedule-moves';
 
 /** The names of the schedules that a synchronization has changed. */
 export interface ScheduleChanges {
@@ -143,12 +143,13 @@ async function naming<T>(name: string, promise: Promise<T>): Promise<T> {
 /** @internal Checks the ownership and the inputs of all schedules before the first change, and deletes last. */
 export async function synchronize(client: Client, app: Declarations, dryRun: boolean): Promise<ScheduleChanges> {
   const { namespace } = client;
-  const formerOf = ({ given }: Declaration): string => (app.schedules.has(namespace.former(given)) ? '' : namespace.former(given));
-  // A schedule from before the option `namespaced` changed is renamed instead of deleted.
-  const renamed = new Set([...app.schedules.values()].map(formerOf));
-  const isRenamed = ({ name, labels }: api.ScheduleSpec): boolean =>
-    renamed.has(name) && (namespace.app !== '' || labels[NAMESPACE_LABEL] === app.name);
-  const [owned, program] = [(await ownedBy(client, app.name)).filter((spec) => !isRenamed(spec)), programName()];
+  // If the app also declares a schedule with the former name, that one is no earlier copy.
+  const nameOf = (name: string, { given }: Declaration): string => (app.schedules.has(namespace.former(given)) ? `:${name}` : given);
+  const [owned, program] = [await ownedBy(client, app.name), programName()];
+  for (const [name, declaration] of app.schedules) {
+    const { job } = declaration;
+    await rejectFormer(client, nameOf(name, declaration), isSteps(job) ? { steps: job } : { job });
+  }
   checkDeletions(app, program, owned);
   const deleted = owned.map(({ name }) => name).filter((name) => !app.schedules.has(name));
   const changes: ScheduleChanges = { created: [], updated: [], deleted };
@@ -156,13 +157,12 @@ export async function synchronize(client: Client, app: Declarations, dryRun: boo
     const { cron, job, options } = declaration;
     const labels: Record<string, string> = { ...options.labels, [APP_LABEL]: app.name, [SDK_LABEL]: SDK };
     if (program && Object.keys(labels).length < LABELS_MAX) labels[PROGRAM_LABEL] = program;
-    return [formerOf(declaration) ? declaration.given : `:${name}`, cron, job, { ...options, labels }];
+    return [`:${name}`, cron, job, { ...options, labels }];
   };
   for (const [name, declaration] of [...app.schedules].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    const current = await adoptable(client, app.name, name, declaration);
+    const stored = await adoptable(client, app.name, name, declaration);
     const spec = await naming(name, client.scheduleSpec(...argumentsOf(name, declaration)));
-    const stored = current ?? (await predecessor(client, formerOf(declaration), spec));
-    if (dryRun && isDeepStrictEqual(essence(stored), essence(client.decode(encode(spec, `schedule ${name}`))))) continue;
+    if (dryRun && isDeepStrictEqual(essence(stored), essence(decode(encode(spec, `schedule ${name}`))))) continue;
     changes[stored ? 'updated' : 'created'].push(name);
   }
   if (dryRun) return changes;

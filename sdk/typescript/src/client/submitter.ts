@@ -2,6 +2,7 @@
 // idempotency key, that is its first field.
 import { createHash, randomBytes } from 'node:crypto';
 import { ChronosError } from '../common/errors';
+import { withUpgradeAdvice } from '../common/release';
 import { backoffMs, RETRY_MS_MIN, sleep, Transient } from '../common/transport';
 import { withSdkNames } from '../common/validate';
 
@@ -62,11 +63,10 @@ export function accepted(result: Submitted = new ChronosError('UNKNOWN', 'no res
 export function submittedOf(result: BulkResult): Submitted {
   if (!result.code) return result;
   const [code = 'UNKNOWN', status = '500'] = CODES[result.code]?.split(':') ?? [];
-  // A node of release 0.4.0 sends no reason, and uses this code only for a full queue.
-  const reason = result.reason ?? (code === 'RESOURCE_EXHAUSTED' ? 'queue-full' : '');
+  const reason = result.reason ?? '';
   const isTransient = ['503', '504'].includes(status) || (status === '429' && reason !== 'queue-full');
   if (!isTransient) {
-    return new ChronosError(code, result.message, reason, Number(status), result.holder_id, result.existing_job_id);
+    return new ChronosError(code, withUpgradeAdvice(result.message), reason, Number(status), result.holder_id, result.existing_job_id);
   }
   const error = new Transient(code, result.message, reason, Number(status));
   error.retryAfterMs = result.retry_after_ms ?? 0;
@@ -240,7 +240,7 @@ export class Submitter {
     } catch (cause) {
       const error = cause instanceof ChronosError ? cause : new ChronosError('UNKNOWN', String(cause));
       const half = requests.length >> 1;
-      if (maySplit && half > 0 && [400, 403, 413].includes(error.status)) {
+      if (maySplit && half > 0 && [400, 413].includes(error.status)) {
         limit.extend?.();
         const first = await this.send(requests.slice(0, half), limit, true);
         return [...first, ...(await this.send(requests.slice(half), limit, true))];
@@ -254,20 +254,10 @@ export class Submitter {
 
   private async exchange(requests: readonly string[], deadline: number): Promise<Submitted[]> {
     if (requests.length === 1 && !this.keysInAnyScope) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
-    const text = await this.postBulk(`"jobs":[${requests.join()}]`, deadline);
+    const text = await this.post('/v1/jobs/batch', `{${this.keysInAnyScope ? '"keys_in_any_scope":true,' : ''}"jobs":[${requests.join()}]}`, deadline);
     const { results } = JSON.parse(text) as { results: BulkResult[] };
     if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
     return results.map(submittedOf);
-  }
-
-  private postBulk(fields: string, deadline: number): Promise<string> {
-    const post = (option: string): Promise<string> => this.post('/v1/jobs/batch', `{${option}${fields}}`, deadline);
-    if (!this.keysInAnyScope) return post('');
-    return post('"keys_in_any_scope":true,').catch((error: unknown) => {
-      // Release 0.8.0 rejects the field. Any other cause also fails the next try.
-      if (error instanceof ChronosError && error.code === 'INVALID_ARGUMENT') return post('');
-      throw error;
-    });
   }
 
   private async sendWaiting(): Promise<void> {

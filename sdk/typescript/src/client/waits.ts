@@ -1,7 +1,7 @@
 // Waits for jobs to finish, on open connections as far as possible, and explains a wait that takes long.
 import { current } from '../common/current';
 import { ChronosError, JobCancelled, JobFailed, ResultUnusable, WaitTimeout } from '../common/errors';
-import { camelCase } from '../common/json';
+import { camelCase, decode } from '../common/json';
 import type { Job as JobInfo, JobState } from '../common/schema';
 import { checkOptions } from '../common/settings';
 import { backoffMs, Transient } from '../common/transport';
@@ -83,7 +83,7 @@ export class Waits {
         const [wait, waitMs] = waitQuery(deadline, leftMs / 2);
         try {
           const text = await this.connection.transport.send(method, path + wait, body, Math.min(waitMs + tryMs, leftMs), signal);
-          const response = this.connection.decode(text) as { job?: RawJob; job_id: string };
+          const response = decode(text) as { job?: RawJob; job_id: string };
           return response.job ?? response.job_id;
         } catch (error) {
           if (!(error instanceof Transient)) throw error;
@@ -126,7 +126,7 @@ export class Waits {
       let job: RawJob | string = '';
       try {
         const read = async (url: string): Promise<RawJob> =>
-          (this.connection.decode(await this.connection.send('GET', url, '', this.connection.deadline(deadline), signal)) as { job: RawJob }).job;
+          (decode(await this.connection.send('GET', url, '', this.connection.deadline(deadline), signal)) as { job: RawJob }).job;
         let found = await (this.mayWait() ? this.request('GET', path, '', deadline, signal) : read(path));
         // A request that waits follows replacements itself.
         while (typeof found !== 'string' && found.replaced_by) {

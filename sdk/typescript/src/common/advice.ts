@@ -1,9 +1,7 @@
 // Warns of definitions and jobs that are valid, but may not do what a program from another task queue expects.
 import type { Assignment } from './assignment';
-import { camelName } from './json';
 import type { Namespace } from './namespace';
-import { type JobOptions, type JobRequest, retriesOf } from './request';
-import { MESSAGES } from './rules';
+import { type JobOptions, retriesOf } from './request';
 import { DEFAULTS } from './schema';
 import { warnOnce } from './warnings';
 
@@ -33,7 +31,7 @@ export function warnOfIdleRetryOn(task: string, isOwn: boolean): void {
 
 /** Warns if a list of jobs names one of the app's tasks without its namespace. */
 export function warnOfPlainFilter(namespace: Namespace, task: string | undefined): void {
-  if (!task || namespace.plainNames || !namespace.hasTask(task)) return;
+  if (!task || !namespace.hasTask(task)) return;
   const remedy = `pass '${namespace.app}:${task}', or use a separate Client for jobs outside the namespace`;
   warnOnce(`jobs({ task: '${task}' }) omits the jobs of this app; ${remedy}`);
 }
@@ -57,14 +55,4 @@ export function policyCheck(declared: JobOptions): PolicyCheck {
       warn(assignment, 'runTimeoutMs');
     }
   };
-}
-
-/** Warns of the options of a task that its jobs cannot have. A submit through the task rejects them, but one by name does not. */
-export function warnOfUnknownOptions(task: string, request: JobRequest): void {
-  const fields = { ...MESSAGES.SubmitJobRequest, ...MESSAGES.JobSpec };
-  for (const [name, value] of Object.entries(request)) {
-    if (value === undefined || camelName(name) in fields || name === 'runAt') continue;
-    const remedy = name === 'isolate' ? 'pass it to app.run() instead' : 'remove it, or correct its name';
-    warnOnce(`${name} is not an option of a task, so it is ignored by workers and rejected by the submits of task ${task}; ${remedy}`);
-  }
 }

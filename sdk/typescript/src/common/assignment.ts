@@ -12,8 +12,6 @@ export interface AttemptRef {
 export interface Assignment {
   attempt: AttemptRef;
   task: string;
-  /** The worker sets this to the prefix that it has added to a plain name. */
-  omitted_prefix?: string;
   input?: unknown;
   queue: string;
   run_timeout_ms?: number;
@@ -48,10 +46,6 @@ export interface Assignment {
   at_most_once?: boolean;
   /** The worker sets this to the value of `monotonicMs` at which it has sent the attempt to a handler process. */
   sent_at_ms?: number;
-  /** The worker sets this if the cluster's feature level has no checkpoints. */
-  cannot_save?: boolean;
-  /** The worker sets this if the cluster accepts the running stage and the durations of stages. */
-  times_stages?: boolean;
 }
 
 export interface Progress {
@@ -93,8 +87,6 @@ export type AttemptEvent =
   | { type: 'timedOut'; serial: number; isFinal: boolean }
   /** The attempt runs in this process, and its programs inherit the tag. */
   | { type: 'process'; serial: number; pid: number; tag: string }
-  /** The isolated handler has ended. If the attempt counts as stopped, the programs with this tag must end too. */
-  | { type: 'tagged'; serial: number; tag: string }
   /** The handler has ended before any request to stop, so its programs continue. */
   | { type: 'kept'; serial: number }
   /** The handler has ended, and its outcome follows after a wait for its process or for programs that it may have started. */

@@ -65,9 +65,8 @@ export interface Context {
   /** The vendor data of the trace context, or "". */
   readonly tracestate: string;
   /**
-   * This signal is aborted when the handler must stop, with `Stopped` or an uncaught error as the reason. In edition 2, it
-   * is also aborted with an AbortError after the handler has thrown. If the worker requeues a job that has finished a stage, and
-   * its task is not resumable, it is aborted only for the code inside the stages.
+   * This signal is aborted when the handler must stop, with `Stopped` or an uncaught error as the reason. It is
+   * also aborted with an AbortError after the handler has thrown.
    */
   readonly signal: AbortSignal;
   /** Throws the reason of `signal` if the handler must stop. Unlike `signal`, it also works in code that blocks the event loop. */
@@ -81,14 +80,6 @@ export interface Context {
 export interface StageOptions<Given, Result = Given> {
   /** This schema checks and converts the stage's result, like the option `result` of a task. */
   result?: Schema<Given, Result> | undefined;
-  /**
-   * This is the earlier form of the task option `resumable`, with which it has no effect.
-   * If true, the call aborts the signal and throws Stopped when it returns the job, instead of never settling. Set it if the
-   * handler holds a lock, a connection or a slot of a limiter that other jobs need. A `catch` block must then undo nothing.
-   * The job is returned when the handler has ended, or after `killGraceMs`. Until the next call of a stage, every request to stop also
-   * reaches the handler.
-   */
-  throwOnReturn?: boolean | undefined;
 }
 
 /** The context that a handler receives. With its additional members, a long task resumes where it stopped. */
@@ -105,9 +96,8 @@ export interface TaskContext extends Context {
   /**
    * Calls the function and saves its result, unless an earlier attempt has done so. In both cases, it returns the result
    * after a conversion to JSON and back. Without a schema, that turns `undefined` into `null`, which the return type does not show.
-   * Each stage of an attempt needs its own name. Throws like `save`. If the worker is draining, it can return the job to the
-   * cluster instead of starting the stage. In a resumable task, it then throws Stopped. In any other, the promise never settles,
-   * unless the stage has the option `throwOnReturn`.
+   * Each stage of an attempt needs its own name. Throws like `save`. If the task is resumable and its worker is draining, it
+   * can throw Stopped to return the job before the stage.
    */
   readonly stage: {
     <Result>(name: string, body: () => Result | PromiseLike<Result>): Promise<Result>;

@@ -6,9 +6,7 @@ import { sharedByCopies } from './copies';
 /** @internal The members of `Attempt` that are available to the code that runs in its asynchronous context. */
 export interface CurrentAttempt {
   readonly context: Context;
-  readonly assignment: { readonly omitted_prefix?: string };
   readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
-  readonly abortsOnFailure: boolean;
   fail(error: unknown): boolean;
   write(text: string): void;
   waitFor<T>(promise: Promise<T>): Promise<T>;
@@ -16,11 +14,11 @@ export interface CurrentAttempt {
 
 /**
  * @internal `attempt` is absent in the test helpers, which leave the process's output and errors alone.
- * `stages` has the User of each enclosing stage (open-transactions.ts). The store is null inside `shared`.
+ * `stages` has the User of each enclosing stage (open-transactions.ts).
  */
 export const current = sharedByCopies(
   'current',
-  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt; isInStage?: boolean; stages?: readonly object[] } | null | undefined>(),
+  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt; isInStage?: boolean; stages?: readonly object[] } | undefined>(),
 );
 
 /** Returns the context of the handler that is calling, for example to add the job's id to log records. */
@@ -28,10 +26,7 @@ export function currentContext(): Context | undefined {
   return current.getStore()?.context;
 }
 
-/**
- * Calls `start` outside of any attempt, like a function of `onProcessStart`, so it has no current context. With
- * `trackLeftovers`, a stopped attempt then does not end the subprocesses and threads that it starts, also asynchronously.
- */
+/** Calls `start` outside of any attempt, like a function of `onProcessStart`, so it has no current context. */
 export function shared<Result>(start: () => Result): Result {
-  return current.run(null, start);
+  return current.run(undefined, start);
 }

@@ -1,6 +1,6 @@
 // The names of an app's schedules in the cluster, and the owners of stored schedules.
-import { isDeepStrictEqual } from 'node:util';
 import { ChronosError } from './errors';
+import { required } from './release';
 import type { JobOptions } from './request';
 import type * as api from './schema';
 
@@ -19,23 +19,18 @@ export interface Work {
   steps?: readonly { job?: JobOptions | undefined }[] | undefined;
 }
 
-/** Returns the owner that the node reports, or derives it if the node is 0.5.0 or older. */
-export function ownerOf({ owner, spec }: api.Schedule): Pick<api.ScheduleOwner, 'kind' | 'name' | 'sdk'> {
-  const app = spec.labels[APP_LABEL];
-  const kind = spec.source ? 'OWNER_KIND_FILE' : app ? 'OWNER_KIND_APP' : 'OWNER_KIND_NONE';
-  return owner ?? { kind, name: spec.source || (app ?? ''), sdk: spec.labels[SDK_LABEL] ?? '' };
+export function ownerOf({ owner }: api.Schedule): api.ScheduleOwner {
+  return required(owner, 'owner');
 }
 
 export class Namespace {
   /**
-   * `app` is empty unless the app is namespaced. `hasTask` takes a name without the app's prefix. With `plainNames`, a
-   * schedule without an owner can be the app's from before it was namespaced. `previous` is the name of an app that is
-   * not namespaced, but may have been before a rollback. `queue` is the app's default queue.
+   * `app` is empty unless the app is namespaced. `hasTask` takes a name without the app's prefix. `previous` is the name
+   * of an app that is not namespaced, but may have been earlier. `queue` is the app's default queue.
    */
   constructor(
     readonly app = '',
     readonly hasTask: (name: string) => boolean = () => false,
-    readonly plainNames = false,
     private readonly previous = '',
     readonly queue = '',
   ) {}
@@ -57,7 +52,7 @@ export class Namespace {
     throw new ChronosError('INVALID_ARGUMENT', `${problem}; ${remedy}`);
   }
 
-  /** Returns the name that the schedule had before the option `namespaced` changed, or "" if that is the same. */
+  /** Returns the name that the schedule would have with the other value of `namespaced`, or "" if that is the same. */
   former(name: string): string {
     if (this.previous) {
       const namespace = new Namespace(this.previous);
@@ -71,21 +66,9 @@ export class Namespace {
     const { kind, name } = ownerOf(schedule);
     if (this.previous) return ['OWNER_KIND_APP', 'OWNER_KIND_NONE'].includes(kind) && schedule.spec.labels[NAMESPACE_LABEL] === this.previous;
     if (kind === 'OWNER_KIND_APP') return name === this.app;
-    if (kind !== 'OWNER_KIND_NONE' || !this.plainNames) return false;
+    if (kind !== 'OWNER_KIND_NONE') return false;
     const work = this.workOf(schedule.spec);
     return JSON.stringify(work) === JSON.stringify(this.workOf(next)) || work.some(([task]) => task && this.hasTask(task));
-  }
-
-  /** Returns true if a schedule is marked as the app's, or has no owner and the jobs of one of the definitions. */
-  isCopy(schedule: api.Schedule, ...specs: Work[]): boolean {
-    const [app, { kind, name }, label] = [this.app || this.previous, ownerOf(schedule), schedule.spec.labels[NAMESPACE_LABEL]];
-    if (kind !== 'OWNER_KIND_NONE') return kind === 'OWNER_KIND_APP' && name === app;
-    if (label) return label === app;
-    const jobsOf = (spec: Work): unknown => [
-      new Namespace(app).workOf(spec),
-      (spec.steps?.length ? spec.steps : [spec]).map(({ job }) => job?.task?.input ?? null),
-    ];
-    return specs.some((spec) => isDeepStrictEqual(jobsOf(spec), jobsOf(schedule.spec)));
   }
 
   /** Returns the task of each job, and its command or URL. */

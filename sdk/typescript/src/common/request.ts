@@ -1,7 +1,8 @@
 // The description of a job: its types, its checks, and its conversion to the form of the API.
 import { ChronosError } from './errors';
-import { encode, lostCollection, lostNumber } from './json';
+import { camelName, encode, lostCollection, lostNumber } from './json';
 import { wireForm } from './options';
+import { MESSAGES } from './rules';
 import type * as api from './schema';
 import { DEFAULTS } from './schema';
 import { inputOf } from './snapshot';
@@ -151,14 +152,9 @@ export function replacedKey(job: JobOptions | undefined): string | undefined {
 }
 
 /** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
-export function checkInput(input: unknown, json: string, rejectsCollections: boolean): void {
+export function checkInput(input: unknown, json: string): void {
   const lost = lostCollection(input, json);
-  if (lost && rejectsCollections) {
-    const remedy = 'pass an array, or set rejectCollections to false to send {}';
-    throw invalid(`the input has a ${lost}, which JSON lacks; ${remedy}`);
-  }
-  if (lost) warnOnce(`an input has a ${lost}, which becomes {}; pass an array instead`);
-  // Release 0.4.0 documents the conversion to null, so this is not an error.
+  if (lost) throw invalid(`the input has a ${lost}, which JSON lacks; pass an array`);
   const number = mayWarn() ? lostNumber(input, json) : undefined;
   if (number) warnOnce(`an input has ${number}, which becomes null; pass null instead`);
   const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
@@ -172,9 +168,11 @@ export function prefixed<Key>(prefix: string, key: Key): Key | string {
   return prefix && key && typeof key === 'string' && !key.startsWith(prefix) ? prefix + key : key;
 }
 
-export const QUALIFIED_NAME = Symbol('qualified name');
-
-/** Returns the name under which the schemas of a job's task are registered. */
-export function schemaName(task: JobOptions['task']): string | undefined {
-  return (task as { [QUALIFIED_NAME]?: string } | undefined)?.[QUALIFIED_NAME] ?? task?.name;
+/** Throws if the options of a task or an app have a field that no job can have. */
+export function checkJobOptions(what: string, options: JobOptions): void {
+  const fields = { ...MESSAGES.SubmitJobRequest, ...MESSAGES.JobSpec };
+  for (const [name, value] of Object.entries<unknown>(options)) {
+    if (value === undefined || camelName(name) in fields || name === 'runAt') continue;
+    throw new TypeError(`${name} is not an option of ${what}; ${name === 'isolate' ? 'pass it to app.run() instead' : 'remove it, or correct its name'}`);
+  }
 }

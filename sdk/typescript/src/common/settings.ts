@@ -27,12 +27,15 @@ export interface ConnectionOptions {
   tls?: TlsOptions | undefined;
 }
 
-/** @internal Throws unless `options` is an object with only these fields. JavaScript callers have no type check. */
-export function checkOptions<Options>(what: string, options: Options, names: readonly (keyof Options)[]): void {
+/**
+ * @internal Throws unless `options` is an object with only these fields. JavaScript callers have no type check. The error does not
+ * mention the fields in `unlisted`.
+ */
+export function checkOptions<Options>(what: string, options: Options, names: readonly (keyof Options)[], unlisted: readonly (keyof Options)[] = []): void {
   const remedy = `the options are ${names.join(', ')}`;
   if (typeof options !== 'object' || options === null) {
     throw new TypeError(`the options of ${what} must be an object; ${remedy}`);
   }
-  const unknown = Object.keys(options).find((name) => !names.includes(name as keyof Options));
+  const unknown = Object.keys(options).find((name) => !names.includes(name as keyof Options) && !unlisted.includes(name as keyof Options));
   if (unknown !== undefined) throw new TypeError(`${unknown} is not an option of ${what}; ${remedy}`);
 }

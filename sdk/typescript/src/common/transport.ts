@@ -3,6 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Credentials, hasSavedLogin, resolveSources, type Sources } from './credentials';
 import { ChronosError } from './errors';
 import { type Address, header, Pool, type Response } from './http';
+import { withUpgradeAdvice } from './release';
 import type { ConnectionOptions } from './settings';
 
 /** The connection options with their defaults. The object can be sent to another thread. */
@@ -65,6 +66,9 @@ export class Transient extends ChronosError {
   jobId: string | undefined;
 }
 
+/** @internal No node has responded. */
+export class Unreachable extends Transient {}
+
 /** Returns the remedy if a connection has failed with this code because a certificate has expired. */
 function expiryAdvice(code: string): string {
   if (code === 'CERT_HAS_EXPIRED') return "; renew the node's certificate, or the copy of its CA in CHRONOS_TLS_CA";
@@ -84,7 +88,7 @@ function errorOf({ status, head, body }: Response, address: Address): ChronosErr
   }
   const text = body.slice(0, 200).replace(/\s+/g, ' ').trim();
   const foreign = `${address.authority}${address.prefix}: status ${status} is not from the Chronos API: ${text}`;
-  const { reason = '', detail = foreign } = problem;
+  const [{ reason = '' }, detail] = [problem, withUpgradeAdvice(problem.detail ?? foreign)];
   const isTransient = status >= 500 ? status !== 501 : status === 408 || (status === 429 && reason !== 'guessing');
   const code = problem.code ?? (isTransient ? 'UNAVAILABLE' : 'UNKNOWN');
   if (!isTransient || reason === 'queue-full') {
@@ -137,7 +141,7 @@ export class Transport {
       signal?.throwIfAborted();
       const { message, code } = cause as NodeJS.ErrnoException;
       const problem = `cannot reach ${pool.address.authority}: ${message || String(code)}`;
-      error = new Transient('UNAVAILABLE', problem + expiryAdvice(String(code)) + this.addressAdvice());
+      error = new Unreachable('UNAVAILABLE', problem + expiryAdvice(String(code)) + this.addressAdvice());
       pool.close();
     }
     if (error.status === 401 || error.status === 403) {
@@ -179,6 +183,7 @@ export class Transport {
     let leftMs = deadline - performance.now();
     if (leftMs <= 0) throw new Transient('DEADLINE_EXCEEDED', 'the call timed out before its request could be sent');
     const tryMs = Math.min(Math.max(leftMs / 4, TRY_MS_MIN), TRY_MS_MAX);
+    let response = '';
     for (let failures = 1; ; failures++) {
       try {
         return await once(Math.min(tryMs, leftMs), leftMs);
@@ -187,7 +192,10 @@ export class Transport {
         const delayMs = Math.max(backoffMs(failures, 1000), error.retryAfterMs);
         await sleep(Math.max(0, Math.min(delayMs, deadline - performance.now())), signal);
         leftMs = deadline - performance.now();
-        if (leftMs < RETRY_MS_MIN) throw error;
+        if (!(error instanceof Unreachable)) response = error.message;
+        if (leftMs >= RETRY_MS_MIN) continue;
+        // The cause of an outage can be in the response of an earlier node.
+        throw response && error instanceof Unreachable ? new Unreachable(error.code, `${error.message}; the last response was: ${response}`) : error;
       }
     }
   }

@@ -2,8 +2,6 @@
 
 const WARNINGS_MAX = 100;
 const warned = new Set<string>();
-/** The messages about tasks that the workers of this process have logged. */
-const advised = new Set<string>();
 
 /** Returns false once the limit of warnings is reached, so that callers can skip an expensive check. */
 export function mayWarn(): boolean {
@@ -15,9 +13,4 @@ export function warnOnce(message: string, key = message): void {
   if (warned.has(key) || !mayWarn()) return;
   warned.add(key);
   process.emitWarning(`chronos: ${message}`);
-}
-
-/** Returns true only for the first call with this message. */
-export function isFirstAdvice(message: string): boolean {
-  return advised.size < advised.add(message).size;
 }

@@ -7,11 +7,8 @@ import { abortError, CheckpointError, type StopCause, Stopped } from '../common/
 import { camelCase, decode, toJSON } from '../common/json';
 import { DEFAULTS } from '../common/schema';
 import { monotonicMs, stageMs, TIMER_MS_MAX } from '../common/time';
-import { loadAbandonment } from '../stages/abandoning';
-import type { AbandoningCheckpoint } from '../stages/abandonment/index';
-import type { Codec } from '../stages/checkpoint';
 import { watchHandler } from '../stages/open-transactions';
-import { ResumableCheckpoint, type ResumableOwner } from '../stages/resumable';
+import { Stages, type StagesOwner } from '../stages/stages';
 import { encodeProgress, outcomeOfError } from './outcome';
 import type { Registry } from './registry';
 
@@ -19,7 +16,6 @@ import type { Registry } from './registry';
 const EXPIRY_SLACK_MS = 250;
 /** An attempt starts only if at least this fraction of its `lost_after_ms` remains. */
 const START_VALID_FRACTION = 0.125;
-const NO_CHECKPOINTS = 'checkpoints need feature level 8; finish the upgrade of all nodes, and remove the setting cluster.hold_level';
 
 /** The services that an attempt needs from its worker. */
 export interface Link {
@@ -27,6 +23,8 @@ export interface Link {
   readonly isIsolated: boolean;
   /** If true, the text that is printed in an attempt's asynchronous context becomes the job's output. */
   readonly capturesLogs: boolean;
+  /** If true, checkpoints lack the durations of stages, so that a test can compare them. */
+  readonly omitsDurations?: boolean;
   post(event: AttemptEvent): void;
   /** Delivers the pending requests to stop, without waiting for the event loop. */
   readStops(): void;
@@ -34,15 +32,9 @@ export interface Link {
   isDraining(): boolean;
   /** Returns true if the worker is shutting down. */
   isShuttingDown(): boolean;
-  /** Returns true if this process is running a job that must not start twice. */
-  runsAtMostOnce?(): boolean;
-  /** Returns true if this process can run other jobs after one is returned, as it does after `worker undrain`. */
-  outlastsReturn?(): boolean;
-  /** If this returns true when a stage has been saved and no other is running, the attempt returns its job. Tests use it. */
+  /** If this returns true when a stage has been saved, the next unfinished stage returns the job. Tests use it. */
   interruptsAfterStage?(): boolean;
   log(message: string): void;
-  /** Logs a message unless the worker has done so before. The test helpers omit it. */
-  advise?(message: string): void;
 }
 
 /** Returns the error of a save after the end of its attempt. */
@@ -120,7 +112,7 @@ class AttemptContext implements TaskContext {
   }
 
   get signal(): AbortSignal {
-    return this.#owner.visibleSignal;
+    return this.#owner.signal;
   }
 
   get isLastAttempt(): boolean {
@@ -133,7 +125,7 @@ class AttemptContext implements TaskContext {
   }
 
   get saved(): unknown {
-    return this.#owner.checkpoint.saved;
+    return this.#owner.stages.checkpoint.saved;
   }
 
   get draining(): boolean {
@@ -146,13 +138,13 @@ class AttemptContext implements TaskContext {
 
   // These are properties, so that a handler can destructure its context.
   readonly throwIfStopped = (): void => {
-    this.#owner.throwIfAborted();
+    this.#owner.throwIfStopped();
   };
 
-  readonly save = (value: unknown): Promise<void> => this.#owner.checkpoint.save(value);
+  readonly save = (value: unknown): Promise<void> => this.#owner.stages.save(value);
 
   readonly stage = (name: string, second: unknown, third?: unknown): Promise<never> =>
-    this.#owner.checkpoint.stage(name, second, third) as Promise<never>;
+    this.#owner.stages.stage(name, second, third) as Promise<never>;
 
   readonly progress = (fraction: number, text = ''): void => {
     this.#owner.progress(fraction, text);
@@ -166,7 +158,7 @@ class AttemptContext implements TaskContext {
   };
 }
 
-export class Attempt implements ResumableOwner {
+export class Attempt implements StagesOwner {
   readonly context: TaskContext;
   /** This is true once the attempt has an outcome. */
   ended = false;
@@ -174,29 +166,21 @@ export class Attempt implements ResumableOwner {
   isRunning = false;
   /** This is true if the attempt has posted output, which its outcome must not overtake. */
   hasOutput = false;
+  isResumable = false;
+  isStrict = false;
   /** This is true if a request to stop or an uncaught error has interrupted the handler. */
-  wasInterrupted = false;
-  /** This is the app's option `abortOnFailure`. It is set only if this object runs the handler. */
-  abortsOnFailure = false;
-  /** It is fulfilled when an asynchronous handler has ended. */
-  protected settled: Promise<void> | undefined;
+  private wasInterrupted = false;
   private readonly graceMs: number;
   /** It is created on demand, because it costs more than the rest of a short attempt. */
   private controller: AbortController | undefined;
-  /** Once the handler has called a stage, this controls the signal for the code inside the stages. */
-  private stageController: AbortController | undefined;
   /** Ends the wait for the handler. It is set only during that wait. */
   private reject: ((error: unknown) => void) | undefined;
   /** After an uncaught error or the return of the job, this timer ends the wait for the handler. */
   private graceTimer: NodeJS.Timeout | undefined;
-  /** It is set only if this object runs the handler. Others exist only for hooks, and lack the attempt's saves. */
-  private codec: Codec | undefined;
-  /** It is created on demand, because most handlers have no checkpoint. */
-  private openedCheckpoint: ResumableCheckpoint | AbandoningCheckpoint | undefined;
-  /** It is false only if this object runs the handler of a task that is not resumable. */
-  private isResumable = true;
-  /** It is set if the job is requeued without a notice to the handler. The signal outside the stages is then never aborted. */
-  private parkedBy: Stopped | undefined;
+  /** This is false if this object exists only for hooks, and lacks the attempt's saves. */
+  private runsHandler = false;
+  /** They are created on demand, because most handlers have no checkpoint. */
+  private openedStages: Stages | undefined;
   /** After the handler has thrown, this timer ends the wait for its running stages. */
   private stagesTimer: NodeJS.Timeout | undefined;
   private runAt = 0;
@@ -207,7 +191,7 @@ export class Attempt implements ResumableOwner {
   /** This is true if the total timeout caused the first request to stop. */
   private hasExpired: boolean | undefined;
   /** This is true once the failure hooks have started, which a request to stop does not interrupt. */
-  protected isFailing = false;
+  private isFailing = false;
 
   constructor(
     readonly serial: number,
@@ -222,64 +206,45 @@ export class Attempt implements ResumableOwner {
     return (this.controller ??= new AbortController()).signal;
   }
 
-  /** Inside a stage, this is the signal of the stages itself, which also works with `AbortSignal.any()`. */
-  get visibleSignal(): AbortSignal {
-    return this.stageController && this.isInStage() ? this.stageController.signal : this.signal;
-  }
-
   get isDraining(): boolean {
-    return this.link.isDraining() || this.resumable?.imitatesDrain === true;
+    return this.link.isDraining() || this.openedStages?.imitatesDrain === true;
   }
 
-  get checkpoint(): ResumableCheckpoint | AbandoningCheckpoint {
-    if (this.openedCheckpoint) return this.openedCheckpoint;
-    const { task, checkpoint, cannot_save: cannotSave } = this.assignment;
-    const Type = this.isResumable ? ResumableCheckpoint : loadAbandonment().AbandoningCheckpoint;
-    const opened = new Type(task, checkpoint, this.codec ?? { isStrict: false, decode }, this);
-    if (!(opened instanceof ResumableCheckpoint)) opened.onStage = this.prepareAbandonment.bind(this);
-    const reason: unknown = this.controller?.signal.reason;
-    if (cannotSave) opened.close(new CheckpointError(NO_CHECKPOINTS, 'FAILED_PRECONDITION'));
-    else if (this.ended || !this.codec) opened.close(endedError());
+  get stages(): Stages {
+    if (this.openedStages) return this.openedStages;
+    const opened = new Stages(this.assignment.task, this.assignment.checkpoint, this);
+    const reason = this.stopReason;
+    if (this.ended || !this.runsHandler) opened.close(endedError());
     else if (reason instanceof Stopped && reason.cause === 'lost') opened.close(reason);
-    return (this.openedCheckpoint = opened);
+    return (this.openedStages = opened);
   }
 
-  private get resumable(): ResumableCheckpoint | undefined {
-    return this.openedCheckpoint instanceof ResumableCheckpoint ? this.openedCheckpoint : undefined;
-  }
-
-  /** This is the reason of the signal, or that of a stop which the handler does not see. */
-  protected get stopReason(): unknown {
-    return this.parkedBy ?? (this.controller?.signal.reason as unknown);
-  }
-
-  /** Returns true if the attempt must learn of a pending request to stop before it accepts the end of its handler. */
-  protected checksStopsAtEnd(): boolean {
-    return true;
+  private get stopReason(): unknown {
+    return this.controller?.signal.reason as unknown;
   }
 
   /** Runs the handler with its middleware, and calls `onEnd` once, possibly before it returns. */
   run(registry: Registry, onEnd: (outcome: Outcome<string>) => void): void {
     const { context } = this;
     const inputTasks = this.assignment.inputs ? (this.assignment.input_tasks ?? 'unknown') : undefined;
-    this.codec = registry.codec;
+    this.runsHandler = true;
+    this.isStrict = registry.schemas.isStrict;
     this.isResumable = registry.tasks.get(context.task)?.isResumable === true;
     if (this.isResumable) watchHandler(context);
-    this.abortsOnFailure = registry.rules.abortOnFailure;
     // The time limit includes the delay with which a new handler process receives its first attempt.
     const { sent_at_ms: sentAtMs } = this.assignment;
     this.runAt = performance.now() - (sentAtMs ? monotonicMs() - sentAtMs : 0);
     const end = (outcome: Outcome<string>): void => {
-      if (this.isResumable && this.assignment.checkpoint && outcome.outcome === 'completed') (this.checkpoint as ResumableCheckpoint).reportUnused(context.jobId);
+      if (this.assignment.checkpoint && outcome.outcome === 'completed') this.stages.reportUnused(context.jobId);
       this.ended = true;
-      this.openedCheckpoint?.close(endedError());
+      this.openedStages?.close(endedError());
       onEnd(outcome);
     };
     const fail = (error: unknown): void => {
       const outcome = registry.outcomeOf(error, context.task, this.stopReason instanceof Stopped);
       const endFailed = (): void => {
         // The middleware and the failure hooks have finished, so they could still use the signal.
-        if (this.abortsOnFailure) this.abort(abortError(error));
+        this.abort(abortError(error));
         end(outcome);
       };
       const reported = this.reportFailure(registry, error, outcome);
@@ -339,12 +304,10 @@ export class Attempt implements ResumableOwner {
 
   /** Asks the handler to stop. */
   stop(cause: StopCause, hasExpired = isExpiry(cause, this.assignment)): void {
-    // In a shared process, only the handler can end its work outside the stages before the next attempt starts.
-    if (cause === 'shutdown' || (cause === 'lost' && this.link.isIsolated)) this.hideStop(cause);
     // Without a lease, a save would wait for longer than the handler may run.
-    if (cause === 'lost') this.openedCheckpoint?.close(new Stopped(cause));
+    if (cause === 'lost') this.openedStages?.close(new Stopped(cause));
     if (this.isFailing) return;
-    if (cause === 'shutdown' && !this.wasInterrupted) this.resumable?.onShutdown(this.context, this.graceMs);
+    if (cause === 'shutdown' && !this.wasInterrupted) this.openedStages?.onShutdown(this.context, this.graceMs);
     this.hasExpired ??= hasExpired;
     this.wasInterrupted = true;
     this.abort(new Stopped(cause));
@@ -369,29 +332,19 @@ export class Attempt implements ResumableOwner {
   }
 
   /** Implements `Context.throwIfStopped`. */
-  throwIfAborted(): void {
+  throwIfStopped(): void {
     this.link.readStops();
     this.controller?.signal.throwIfAborted();
   }
 
-  throwIfStopped(): void {
-    this.throwIfAborted();
-    if (this.parkedBy) throw this.parkedBy;
-  }
-
-  /** Only a resumable task is timed, because programs for release 0.8.0 compare whole checkpoints. */
   timeStage(name: string): (() => number) | undefined {
-    if (!this.isResumable || !this.assignment.times_stages) return undefined;
+    if (this.link.omitsDurations) return undefined;
     const startedAt = performance.now();
     this.link.post({ type: 'stage', serial: this.serial, name, isRunning: true });
     return () => {
       this.link.post({ type: 'stage', serial: this.serial, name, isRunning: false });
       return stageMs(performance.now() - startedAt);
     };
-  }
-
-  get recordsNesting(): boolean {
-    return this.isResumable && this.assignment.times_stages === true;
   }
 
   isShuttingDown(): boolean {
@@ -418,32 +371,24 @@ export class Attempt implements ResumableOwner {
     this.validUntilMs = validUntilMs;
     if (isStale) this.stop('lost');
     // After a suspension of the process, the next attempt may already have run the stages that follow this save.
-    else if (monotonicMs() >= validUntilMs) this.openedCheckpoint?.repeat();
-    else this.openedCheckpoint?.acknowledge(number, problem);
+    else if (monotonicMs() >= validUntilMs) this.openedStages?.checkpoint.repeat();
+    else this.openedStages?.checkpoint.acknowledge(number, problem);
   }
 
-  wantsReturn(throws: boolean): boolean {
-    // A handler that is not notified would keep its locks for the lifetime of the process.
-    if (!throws && this.link.outlastsReturn?.()) return false;
-    // An abandoned handler may hold a lock that its neighbours need. One that cannot be requeued would fail at the drain timeout.
-    return this.link.isDraining() && this.mayReturn() && (this.isResumable || !this.link.runsAtMostOnce?.());
+  wantsReturn(): boolean {
+    return this.isResumable && this.link.isDraining() && this.mayReturn();
   }
 
   interruptsAfter(): boolean {
     return this.link.interruptsAfterStage?.() === true && this.mayReturn();
   }
 
-  returnJob(aborts: boolean): void {
+  returnJob(): void {
     this.link.post({ type: 'returning', serial: this.serial });
     this.isRunning = false;
-    if (aborts) {
-      this.stop('shutdown');
-      // The next attempt may need a lock that the handler releases in its cleanup.
-      this.fail(this.stopReason);
-    } else {
-      this.parkedBy = new Stopped('shutdown');
-      this.abandon('shutdown');
-    }
+    this.stop('shutdown');
+    // The next attempt may need a lock that the handler releases in its cleanup.
+    this.fail(this.stopReason);
   }
 
   mayBeLost(): boolean {
@@ -469,40 +414,9 @@ export class Attempt implements ResumableOwner {
     }
   }
 
-  /** Calls `conclude` after the handler has thrown. */
-  protected afterError(conclude: () => void): void {
-    conclude();
-  }
-
   /** Returns false if the job must not start twice, or if something else already decides the outcome. */
   private mayReturn(): boolean {
     return !this.assignment.at_most_once && this.isRunning && !this.wasInterrupted;
-  }
-
-  /** It is called before each stage of a task that is not resumable. `throws` is true if the handler has chosen an exception. */
-  private prepareAbandonment(throws: boolean): void {
-    this.stageController ??= loadAbandonment().divideSignal(this.signal, this.isInStage.bind(this));
-    if (throws || this.assignment.at_most_once) return;
-    const problem = `task ${this.context.task} has stages but is not resumable, so a deployment skips its finally blocks and keeps its locks`;
-    current.run(undefined, () => this.link.advise?.(`${problem}; give it resumable: true, unless its catch or finally blocks undo a stage`));
-  }
-
-  private isInStage(): boolean {
-    const store = current.getStore();
-    return store?.isInStage === true && store.context === this.context;
-  }
-
-  /** If the handler could undo a finished stage, stops only the running stages, and then ends the attempt without the handler. */
-  private hideStop(cause: StopCause): void {
-    const hasCheckpoint = this.openedCheckpoint ?? this.assignment.checkpoint;
-    const stages = hasCheckpoint && !this.isResumable && this.mayReturn() ? (this.checkpoint as AbandoningCheckpoint).hideStop() : undefined;
-    if (!stages) return;
-    const reason = (this.parkedBy = new Stopped(cause));
-    this.abortStages(reason);
-    void stages.then(() => {
-      this.isRunning = false;
-      this.reject?.(reason);
-    });
   }
 
   /** Returns the time for which the running stages may delay an error. It ends shortly before the time limit, so the error stands. */
@@ -514,18 +428,11 @@ export class Attempt implements ResumableOwner {
   }
 
   private abort(reason: unknown): void {
-    if (this.parkedBy) return;
     const controller = (this.controller ??= new AbortController());
     // An exception in one of the signal's listeners belongs to this attempt.
     current.run({ context: this.context, attempt: this }, () => {
       controller.abort(reason);
     });
-    this.abortStages(reason);
-  }
-
-  private abortStages(reason: unknown): void {
-    const controller = this.stageController;
-    if (controller) current.run({ context: this.context, attempt: this, isInStage: true }, controller.abort.bind(controller), reason);
   }
 
   /** Calls a handler, and then exactly one of the two callbacks. */
@@ -539,14 +446,14 @@ export class Attempt implements ResumableOwner {
     };
     const conclude = (callback: (value: unknown) => void, value: unknown): void => {
       // If the handler has blocked the event loop beyond its time limit, its remaining work must stop too.
-      if (this.checksStopsAtEnd()) this.link.readStops();
+      this.link.readStops();
       // An interrupted handler cannot succeed, and an uncaught error takes precedence over its consequences.
       if (this.graceTimer || (callback === resolve && this.wasInterrupted)) settle(reject, this.stopReason);
       else settle(callback, value);
     };
     const onResult = (result: unknown): void => {
       this.isRunning = false;
-      const stages = this.resumable?.afterInterruption();
+      const stages = this.openedStages?.afterInterruption();
       if (stages) void stages.then(conclude.bind(undefined, resolve, result));
       // Node.js reports the handler's unhandled rejections before it runs an immediate.
       else if (this.link.isIsolated) setImmediate(conclude, resolve, result);
@@ -554,10 +461,10 @@ export class Attempt implements ResumableOwner {
     };
     const onError = (error: unknown): void => {
       this.isRunning = false;
-      const fail = this.afterError.bind(this, conclude.bind(undefined, reject, error));
+      const fail = conclude.bind(undefined, reject, error);
       // The other stages of a failed Promise.all() may finish, so that the retry neither repeats nor overlaps them.
-      const interrupted = this.resumable?.afterInterruption();
-      const stages = this.wasInterrupted || interrupted ? undefined : this.openedCheckpoint?.finish();
+      const interrupted = this.openedStages?.afterInterruption();
+      const stages = this.wasInterrupted || interrupted ? undefined : this.openedStages?.finish();
       if (interrupted) {
         void interrupted.then(fail);
       } else if (stages) {
@@ -576,7 +483,7 @@ export class Attempt implements ResumableOwner {
       this.controller?.signal.throwIfAborted();
       result = handler();
       if (typeof (result as Partial<PromiseLike<unknown>> | null | undefined)?.then === 'function') {
-        this.settled = Promise.resolve(result).then(onResult, onError);
+        void Promise.resolve(result).then(onResult, onError);
         return;
       }
     } catch (error) {

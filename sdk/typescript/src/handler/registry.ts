@@ -3,12 +3,10 @@ import { types } from 'node:util';
 import type { PolicyCheck } from '../common/advice';
 import type { Context, Outcome, TaskContext, TaskHandler } from '../common/context';
 import { UnknownMember } from '../common/conversion';
-import type { Rules } from '../common/edition';
 import { ChronosError, Final, RetryAfter } from '../common/errors';
-import { reencode } from '../common/json';
+import { decode, reencode } from '../common/json';
 import { around, type Hook, type Middleware } from '../common/middleware';
 import { checkExact, received, sendable } from '../common/values';
-import type { Codec } from '../stages/checkpoint';
 import { decisive, describe, encodeResult, outcomeOfError } from './outcome';
 import { inputTasksOf, type JobReader } from './producers';
 import type { TaskSchemas } from './task-schemas';
@@ -30,8 +28,6 @@ type InputTasks = Readonly<Record<string, string>> | 'unknown' | undefined;
 
 interface Definition {
   handler: TaskHandler<never, unknown>;
-  /** The number of retries that the task declares. */
-  retries: number;
   queue: string;
   checkPolicy: PolicyCheck;
   retryOn: ((error: unknown) => unknown) | undefined;
@@ -59,16 +55,12 @@ export class Registry {
   readonly crashHooks: ((error: Error, context: Context) => unknown)[] = [];
   /** Each worker starts these services in its own process, and stops them after its last job. */
   readonly services: ((log: (message: string) => void) => { stop(): Promise<void> })[] = [];
-  readonly codec: Codec;
 
   constructor(
     readonly appName: string,
-    readonly rules: Rules,
     readonly schemas: TaskSchemas,
-    private readonly client: JobReader & { decode(text: string): unknown },
-  ) {
-    this.codec = { isStrict: schemas.isStrict, decode: client.decode.bind(client) };
-  }
+    private readonly client: JobReader,
+  ) {}
 
   /** Returns the task's handler if neither middleware nor schemas apply to it. */
   plainHandler(task: string, inputTasks: InputTasks): TaskHandler<never, unknown> | undefined {
@@ -134,7 +126,7 @@ export class Registry {
   async reportSuccess(json: string, context: Context, log: (message: string) => void): Promise<void> {
     for (const hook of this.tasks.get(context.task)?.successHooks ?? []) {
       try {
-        await hook(await this.schemas.readResult(context.task, this.client.decode(json), 'the result'), context);
+        await hook(await this.schemas.readResult(context.task, decode(json), 'the result'), context);
       } catch (cause) {
         log(`onSuccess failed for task ${context.task} (job ${context.jobId}): ${describe(cause)}`);
       }

@@ -54,7 +54,7 @@ export class TaskSchemas {
 
   /** Converts a decoded result of a task. Throws INVALID_ARGUMENT if the task's schema rejects it. */
   async readResult(task: string, result: unknown, what: string): Promise<unknown> {
-    // A job from before the app became namespaced has the plain name.
+    // A stored job from before the app became namespaced has the plain name.
     const schema = this.results.get(task) ?? this.results.get(this.prefix + task);
     return schema ? await received(schema, reencode(result ?? null), what, this.isStrict) : result;
   }

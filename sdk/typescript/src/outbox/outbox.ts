@@ -6,7 +6,6 @@ import { type JobOptions, type JobRequest, usesPositions } from '../common/reque
 import { checkOptions } from '../common/settings';
 import { snapshot } from '../common/snapshot';
 import { problem } from '../common/validate';
-import { repeatable } from '../handler/switch';
 import { type OutboxRelay, OWN_CONNECTION, Relay, type RelayFactory, type RelayOptions } from './relay';
 import { PAGE_ROWS, POSITIONS, relayRows } from './rows';
 import { quoteTable, Table } from './table';
@@ -49,7 +48,7 @@ export class Outbox {
     const table = this.#tableOf(connection);
     if (jobs.some(Array.isArray)) throw new TypeError('pass each job as an argument, as in outbox.submit(client, ...jobs)');
     const { submits, encoder } = this.#app.client.preparation;
-    const copies = jobs.map((job) => snapshot(repeatable(job)));
+    const copies = jobs.map((job) => snapshot(job));
     // This statement is sent before the first await. If the caller does not wait, its ROLLBACK can precede the INSERT.
     const transaction = jobs.length > 0 ? await table.transaction() : undefined;
     await submits.around(copies, async (requests) => {

@@ -5,7 +5,6 @@ import { ChronosError } from '../common/errors';
 import { settlesWithin } from '../common/middleware';
 import { Transient } from '../common/transport';
 import { PAGE_ROWS, relayRows, reportRows } from './rows';
-import { REPORT_MS, ScopeLock } from './scope';
 import { Table } from './table';
 
 const POLL_MS = 200;
@@ -16,6 +15,8 @@ const DATABASE_TIMEOUT_MS = 15_000;
 /** A stopping relay has this long to delete the rows that it has submitted. */
 const STOP_MS = 3000;
 const CLOSE_MS = 500;
+/** A relay repeats a warning at this interval. */
+const REPORT_MS = 30_000;
 // PostgreSQL does not notice a lost client while it waits, so it must give up first. Otherwise abandoned sessions would pile
 // up behind a lock, or keep the locks of their rows. A stricter isolation level could abort the application's commits.
 const BEGIN = `BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = '10s';
@@ -115,12 +116,11 @@ export class Relay implements OutboxRelay {
     };
     const table = new Table(this.table, (text, values) => this.#limited(transact(text, values)));
     await table.checkWritable();
-    const lock = new ScopeLock(this.client, table, this.log, this.#aborted.signal);
     let nextReport = performance.now() + RECONNECT_MS;
     // The pages start small, so that large rows on a slow connection cannot exceed the timeout every time.
     for (let limit = 1, waitMs = 0; await this.#pause(waitMs); limit = Math.min(limit * 8, PAGE_ROWS)) {
       try {
-        const rows = await lock.ready(limit);
+        const rows = await table.ready(limit);
         if (rows.length > 0) await relayRows(this.client, table, rows, this.log, this.#aborted.signal);
         waitMs = rows.length > 0 ? 0 : POLL_MS;
       } catch (error) {

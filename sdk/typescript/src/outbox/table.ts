@@ -27,11 +27,6 @@ export function quoteTable(name: string): string {
 }
 
 /** @internal */
-export function kindOf(isScoped: boolean): string {
-  return isScoped ? 'scoped' : 'unscoped';
-}
-
-/** @internal */
 export class Table {
   constructor(
     private readonly name: string,
@@ -63,25 +58,6 @@ export class Table {
   async checkWritable(): Promise<void> {
     await this.query(`DELETE FROM ${this.name} WHERE false`, []);
     await this.query(`UPDATE ${this.name} SET error = error, due = due, unique_key = NULL WHERE false`, []);
-  }
-
-  /**
-   * Takes the session's shared lock for this kind of token. Returns false if a relay has the other kind's lock. A third lock
-   * serializes the calls, so that they cannot see each other's test.
-   */
-  async lock(isScoped: boolean): Promise<boolean> {
-    const text = `SELECT 1 WHERE CASE WHEN pg_advisory_xact_lock(${this.#lockKey('test')}) IS NULL THEN false
-      WHEN pg_try_advisory_xact_lock(${this.#lockKey(kindOf(!isScoped))})
-      THEN pg_try_advisory_lock_shared(${this.#lockKey(kindOf(isScoped))}) ELSE false END`;
-    return (await this.query(text, [])).length > 0;
-  }
-
-  async unlock(isScoped: boolean): Promise<void> {
-    await this.query(`SELECT pg_advisory_unlock_shared(${this.#lockKey(kindOf(isScoped))})`, []);
-  }
-
-  #lockKey(purpose: string): string {
-    return `hashtextextended('chronos_outbox_${purpose}', '${this.name}'::regclass::oid::bigint)`;
   }
 
   /** Returns new rows and rows to retry. Each kind has its own limit, so that neither can starve the other. */

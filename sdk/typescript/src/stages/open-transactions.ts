@@ -98,7 +98,7 @@ const state = sharedByCopies('transactions', () => ({
 function callers(): readonly User[] {
   const store = current.getStore();
   const handler = store && state.handlers.get(store.context);
-  return handler ? ((store.stages as User[] | undefined) ?? [handler]) : [];
+  return (store?.stages as User[] | undefined) ?? (handler ? [handler] : []);
 }
 
 /** Makes a callback run for its caller. The driver would run it for the stage that has opened or released the client. */

@@ -5,7 +5,7 @@ import type { Interceptor } from '../client/connection';
 import type { Submitted } from '../client/submitter';
 import { sharedByCopies } from '../common/copies';
 import { ChronosError } from '../common/errors';
-import { camelCase } from '../common/json';
+import { decode, camelCase } from '../common/json';
 import type { JobRequest } from '../common/request';
 import { problem } from '../common/validate';
 import { warnOnce } from '../common/warnings';
@@ -61,7 +61,7 @@ class Diversion implements Interceptor {
     if (this.endedAt < Infinity) warnOnce(`a job was submitted after its ${this.helper} had returned; await the submit`);
     const results: Submitted[] = [];
     for (const text of requests) {
-      const request = this.client.decode(text) as { spec: JobRequest };
+      const request = decode(text) as { spec: JobRequest };
       const reason = problemOf(request);
       const { spec, ...fields } = camelCase(request) as typeof request;
       const result = reason

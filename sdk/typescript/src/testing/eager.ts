@@ -8,7 +8,7 @@ import type { Assignment } from '../common/assignment';
 import type { Outcome } from '../common/context';
 import { currentContext } from '../common/current';
 import { ChronosError } from '../common/errors';
-import { reencode } from '../common/json';
+import { decode, reencode } from '../common/json';
 import { awaitsKey, type JobRequest, orderedKey, replacedKey, retriesOf } from '../common/request';
 import { type Checkpoint, DEFAULTS, type EarlierAttempt, type Job, type Member } from '../common/schema';
 import { Attempt, type Link } from '../handler/attempt';
@@ -315,10 +315,10 @@ export class EagerCluster implements Destination {
     };
     delete job.outputText;
     let returned: typeof RETURNED | undefined;
-    const { decode } = this.app.client;
     const link: Link = {
       isIsolated: false,
       capturesLogs: false,
+      omitsDurations: true,
       post(event) {
         if (event.type === 'output') job.outputText = (job.outputText ?? '') + event.text;
         if (event.type === 'progress') job.progress = { doneMilli: event.progress.done_milli, text: event.progress.text };

@@ -5,7 +5,7 @@ import type { Context, TaskContext } from '../common/context';
 import { matchAcrossCopies } from '../common/copies';
 import { current } from '../common/current';
 import { abortError, ChronosError, JobFailed, Stopped } from '../common/errors';
-import { addToJSON, camelCase, encode } from '../common/json';
+import { addToJSON, camelCase, decode, encode } from '../common/json';
 import { runExitHooks } from '../common/middleware';
 import { wireForm } from '../common/options';
 import { type JobRequest, replacedKey, retriesOf } from '../common/request';
@@ -14,10 +14,8 @@ import { checkOptions } from '../common/settings';
 import { inputOf } from '../common/snapshot';
 import { endedError } from '../handler/attempt';
 import { encodeProgress } from '../handler/outcome';
-import { loadAbandonment } from '../stages/abandoning';
-import type { AttemptCheckpoint } from '../stages/checkpoint';
 import { watchHandler } from '../stages/open-transactions';
-import { ResumableCheckpoint, type ResumableOwner } from '../stages/resumable';
+import { Stages, type StagesOwner } from '../stages/stages';
 import { divert, TEST_ID } from './diversion';
 import { EagerCluster } from './eager';
 
@@ -34,10 +32,7 @@ export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'pr
   checkpoint?: Checkpoint | undefined;
   /** Receives the whole checkpoint after each save and each stage. */
   onSave?: ((checkpoint: Checkpoint) => void) | undefined;
-  /**
-   * When the stage with this name has been saved and no other is running, the handler is stopped, and `run` throws Interrupted.
-   * For a resumable task, a drain starts instead, so the handler continues to its next unfinished stage.
-   */
+  /** When this stage has been saved, the handler is stopped at its next unfinished stage, and `run` throws Interrupted. */
   interruptAfter?: string | undefined;
   /** The value of `context.draining`. If it is true, `run` throws Interrupted where a worker would return the job. */
   draining?: boolean | undefined;
@@ -46,10 +41,7 @@ export interface RunOptions extends Partial<Omit<Context, 'task' | 'input' | 'pr
 export interface EagerOptions {
   /** If true, an outcome that would differ on a cluster is an error instead of a warning. */
   exact?: boolean | undefined;
-  /**
-   * If true, each handler is stopped and resumed whenever a stage has been saved and no other is running, unless its job has
-   * `maxAttempts: 1`. A resumable one is stopped when it calls its next stage, as in a deployment.
-   */
+  /** If true, a handler that has run a stage is stopped at its next one, and is resumed, unless its job has `maxAttempts: 1`. */
   interrupt?: boolean | undefined;
 }
 
@@ -64,26 +56,25 @@ export class Interrupted extends Error {
 
 matchAcrossCopies({ Interrupted });
 
-function memberOf(app: App, value: unknown, position: number, task = ''): Member {
+function memberOf(value: unknown, position: number, task = ''): Member {
   const member = { position, task, jobId: 'jtest', reused: false, exitCode: 0, termSignal: 0 };
   if (value instanceof Error) {
     return { ...member, state: 'JOB_STATE_FAILED', failureReason: 'FAILURE_REASON_ERROR', message: String(value) };
   }
-  const result = app.client.decode(encode(value, 'a result'));
+  const result = decode(encode(value, 'a result'));
   const outcome = { state: 'JOB_STATE_COMPLETED', failureReason: 'FAILURE_REASON_UNSPECIFIED', message: '', result };
   return camelCase({ ...member, ...outcome }) as Member;
 }
 
 interface OwnSignal {
   signal: AbortSignal;
-  abort?: (reason: unknown) => void;
+  abort: (reason: unknown) => void;
   /** Stops following the test's signal. */
-  detach?: () => void;
+  detach: () => void;
 }
 
-/** Returns the signal of an attempt, which follows the test's signal. If `canAbort` is true, `abort` aborts it too. */
-function signalOf(canAbort: boolean, given = new AbortController().signal): OwnSignal {
-  if (!canAbort) return { signal: given };
+/** Returns the signal of an attempt, which follows the test's signal. */
+function signalOf(given = new AbortController().signal): OwnSignal {
   const controller = new AbortController();
   const follow = (): void => {
     controller.abort(given.reason);
@@ -97,13 +88,11 @@ function signalOf(canAbort: boolean, given = new AbortController().signal): OwnS
 async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<unknown> {
   const { onProgress, results, resultTasks, inputTasks = {}, signal: given, ...others } = options;
   const { checkpoint = {}, onSave, interruptAfter, draining = false, ...fields } = others;
-  const { abortOnFailure } = app.registry.rules;
-  const { signal, abort, detach } = signalOf(abortOnFailure || draining || interruptAfter !== undefined, given);
+  const { signal, abort, detach } = signalOf(given);
   const taskAt = (position: number) => (typeof resultTasks === 'string' ? resultTasks : resultTasks?.[position]);
   const task = job.task?.name ?? '';
   const isItem = fields.item !== undefined;
-  const { decode } = app.client;
-  const members = results?.map((value, position) => memberOf(app, value, position, taskAt(position)));
+  const members = results?.map((value, position) => memberOf(value, position, taskAt(position)));
   const batch = members && { [LOCAL_ID]: { batch: LOCAL_ID, ...countsOf(members) } };
   let stored = encode(checkpoint, 'the checkpoint');
   let interruption: Stopped | undefined;
@@ -111,40 +100,34 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
   let isDue = draining;
   let interrupt: (error: Stopped) => void;
   const interrupted = new Promise<never>((_, reject) => (interrupt = reject));
-  const wantsReturn = (): boolean => isDue && job.maxAttempts !== 1;
   const isResumable = app.registry.tasks.get(task)?.isResumable === true;
-  const owner: ResumableOwner = {
-    recordsNesting: isResumable,
+  const owner: StagesOwner = {
+    isResumable,
+    isStrict: app.client.schemas.isStrict,
     allowsTransactions: true,
     sendSave(number, text) {
       stored = text;
-      queueMicrotask(state.acknowledge.bind(state, number));
+      queueMicrotask(stages.checkpoint.acknowledge.bind(stages.checkpoint, number));
       onSave?.(decode(text) as Checkpoint);
     },
     throwIfStopped: signal.throwIfAborted.bind(signal),
-    wantsReturn,
+    wantsReturn: () => isResumable && isDue && job.maxAttempts !== 1,
     interruptsAfter(name) {
       isDue ||= name === interruptAfter;
-      return wantsReturn();
+      return name === interruptAfter && job.maxAttempts !== 1;
     },
-    returnJob(aborts) {
+    returnJob() {
       interruption = new Stopped('shutdown');
-      if (aborts) {
-        const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
-        resumable?.onShutdown(context, graceMs);
-        abort?.(interruption);
-        graceTimer = setTimeout(interrupt, graceMs, interruption);
-      } else {
-        interrupt(interruption);
-      }
+      const graceMs = job.killGraceMs && job.killGraceMs > 0 ? job.killGraceMs : DEFAULTS.JobSpec.killGraceMs;
+      stages.onShutdown(context, graceMs);
+      abort(interruption);
+      graceTimer = setTimeout(interrupt, graceMs, interruption);
     },
     mayBeLost: () => false,
     isShuttingDown: () => isDue,
     warn: process.emitWarning.bind(process),
   };
-  const Type = isResumable ? ResumableCheckpoint : loadAbandonment().AbandoningCheckpoint;
-  const state: AttemptCheckpoint = new Type(task, decode(stored) as Checkpoint, app.registry.codec, owner);
-  const resumable = state instanceof ResumableCheckpoint ? state : undefined;
+  const stages = new Stages(task, decode(stored) as Checkpoint, owner);
   const context: TaskContext = {
     jobId: 'jtest',
     originId: fields.jobId ?? 'jtest',
@@ -176,13 +159,13 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       signal.throwIfAborted();
     },
     get draining() {
-      return resumable ? isDue : draining;
+      return isDue;
     },
     get saved() {
-      return state.saved;
+      return stages.checkpoint.saved;
     },
-    save: state.save.bind(state),
-    stage: state.stage.bind(state),
+    save: stages.save.bind(stages),
+    stage: stages.stage.bind(stages),
     log: fields.log ?? console.log,
     progress(fraction, text = '') {
       const progress = encodeProgress(fraction, text);
@@ -190,10 +173,10 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
     },
   };
   addToJSON(context);
-  if (resumable) watchHandler(context);
+  if (isResumable) watchHandler(context);
   if (members) localMembers.set(context, members);
-  // Like a worker, it lets the running stages of a resumable handler end.
-  const complete = async (handler: () => unknown, stages: ResumableCheckpoint): Promise<unknown> => {
+  // Like a worker, it lets the running stages of a handler end.
+  const complete = async (handler: () => unknown): Promise<unknown> => {
     try {
       const result = await handler();
       await stages.afterInterruption();
@@ -203,21 +186,21 @@ async function attempt(app: App, job: JobRequest, options: RunOptions): Promise<
       throw error;
     }
   };
-  const invoke = (handler: () => unknown): Promise<unknown> => Promise.race([interrupted, resumable ? complete(handler, resumable) : handler()]).finally(() => {
+  const invoke = (handler: () => unknown): Promise<unknown> => Promise.race([interrupted, complete(handler)]).finally(() => {
     clearTimeout(graceTimer);
     if (interruption) throw interruption;
   });
   const result = current.run({ context }, () => app.registry.execute(context, inputTasks, invoke));
   const json = await result.catch((error: unknown) => {
     if (interruption) return '';
-    if (abortOnFailure) abort?.(abortError(error));
+    abort(abortError(error));
     throw error;
   }).finally(() => {
-    detach?.();
-    state.close(endedError());
+    detach();
+    stages.close(endedError());
   });
   if (interruption) throw new Interrupted(decode(stored) as Checkpoint);
-  resumable?.reportUnused(context.jobId);
+  stages.reportUnused(context.jobId);
   return decode(json);
 }
 

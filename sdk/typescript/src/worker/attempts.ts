@@ -34,8 +34,6 @@ interface Held {
   processTag: string;
   /** The poller kills the process at this time, unless the main thread has confirmed its own kill. */
   killAt: number;
-  /** The tag of an isolated handler's programs, once it has ended. It is empty if the handler has started none. */
-  tag: string;
   progress: Progress | undefined;
   /** The start of each running stage, once the handler has reported one. */
   stages: Map<string, number> | undefined;
@@ -138,8 +136,8 @@ export class Attempts {
   }
 
   /** Passes the assignments of a poll response to the main thread, which may start them for `validMs`. */
-  add(assignments: string[], response: string, now: number, validMs: number, canSave: boolean, timesStages: boolean): void {
-    this.toMain({ type: 'assign', serial: this.nextSerial, response, expiresAtS: process.uptime() + validMs / 1000, canSave, timesStages });
+  add(assignments: string[], response: string, now: number, validMs: number): void {
+    this.toMain({ type: 'assign', serial: this.nextSerial, response, expiresAtS: process.uptime() + validMs / 1000 });
     for (const assignment of assignments) {
       const serial = this.nextSerial++;
       this.held.set(serial, {
@@ -152,7 +150,6 @@ export class Attempts {
         pid: 0,
         processTag: '',
         killAt: Infinity,
-        tag: '',
         progress: undefined,
         stages: undefined,
         log: undefined,
@@ -200,8 +197,6 @@ export class Attempts {
     const held = this.held.get(serial);
     if (!held) return;
     this.onFinish();
-    // Only this thread knows whether the attempt was stopped, because the request can cross the handler's outcome.
-    if (held.stop && held.tag) killIsolated(held.pid, held.tag);
     if (held.stop) this.removeStopped(held, held.stop, outcome);
     else this.removeEnded(held, held.failure ?? outcome);
   }
@@ -230,7 +225,6 @@ export class Attempts {
     else if (event.type === 'failed') held.failure = event.outcome;
     else if (event.type === 'timedOut') held.timedOut = event;
     else if (event.type === 'process') [held.pid, held.processTag] = [event.pid, event.tag];
-    else if (event.type === 'tagged') held.tag = event.tag;
     else if (event.type === 'kept') this.exemptFromTimeout(held);
     else if (event.type === 'deferred') held.isDeferred = true;
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);

@@ -15,9 +15,9 @@ export function ownTag(): string {
   return process.env[TAG] ?? '';
 }
 
-/** Returns a new tag that extends `parent`. */
-export function newTag(parent = ownTag()): string {
-  return `${parent}${randomUUID()}/`;
+/** Returns a new tag that extends that of this process. */
+export function newTag(): string {
+  return `${ownTag()}${randomUUID()}/`;
 }
 
 /** Sends a signal to a process, or to a process group if `pid` is negative. */
@@ -34,7 +34,7 @@ function suspendAll(pids: readonly number[]): void {
 }
 
 /** Suspends all the processes first. Otherwise a shell could run its next command when its child is killed. */
-export function killAll(pids: readonly number[]): void {
+function killAll(pids: readonly number[]): void {
   suspendAll(pids);
   for (const pid of pids) kill(pid);
 }
@@ -78,11 +78,6 @@ function findTagged(tags: ReadonlySet<string>): number[] {
   return tags.size > 0 ? [...taggedProcesses()].filter(matches).map(([pid]) => pid) : [];
 }
 
-/** Kills the other processes that have one of the tags or an extension of it. Returns true if there were any. */
-export function killTagged(tags: ReadonlySet<string>): boolean {
-  return signalFound(() => findTagged(tags)).length > 0;
-}
-
 /**
  * Kills this process, and then its descendants, its group and the processes with one of the tags. In the opposite order,
  * a handler on another thread would see its program fail, and run its cleanup.
@@ -105,6 +100,6 @@ export function killSelf(tags: ReadonlySet<string>): void {
  * the session that has cleared its environment may be one of the programs.
  */
 export function killIsolated(leader: number, tag: string): void {
-  killTagged(new Set([tag]));
+  signalFound(() => findTagged(new Set([tag])));
   signalFound(() => orphansOf(leader).filter((pid) => tagOfProcess(pid) === undefined));
 }

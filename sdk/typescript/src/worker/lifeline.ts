@@ -8,7 +8,7 @@ import { backoffMs, type Transport } from '../common/transport';
 
 const KEEPALIVE_MS = 30_000;
 const RECONNECT_MS_MAX = 5000;
-/** The delay after an error status, such as that of an older node. */
+/** The delay after an error status. */
 const UNSUPPORTED_MS = 10_000;
 
 export class Lifelines {

@@ -2,7 +2,6 @@
 // belong to the application, so the runner only aborts the handler's signal.
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import type { Assignment, SaveReply } from '../common/assignment';
-import type { Outcome } from '../common/context';
 import type { StopCause } from '../common/errors';
 import { type ProcessHooks, settlesWithin, SUCCESS_HOOKS_MS } from '../common/middleware';
 import { Attempt } from '../handler/attempt';
@@ -13,12 +12,12 @@ import { NO_SERIAL } from './threads';
 import { handleUncaughtErrors } from './uncaught';
 
 export class LocalRunner implements Runner {
-  protected readonly running = new Map<number, Attempt>();
+  private readonly running = new Map<number, Attempt>();
   private readonly successCalls = new Set<Promise<void>>();
 
   constructor(
     private readonly registry: Registry,
-    protected readonly host: Host,
+    private readonly host: Host,
     private readonly concurrency: number,
     private readonly hooks: ProcessHooks,
   ) {
@@ -35,15 +34,12 @@ export class LocalRunner implements Runner {
     return this.running.size === 0;
   }
 
-  get runsAtMostOnce(): boolean {
-    return [...this.running.values()].some(({ assignment }) => assignment.at_most_once);
-  }
-
   start(serial: number, assignment: Assignment): Attempt {
-    const attempt = this.createAttempt(serial, assignment);
+    const attempt = new Attempt(serial, assignment, this.host);
     this.running.set(serial, attempt);
     attempt.run(this.registry, (outcome) => {
-      this.ended(attempt, outcome);
+      // An attempt that was abandoned is not reported.
+      if (this.running.delete(serial)) this.host.finish(serial, outcome, attempt.hasOutput);
     });
     return attempt;
   }
@@ -63,7 +59,7 @@ export class LocalRunner implements Runner {
   }
 
   reportSuccess(assignment: Assignment, result: string): void {
-    const attempt = this.createAttempt(NO_SERIAL, assignment);
+    const attempt = new Attempt(NO_SERIAL, assignment, this.host);
     const call = settlesWithin(attempt.reportSuccess(this.registry, result), SUCCESS_HOOKS_MS).then((hasFinished) => {
       this.successCalls.delete(call);
       if (hasFinished) return;
@@ -79,14 +75,5 @@ export class LocalRunner implements Runner {
     await nextIteration();
     await Promise.all(this.successCalls);
     await this.hooks.exit(this.host.log.bind(this.host));
-  }
-
-  protected createAttempt(serial: number, assignment: Assignment): Attempt {
-    return new Attempt(serial, assignment, this.host);
-  }
-
-  /** Reports an attempt that has an outcome, unless it was abandoned. */
-  protected ended(attempt: Attempt, outcome: Outcome<string>): void {
-    if (this.running.delete(attempt.serial)) this.host.finish(attempt.serial, outcome, attempt.hasOutput);
   }
 }

@@ -13,8 +13,6 @@ import type { PoolOptions } from './pool';
 export interface WorkerOptions {
   /** At most this many handlers run at a time. The default is 10, or the number of CPUs with `isolate`. */
   concurrency?: number | undefined;
-  /** If true, a namespaced app also runs the jobs that were submitted under its plain task names. */
-  plainNames?: boolean | undefined;
   /**
    * The worker takes only the jobs of these queues. The default is the queues of its token, or else all queues. An
    * object has the concurrency of each queue.
@@ -44,25 +42,16 @@ export interface WorkerOptions {
   log?: ((message: string) => void) | undefined;
   /**
    * If true, the worker wraps the method `write` of stdout and stderr, so that printed text becomes the job's output.
-   * Without `isolate`, text from the callback of a shared connection can reach another job's output. The default is false,
-   * except with `isolate` in edition 1. `Context.log` always works.
+   * Without `isolate`, text from the callback of a shared connection can reach another job's output. The default is false.
+   * `Context.log` always works.
    */
   captureLogs?: boolean | undefined;
-  /**
-   * This option is for edition 1, in which a worker without `isolate` kills the subprocesses and threads of a handler that
-   * it stops, except those that it recognizes as shared helpers. If this is true, it makes no such exception, and also
-   * kills those of a handler that throws and those that an abandoned handler starts later. If it is false, it kills none.
-   */
-  killLeftovers?: boolean | undefined;
   /**
    * Runs each handler in a process that the worker can kill. Each process runs a script up to its call of `app.run()`.
    * The value is the script's path or URL, or true for the main script.
    */
   isolate?: boolean | string | URL | undefined;
-  /**
-   * If true, as in edition 2, and the worker was started with --inspect, each process of `isolate` opens an inspector port
-   * on 127.0.0.1.
-   */
+  /** Unless this is false, each process of `isolate` opens an inspector port on 127.0.0.1 if the worker was started with --inspect. */
   inspectProcesses?: boolean | undefined;
   /** With `isolate`, a process is replaced after this many attempts. */
   maxJobs?: number | undefined;
@@ -73,7 +62,6 @@ export interface WorkerOptions {
 const OPTIONS = [
   'concurrency',
   'queues',
-  'plainNames',
   'token',
   'tokenFile',
   'name',
@@ -84,7 +72,6 @@ const OPTIONS = [
   'exitWhenIdleMs',
   'log',
   'captureLogs',
-  'killLeftovers',
   'isolate',
   'inspectProcesses',
   'maxJobs',
@@ -123,7 +110,7 @@ function matches(pattern: string, queue: string): boolean {
 
 /** @internal Returns true if the session of the app's own queue takes the jobs that other programs submit without one. */
 export function addsDefaultQueue(sessions: readonly SessionOptions[], { schemas, tasks }: Registry): boolean {
-  const isServed = sessions.some(({ queues = [], plainNames }) => plainNames === true || queues.some((queue) => matches(queue, 'default')));
+  const isServed = sessions.some(({ queues = [] }) => queues.some((queue) => matches(queue, 'default')));
   return schemas.prefix !== '' && !isServed && ![...tasks.values()].some(({ queue }) => ['', 'default'].includes(queue));
 }
 
@@ -150,25 +137,20 @@ export type ResolvedOptions = ReturnType<typeof resolveWorkerOptions>;
 
 /** @internal Fills in the defaults of a session's options. Throws if an option is invalid. */
 export function resolveWorkerOptions(options: SessionOptions, registry: Registry, isEmbedded: boolean, addsDefault: boolean) {
-  const { appName, schemas, rules } = registry;
-  if (options.plainNames && !schemas.prefix) throw new TypeError('plainNames needs an app with the option namespaced');
+  const { appName } = registry;
   const hasRoom = Object.keys(options.labels ?? {}).length < LABELS_MAX;
-  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = Boolean(isolate) && rules.captureLogs } = options;
+  const { isolate = false, drainTimeoutMs = 25_000, captureLogs: capturesLogs = false } = options;
   // Node.js has availableParallelism since 18.14.
   const cpus = (): number => (os as Partial<typeof os>).availableParallelism?.() ?? Math.max(os.cpus().length, 1);
   const concurrency = wholeNumber('concurrency', options.concurrency ?? (isolate ? cpus() : 10), 1);
   if (!(drainTimeoutMs >= 0)) throw new RangeError('drainTimeoutMs must be a number that is not negative');
   if (!((options.exitWhenIdleMs ?? 1) > 0)) throw new RangeError('exitWhenIdleMs must be a positive number');
   if (options.queues?.length === 0) throw new RangeError('queues is empty; omit it to take the jobs of all queues');
-  if (isolate && options.killLeftovers === false) throw new TypeError('with isolate, killLeftovers cannot be false');
-  if (isolate && !rules.trackLeftovers && process.platform === 'win32') {
+  if (isolate && process.platform === 'win32') {
     throw new TypeError('isolate needs process groups, which Windows lacks; run the worker in WSL or in a container');
   }
-  if (options.killLeftovers && !rules.trackLeftovers) {
-    throw new TypeError('killLeftovers needs an app with the option trackLeftovers; remove it, and use isolate to end the programs of an attempt');
-  }
   const limits = { maxJobs: limit('maxJobs', options), maxBytes: limit('maxMemoryMiB', options) * 2 ** 20 };
-  const { inspectProcesses: inspects = rules.inspectProcesses } = options;
+  const { inspectProcesses: inspects = true } = options;
   const pool: PoolOptions | undefined = isolate
     ? { argv: argvOf(isolate, isEmbedded), size: concurrency, opensInspectors: inspects && isInspectable(), ...limits }
     : undefined;

@@ -29,7 +29,7 @@ export type ToProcess =
   | { type: 'stop'; cause: StopCause }
   | { type: 'saved'; reply: SaveReply }
   /** The value of `Link.isDraining` has changed. */
-  | { type: 'drain'; isDraining: boolean; isShuttingDown?: boolean }
+  | { type: 'drain'; isDraining: boolean; isShuttingDown: boolean }
   | { type: 'exit' };
 
 export interface Finished {
@@ -37,31 +37,22 @@ export interface Finished {
   outcome: Outcome<string>;
   /** This is true if the handler is still running. */
   isRunning: boolean;
-  /** These two fields are set with `trackLeftovers`. If `isClean` is false, work of the attempt may remain in the process. */
-  isClean?: boolean;
-  hasPrograms?: boolean;
   rssBytes: number;
 }
 
 export type FromProcess =
   | AttemptEvent
-  /** A process of release 0.7.0 lacks `knowsDrain`, and would take "drain" for "exit". */
-  | { type: 'ready'; tasks: string[]; knowsDrain?: boolean }
+  /** A worker of release 0.9.0 sends "drain" only if the process has `knowsDrain`. */
+  | { type: 'ready'; tasks: string[]; knowsDrain: true }
   /** The process has received the assignment, and calls its handler next. */
   | { type: 'started' }
   | { type: 'reported'; rssBytes: number }
-  | { type: 'log'; message: string; isAdvice?: boolean }
+  | { type: 'log'; message: string }
   | Finished;
 
-/** Returns the words that pass the worker's options to a handler process. */
-export function markOf(capturesLogs: boolean, tracksLeftovers: boolean): string {
-  return `${capturesLogs ? 'capture' : 'no-capture'}${tracksLeftovers ? '' : ' no-tracking'}`;
-}
-
-/** Returns the arguments of `markOf`. */
-export function readMark(mark: string): { capturesLogs: boolean; tracksLeftovers: boolean } {
-  const words = mark.split(' ');
-  return { capturesLogs: words.includes('capture'), tracksLeftovers: !words.includes('no-tracking') };
+/** Returns the words that pass the worker's options to a handler process. One of release 0.9.0 needs the second word. */
+export function markOf(capturesLogs: boolean): string {
+  return `${capturesLogs ? 'capture' : 'no-capture'} no-tracking`;
 }
 
 /** Calls `receive` for each line, and `end` when the other process has closed the pipe or exited. */

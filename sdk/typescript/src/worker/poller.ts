@@ -9,12 +9,13 @@ import type { AttemptRef } from '../common/assignment';
 import { isFile } from '../common/credentials';
 import { ChronosError, Final } from '../common/errors';
 import { SUCCESS_HOOKS_MS } from '../common/middleware';
-import { backoffMs, Transient, Transport } from '../common/transport';
+import { checkLevel } from '../common/release';
+import { backoffMs, Transient, Transport, Unreachable } from '../common/transport';
 import { outcomeOfError } from '../handler/outcome';
 import { Attempts, outcomeFields, type Report, STOP_FRACTION } from './attempts';
 import { killDescendants } from './kill';
 import { liveOutputText, type Log } from './output';
-import { readResponse, refText, staleRefs } from './response';
+import { type PollResponse, readResponse, refText, staleRefs } from './response';
 import { type Save, saveText } from './saves';
 import { findBlockingJob, findPause, killProcess, warnDirectly } from './stuck';
 import { type PollerOptions, Shared, type ToMain, type ToPoller } from './threads';
@@ -25,13 +26,6 @@ const TICK_MS = 50;
 const LINGER_MS = 2;
 /** The last reports of a worker wait this long for the next job. Such a poll is brief enough never to be interrupted. */
 const REPORT_WAIT_MS = 20;
-const REPORT_WAIT_LEVEL = 6;
-/** From this feature level on, a poll can set `returns_assignments`. */
-const RETURN_LEVEL = 9;
-/** From this feature level on, a cluster accepts saves and live output. */
-const CHECKPOINT_LEVEL = 8;
-/** From this feature level on, a cluster accepts the running stage and the durations of stages. */
-const TIMING_LEVEL = 9;
 /** With a second request, the handlers of one group of saves run while the cluster commits another. */
 const SAVE_REQUESTS_MAX = 2;
 /** New output of the running handlers is sent this often. */
@@ -59,6 +53,8 @@ const EXIT_MS = 10_000;
 const LIFELINE_MS = 1000;
 /** A node puts at most this many assignments into a response. */
 const ASSIGNMENTS_MAX = 1000;
+/** The worker logs this many different errors of nodes during one outage. */
+const EXPLANATIONS_MAX = 10;
 const REPORTS_MAX = 4096;
 const REPORT_CHARACTERS_MAX = 1 << 20;
 
@@ -86,12 +82,6 @@ class Poller {
   private workerId = '';
   private heartbeatMs = 5000;
   private leaseMs = 15_000;
-  /** The feature level in the response to the last poll, or 0 if that poll has failed. */
-  private level = 0;
-  /** This is true if the cluster accepts the field `returns_assignments`. */
-  private mayReturn = false;
-  /** This is true once a response has had CHECKPOINT_LEVEL. A lagging node can still report a lower level. */
-  private hasCheckpoints = false;
   /** The last successful poll was sent at this time. */
   private renewedAt = -Infinity;
   private listedRunningAt = 0;
@@ -116,6 +106,8 @@ class Poller {
   private pausedUntil = 0;
   private awaitsLifelineUntil = 0;
   private lastWarning = '';
+  /** The nodes have responded with these errors during the current outage. */
+  private readonly explanations = new Set<string>();
   /** If the token was rejected, this is the version of the credentials at that time. */
   private rejectedVersion: number | undefined;
   /** The number of reports in the next poll. It shrinks to isolate a report that the node rejects. */
@@ -187,7 +179,6 @@ class Poller {
     switch (message.type) {
       case 'progress':
       case 'process':
-      case 'tagged':
       case 'kept':
       case 'deferred':
       case 'output':
@@ -280,7 +271,7 @@ class Poller {
     this.checkDeadlock(now);
     this.checkIdle(now);
     this.checkCredentials();
-    if (this.hasCheckpoints && now >= Math.max(this.outputAt, this.pausedUntil)) void this.sendOutput();
+    if (this.cursor && now >= Math.max(this.outputAt, this.pausedUntil)) void this.sendOutput();
     const isCutOff = this.failures > 3 || this.rejectedVersion !== undefined;
     if (now > drainEnd + EXIT_MS || (this.drainEnd !== undefined && isCutOff && this.isEmpty())) this.giveUp();
     this.step();
@@ -431,8 +422,8 @@ class Poller {
     const waits = mayWait && reports.length === 0 && !leaves && !announces;
     const mayBeLast = waits && this.retiring;
     const isDone = reports.length > 0 && this.attempts.count + this.attempts.reports.length === 0;
-    const lingers = mayWait && isDone && this.level >= REPORT_WAIT_LEVEL && !this.leaving && !this.stalled;
-    const returns = this.failures > 0 && this.mayReturn;
+    const lingers = mayWait && isDone && !this.leaving && !this.stalled;
+    const returns = this.failures > 0 && this.cursor !== '';
     let body = `{${this.identity},${state},"cursor":${JSON.stringify(this.cursor)}`;
     if (reports.length > 0) body += `,${reportsField(reports)}`;
     if (leaves) body += ',"leaving":true';
@@ -448,28 +439,22 @@ class Poller {
     this.linger = undefined;
     this.polling = true;
     this.waitingState = waits ? state : undefined;
-    this.level = 0;
     this.hasMore = false;
     const { signal } = this.interrupt;
     try {
       const timeoutMs = this.requestMs() + (waits ? this.heartbeatMs : lingers ? REPORT_WAIT_MS : 0);
       const text = await this.transport.send('POST', '/v1/workers/poll', `${body}}`, timeoutMs, waits ? signal : undefined);
+      const response = leaves ? undefined : readResponse(text);
+      if (response) checkLevel(response.level);
       this.announceStored(reports, text);
-      if (leaves) this.left();
-      else this.accept(text, sentAt, slots);
+      if (response) this.accept(response, text, sentAt, slots);
+      else this.left();
       // An assignment that was on its way would have arrived while this poll was waiting.
       if (mayBeLast && this.isEmpty()) this.drainEnd ??= performance.now();
       this.acknowledgedState = state;
       this.succeeded();
     } catch (error) {
-      // The cause can be a new field instead of a report, after a restore or if an older node has taken over the address.
-      const status = error instanceof ChronosError ? error.status : 0;
-      if (((lingers || returns) && status === 400) || (returns && status === 409)) {
-        this.mayReturn = false;
-        this.attempts.reports.unshift(...reports);
-      } else if (error !== signal.reason) {
-        this.failed(error, reports);
-      }
+      if (error !== signal.reason) this.failed(error, reports);
     }
     if (signal.aborted) this.interrupt = new AbortController();
     this.reportsInRequests -= reports.length;
@@ -478,8 +463,7 @@ class Poller {
     this.step();
   }
 
-  private accept(text: string, sentAt: number, slots: number): void {
-    const { assignments, kill = [], drained = false, ...response } = readResponse(text);
+  private accept({ assignments, kill = [], drained = false, ...response }: PollResponse, text: string, sentAt: number, slots: number): void {
     const now = performance.now();
     if (typeof response.cursor !== 'string') throw new Error('the response has no cursor');
     // The first poll only returns a cursor. The second one registers the worker.
@@ -493,9 +477,6 @@ class Poller {
     this.cursor = response.cursor;
     this.heartbeatMs = response.heartbeat_interval_ms ?? this.heartbeatMs;
     this.leaseMs = response.lease_ms ?? this.leaseMs;
-    this.level = response.level ?? 0;
-    this.mayReturn = this.level >= RETURN_LEVEL;
-    this.hasCheckpoints ||= this.level >= CHECKPOINT_LEVEL;
     if (drained !== this.isDrained) this.post({ type: 'drained', isDrained: (this.isDrained = drained) });
 
     this.hasMore = assignments.length >= ASSIGNMENTS_MAX;
@@ -510,7 +491,7 @@ class Poller {
         // The response was delayed or the process was suspended, and other workers may soon have these jobs.
         this.attempts.decline(assignments, 'the assignment arrived too late in the lease');
       } else {
-        this.attempts.add(assignments, text, now, validMs, this.hasCheckpoints, this.level >= TIMING_LEVEL);
+        this.attempts.add(assignments, text, now, validMs);
         this.window.wasFull ||= this.attempts.count + this.attempts.reports.length >= slots;
         this.linger = setTimeout(() => {
           this.linger = undefined;
@@ -607,6 +588,7 @@ class Poller {
   private succeeded(): void {
     if (this.lastWarning) this.post({ type: 'log', message: 'the worker is connected again' });
     this.lastWarning = '';
+    if (this.failures > 0) this.explanations.clear();
     this.rejectedVersion = undefined;
     this.failures = 0;
     this.reportsMax = Math.min(this.reportsMax * 2, REPORTS_MAX);
@@ -636,13 +618,17 @@ class Poller {
       this.rejected(error);
       return;
     }
-    // Other errors can be temporary too. For example, a node of an older release does not have the route.
+    // Other errors can be temporary too, or apply only to one node.
     if (!(error instanceof Transient)) this.transport.skip();
     this.failures++;
     const delayMs = backoffMs(this.failures, Math.min(this.heartbeatMs, 2000));
     this.pausedUntil = performance.now() + delayMs;
-    if (this.failures > 1 && !this.lastWarning) this.post({ type: 'log', message: `${error.message}; retrying` });
-    if (this.failures > 1) this.lastWarning = error.message;
+    if (this.failures === 1) return;
+    // A node's own explanation, such as the members that it waits for, must not be hidden by an unreachable node.
+    const isNews = !(error instanceof Unreachable) && this.explanations.size < EXPLANATIONS_MAX && !this.explanations.has(error.message);
+    if (isNews) this.explanations.add(error.message);
+    if (isNews || !this.lastWarning) this.post({ type: 'log', message: `${error.message}; retrying` });
+    this.lastWarning = error.message;
   }
 
   /** Waits for a new token if its file can provide one. With `App.run`, the first token must be valid. */

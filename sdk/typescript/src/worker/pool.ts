@@ -39,7 +39,7 @@ interface Job {
   hasCalledHooks?: boolean;
 }
 
-export interface Member {
+interface Member {
   readonly child: ChildProcess;
   /** The programs that the process starts inherit this tag. */
   readonly tag: string;
@@ -51,9 +51,7 @@ export interface Member {
   /** This attempt is reported when the process and its programs have ended. */
   unreported?: { serial: number; outcome: Outcome<string>; job: Job | undefined } | undefined;
   jobs: number;
-  /** This is true if the process understands the message "drain". */
-  knowsDrain?: boolean;
-  /** These are the values in the last such message. */
+  /** These are the values in the last message "drain". */
   isDraining?: boolean;
   isShuttingDown?: boolean;
   /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
@@ -77,7 +75,7 @@ function canStart({ state, child }: Member): boolean {
 }
 
 /** Kills a handler process with its group and its descendants. */
-export function killTree(child: ChildProcess): void {
+function killTree(child: ChildProcess): void {
   const { pid } = child;
   if (!pid) return;
   if (isAlive(child)) killGroup(pid);
@@ -98,7 +96,7 @@ export class Pool implements Runner {
 
   constructor(
     private readonly registry: Registry,
-    protected readonly host: Host,
+    private readonly host: Host,
     private readonly options: PoolOptions,
   ) {
     this.tasks = [...registry.tasks.keys()];
@@ -118,7 +116,7 @@ export class Pool implements Runner {
     if (!member) throw new Error('no handler process is idle');
     member.state = 'busy';
     member.job = { serial, assignment, hasStarted: false };
-    this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0, tag: this.tagOf(member, serial) });
+    this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0, tag: member.tag });
     this.sendDrain(member);
     this.send(member, { type: 'run', serial, assignment: { ...assignment, sent_at_ms: monotonicMs() } });
   }
@@ -143,7 +141,7 @@ export class Pool implements Runner {
 
   private sendDrain(member: Member): void {
     const [isDraining, isShuttingDown] = [this.host.isDraining(), this.host.isShuttingDown()];
-    if (!member.knowsDrain || (isDraining === (member.isDraining ?? false) && isShuttingDown === (member.isShuttingDown ?? false))) return;
+    if (isDraining === (member.isDraining ?? false) && isShuttingDown === (member.isShuttingDown ?? false)) return;
     Object.assign(member, { isDraining, isShuttingDown });
     this.send(member, { type: 'drain', isDraining, isShuttingDown });
   }
@@ -200,7 +198,7 @@ export class Pool implements Runner {
     this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
   }
 
-  protected add(): void {
+  private add(): void {
     if (this.onEmpty) return;
     const flags = process.execArgv.filter(
       (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
@@ -210,7 +208,7 @@ export class Pool implements Runner {
     let child: ChildProcess;
     try {
       child = spawn(process.execPath, [...flags, ...this.options.argv], {
-        env: { ...process.env, [TAG]: tag, [MARKER]: markOf(this.host.capturesLogs, this.registry.rules.trackLeftovers) },
+        env: { ...process.env, [TAG]: tag, [MARKER]: markOf(this.host.capturesLogs) },
         stdio: ['ignore', 'inherit', 'inherit', 'pipe', 'pipe'],
         // The process leads a group, so that its subprocesses can be killed after it has crashed.
         detached: true,
@@ -252,9 +250,8 @@ export class Pool implements Runner {
     if ((message.type === 'failed' || message.type === 'timedOut') && job) job.hasCalledHooks = true;
     // The handler can end before the poller's own request to stop arrives.
     if (message.type === 'returning' && job) job.hasExpired ??= false;
-    if (message.type === 'ready') this.ready(member, message.tasks, message.knowsDrain === true);
+    if (message.type === 'ready') this.ready(member, message.tasks);
     else if (message.type === 'reported') this.reuse(member, message.rssBytes);
-    else if (message.type === 'log' && message.isAdvice) this.host.advise?.(message.message);
     else if (message.type === 'log') this.host.log(message.message);
     else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
     else if (message.type !== 'finished') this.host.post(message);
@@ -262,7 +259,7 @@ export class Pool implements Runner {
   }
 
   /** Reports an attempt that has completed. Any other attempt is reported when its process has exited. */
-  protected finished(member: Member, serial: number, { outcome, isRunning, rssBytes }: Finished): void {
+  private finished(member: Member, serial: number, { outcome, isRunning, rssBytes }: Finished): void {
     this.host.readStops();
     const wasStopped = member.job?.hasExpired !== undefined;
     if (outcome.outcome === 'completed' && !wasStopped) {
@@ -280,16 +277,13 @@ export class Pool implements Runner {
     this.retire(member);
   }
 
-  /** Returns the tag of the programs that must end if an attempt is stopped. */
-  protected readonly tagOf: (member: Member, serial: number) => string = ({ tag }) => tag;
-
   /** Kills all programs that the process has started, including those that have left its process group. */
-  protected killPrograms({ child, tag }: Member): void {
+  private killPrograms({ child, tag }: Member): void {
     if (child.pid) killIsolated(child.pid, tag);
   }
 
   /** Counts a job or a call of success hooks, and makes the process idle unless it has reached one of its limits. */
-  protected reuse(member: Member, rssBytes: number): void {
+  private reuse(member: Member, rssBytes: number): void {
     const wasReporting = member.state === 'reporting';
     clearTimeout(member.timer);
     member.job = undefined;
@@ -317,7 +311,7 @@ export class Pool implements Runner {
     void attempt.reportFailure(this.registry, outcome.outcome === 'failed' && new Error(outcome.message), outcome);
   }
 
-  private ready(member: Member, tasks: string[], knowsDrain: boolean): void {
+  private ready(member: Member, tasks: string[]): void {
     const missing = this.tasks.filter((task) => !tasks.includes(task));
     if (missing.length > 0) {
       member.problem = `its app lacks the tasks ${missing.join(', ')}, so restart the worker if its code has changed`;
@@ -326,24 +320,18 @@ export class Pool implements Runner {
     }
     clearTimeout(member.timer);
     member.state = 'idle';
-    member.knowsDrain = knowsDrain;
     this.wasReady = true;
     this.startFailures = 0;
     this.announce();
   }
 
   /** Asks a process to run its exit hooks and to exit. */
-  protected retire(member: Member): void {
+  private retire(member: Member): void {
     member.state = 'leaving';
     member.job = undefined;
     member.timer = setTimeout(killTree, EXIT_HOOKS_MS + 1000, member.child);
     this.send(member, { type: 'exit' });
     this.announce();
-  }
-
-  /** Starts the replacement of a process that was asked to exit, and has done so. */
-  protected replaceRetired(): void {
-    this.add();
   }
 
   private exited(member: Member, how: string): void {
@@ -358,7 +346,7 @@ export class Pool implements Runner {
     } else if (state === 'starting') {
       this.startFailed(member.problem ?? `it ${how}`);
     } else if (state === 'leaving') {
-      this.replaceRetired();
+      this.add();
     } else {
       const message = `the handler's process ${how}`;
       const activity = state === 'reporting' ? ` during onSuccess, which may take at most ${SUCCESS_HOOKS_MS} ms` : '';

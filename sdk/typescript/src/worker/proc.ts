@@ -14,7 +14,7 @@ export const TAG = 'CHRONOS_OWNER_TAG';
 let untagged = new Set<string>();
 
 /** Returns the result of `read`, or `fallback` if the process has exited or belongs to another user. */
-export function orElse<T>(fallback: T, read: () => T): T {
+function orElse<T>(fallback: T, read: () => T): T {
   try {
     return process.platform === 'linux' ? read() : fallback;
   } catch {
@@ -22,8 +22,8 @@ export function orElse<T>(fallback: T, read: () => T): T {
   }
 }
 
-export const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
-export const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
+const text = (path: string): string => orElse('', () => readFileSync(`/proc/${path}`, 'latin1'));
+const names = (path: string): string[] => orElse([], () => readdirSync(`/proc/${path}`));
 const allProcesses = (): number[] => names('').map(Number).filter(Number.isInteger);
 
 /** Returns the ids of the process's parent and session. */

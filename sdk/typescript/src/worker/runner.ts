@@ -19,8 +19,6 @@ export interface Runner {
   readonly isFree: boolean;
   /** This is true if no attempt is running. */
   readonly isIdle: boolean;
-  /** This is true if this thread is running a job that must not start twice. */
-  readonly runsAtMostOnce?: boolean;
   /** Starts an attempt. If its handler runs on this thread, the result shows whether the attempt has ended. */
   start(serial: number, assignment: Assignment): { readonly ended: boolean } | undefined;
   /** Asks a handler to stop. */

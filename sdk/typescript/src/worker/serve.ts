@@ -5,14 +5,12 @@ import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:wor
 import { sharedByCopies } from '../common/copies';
 import { decode } from '../common/json';
 import { runExitHooks } from '../common/middleware';
-import { isFirstAdvice } from '../common/warnings';
 import { Attempt, type Link } from '../handler/attempt';
 import type { Registry } from '../handler/registry';
 import { captureStreams } from './capture';
 import { killDescendants, ownTag } from './kill';
-import { type FromProcess, MARKER, readMark, TO_WORKER_FD, type ToProcess, type WatchdogOptions } from './pipes';
+import { type FromProcess, MARKER, markOf, TO_WORKER_FD, type ToProcess, type WatchdogOptions } from './pipes';
 import { NO_SERIAL } from './threads';
-import { loadTracking } from './tracking';
 import { handleUncaughtErrors } from './uncaught';
 
 const mark = sharedByCopies('mark', () => {
@@ -49,14 +47,11 @@ function residentBytes(): number {
 export async function serve(registry: Registry): Promise<never> {
   // A supervisor may signal all processes of a service. The worker decides when this one stops.
   for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => undefined);
-  const { capturesLogs, tracksLeftovers } = readMark(mark);
-  const tracking = tracksLeftovers ? loadTracking() : undefined;
-  const AttemptType = tracking?.TrackedAttempt ?? Attempt;
+  const capturesLogs = mark === markOf(true);
   handleUncaughtErrors();
-  tracking?.intercept();
   if (capturesLogs) captureStreams();
   const { port1: port, port2 } = new MessageChannel();
-  const workerData: WatchdogOptions = { port: port2, tags: tracking || !ownTag() ? [] : [ownTag()] };
+  const workerData: WatchdogOptions = { port: port2, tags: ownTag() ? [ownTag()] : [] };
   new Thread(WATCHDOG_SOURCE, { eval: true, workerData, transferList: [port2], execArgv: [] }).unref();
 
   let attempt: Attempt | undefined;
@@ -69,17 +64,16 @@ export async function serve(registry: Registry): Promise<never> {
     } else if (message.type === 'saved') {
       attempt?.receiveSaveReply(message.reply);
     } else if (message.type === 'drain') {
-      ({ isDraining, isShuttingDown = false } = message);
+      ({ isDraining, isShuttingDown } = message);
     } else if (message.type === 'run') {
-      const started = (attempt = new AttemptType(message.serial, message.assignment, link));
+      const started = (attempt = new Attempt(message.serial, message.assignment, link));
       send({ type: 'started' });
       started.run(registry, (outcome) => {
         attempt = undefined;
-        const leftovers = tracking?.endLeftovers(started);
-        send({ type: 'finished', outcome, isRunning: started.isRunning, ...leftovers, rssBytes: residentBytes() });
+        send({ type: 'finished', outcome, isRunning: started.isRunning, rssBytes: residentBytes() });
       });
     } else if (message.type === 'success') {
-      void new AttemptType(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
+      void new Attempt(NO_SERIAL, message.assignment, link).reportSuccess(registry, message.result).then(() => {
         send({ type: 'reported', rssBytes: residentBytes() });
       });
     } else {
@@ -102,9 +96,6 @@ export async function serve(registry: Registry): Promise<never> {
       return isDraining;
     },
     isShuttingDown: () => isShuttingDown,
-    advise(message) {
-      if (isFirstAdvice(message)) send({ type: 'log', message, isAdvice: true });
-    },
   };
 
   for (const hook of registry.startHooks) await hook();

@@ -3,15 +3,14 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
 import type { Client } from '../client/client';
-import type { Assignment } from '../common/assignment';
-import type { SaveEvent } from '../common/assignment';
+import type { Assignment, SaveEvent } from '../common/assignment';
 import type { Outcome } from '../common/context';
 import { tokenSource } from '../common/credentials';
 import { current } from '../common/current';
 import { ChronosError, Stopped } from '../common/errors';
+import { decode } from '../common/json';
 import { type ProcessHooks, runExitHooks } from '../common/middleware';
 import { Transport } from '../common/transport';
-import { isFirstAdvice } from '../common/warnings';
 import { Attempt } from '../handler/attempt';
 import { describe, outcomeOfError } from '../handler/outcome';
 import type { Registry } from '../handler/registry';
@@ -21,9 +20,7 @@ import { LocalRunner } from './local';
 import type { ResolvedOptions } from './options';
 import { Pool } from './pool';
 import type { Host, Runner } from './runner';
-import { NO_SERIAL, type PollerOptions, Shared } from './threads';
-import type { StopRequest, ToMain, ToPoller } from './threads';
-import { loadTracking } from './tracking';
+import { NO_SERIAL, type PollerOptions, Shared, type StopRequest, type ToMain, type ToPoller } from './threads';
 
 /** After starting handlers for this long, the worker lets the event loop process other events. */
 const TIME_SLICE_MS = 10;
@@ -50,11 +47,8 @@ export class Session {
   isIdle = false;
 
   readonly #registry: Registry;
-  /** The names of the tasks, by the plain names that the session also serves. */
-  readonly #aliases = new Map<string, string>();
   readonly #drainTimeoutMs: number;
   readonly #onLog: (message: string) => unknown;
-  readonly #decode: (text: string) => unknown;
   readonly #shared = new Shared();
   readonly #thread: Thread;
   readonly #transport: Transport;
@@ -72,26 +66,21 @@ export class Session {
   #starting = false;
   #notification: NodeJS.Immediate | undefined;
 
-  constructor({ settings, decode }: Client, registry: Registry, options: ResolvedOptions, { hooks, onIdle, ...common }: Common) {
+  constructor({ settings }: Client, registry: Registry, options: ResolvedOptions, { hooks, onIdle, ...common }: Common) {
     const { concurrency, prefetch, prefetchMs, name, pool, capturesLogs, drainTimeoutMs, queues, labels } = options;
     const names = [...registry.tasks.keys()];
-    if (options.plainNames) for (const task of names) this.#aliases.set(task.slice(registry.schemas.prefix.length), task);
-    for (const task of names) this.#aliases.delete(task);
     this.#registry = registry;
     const token = tokenSource(options) ?? settings.token;
     this.#transport = new Transport({ ...settings, token }); // It throws if a file is unreadable.
     this.#drainTimeoutMs = drainTimeoutMs;
-    this.#decode = decode;
     this.#onLog = options.log ?? warn;
     const { port1: stops, port2 } = new MessageChannel();
-    const served = [...names, ...this.#aliases.keys()];
-    const definitionOf = (name: string) => registry.tasks.get(this.#aliases.get(name) ?? name);
     const workerData: PollerOptions = {
       settings: { ...settings, token },
-      identity: { tasks: served, queues, name, labels, version: `typescript ${SDK_VERSION}` },
+      identity: { tasks: names, queues, name, labels, version: `typescript ${SDK_VERSION}` },
       extraQueues: options.extraQueues,
-      finalTimeouts: served.filter((task) => !definitionOf(task)?.retriesTimeouts),
-      successTasks: served.filter((task) => definitionOf(task)?.successHooks.length),
+      finalTimeouts: names.filter((task) => !registry.tasks.get(task)?.retriesTimeouts),
+      successTasks: names.filter((task) => registry.tasks.get(task)?.successHooks.length),
       concurrency,
       prefetch,
       prefetchMs,
@@ -112,7 +101,7 @@ export class Session {
       for (let next; (next = receiveMessageOnPort(stops)); ) stop(next.message as StopRequest);
     });
     this.#link = host;
-    this.#runner = createRunner(registry, host, options, hooks);
+    this.#runner = pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, hooks);
 
     let onReady: (workerId: string | undefined) => void;
     this.registered = new Promise((resolve) => (onReady = resolve));
@@ -163,13 +152,8 @@ export class Session {
       readStops,
       isDraining: () => this.#isStopping || this.#isDrained,
       isShuttingDown: () => this.#isStopping,
-      outlastsReturn: () => !this.#isStopping,
-      runsAtMostOnce: () => this.#runner.runsAtMostOnce === true,
       post: this.#post.bind(this),
       log: this.log.bind(this),
-      advise: (message) => {
-        if (isFirstAdvice(message)) this.log(message);
-      },
       finish: this.#finish.bind(this),
       setCapacity: (capacity) => {
         this.#post({ type: 'capacity', capacity });
@@ -208,10 +192,8 @@ export class Session {
 
   #receive(message: ToMain): void {
     if (message.type === 'assign') {
-      const { assignments } = this.#decode(message.response) as { assignments: Assignment[] };
+      const { assignments } = decode(message.response) as { assignments: Assignment[] };
       for (const assignment of assignments) this.#complete(assignment);
-      if (!message.canSave) for (const assignment of assignments) assignment.cannot_save = true;
-      if (message.timesStages) for (const assignment of assignments) assignment.times_stages = true;
       this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'saved') {
       for (const reply of message.replies) this.#runner.receiveSaveReply(reply);
@@ -239,22 +221,15 @@ export class Session {
   }
 
   #parse(text: string): Assignment {
-    const assignment = this.#decode(text) as Assignment;
+    const assignment = decode(text) as Assignment;
     this.#complete(assignment);
     return assignment;
   }
 
   /** Adds the facts that only the worker knows to an assignment that has just arrived. */
   #complete(assignment: Assignment): void {
-    const fullName = this.#aliases.get(assignment.task);
-    if (fullName) [assignment.omitted_prefix, assignment.task] = [fullName.slice(0, -assignment.task.length), fullName];
     if (assignment.ends_in_ms) assignment.ends_at_ms = Date.now() + assignment.ends_in_ms;
-    const task = this.#registry.tasks.get(assignment.task);
-    task?.checkPolicy(assignment);
-    if (assignment.retry_delay_ms) return;
-    // A node of release 0.5.0 or older does not send the job's policy, so that of the task is assumed.
-    const retries = task?.retries ?? 0;
-    assignment.retry_delay_ms = (assignment.failures ?? 0) < retries ? 1 : -1;
+    this.#registry.tasks.get(assignment.task)?.checkPolicy(assignment);
   }
 
   #wake(): void {
@@ -297,12 +272,6 @@ export class Session {
     this.#notification = undefined;
     this.#post({ type: 'results' });
   };
-}
-
-function createRunner(registry: Registry, host: Host, { pool, concurrency, killLeftovers }: ResolvedOptions, hooks: ProcessHooks): Runner {
-  if (!registry.rules.trackLeftovers) return pool ? new Pool(registry, host, pool) : new LocalRunner(registry, host, concurrency, hooks);
-  const { TrackingPool, TrackingRunner } = loadTracking();
-  return pool ? new TrackingPool(registry, host, pool) : new TrackingRunner(registry, host, concurrency, hooks, killLeftovers);
 }
 
 /** If it is called from a promise callback, it waits until all such callbacks, including new ones, have run. */

@@ -48,10 +48,9 @@ export interface StopRequest {
 export type ToMain =
   /**
    * `response` is the text of a poll response, whose first assignment has the number `serial`. No assignment may start
-   * after `expiresAtS`, which is a value of `process.uptime`. `canSave` is true if the cluster has checkpoints,
-   * and `timesStages` if it also accepts the durations of stages.
+   * after `expiresAtS`, which is a value of `process.uptime`.
    */
-  | { type: 'assign'; serial: number; response: string; expiresAtS: number; canSave: boolean; timesStages: boolean }
+  | { type: 'assign'; serial: number; response: string; expiresAtS: number }
   | { type: 'saved'; replies: SaveReply[] }
   /** The handler did not stop within its grace period, and its report waits for the message "abandoned". */
   | { type: 'abandon'; serial: number; cause: StopCause }

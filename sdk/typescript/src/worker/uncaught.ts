@@ -38,7 +38,7 @@ function onUncaught(error: unknown): void {
   if (!attempt || process.hasUncaughtExceptionCaptureCallback()) return;
   const hasListener = process.listenerCount('uncaughtException') > 0;
   // Sentry's listener ends the process unless it finds another one. An error that the worker has caused must not do that.
-  if (hasListener && !(attempt.abortsOnFailure && isCausedByAbort(error, attempt.context.signal))) return;
+  if (hasListener && !isCausedByAbort(error, attempt.context.signal)) return;
   // A permanent listener would keep the process alive after the application's own errors.
   process.once('uncaughtException', () => undefined);
   if (hasListener) return;

@@ -1,0 +1,31 @@
+"""Recognizes a cluster that is too old for this SDK. No response names its node's release, so this needs no request."""
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from .errors import ApiError
+
+LEVEL_MIN = 9
+_REMEDY = ("this SDK needs release 0.9.0 or later; upgrade all nodes, and if the feature level is held, run "
+           "`chronos cluster finalize`")
+
+
+def check_level(poll_response: Mapping[str, Any]) -> None:
+    """Raises ApiError if the feature level is too low. The error is temporary, because the node may only lag behind."""
+    if poll_response.get("level", 0) < LEVEL_MIN:
+        raise ApiError("UNAVAILABLE", f"the cluster's feature level is below {LEVEL_MIN}, and {_REMEDY}")
+
+
+def required(message: Mapping[str, Any], field: str) -> Any:
+    """Returns a field that every supported node sends. Raises ApiError if it is missing."""
+    if field not in message:
+        raise ApiError("UNIMPLEMENTED", f"the node's response lacks the field {field}, and {_REMEDY}")
+    return message[field]
+
+
+def with_upgrade_advice(detail: str) -> str:
+    """Returns the message of a node's error, with the remedy if the node does not know a field or a method."""
+    is_unknown = re.search(r": is not a field of |^there is no endpoint at ", detail)
+    return f"{detail}; if the name is correct, the node is too old: {_REMEDY}" if is_unknown else detail

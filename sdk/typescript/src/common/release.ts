@@ -1,0 +1,21 @@
+// Recognizes a cluster that is too old for this SDK. No response names its node's release, so this needs no request.
+import { ChronosError } from './errors';
+
+const LEVEL_MIN = 9;
+const REMEDY = 'this SDK needs release 0.9.0 or later; upgrade all nodes, and if the feature level is held, run `chronos cluster finalize`';
+
+/** Throws if the feature level in a poll's response is too low. The error is temporary, because the node may only lag behind. */
+export function checkLevel(level = 0): void {
+  if (level < LEVEL_MIN) throw new ChronosError('UNAVAILABLE', `the cluster's feature level is below ${LEVEL_MIN}, and ${REMEDY}`);
+}
+
+/** Returns the value of a field that every supported node sends. Throws if it is missing. */
+export function required<Value>(value: Value | undefined, field: string): Value {
+  if (value === undefined) throw new ChronosError('UNIMPLEMENTED', `the node's response lacks the field ${field}, and ${REMEDY}`);
+  return value;
+}
+
+/** Returns the message of a node's error, with the remedy if the node does not know a field or a method. */
+export function withUpgradeAdvice(detail: string): string {
+  return /: is not a field of |^there is no endpoint at /.test(detail) ? `${detail}; if the name is correct, the node is too old: ${REMEDY}` : detail;
+}
