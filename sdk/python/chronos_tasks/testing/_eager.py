@@ -164,7 +164,7 @@ class Runner(Recorder):
             for job_id in pending:
                 self._request_cancel(self._job(job_id))
             yield from self._settle()
-            return {"pending_job_ids": pending}
+            return {"pending_job_ids": pending, "running_job_ids": []}
         if path == "/v1/RetryJobs" and not any(self._job(job_id)["batch"] for job_id in request["job_ids"]):
             results = [self._retry(self._job(job_id), request.get("from_start")) for job_id in request["job_ids"]]
             yield from self._settle()
@@ -207,7 +207,7 @@ class Runner(Recorder):
 
     def page(self, filters: dict[str, Any], token: str) -> Call[tuple[list[JobInfo], str]]:
         yield 0.0
-        if "waiting" in filters:
+        if filters.get("waiting"):
             raise RuntimeError("the filter `waiting` needs a cluster, so it fails inside eager()")
         jobs = [parse_job(json.loads(to_json({**job, "checkpoint": None})))
                 for job in reversed(list(self._jobs.values()))]
