@@ -36,7 +36,7 @@ CALENDAR_UNITS = re.compile(
     r"|handover|os_small|preview|replica_ticks|schedule_yaml|ticker|tz|tzdir)")
 CALENDAR_SYSTEM = ("system.golden", "system.schedules", "system.schedule_cli")
 # The system tests that need Django 6 or Python 3.14, and the CMake targets that any system test can run.
-NEED_DJANGO6 = ("django6", "python_libraries", "python314", "task_groups")
+NEED_DJANGO6 = ("django6", "python_libraries", "python314")
 # The system tests that count elections or bound the lateness of ticks. The writes of another test can delay a sync on
 # the same disk by a second, and a leader then resigns by design.
 NEED_QUIET_DISK = ("faults", "large_batch", "leader_freeze", "long_outage", "malformed", "pki", "schedule_failover",

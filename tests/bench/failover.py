@@ -125,7 +125,7 @@ def main():
         parser.error("--trials must be at least 1")
     node_sdk.build()
     cluster, rng = Cluster(3, workers=False), random.Random(1)
-    task = chronos_tasks.App(cluster.addresses).task(name="probe")(lambda: None)
+    task = chronos_tasks.App(namespaced=False, address=cluster.addresses).task(name="probe")(lambda: None)
     with subprocess.Popen(["node", HERE / "tasks/node_submit.mjs", cluster.addresses], text=True,
                           stdin=subprocess.PIPE, stdout=subprocess.PIPE) as typescript:
         clients = [("CLI", functools.partial(submit_cli, cluster)), ("Python SDK", task.submit),

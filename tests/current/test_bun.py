@@ -10,7 +10,7 @@ from tests.system.lib import checks, node_sdk
 
 CAPTURING = """import { App } from 'chronos-tasks';
 
-const app = new App({ name: 'shop', edition: 2 });
+const app = new App('shop');
 const talk = app.task('talk', async (name) => {
   console.log('%s logs', name);
   await new Promise((resolve) => setTimeout(resolve, 1));

@@ -24,7 +24,7 @@ async function add({ a, b }) {
 
 async function chronos() {
   const { App } = await import('../../../sdk/typescript/dist/index.mjs');
-  const app = new App({ address });
+  const app = new App({ namespaced: false, address });
   const member = app.task('add', add);
   const callback = app.task('report', () => onCallback());
   const worker = app.start({ concurrency: CONCURRENCY });

@@ -24,7 +24,7 @@ async function saveRows(index, save) {
 
 async function chronos() {
   const { App } = await import('../../../sdk/typescript/dist/index.mjs');
-  const app = new App({ name: 'bench', edition: 2, address });
+  const app = new App('bench', { address });
   const task = app.task('saves', ({ index }, { save }) => saveRows(index, save));
   const worker = app.start({ concurrency });
   const submitted = await task.submitMany(rows.map((_, index) => ({ index })));

@@ -20,7 +20,7 @@ let outstanding = 0;
 let wake;
 let stopping = false;
 
-const app = new App({ address });
+const app = new App({ namespaced: false, address });
 const add = app.task('add', ({ a, at }) => {
   period.jobs++;
   period.byMs[Math.min(Math.floor(performance.now() - at), LATENCY_MS_MAX - 1)]++;
@@ -28,7 +28,7 @@ const add = app.task('add', ({ a, at }) => {
   return a + 1;
 });
 // The runs of the schedule have their own worker, so that they do not wait behind the load.
-const clock = new App({ address });
+const clock = new App({ namespaced: false, address });
 const tick = clock.task('tick', (_, context) => void period.late.push(Date.now() - context.tickMs));
 const workers = [app.start({ concurrency: 256 }), clock.start()];
 await Promise.all(workers.map((worker) => worker.ready()));

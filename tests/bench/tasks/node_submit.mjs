@@ -4,6 +4,6 @@
 import { createInterface } from 'node:readline';
 import { App } from '../../../sdk/typescript/dist/index.mjs';
 
-const probe = new App({ address: process.argv[2] }).task('probe', () => null);
+const probe = new App({ namespaced: false, address: process.argv[2] }).task('probe', () => null);
 const lines = createInterface({ input: process.stdin });
 lines.on('line', () => probe.submit(null).then(() => console.log('ok'), (error) => console.log(JSON.stringify(error.message))));

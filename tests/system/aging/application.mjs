@@ -4,7 +4,7 @@ import { appendFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 
 const { App } = await import(process.argv[2]);
-const app = new App({ name: 'mailer', edition: 2 });
+const app = new App('mailer');
 const record = app.task('record', { queue: 'mail' }, ({ ledger, entry }) => appendFileSync(ledger, `${entry}\n`));
 
 createInterface({ input: process.stdin }).on('line', (line) => {

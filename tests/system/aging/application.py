@@ -4,7 +4,7 @@ import threading
 
 from chronos_tasks import App, ChronosError
 
-app = App("billing", edition=2)
+app = App("billing")
 
 
 @app.task(queue="billing")

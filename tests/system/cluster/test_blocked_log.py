@@ -28,7 +28,7 @@ import logging
 from chronos_tasks import App
 
 logging.basicConfig(level=logging.INFO, format="%(message)-300000s")
-app = App("blocked", edition=2)
+app = App("blocked")
 
 
 @app.task
@@ -41,7 +41,7 @@ import subprocess
 import time
 from chronos_tasks import App
 
-app = App("blocked", edition=2)
+app = App("blocked")
 
 
 @app.task
@@ -110,7 +110,7 @@ logging.basicConfig(level=logging.INFO, handlers=[Printer()])
 GEVENT = "from gevent import monkey; monkey.patch_all()"
 TYPESCRIPT_APP = """
 const { App } = require(process.argv[1]);
-const app = new App({ name: 'blocked', edition: 2 });
+const app = new App('blocked');
 app.task('hang', () => {
   require('node:fs').writeFileSync('started', '');
   for (;;) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0);
@@ -120,7 +120,7 @@ app.run();
 # The main process blocks in its own log, while a handler and its orphaned program ignore the time limit.
 ISOLATED_APP = """
 const fs = require('node:fs');
-const app = new (require(process.argv[2]).App)({ name: 'blocked', edition: Number(process.argv[3]) });
+const app = new (require(process.argv[2]).App)('blocked');
 process.on('SIGUSR2', () => console.error('a line'));
 app.task('hang', () => {
   const command = 'setsid sleep 600 >/dev/null 2>&1 & echo $!';
@@ -332,25 +332,24 @@ def build_typescript_sdk():
 
 def test_isolated_typescript_handler(c):
     build_typescript_sdk()
-    for edition, task in ("1", "hang"), ("2", "blocked:hang"):
-        w = Fixture(1, workers=False)
-        (w.dir / "worker.cjs").write_text(ISOLATED_APP)
-        with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
-            worker = processes.start(["node", "worker.cjs", node_sdk.SDK / "dist/index.cjs", edition], cwd=w.dir,
-                                     env={"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": w.node.address},
-                                     stdout=log, stderr=log)
-            job = w.cli("run", "--task", task, "--timeout", "3s", "--kill-grace", "1s").strip()
-            checks.wait_for((w.dir / "pid").is_symlink, 20)
-            disk.freeze()
-            worker.send_signal(signal.SIGUSR2)
-            pids = [os.readlink(w.dir / name) for name in ("pid", "program")]
-            c.check(f"in edition {edition}, the handler and its program are killed while the log hangs",
-                    checks.poll_for(lambda pids=pids: all(map(has_exited, pids)), 20))
-            disk.thaw()
-            c.equal("its job fails", w.wait(job).state, rpc.FAILED)
-            worker.terminate()
-            c.equal("the worker stops", worker.wait(20), 0)
-        w.cluster.stop()
+    w = Fixture(1, workers=False)
+    (w.dir / "worker.cjs").write_text(ISOLATED_APP)
+    with mounts.freezable() as disk, open(f"{disk.path}/log", "ab") as log:
+        worker = processes.start(["node", "worker.cjs", node_sdk.SDK / "dist/index.cjs"], cwd=w.dir,
+                                 env={"PATH": os.environ["PATH"], "CHRONOS_ADDRESS": w.node.address},
+                                 stdout=log, stderr=log)
+        job = w.cli("run", "--task", "blocked:hang", "--timeout", "3s", "--kill-grace", "1s").strip()
+        checks.wait_for((w.dir / "pid").is_symlink, 20)
+        disk.freeze()
+        worker.send_signal(signal.SIGUSR2)
+        pids = [os.readlink(w.dir / name) for name in ("pid", "program")]
+        c.check("the handler and its program are killed while the log hangs",
+                checks.poll_for(lambda: all(map(has_exited, pids)), 20))
+        disk.thaw()
+        c.equal("its job fails", w.wait(job).state, rpc.FAILED)
+        worker.terminate()
+        c.equal("the worker stops", worker.wait(20), 0)
+    w.cluster.stop()
 
 
 def test_blocked_typescript_worker(c):

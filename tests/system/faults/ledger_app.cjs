@@ -5,7 +5,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 
 const { App } = require(process.argv[2]);
 const { LEDGER } = process.env;
-const app = new App({ name: 'typescript', edition: 2 });
+const app = new App({ name: 'typescript', edition: 2 }); // The upgrade tests also run this with the SDK of release 0.9.0.
 
 app.task('work', async ({ key }) => {
   const record = (event) => fs.appendFileSync(LEDGER, `${event} ${key} ${Date.now() / 1000}\n`);

@@ -29,5 +29,5 @@ if "BROKER" in os.environ:
 else:
     from chronos_tasks import App
 
-    app = App("python", edition=2)
+    app = App("python", edition=2)  # The upgrade tests also run this with the SDK of release 0.9.0.
     app.task(work)

@@ -1,9 +1,8 @@
 #!/usr/bin/env tools/python
 """The cancellation of several jobs by id.
 
-Goal: no client starts a job that it was asked to cancel, also with a scoped token and with a node that lacks
-CancelJobList. Method: the jobs share an ordered key whose holder is delayed, so each would start as soon as the older
-ones are gone. A proxy renames the method to imitate an older node.
+Goal: no client starts a job that it was asked to cancel, also with a scoped token. Method: the jobs share an
+ordered key whose holder is delayed, so each would start as soon as the older ones are gone.
 """
 import json
 import subprocess
@@ -13,7 +12,6 @@ from typing import Callable
 from tests.system.lib import checks, node_sdk
 from tests.system.lib.checks import Checks
 from tests.system.lib.cluster import ROOT
-from tests.system.lib.http_proxy import HttpProxy
 from tests.system.lib.task_worker import post
 from tests.system.lib.teams import Teams
 
@@ -74,33 +72,29 @@ def test_scoped_token(c: Checks, w: Teams) -> None:
 
 
 def test_sdks(c: Checks, w: Teams) -> None:
-    def python(address: str, ids: list[str]) -> list[str]:
-        with chronos_tasks.Client(address, token=w.admin) as client:
+    def python(ids: list[str]) -> list[str]:
+        with chronos_tasks.Client(w.node.address, token=w.admin) as client:
             return client.cancel_many(ids)
 
-    def typescript(address: str, ids: list[str]) -> list[str]:
-        command = ["node", "--input-type=module", "-e", SCRIPT, address, w.admin, *ids]
+    def typescript(ids: list[str]) -> list[str]:
+        command = ["node", "--input-type=module", "-e", SCRIPT, w.node.address, w.admin, *ids]
         return json.loads(subprocess.check_output(command))
 
     node_sdk.build()
-    old = HttpProxy(w.node.port)
-    old.rename = (b"CancelJobList", b"CancelJobLost")
     finished = w.must("job", "submit", "--", "true")
     w.finish(finished)
-    cancel: Callable[[str, list[str]], list[str]]
+    cancel: Callable[[list[str]], list[str]]
     for cancel in python, typescript:
-        for address, records in (w.node.address, 1), (old.address, 3):
-            name = f"{cancel.__name__}-{records}"
-            ids, before = chain(w, name), len(cancellations(w))
-            c.equal(f"{name}: the result", cancel(address, ids), ids)
-            c.equal(f"{name}: the audit records", len(cancellations(w)) - before, records)
-            c.equal(f"{name}: a repeated call", cancel(address, [finished, "j3999", *ids]), ids)
-            check_none_started(c, w, name, ids)
-    old.close()
+        name = cancel.__name__
+        ids, before = chain(w, name), len(cancellations(w))
+        c.equal(f"{name}: the result", cancel(ids), ids)
+        c.equal(f"{name}: the audit records", len(cancellations(w)) - before, 1)
+        c.equal(f"{name}: a repeated call", cancel([finished, "j3999", *ids]), ids)
+        check_none_started(c, w, name, ids)
 
 
 def test_eager(c: Checks, _: Teams) -> None:
-    app = chronos_tasks.App()
+    app = chronos_tasks.App("shop")
     task = app.task("step")(lambda: None)
     with testing.eager(app):
         job = app.client.submit(task.request())

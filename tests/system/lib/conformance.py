@@ -548,10 +548,11 @@ SCENARIOS = (basics, bulk, failures, invalid_data, cancel_and_progress, replacem
              node_frozen, leader_killed, outage)
 
 
-def main(command, env, isolated=True):
+def main(command, env, isolated=True, omitted=()):
     """Runs the suite with a fixture's command line and environment, and exits.
 
-    `isolated` is false if handlers run in the worker's own process, where they cannot be killed.
+    `isolated` is false if handlers run in the worker's own process, where they cannot be killed. `omitted` has
+    the names of the scenarios that do not apply.
     """
     world = SdkCluster(command, env, isolated)
 
@@ -569,5 +570,5 @@ def main(command, env, isolated=True):
         run.__name__ = function.__name__
         return run
 
-    by_name = {function.__name__: function for function in SCENARIOS}
+    by_name = {function.__name__: function for function in SCENARIOS if function.__name__ not in omitted}
     checks.run(*(part(by_name[name]) for name in (os.environ.get("SCENARIOS") or ",".join(by_name)).split(",")))

@@ -39,19 +39,13 @@ def leftovers(c, s):
     def program_ends(job_id):
         return poll_for(lambda: not processes.alive(s.attempts(job_id, "child")[0]), WAIT_S)
 
-    s.worker(concurrency=2, kill_leftovers=True)
+    s.worker(concurrency=2)
     neighbour, job_id = s.started("hold"), s.gated("spawn")
     s.await_journal("child", job_id)
     s.client.call("cancel", id=job_id)
     c.check("the program of a stopped handler ends", program_ends(job_id))
     s.open_gate(neighbour, 1, 2)
     c.equal("another running job is not interrupted", s.result(neighbour), 1)
-    if not s.world.isolated:
-        return
-    job_id = s.gated("spawn")
-    s.open_gate(job_id, 1)
-    c.check("with kill_leftovers, the program of a handler that has returned ends too",
-            s.result(job_id) == 1 and program_ends(job_id))
 
 
 def recycling(c, s):

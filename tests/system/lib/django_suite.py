@@ -158,7 +158,8 @@ def configuration(c, p):
     for number, (change, command, message) in enumerate((
             ('CHRONOS["ADRESS"] = ""', "check", "unknown key 'ADRESS'"),
             ('CHRONOS["IMPORTS"] = ["missing"]', "chronos_worker", "No module named 'missing'"),
-            ('del CHRONOS["NAME"]', "chronos_schedules", 'set CHRONOS["NAME"]'),
+            ('del CHRONOS["NAMESPACE"]', "check", '"NAMESPACED": False'),
+            ('CHRONOS = {"NAMESPACED": False, "TOKEN_FILE": "submitter.token"}', "chronos_schedules", '["NAME"]'),
             ('CHRONOS["TOKEN"] = "wrong"', "chronos_worker", "CommandError: "))):
         p.append(f"settings{number}.py", f"from settings import *\n{change}\n")
         code, output = p.manage(command, DJANGO_SETTINGS_MODULE=f"settings{number}")
@@ -201,17 +202,17 @@ def connections(c, p):
         c.equal(f"{name}: after a database restart, no job fails and no process is replaced",
                 [p.call(task)[0] for task in tasks], before)
 
-    def check_remaining_tasks(name):
-        path = p.directory / name
+    def check_remaining_tasks():
+        path = p.directory / "remaining"
         for _ in range(3):
             p.call("leave_query", path=str(path))
         (found := path.with_suffix(".sessions")).touch()
         path.touch()
-        c.check(f"{name}: the tasks that outlast different jobs have their own threads and sessions",
+        c.check("the tasks that outlast different jobs have their own threads and sessions",
                 poll_for(lambda: len(set(found.read_text().split())) == 3, WAIT_S), found.read_text())
         path.with_suffix(".end").touch()
         wait_for(lambda: len(found.read_text().split()) == 6, WAIT_S)
-        c.equal(f"{name}: each of them keeps its session", len(set(found.read_text().split())), 3)
+        c.equal("each of them keeps its session", len(set(found.read_text().split())), 3)
 
     logged = len(p.log())
     p.worker(SHOP_QUERY_AT_IMPORT="1")
@@ -260,8 +261,8 @@ def connections(c, p):
     c.require("three handlers run statements after a stage", poll_for(lambda: len(p.query(sleeping)) == 3, WAIT_S))
     printed = p.log().count("cleaned up")
     p.stop_all()
-    c.equal("the drain timeout cancels those statements, and runs no cleanup",
-            (poll_for(lambda: not p.query(sleeping), WAIT_S), p.log().count("cleaned up")), (True, printed))
+    c.equal("the drain timeout cancels those statements, and the cleanup runs",
+            (poll_for(lambda: not p.query(sleeping), WAIT_S), p.log().count("cleaned up")), (True, printed + 3))
     for job in jobs:
         job.cancel()
 
@@ -269,7 +270,7 @@ def connections(c, p):
     p.call("session")
     p.call("session_in_thread")
     c.check("with CONN_MAX_AGE=0, an idle worker has no connection", poll_for(lambda: not sessions(), WAIT_S))
-    check_remaining_tasks("edition 2")
+    check_remaining_tasks()
     c.check("their connections close when they end", poll_for(lambda: not sessions(), WAIT_S), sessions())
     path = p.directory / "abandoned"
     job = p.client.submit(JobRequest.task("shop:abandon_call", {"path": str(path)}, timeout=1, kill_grace=600))
@@ -282,13 +283,6 @@ def connections(c, p):
         errors = [p.call(task, way=way)[:21] for way in ("atomic", "manual", "manual async", "committed")]
         c.equal(f"{task}: no stage is saved before its commit", errors, ["a transaction is open"] * 3 + [""])
     c.equal("the transaction of a concurrent stage is no obstacle", p.call("overlapping_transactions"), None)
-    p.stop_all()
-
-    p.append("edition1.py", 'from settings import *\ndel CHRONOS["EDITION"]\nCHRONOS["NAMESPACED"] = True\n')
-    p.worker(count=1, DJANGO_SETTINGS_MODULE="edition1")
-    session = p.call("session_async")[1]
-    c.check("edition 1: an async job closes its connection", poll_for(lambda: session not in sessions(), WAIT_S))
-    check_remaining_tasks("edition 1")
     p.stop_all()
 
     if p.version >= 6:

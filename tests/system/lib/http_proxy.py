@@ -27,6 +27,7 @@ class HttpProxy:
         self.partitioned = False  # If true, no request reaches the node.
         self.interim = b""  # These bytes precede each response.
         self.rename = (b"", b"")  # In each request, the second text replaces the first. Their lengths must be equal.
+        self.rewrite = None  # A regular expression and its replacement, for the body of each response.
         self.requests = 0
         self._holds = []
         self._connections = [self._listener]
@@ -85,4 +86,7 @@ class HttpProxy:
                 head, body = _read_message(responses)
                 if self._is_lost(request[1], body):
                     return
+                if rewrite := self.rewrite:
+                    body = re.sub(*rewrite, body)
+                    head = re.sub(rb"(?im)^(content-length: *)\d+", rb"\g<1>%d" % len(body), head)
                 client.sendall(self.interim + head + body)

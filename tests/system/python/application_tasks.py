@@ -7,7 +7,7 @@ from datetime import date
 from chronos_tasks import App, Context, Final, Retry, RetryAfter, context
 
 NAME = os.environ.get("APP_NAME", "shop")
-app = App(name=NAME, namespaced=True, convert=True, defaults={"retry": Retry(2, delay=0.001), "labels": {"team": NAME}})
+app = App(NAME, defaults={"retry": Retry(2, delay=0.001), "labels": {"team": NAME}})
 
 
 @app.on_failure

@@ -1,6 +1,7 @@
 """Tasks for test_python_sdk.py and test_python_worker.py that crash, block or depend on their process."""
 import asyncio
 import concurrent.futures
+import contextlib
 import functools
 import json
 import logging.handlers
@@ -9,12 +10,11 @@ import os
 import pathlib
 import subprocess
 import sys
-import threading
 import time
 
 from chronos_tasks import App, Stopped, context
 
-app = App()
+app = App(namespaced=False)
 hooks = []
 executor = concurrent.futures.ThreadPoolExecutor(1)
 if port := os.environ.get("LOG_PORT"):  # This handler opens its socket at the first record.
@@ -89,15 +89,15 @@ def with_pool():
 
 
 @app.task()
-def with_subprocess(path, detached=False):
-    child = subprocess.Popen(["sleep", "600"], start_new_session=detached)
+def with_subprocess(path):
+    child = subprocess.Popen(["sleep", "600"])
     mark(path, str(child.pid))
     child.wait()
 
 
 @app.task
-async def with_subprocess_async(path, detached):
-    await asyncio.to_thread(with_subprocess, path, detached)
+async def with_subprocess_async(path):
+    await asyncio.to_thread(with_subprocess, path)
 
 
 @app.task
@@ -112,7 +112,10 @@ def ignore_stop(path):
 
 @app.task
 async def ignore_stop_async(path):
-    return await asyncio.to_thread(ignore_stop, path)
+    call = asyncio.ensure_future(asyncio.to_thread(ignore_stop, path))
+    while True:
+        with contextlib.suppress(asyncio.CancelledError):
+            return await asyncio.shield(call)
 
 
 @app.task()
@@ -169,150 +172,14 @@ def grow():
 
 
 @app.task
-def with_thread():
-    threading.Thread(target=time.sleep, args=(600,)).start()
-    return os.getpid()
-
-
-@app.task
 def with_executor():
     executor.submit(print, "from a thread").result()
     return os.getpid()
 
 
 @app.task
-def with_daemon(path):
-    def talk_later():
-        while not os.path.exists(f"{path}.next"):
-            time.sleep(0.01)
-        logging.info("from an earlier job")
-        executor.submit(print, "from an earlier job").result()
-        mark(path)
-
-    threading.Thread(target=talk_later, daemon=True).start()
-    return os.getpid()
-
-
-@app.task
-def after_daemon(path):
-    mark(f"{path}.next")
-    while not os.path.exists(path):
-        time.sleep(0.01)
-    thread = threading.Thread(target=logging.info, args=("from its own thread",))
-    thread.start()
-    thread.join()
-    return with_executor()
-
-
-@app.task
-async def fan_out(path, fail):
-    async def child():
-        try:
-            await asyncio.sleep(600)
-        finally:
-            await asyncio.sleep(0.05)
-            mark(path, str(os.getpid()))
-
-    task = asyncio.ensure_future(child())
-    await asyncio.wait([task], timeout=0.01 if fail else None)
-    raise KeyError
-
-
-shared = []
-
-
-@app.task
-async def share_task(path, fail):
-    """Uses a lazily created task. If `fail` is true, it fails once the other job has started to use the task too."""
-    if not shared:
-        shared.append(asyncio.ensure_future(asyncio.sleep(600)))
-    mark(f"{path}.{fail}")
-    while fail and not os.path.exists(f"{path}.False"):
-        await asyncio.sleep(0.01)
-    if fail:
-        raise KeyError
-    if context().attempt == 1:
-        await asyncio.wait(shared)
-        await asyncio.sleep(600 if path.endswith("hangs") else 0)
-        raise ConnectionError
-    return context().failures
-
-
-@app.task
-async def hog(path):
-    """Exhausts the memory for the other handlers of its process, as far as they can tell."""
-    while not os.path.exists(path):
-        await asyncio.sleep(0.01)
-    hooks.append("exhausted")
-    await asyncio.sleep(0.1)
-    raise MemoryError
-
-
-@app.task
-async def allocate(path):
-    mark(path)
-    while context().attempt == 1 and "exhausted" not in hooks:
-        await asyncio.sleep(0.01)
-    if "exhausted" in hooks:
-        raise MemoryError
-
-
-@app.task
 async def crash_async():
     crash()
-
-
-@app.task
-def in_background(path):
-    os.system(f"sleep 600 & echo $! > {path}")
-
-
-def await_gate(path):
-    while not os.path.exists(path):
-        time.sleep(0.01)
-    mark(f"{path}.thread")
-
-
-@app.task
-def leave_work(path, fail=False):
-    """Leaves a thread and two programs that wait for a file. Returns the ids of its process and of the programs."""
-    threading.Thread(target=await_gate, args=(path,)).start()
-    script = 'until [ -e "$0" ]; do sleep 0.05; done; touch "$0.$1"'
-    pids = [subprocess.Popen(["sh", "-c", script, path, name], start_new_session=name == "detached").pid
-            for name in ("program", "detached")]
-    mark(f"{path}.pids", " ".join(map(str, pids)))
-    if fail:
-        raise KeyError
-    return [os.getpid(), *pids]
-
-
-@app.task
-async def leave_work_async(path, fail=False):
-    return leave_work(path, fail)
-
-
-@app.task
-async def leave_task(path):
-    async def work():
-        while not os.path.exists(path):
-            await asyncio.sleep(0.01)
-        mark(f"{path}.task")
-
-    asyncio.ensure_future(work())
-
-
-@app.task
-def leave_call(path):
-    executor.submit(await_gate, path)
-    return os.getpid()
-
-
-@app.task
-async def with_process(path, method):
-    process = multiprocessing.get_context(method).Process(target=time.sleep, args=(600,))
-    process.start()
-    mark(path, str(process.pid))
-    await asyncio.sleep(600)
 
 
 @app.task
@@ -342,12 +209,6 @@ def with_closed_pool(method):
     pool.close()
     pool.join()
     return os.getpid()
-
-
-@app.task
-async def stuck_thread(path):
-    mark(path, str(os.getpid()))
-    await asyncio.to_thread(time.sleep, 600)
 
 
 @app.task

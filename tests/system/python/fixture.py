@@ -1,7 +1,7 @@
 """The Python SDK's worker and client for the conformance suite. ../sdk/README.md states the contract.
 
-With FIXTURE_ASYNC set, the handlers are coroutines and the client is AsyncClient. With FIXTURE_PLAIN set, the worker
-is that of edition 2, and with FIXTURE_ISOLATE, its async handlers are isolated.
+With FIXTURE_ASYNC set, the handlers are coroutines and the client is AsyncClient. With FIXTURE_ISOLATE, the async
+handlers are isolated.
 """
 import asyncio
 import builtins
@@ -18,8 +18,7 @@ from datetime import datetime, timedelta
 import chronos_tasks as sdk
 
 ASYNC = bool(os.environ.get("FIXTURE_ASYNC"))
-app = sdk.App(timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000, convert=True,
-              track_leftovers=not os.environ.get("FIXTURE_PLAIN"),
+app = sdk.App(namespaced=False, strict=False, convert=True, timeout=int(os.environ["FIXTURE_CALL_TIMEOUT_MS"]) / 1000,
               defaults={"isolate": bool(os.environ.get("FIXTURE_ISOLATE"))})
 config = {}
 
@@ -68,7 +67,8 @@ def handler(function):
         value = call(**arguments)
         return await value if inspect.isawaitable(value) else value
 
-    app.task(function.__name__)(functools.wraps(function)(call_async if ASYNC else call))
+    declare = app.task(function.__name__, resumable=function.__name__ == "staged")
+    declare(functools.wraps(function)(call_async if ASYNC else call))
 
 
 def released(path):
@@ -155,7 +155,6 @@ async def first_stage_async(path):
 
 async def staged_async(path):
     current = sdk.context()
-    current.raise_on_return = True  # Otherwise, only a shutdown returns a job from a shared process.
     return [await current.stage_async("first", lambda: first_stage_async(path)),
             await current.stage_async("second", lambda: current.attempt)]
 
@@ -391,7 +390,7 @@ async def perform_on_batch(client, op, fields):
 
 
 def synchronize(name, schedules):
-    other = sdk.App(name=name)
+    other = sdk.App(name, namespaced=False)
     for item in schedules:
         other.schedule(item["name"], item["cron"], request(item["job"]))
     return vars(other.sync_schedules())
@@ -457,5 +456,4 @@ else:
         handler(extra)
     app.run(processes=config["concurrency"], async_concurrency=config["concurrency"], queues=[config["queue"]],
             drain_timeout=config["drain_timeout_ms"] / 1000, max_jobs=config["max_jobs"] or None,
-            exit_when_idle=config.get("exit_when_idle_ms", 0) / 1000 or None,
-            kill_leftovers=config.get("kill_leftovers"))
+            exit_when_idle=config.get("exit_when_idle_ms", 0) / 1000 or None)

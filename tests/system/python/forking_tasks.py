@@ -6,7 +6,7 @@ import sys
 
 import chronos_tasks as sdk
 
-app = sdk.App()
+app = sdk.App(namespaced=False)
 early_signals = []
 
 

@@ -116,8 +116,8 @@ class Generator:
         return kind, lambda: value
 
 
-app = App(strict=True)
-lenient = App(convert=True)
+app = App(namespaced=False)
+lenient = App(namespaced=False, strict=False, convert=True)
 
 
 class Case(NamedTuple):

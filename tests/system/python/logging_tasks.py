@@ -6,7 +6,7 @@ import queue
 
 from chronos_tasks import App
 
-app = App()
+app = App(namespaced=False)
 
 
 class Redacting(logging.Formatter):

@@ -5,7 +5,7 @@ import time
 
 from chronos_tasks import App, Snooze, Stopped, context, opentelemetry, sentry
 
-app = App()
+app = App(namespaced=False)
 
 if dsn := os.environ.get("TEST_DSN"):
     import sentry_sdk

@@ -1,14 +1,13 @@
 """The Python worker of test_python_checkpoints.py. Its handlers append their events to the file `ledger`.
 
-EDITION selects the edition. Each handler is written once as a coroutine. With KIND=sync, a synchronous handler drives
-that coroutine, whose calls then block instead of suspending it.
+Each handler is written once as a coroutine. With KIND=sync, a synchronous handler drives that coroutine, whose calls
+then block instead of suspending it.
 """
 import asyncio
 import contextlib
 import contextvars
 import dataclasses
 import enum
-import gc
 import inspect
 import json
 import os
@@ -23,8 +22,7 @@ from chronos_tasks import App, CheckpointError, Final, Snooze, Stopped, context
 
 KIND = os.environ.get("KIND", "sync")
 IS_ASYNC = KIND != "sync"
-app = App(name="staged", edition=int(os.environ.get("EDITION", "2")), namespaced=False, strict=True,
-          defaults={"isolate": KIND == "isolated"})
+app = App(namespaced=False, defaults={"isolate": KIND == "isolated"})
 
 background: list[object] = []
 
@@ -69,10 +67,12 @@ def drive(value):
 
 
 def task(function):
+    """Only the tasks that a drain must return are resumable."""
     def call(**arguments):
         return drive(function(**arguments))
 
-    app.task(function.__name__)(function if IS_ASYNC else call)
+    is_resumable = function.__name__ in ("drained", "overlapping")
+    app.task(function.__name__, resumable=is_resumable)(function if IS_ASYNC else call)
 
 
 async def save(value):
@@ -225,8 +225,8 @@ async def stopped(in_stage):
         await (stage("partial", swallow) if in_stage else gate("never"))
     finally:
         with contextlib.suppress(Stopped, asyncio.CancelledError):
-            await stage("after", note, "after")
-        await save("cleanup")
+            await save("cleanup")
+        await stage("after", note, "after")
 
 
 async def await_drain():
@@ -236,7 +236,6 @@ async def await_drain():
 
 @task
 async def drained(catch=False):
-    context().raise_on_return = catch
     await stage("first", await_drain)
     try:
         await stage("second", note, "second")
@@ -249,52 +248,42 @@ async def drained(catch=False):
     return context().attempt
 
 
-@app.on_process_exit
-def note_exit():
-    gc.collect()  # This must not finalize a suspended handler.
-    if not IS_ASYNC:
-        asyncio.run(asyncio.sleep(0))  # An abandoned handler may have been inside a task.
-    with open("exits", "a", encoding="ascii") as exits:
-        exits.write(f"{os.getpid()}\n")
+@task
+async def overlapping():
+    """Calls its second stage during the drain, while the first one is running."""
+    events = []
+
+    async def first():
+        events.append("first")
+        await until(lambda: "calling" in events)
+        end = time.monotonic() + 0.3  # An early interruption of the second call would appear in this time.
+        await until(lambda: time.monotonic() > end)
+        note("first")
+
+    async def second():
+        await until(lambda: events)
+        await await_drain()
+        events.append("calling")
+        try:
+            await stage("second", note, "second")
+        finally:
+            note("cleanup")
+
+    await together(lambda: stage("first", first), second)
 
 
 @contextlib.asynccontextmanager
 async def sandbox():
-    """The first stage writes the id of its process to a file, and does not flush it."""
-    with open(context().job_id, "a", encoding="ascii") as file:
-        await stage("create", lambda: [file.write(str(os.getpid())), note("create")])
-        try:
-            yield
-        finally:
-            note("destroy")
-
-
-async def in_thread(name, function, *args):
-    if IS_ASYNC:
-        return await asyncio.to_thread(context().stage, name, function, *args)
-    return await together(lambda: stage(name, function, *args))
-
-
-async def gathered(name, function, *args):
-    """A synchronous handler uses an event loop of its own."""
-    async def gather():
-        call = asyncio.wait_for(context().stage_async(name, function, *args), 600)
-        note(f"results:{await asyncio.gather(call, return_exceptions=True)}")
-
-    await gather() if IS_ASYNC else asyncio.run(gather())
+    await stage("create", note, "create")
+    try:
+        yield
+    finally:
+        note("destroy")
 
 
 @task
-async def sandboxed(way):
-    """Its cleanup undoes its first stage."""
-    async with sandbox():
-        await stage("wait", await_drain)
-        await (in_thread if way == "thread" else gathered if way == "gather" else stage)("use", note, "use")
-
-
-@task
-async def overdue(in_stage):
-    """It has the same cleanup, and waits for a file in a stage or outside of one."""
+async def overdue():
+    """It waits outside its stages."""
     async def use():
         try:
             await gate("overdue")
@@ -302,28 +291,12 @@ async def overdue(in_stage):
             note("left")
 
     async with sandbox():
-        await (stage("use", use) if in_stage else use())
+        await use()
 
 
 @task
-async def resumed():
-    """It has the same cleanup. Its second attempt waits before it reaches the stage that the first one has finished."""
-    if not context().saved:
-        await stage("create", note, "create")
-        await save(True)
-        raise Snooze(0)
-    with open(context().job_id, "a", encoding="ascii") as file:
-        file.write(str(os.getpid()))
-        try:
-            await gate("overdue")
-            await stage("create", note, "create")
-        finally:
-            note("destroy")
-
-
-@task
-async def nested(in_loop=False):
-    """A nested stage starts a program and waits. With `in_loop`, a concurrent stage has a slower cleanup."""
+async def nested():
+    """A nested stage starts a program and waits."""
     async def inner():
         program = subprocess.Popen(["sleep", "600"])
         background.append(program)
@@ -337,22 +310,8 @@ async def nested(in_loop=False):
         finally:
             note("left")
 
-    async def wait(name, cleanup_s):
-        try:
-            note(name)
-            await asyncio.sleep(600)
-        finally:
-            await asyncio.sleep(cleanup_s)
-            note("left")
-
-    async def both():
-        await asyncio.gather(context().stage_async("a", wait, "a", 0), context().stage_async("b", wait, "overdue", 0.1))
-
     async with sandbox():
-        if in_loop:
-            await both() if IS_ASYNC else asyncio.run(both())
-        else:
-            await stage("outer", outer)
+        await stage("outer", outer)
 
 
 @task
@@ -365,49 +324,11 @@ async def pause(seconds=0.3):
     await until(lambda: time.monotonic() > started + seconds)
 
 
-@task
-async def overlapping(fails=False):
-    """Its second stage is called during the drain, while the first one is running. That one waits for it."""
-    events = []
-
-    async def first():
-        events.append("first")
-        await until(lambda: "called" in events)
-        await stage("nested", note, "nested")
-        if fails:
-            raise Final("boom")
-
-    async def second():
-        if context().attempt == 1:
-            await until(lambda: events)
-            await await_drain()
-        await stage("second", note, "second")
-        events.append("called")
-
-    await together(lambda: stage("first", first), second)
-    await stage("last", note, "last")
-    return context().attempt
-
-
 def in_background(call):
     if IS_ASYNC:
         background.append(asyncio.ensure_future(call))
     else:
         threading.Thread(target=contextvars.copy_context().run, args=(drive, call), daemon=True).start()
-
-
-@task
-async def refunding():
-    """A stage fails during a drain. The handler then undoes its work in a further stage."""
-    async def fail():
-        await await_drain()
-        raise ValueError
-
-    try:
-        await stage("first", fail)
-    except ValueError:
-        await stage("refund", note, "refund")
-        raise Final("refunded") from None
 
 
 @task
@@ -477,4 +398,3 @@ async def count(saves):
 async def plain():
     print("hello")
     await pause(1.2)
-    return [context().saved, context().draining, await error_of(stage("a", note, "ran")), await error_of(save(1))]

@@ -27,7 +27,9 @@ def test_lazy_annotations(c):
     worker.terminate()
     c.check("classes that are defined later are converted", (code, output) == (0, "2033 True 2030\n"), output + errors)
     c.check(
-        "a name that exists only for type checkers is reported", "annotation of prices in task total" in errors, errors
+        "a name that exists only for type checkers is reported",
+        "annotation of prices in task lazy:total" in errors,
+        errors,
     )
     c.equal("the worker stops cleanly", worker.wait(), 0)
 

@@ -50,18 +50,17 @@ def start_worker(name: str, *arguments: str) -> None:
 
 
 def test_namespaces(c: checks.Checks) -> None:
-    blog = App(name="blog", namespaced=True).task("whoami")(whoami.function)
+    blog = App("blog").task("whoami")(whoami.function)
     jobs = [task.options(unique="u", idempotency_key="k").submit() for task in (whoami, blog)]
     _calls.EXPLAIN_AFTER = 0.01
     c.check("a wait reports a job without a worker", poll_for(
         lambda: error_of(jobs[0].wait, 1) and any("still waiting" in text for text in warnings()), WAIT_S))
-    start_worker("shop", "--plain-names", "--queue", "shop", "--queue", "default", "--queue", "pair=2")
+    start_worker("shop", "--queue", "shop", "--queue", "default", "--queue", "pair=2")
     start_worker("blog", "--queue", "blog")
     c.equal("each app runs its own task in its own queue, although the keys are the same",
             [job.result(WAIT_S) for job in jobs], [["shop", "shop", {"team": "shop"}], ["blog", "blog", {}]])
-    c.equal("another program uses the qualified name, and --plain-names serves the old one",
-            [app.client.submit(JobRequest.task(name)).result(WAIT_S)[0] for name in ("blog:whoami", "whoami")],
-            ["blog", "shop"])
+    c.equal("another program uses the qualified name",
+            app.client.submit(JobRequest.task("blog:whoami")).result(WAIT_S)[0], "blog")
     c.equal("the key of an Unavailable error stays as it is",
             [whoami.options(idempotency_key=key).request().fields["idempotency_key"] for key in ("shop:k", "~auto:k")],
             ["shop:k", "~auto:k"])
@@ -92,7 +91,7 @@ def error_of(function: Any, *arguments: object) -> str:
 
 def test_nested_options(c: checks.Checks) -> None:
     for strict, expected in ((True, (["a", "b", "c"], 1000, 0)), (False, (["c"], None, 2))):
-        owner = App(strict=strict, defaults={"labels": {"a": "1"}, "retry": Retry(1, delay=1)})
+        owner = App(namespaced=False, strict=strict, defaults={"labels": {"a": "1"}, "retry": Retry(1, delay=1)})
         task = owner.task(labels={"b": "1"}, unique_conflict="wait")(today.function)
         warnings()
         spec = task.options(labels={"c": "1"}, retry=5, spec={"unique": {"key": "k"}}).request().spec
@@ -100,7 +99,8 @@ def test_nested_options(c: checks.Checks) -> None:
                 (sorted(spec["labels"]), spec["retry"].get("delay_ms"), len(warnings())), expected)
         c.equal("a key keeps the rule wait", spec["unique"], {"key": "k", "on_conflict": "UNIQUE_CONFLICT_WAIT"})
         c.equal("an empty mapping inherits nothing", task.options(labels={}).request().spec["labels"], {})
-        owner = App(strict=strict, defaults={"delay": 60, "spec": {"queue": "a", "labels": {"a": "1"}}})
+        owner = App(namespaced=False, strict=strict,
+                    defaults={"delay": 60, "spec": {"queue": "a", "labels": {"a": "1"}}})
         task = owner.task(run_at=datetime.now(timezone.utc), labels={"b": "1"})(today.function)
         c.equal("a task's options override conflicting defaults",
                 (task.request().spec.get("delay_ms"), sorted(task.request().spec["labels"])), (None, ["a", "b"]))
@@ -114,7 +114,8 @@ def test_options_without_cluster(c: checks.Checks) -> None:
     """The warnings of options() need no real client."""
     for name, stand_in in (("capture", testing.capture), ("eager", testing.eager),
                            ("a mock", lambda owner: mock.patch.object(owner, "client", mock.create_autospec(Client)))):
-        owner = App(defaults={"labels": {"a": "1"}, "retry": Retry(1, delay=1), "spec": {"queue": "a"}})
+        owner = App("lax", strict=False,
+                    defaults={"labels": {"a": "1"}, "retry": Retry(1, delay=1), "spec": {"queue": "a"}})
         task = owner.task("plain")(lambda: None)
         warnings()
         with stand_in(owner):
@@ -134,7 +135,7 @@ def test_failures(c: checks.Checks) -> None:
              *((task.options(total_timeout=2).request("timeout"), "1 TimeoutError") for task in (fail, fail_async)),
              *((task.options(timeout=1, labels={"late": "1"}).request("other"), "1 KeyError")
                for task in (fail, fail_async)),
-             (JobRequest.task(fail.name, {"how": 1}, retry=Retry(2, 0.001)), "1 Final"),
+             (JobRequest.task(fail.name, {"how": 1}, retry=Retry(2, 0.001)), "3 InvalidInput"),
              (JobRequest.task(fail.name, {"new": 1}, retry=Retry(2, 0.001)), "3 TypeError")]
     c.equal("a handler knows its last attempt", fail.submit("until last").wait(WAIT_S).attempt, 3)
     jobs = [app.client.submit(request).wait(WAIT_S) for request, _ in cases]
@@ -167,7 +168,7 @@ def test_repeated_batches(c: checks.Checks) -> None:
 
         return testing.run(owner, owner.task(f"plan{len(owner.tasks)}")(submit).request())
 
-    lenient, strict = App(), App(strict=True)
+    lenient, strict = App(namespaced=False, strict=False), App(namespaced=False)
     plan(lenient, "a")
     warnings()
     c.equal("a repeated call returns its batch", (plan(strict, "a"), warnings()), (True, []))
@@ -184,78 +185,52 @@ def test_repeated_batches(c: checks.Checks) -> None:
             and "another callback" in error_of(lambda: plan(strict, "a", callback=other)))
 
 
-def test_switch_to_namespace(c: checks.Checks) -> None:
-    def version(name: str, task_name: str, **options: Any) -> tuple[App, Any]:
-        owner = App(name=name, strict=True, **options)
-        task = owner.task(task_name)(today.function)
+def test_changed_namespace(c: checks.Checks) -> None:
+    def version(name: str, namespaced: bool) -> tuple[App, Any]:
+        owner = App(name=name, namespaced=namespaced)
+        task = owner.task("a-day")(today.function)
+        if namespaced:
+            owner.schedule("other", "@manual", task.request())
         owner.schedule("nightly", "@manual", task.request())
         return owner, task
 
     def names() -> list[str]:
-        return sorted(re.findall(r"\S*(?:nightly|user-\d)", cluster.must("schedule", "list")))
+        return sorted(re.findall(r"\S*(?:nightly|other|user-\d)", cluster.must("schedule", "list")))
 
-    def plan(owner: App, task: Any) -> Any:
-        def submit() -> list[bool]:
-            client, one = owner.client, task.request()
-            handles = [*(client.submit_batch([one], one, name="s", idempotency_key=key) for key in (None, "batch")),
-                       *(task.options(idempotency_key=key, unique=key).submit() for key in ("one", "a:two")),
-                       *client.submit_many([one, task.options(queue="a").request()], idempotency_key="many")]
-            assert task.submit().info().task == task.name
-            return [handle.existing for handle in handles]
-
-        with _eager.attempt_of(owner, owner.task(submit).request(), "planner", 1, 0, print, task="submit") as call:
-            return set(json.loads(_execute.execute(*call)))
-
-    old, before = version("a", "a-day")
-    new, after = version("a", "a-day", namespaced=True, plain_names=True)
-    other, foreign = version("b", "a-day", namespaced=True)
+    (old, before), (new, after), (other, foreign) = version("a", False), version("a", True), version("b", True)
     old.sync_schedules()
-    for name in ("user-1", "user-2", "user-3"):
-        old.client.schedule(name, "@manual", before.request())
+    old.client.schedule("user-1", "@manual", before.request())
+    old.client.schedule("user-2", "@manual", JobRequest.shell("true"))
+    cluster.must("schedule", "pause", "nightly")
+    errors = [error_of(new.sync_schedules), error_of(lambda: new.sync_schedules(dry_run=True)),
+              error_of(new.client.schedule, "user-1", "@manual", after.request()),
+              error_of(new.client.delete_schedule, "user-1")]
+    remedies = [found[1] if (found := re.search("`chronos (.*)`", error)) else error for error in errors]
+    c.equal("an app that has added a namespace cannot store or delete a schedule that has its plain name", remedies,
+            ["schedule rename nightly a.nightly"] * 2 + ["schedule rename user-1 a.user-1"] * 2)
+    c.equal("nothing has changed", names(), ["nightly", "user-1", "user-2"])
     other.sync_schedules()
-    other.client.schedule("user-1", "@manual", foreign.request())
-    other.client.delete_schedule("user-2")
-    c.equal("a namespaced app leaves other schedules alone", names(),
-            ["b.nightly", "b.user-1", "nightly", "user-1", "user-2", "user-3"])
-    c.check("it does not trigger them", "NOT_FOUND" in error_of(other.client.trigger, "user-3"))
-    c.equal("after the switch, a declared schedule is renamed", vars(new.sync_schedules()),
-            {"created": [], "updated": ["a.nightly"], "deleted": []})
-    for client, task in ((new.client, after), (old.client, before), (new.client, after)):
-        client.schedule("user-1", "@manual", task.request())
-    warnings()
-    new.client.delete_schedule("user-2")
-    c.check("a deletion outside the namespace is logged", "deleting schedule user-2" in "".join(warnings()))
-    c.equal("the others are neither doubled nor lost", names(),
-            ["a.nightly", "a.user-1", "b.nightly", "b.user-1", "user-3"])
-    calls = ((new, "user-3"), (new, "user-1"), (new, "b:user-1"), (other, ":a.nightly"))
-    c.equal("a trigger finds its own, former and foreign schedules",
+    other.client.schedule("user-2", "@manual", foreign.request())
+    other.client.schedule("b:user-1", "@manual", foreign.request())
+    c.equal("another app can use the same names", names(),
+            ["b.nightly", "b.other", "b.user-1", "b.user-2", "nightly", "user-1", "user-2"])
+    c.check("it does not trigger a schedule outside its namespace",
+            "NOT_FOUND" in error_of(new.client.trigger, "user-2"))
+    for remedy in set(remedies):
+        cluster.must(*remedy.split())
+    new.client.schedule("user-1", "@manual", after.request())
+    c.equal("after the remedy, the synchronization updates the schedule", vars(new.sync_schedules()),
+            {"created": ["a.other"], "updated": ["a.nightly"], "deleted": []})
+    c.check("it stays paused", json.loads(cluster.must("schedule", "get", "a.nightly", "-o", "json"))["paused"])
+    calls = ((new, "user-1"), (new, "b:user-1"), (other, ":a.nightly"))
+    c.equal("a trigger finds its own and foreign schedules",
             [app.client.job(owner.client.trigger(name).id).info().task for owner, name in calls],
-            ["a-day", "a:a-day", "b:a-day", "a:a-day"])
-    same_queue = version("a", "a-day", namespaced=True, defaults={"queue": "default"})
-    c.equal("a job with a plain name repeats none of its keyed submits",
-            [plan(old, before), plan(new, after), plan(*same_queue)], [{False}, {True}, {True}])
-    c.check("and warns about them", "keys outside the namespace a," in "".join(warnings()))
+            ["a:a-day", "b:a-day", "a:a-day"])
+    c.check("an app that has removed its namespace is rejected too",
+            "rename a.nightly nightly" in error_of(old.sync_schedules)
+            and "rename a.user-1 user-1" in error_of(old.client.schedule, "user-1", "@manual", before.request()))
     c.equal("queue=None selects the app's queue", after.options(queue=None).request().spec["queue"], "a")
     c.equal("the result of an old job is converted", new._results.decode(before.name, "0001-01-01"), date.min)
-    cluster.must("schedule", "pause", "a.nightly")
-    c.equal("a rollback renames a declared schedule", vars(old.sync_schedules()),
-            {"created": [], "updated": ["nightly"], "deleted": []})
-    c.check("it stays paused", "paused" in cluster.must("schedule", "get", "nightly").lower())
-    new.client.schedule("user-2", "@manual", JobRequest.shell("true"))
-    c.equal("a trigger finds a schedule that is not yet renamed", error_of(old.client.trigger, "user-2"), "")
-    cluster.must("schedule", "pause", "a.user-1")
-    for name in ("user-1", "user-2"):
-        App().client.schedule(name, "@manual", before.request())
-    cluster.must("schedule", "pause", "user-1", "--until", "1h")
-    c.check("another app's schedule is not overwritten",
-            "another app" in error_of(old.client.schedule, "user-2", "@manual", JobRequest.shell("true")))
-    old.client.delete_schedule("user-2")
-    for name in ("user-1", "a.user-3", "user-3"):
-        old.client.schedule(name, "@manual", before.request())
-    merged = json.loads(cluster.must("schedule", "get", "user-1", "-o", "json"))
-    c.equal("a copy receives the longer pause", (merged["paused"], int(merged["paused_until_ms"])), (True, 0))
-    c.equal("it moves or deletes only the schedules that the namespaced app stored", names(),
-            ["a.user-3", "b.nightly", "b.user-1", "nightly", "user-1", "user-3"])
 
 
 def test_upstream_results(c: checks.Checks) -> None:
@@ -266,7 +241,7 @@ def test_upstream_results(c: checks.Checks) -> None:
         return repr(list(context().inputs.values()))
 
     for strict, expected in ((False, "0001-01-01"), (True, date.min)):
-        owner = App(convert=True, strict=strict)
+        owner = App(namespaced=False, convert=True, strict=strict)
         first, second = owner.task(day), owner.task(collect)
         with testing.eager(owner):
             batch = owner.client.submit_batch([first.request(1)])
@@ -303,7 +278,7 @@ def test_queue_concurrency(c: checks.Checks) -> None:
 
 def test_synchronization(c: checks.Checks) -> None:
     def program(module: str, *names: str, **options: Any) -> Any:
-        other = eval("App(name='twin')", {"App": App, "__name__": module})
+        other = eval("App('twin')", {"App": App, "__name__": module})
         for name in names:
             other.task(name, cron="0 3 1 1 *", **options)(lambda: None)
         return other
@@ -323,9 +298,9 @@ def test_synchronization(c: checks.Checks) -> None:
 
 def test_approvals(c: checks.Checks) -> None:
     """The conformance suite covers the decisions."""
-    for name, options, queue in (("gate1", {"edition": 2}, "gate1"), ("gate2", {}, "default"),
-                                 ("gate3", {"edition": 2, "defaults": {"queue": "team", "retry": 3}}, "team")):
-        owner = App(name=name, **options)
+    for name, options, queue in (("gate1", {}, "gate1"), ("gate2", {"namespaced": False}, "default"),
+                                 ("gate3", {"defaults": {"queue": "team", "retry": 3}}, "team")):
+        owner = App(name, **options)
         owner.schedule(f"{name}-flow", "@manual", [Step("own", JobRequest.approval()),
                                                    Step("other", JobRequest.approval(queue="legal"))])
         owner.sync_schedules()
@@ -347,8 +322,8 @@ def test_approvals(c: checks.Checks) -> None:
 
 
 def test_ticks_in_helpers(c: checks.Checks) -> None:
-    owner, since, until = App(), datetime(2026, 1, 1, tzinfo=timezone.utc), datetime(2026, 1, 2, tzinfo=timezone.utc)
-    seen = []
+    since, until = datetime(2026, 1, 1, tzinfo=timezone.utc), datetime(2026, 1, 2, tzinfo=timezone.utc)
+    owner, seen = App("ticks"), []
     task = owner.task("period")(lambda: seen.append((context().last_completed_tick, context().tick)))
     testing.run(owner, task.request(), last_completed_tick=since, tick=until)
     asyncio.run(testing.run_async(owner, task.request(), last_completed_tick=since, tick=until))
@@ -361,6 +336,6 @@ def test_ticks_in_helpers(c: checks.Checks) -> None:
 
 
 checks.run(test_namespaces, test_failures, test_parameters, test_repeated_batches, test_upstream_results,
-           test_switch_to_namespace, test_queue_concurrency, test_synchronization, test_nested_options,
+           test_changed_namespace, test_queue_concurrency, test_synchronization, test_nested_options,
            test_options_without_cluster, test_approvals, test_ticks_in_helpers,
            on_failure=lambda: print((directory / "log").read_text(errors="replace")[-3000:]))

@@ -18,7 +18,7 @@ sys.path.insert(0, str(ROOT / "sdk/python"))
 
 from chronos_tasks import App, JobRequest, Snooze, context, testing  # noqa: E402
 
-app = App(convert=True)
+app = App(namespaced=False, strict=False, convert=True)
 
 
 @app.task

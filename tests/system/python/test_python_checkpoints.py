@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """Python handlers save checkpoints, resume from them, return their jobs during a drain, and show their output live.
 
-Each kind of handler of both editions runs the tasks of staged_tasks.py against a real node, through a proxy that can
+Each kind of handler runs the tasks of staged_tasks.py against a real node, through a proxy that can
 delay requests and drop responses. The examples of docs/guide/long-tasks.md run too.
 """
 import asyncio
@@ -28,7 +28,7 @@ from chronos_tasks import testing  # noqa: E402
 
 WAIT_S = 30
 RETRY = sdk.Retry(1, delay=0.001)
-KINDS = [("sync", "1"), ("shared", "1"), ("sync", "2"), ("shared", "2"), ("isolated", "2")]
+KINDS = ("sync", "shared", "isolated")
 FLAGS = ("--worker.heartbeat_interval", "1s", "--worker.lease", "1m", "--worker.lost_after", "1h")
 ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'sdk/python'}:{ROOT / 'tests/system/python'}",
        "PYTHONDONTWRITEBYTECODE": "1"}
@@ -46,17 +46,16 @@ class Proxy(HttpProxy):
 class Worker:
     """A worker with a queue, a directory and a proxy of its own."""
 
-    def __init__(self, kind, edition, *arguments, nodes=None):
-        self.name = f"{kind}, edition {edition}"
+    def __init__(self, kind, *arguments, nodes=None):
+        self.name = kind
         self.cluster = nodes or cluster
         self.client = sdk.Client(self.cluster.addresses, token="")
         self.directory = pathlib.Path(temporary_directory())
         self.proxy = Proxy(int(self.cluster.addresses.rpartition(":")[2]))
         self._command = [sys.executable, "-m", "chronos_tasks", "staged_tasks", "-p", "1", "-q", self.directory.name,
                          "--drain-timeout", "600", *arguments]
-        self._env = {**ENV, "CHRONOS_ADDRESS": self.proxy.address, "KIND": kind, "EDITION": edition}
+        self._env = {**ENV, "CHRONOS_ADDRESS": self.proxy.address, "KIND": kind}
         self.touch("ledger")
-        self.touch("exits")
         self.start()
         workers.append(self)
 
@@ -77,13 +76,6 @@ class Worker:
     def noted(self, job):
         lines = (self.directory / "ledger").read_text(encoding="ascii").splitlines()
         return [line.split()[1] for line in lines if line.split()[0] == job.id]
-
-    def written(self, job):
-        """Returns the process id that the job's first stage has written without a flush."""
-        return (self.directory / job.id).read_text(encoding="ascii")
-
-    def has_exited(self, job):
-        return self.written(job) in (self.directory / "exits").read_text(encoding="ascii").split()
 
     def reached(self, word, task, value=None, **options):
         job = self.submit(task, value, **options)
@@ -172,7 +164,7 @@ def test_concurrency(c):
         info = finished(job := w.submit("sibling", retry=RETRY, kill_grace=0.01))
         c.equal(f"{w.name}: a failure waits for a running stage, and no further one starts",
                 (info.state, w.noted(job)), ("completed", ["paid", "next:2"]))
-    w = lasting[3]
+    w = lasting[1]
     arrived, released = w.proxy.hold("ATTEMPT_OUTCOME_SAVED")
     jobs = [w.submit("count", {"saves": 20}) for _ in range(50)]
     wait_for(arrived.is_set, WAIT_S)
@@ -206,11 +198,11 @@ def test_starved_stage(c):
 
 def test_stops(c):
     for w in lasting:
-        job = w.reached("never", "stopped", {"in_stage": True})
-        job.cancel()
-        c.equal(f"{w.name}: a stopped handler can save, but can neither finish nor start a stage",
-                (finished(job).state, job.info().checkpoint, w.noted(job)),
-                ("cancelled", sdk.Checkpoint("cleanup"), ["never"]))
+        for in_stage, checkpoint in ((False, sdk.Checkpoint("cleanup")), (True, None)):
+            job = w.reached("never", "stopped", {"in_stage": in_stage})
+            job.cancel()
+            c.equal(f"{w.name}: a stopped handler starts no stage, and can save unless one was stopped ({in_stage})",
+                    (finished(job).state, job.info().checkpoint, w.noted(job)), ("cancelled", checkpoint, ["never"]))
     holds = [w.proxy.hold("ATTEMPT_OUTCOME_SAVED") for w in lasting]
     # The handlers must reach their saves within the time limit.
     jobs = [w.submit("resume", timeout=3 * checks.patience(), kill_grace=600) for w in lasting]
@@ -243,126 +235,61 @@ def test_stale(c):
 
 def test_drain(c):
     for kind in KINDS:
-        w = Worker(*kind, "-p", "7")
-        calls = ("drained", None), ("drained", {"catch": True}), ("cursor", None), ("overlapping", None), (
-            "overlapping", {"fails": True}), ("refunding", None)
-        plain, catching, cursor, overlapping, failing, refunding = [
-            w.reached("waiting", task, value) for task, value in calls]
+        w = Worker(kind, "-p", "4")
+        calls = ("drained", None), ("drained", {"catch": True}), ("cursor", None), ("overlapping", None)
+        plain, catching, cursor, overlapping = [w.reached("waiting", task, value) for task, value in calls]
         c.equal(f"{w.name}: the worker leaves without waiting for its drain timeout", w.drain(), 0)
         c.equal(f"{w.name}: a job returns between two stages without a failure, even if its handler catches that",
                 [(job.info().state, job.info().raw["failures"], w.noted(job),
                   job.info().raw["earlier_attempts"][0]["message"]) for job in (plain, catching)],
                 [("pending", 0, ["waiting"], "its worker is draining")] * 2)
         c.equal(f"{w.name}: that handler can no longer save", catching.info().checkpoint.value, None)
-        c.equal(f"{w.name}: a job is not returned while a stage runs, and further stages start meanwhile",
+        c.equal(f"{w.name}: a handler is not interrupted while a stage runs",
                 (overlapping.info().state, overlapping.info().checkpoint, w.noted(overlapping)),
-                ("pending", sdk.Checkpoint(None, dict.fromkeys(("second", "nested", "first"))),
-                 ["waiting", "second", "nested"]))
-        c.equal(f"{w.name}: the failure of that stage takes precedence", (failing.info().error, w.noted(failing)[-1]),
-                ("boom", "on_failure:None"))
-        c.equal(f"{w.name}: a job is not returned while its handler processes a failure",
-                (refunding.info().error, w.noted(refunding)), ("refunded", ["waiting", "refund", "on_failure:None"]))
+                ("pending", sdk.Checkpoint(None, {"first": None}), ["waiting", "first", "cleanup"]))
+        overlapping.cancel()
         w.start()
         c.equal(f"{w.name}: the next worker resumes them",
                 (started_attempts(plain), started_attempts(catching), finished(cursor).result, w.noted(plain)),
                 (2, 2, 500, ["waiting", "second"]))
-        c.equal(f"{w.name}: that includes the job with concurrent stages", (started_attempts(overlapping),
-                w.noted(overlapping)[3:]), (2, ["last"]))
-        w.reached("overdue", "overdue", {"in_stage": True}, max_attempts=1)
         once, neighbour = w.reached("waiting", "drained", max_attempts=1), w.reached("waiting", "drained")
         w.process.terminate()
         c.equal(f"{w.name}: a job with max_attempts 1 is not returned", (finished(once).result, w.noted(once)),
                 (1, ["waiting", "second"]))
         wait_for(lambda: neighbour.info().state != "running", WAIT_S)
-        c.equal(f"{w.name}: nor is a job that shares a process with such a job", neighbour.info().state,
-                "completed" if kind[0] == "shared" else "pending")
-        w.touch("overdue")
+        c.equal(f"{w.name}: its neighbour is", neighbour.info().state, "pending")
         w.process.wait(WAIT_S * checks.patience())
-
-
-def test_cleanup(c):
-    for kind in KINDS:
-        w = Worker(*kind, "-p", "3")
-        jobs = [w.reached("waiting", "sandboxed", {"way": way}) for way in ("plain", "gather", "thread")]
-        c.equal(f"{w.name}: the worker leaves", w.drain(), 0)
-        if kind[0] == "shared":
-            c.equal(f"{w.name}: a drain blocks no thread of the executor", jobs.pop().info().state, "completed")
-        c.equal(f"{w.name}: a drain runs no cleanup of a handler, and gather() gets no result",
-                [(job.info().state, w.noted(job)) for job in jobs], [("pending", ["create", "waiting"])] * len(jobs))
-        c.equal(f"{w.name}: the process of each abandoned handler flushes its files, and runs the exit hooks",
-                [w.has_exited(job) for job in jobs], [True] * len(jobs))
-        w.start()
-        c.equal(f"{w.name}: the cleanup follows the last stage",
-                [(finished(job).state, w.noted(job)[2], w.noted(job)[-1]) for job in jobs],
-                [("completed", "use", "destroy")] * len(jobs))
-        w.drain()
-
-
-def test_drain_timeout(c):
-    for w in [Worker(*kind, "-p", "3", "--drain-timeout", "0.1") for kind in KINDS]:
-        jobs = [*(w.reached("overdue", "nested", {"in_loop": in_loop}, kill_grace=600) for in_loop in (False, True)),
-                w.reached("overdue", "overdue", {"in_stage": False}, kill_grace=600)]
-        w.process.terminate()
-        wait_for(lambda: all(map(w.written, jobs)) and all(job.info().state == "pending" for job in jobs[:2]), WAIT_S)
-        # The second signal kills the handler that continues outside its stages.
-        c.equal(f"{w.name}: the drain timeout runs the cleanup of enclosing and concurrent stages, and no other",
-                (w.drain(), [w.noted(job)[1:] for job in jobs]),
-                (0, [["overdue", "left"], ["a", "overdue", "left", "left"], ["overdue"]]))
-        c.equal(f"{w.name}: it requeues the jobs, and their files are flushed",
-                [(job.info().state, job.info().raw["failures"], bool(w.written(job))) for job in jobs],
-                [("pending", 0, True)] * 3)
-        for job in jobs:
-            job.cancel()
-        w.start()
-        inside, outside = (w.reached("overdue", "overdue", {"in_stage": in_stage}, kill_grace=600)
-                           for in_stage in (True, False))
-        w.process.terminate()
-        wait_for(lambda: inside.info().state == "pending", WAIT_S)
-        w.touch("overdue")
-        c.equal(f"{w.name}: a handler that finishes within kill_grace completes its job",
-                (finished(outside).state, w.noted(outside)[-1], w.process.wait(WAIT_S * checks.patience())),
-                ("completed", "destroy", 0))
 
 
 def test_lost_cleanup(c):
     """The test ends attempts in the worker's name, and the worker lives on."""
-    for w in [Worker(*kind, "-p", "4") for kind in KINDS]:
-        jobs = [w.reached("overdue", "resumed"), w.reached("overdue", "nested"),
-                w.reached("overdue", "overdue", {"in_stage": False})]
+    for w in [Worker(kind, "-p", "3") for kind in KINDS]:
+        jobs = [w.reached("overdue", "nested"), w.reached("overdue", "overdue")]
         neighbour = w.reached("neighbour", "neighbour", max_attempts=1)
         poll = wait_for(lambda: len((poll := w.proxy.last_poll)["running"]) == 1 + len(jobs) and poll, WAIT_S)
         reports = [{"attempt": each["attempt"], "outcome": "ATTEMPT_OUTCOME_FAILED"} for each in poll["running"]
                    if each["attempt"]["job_id"] != neighbour.id]
         post(cluster.addresses, "ReportTasks", {"cursor": poll["cursor"], "reports": reports}, "")
-        wait_for(lambda: all(map(w.written, jobs)), WAIT_S)
-        is_shared = w.name.startswith("shared")
-        if not is_shared:
+        c.check(f"{w.name}: the handler of a lost attempt cleans up, inside and outside its stages", poll_for(
+            lambda: [w.noted(job) for job in jobs] == [["create", "overdue", "left", "destroy"]] * 2, WAIT_S))
+        if w.name != "shared":
             program = pathlib.Path("/proc", (w.directory / "program").read_text(), "cmdline")
             c.check(f"{w.name}: the program of a lost attempt ends", poll_for(lambda: not is_alive(program), WAIT_S))
-        w.touch("overdue")  # The abandoned handlers must not continue.
         c.equal(f"{w.name}: the worker takes further jobs", finished(w.submit("count", {"saves": 1})).result, 0)
         w.touch("neighbour")
         c.equal(f"{w.name}: the loss does not affect another job", finished(neighbour).state, "completed")
-        if is_shared:
-            c.equal(f"{w.name}: the whole handler of a lost attempt is cancelled", [w.noted(job)[1:] for job in jobs],
-                    [["overdue", "destroy"], ["overdue", "left", "destroy"], ["overdue", "left", "destroy"]])
-        else:
-            c.equal(f"{w.name}: a lost attempt runs no cleanup outside its stages, and its process exits",
-                    (poll_for(lambda: all(map(w.has_exited, jobs)), WAIT_S), [w.noted(job)[1:] for job in jobs]),
-                    (True, [["overdue"], ["overdue", "left"], ["overdue"]]))
         w.drain()
 
 
 def test_operator_drain(c):
-    for kind in KINDS[2:]:
-        w = Worker(*kind)
-        job = w.reached("waiting", "sandboxed", {"way": "plain"})
+    for kind in KINDS:
+        w = Worker(kind)
+        job = w.reached("waiting", "drained")
         cluster.cli("worker", "drain", worker_id := job.info().raw["worker_id"])
         wait_for(lambda: job.info().state != "running", WAIT_S)
         cluster.cli("worker", "undrain", worker_id)
-        c.equal(f"{w.name}: `worker drain` returns a job only if its process can end, and the job continues afterwards",
-                (finished(job).attempt, w.noted(job)),
-                (1 if kind[0] == "shared" else 2, ["create", "waiting", "use", "destroy"]))
+        c.equal(f"{w.name}: `worker drain` returns a job, which continues afterwards",
+                (started_attempts(job), w.noted(job)), (2, ["waiting", "second"]))
         w.drain()
 
 
@@ -374,7 +301,7 @@ def test_live_output(c):
         w.touch("talk")
         finished(job)
         c.check(f"{w.name}: the stored output continues it", w.logs(job)[1].startswith("first\nsecond\nTraceback"))
-    w = lasting[2]
+    w = lasting[0]
     (w.directory / "talk").unlink()
     job = w.reached("printed", "talk", {"size": 1_000_000})
     wait_for(lambda: w.logs(job)[1].endswith("first\n"), WAIT_S)
@@ -382,31 +309,17 @@ def test_live_output(c):
     c.check("of a burst, the end is shown, with the size of the gap",
             len(output) == 32 << 10 and str(1_000_006 - len(output)) in notice.replace(",", ""), notice)
     w.touch("talk")
-    quiet = Worker("sync", "2", "--no-capture-logs")
+    quiet = Worker("sync", "--no-capture-logs")
     arrived, released = quiet.proxy.hold("output")
     released.set()
     c.check("--no-capture-logs sends no output", finished(quiet.submit("plain")).output == "" and not arrived.is_set())
     quiet.drain()
 
 
-def test_older_level(c):
-    w = Worker("sync", "2", nodes=Cluster(1, flags=(*FLAGS, "--cluster.hold_level", "7"), workers=False))
-    holds = [w.proxy.hold(field) for field in ("output_offset", "save_number")]
-    for _, released in holds:
-        released.set()
-    info = finished(job := w.submit("plain"))
-    c.check("below level 8, a stage fails before it runs, and so does a save", info.result[:2] == [None, False]
-            and all("need feature level 8" in text for text in info.result[2:]) and not w.noted(job), info.result)
-    c.equal("the worker sends no new field, and the output arrives at the end",
-            ([arrived.is_set() for arrived, _ in holds], info.output), ([False, False], "hello\n"))
-    w.drain()
-    w.cluster.nodes[0].kill()
-
-
 def test_expired_lease(c):
     """The main process is frozen, so it cannot stop the handler."""
     nodes = Cluster(1, flags=("--worker.heartbeat_interval", "500ms", "--worker.lease", "3s"), workers=False)
-    frozen = [Worker(*kind, nodes=nodes) for kind in KINDS[2:4]]
+    frozen = [Worker(kind, nodes=nodes) for kind in KINDS[:2]]
     jobs = [w.reached("late", "late", lost_after=3) for w in frozen]
     for w in frozen:
         w.process.send_signal(signal.SIGSTOP)
@@ -438,7 +351,12 @@ def error_of(function, *args, **options):
 
 
 def test_helpers(c):
-    app, calls = sdk.App("helpers", edition=2), []
+    for resumable in (True, False):
+        check_helpers(c, resumable)
+
+
+def check_helpers(c, resumable):
+    app, calls = sdk.App("helpers", defaults={"resumable": resumable}), []
 
     def work(i):
         calls.append(i)
@@ -460,16 +378,7 @@ def test_helpers(c):
         stage = sdk.context().stage_async
         return [*await asyncio.gather(stage("a", slow, 0), stage("b", slow, 1)), await stage("c", slow, 2)]
 
-    @app.task
-    def flaky():
-        with contextlib.suppress(ZeroDivisionError):
-            sdk.context().stage("a", divmod, 1, 0)
-        sdk.context().stage("b", int)
-        sdk.context().stage("a", int)
-
-    c.equal("after the failure of a stage, a job is not returned until that stage has succeeded",
-            interrupted(testing.run, app, flaky.request(), interrupt_after="b"), sdk.Checkpoint(None, {"b": 0, "a": 0}))
-    for name, stages in (("s0", {"s0": 0}), ("s2", {"s0": 0, "s1": 1, "s2": 2})):
+    for name, stages in (("s0", {"s0": 0}), ("s1", {"s0": 0, "s1": 1})):
         calls.clear()
         checkpoint = interrupted(testing.run, app, steps.request(3), interrupt_after=name)
         c.equal(f"run() interrupts after {name}, and resumes", (checkpoint, testing.run(
@@ -480,14 +389,14 @@ def test_helpers(c):
     checkpoint = interrupted(asyncio.run, testing.run_async(app, parallel.request(), interrupt_after="a", saves=saves))
     c.equal("an interruption waits for concurrent stages", [list(each.stages) for each in (*saves, checkpoint)],
             [["a"], ["a", "b"], ["a", "b"]])
-    c.equal("a drain returns the job before a stage, unless max_attempts is 1",
+    c.equal("a drain returns a resumable job before a stage, unless max_attempts is 1",
             [interrupted(testing.run, app, task.request(1), draining=True)
-             for task in (steps, steps.options(max_attempts=1))], [sdk.Checkpoint(), [0, 1]])
+             for task in (steps, steps.options(max_attempts=1))], [sdk.Checkpoint() if resumable else [0, 1], [0, 1]])
     calls.clear()
     with testing.eager(app, interrupt=True):
-        c.equal("eager() interrupts after every stage, and runs each once",
+        c.equal("eager() interrupts before every further stage, and runs each once",
                 (steps.submit(150).result()[1], parallel.submit().result(), calls),
-                (151, [0, 1, 2], [*range(150), 0, 1, 2]))
+                (150, [0, 1, 2], [*range(150), 0, 1, 2]))
     calls.clear()
     threads = []
 
@@ -495,6 +404,7 @@ def test_helpers(c):
     def tidy():
         try:
             sdk.context().stage("a", int)
+            sdk.context().stage("b", int)
         finally:
             threads.append(threading.current_thread())
 
@@ -543,8 +453,8 @@ print(len(embed_all.submit(["a", "b", "c"]).result()), backfill.submit(30_000).w
 if __name__ == "__main__":
     cluster = Cluster(1, flags=FLAGS, workers=False)
     workers: list[Worker] = []
-    lasting = [Worker(*kind) for kind in KINDS]
+    lasting = [Worker(kind) for kind in KINDS]
     checks.run(test_resume, test_hooks, test_reopen, test_errors, test_concurrency, test_starved_stage, test_stops,
-               test_stale, test_drain, test_cleanup, test_drain_timeout, test_lost_cleanup, test_operator_drain,
-               test_live_output, test_older_level, test_expired_lease, test_helpers, test_guide,
+               test_stale, test_drain, test_lost_cleanup, test_operator_drain,
+               test_live_output, test_expired_lease, test_helpers, test_guide,
                on_failure=lambda: print((workers[-1].directory / "log").read_text()[-2000:]))

@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""The isolated async handlers of edition 2 pass the conformance scenarios that depend on the kind of process."""
+"""The isolated async handlers pass the conformance scenarios that depend on the kind of process."""
 import os
 import sys
 
@@ -9,5 +9,4 @@ from tests.system.lib.cluster import ROOT
 os.environ.setdefault("SCENARIOS", "basics,failures,cancel_and_progress,time_limits,cpu_bound,worker_killed,"
                       "worker_partitioned,drain,exit_when_idle,poison_job,stopped_handler,leftovers,recycling")
 conformance.main([sys.executable, str(ROOT / "tests/system/python/fixture.py")],
-                 env={"PYTHONPATH": str(ROOT / "sdk/python"), "FIXTURE_PLAIN": "1", "FIXTURE_ASYNC": "1",
-                      "FIXTURE_ISOLATE": "1"})
+                 env={"PYTHONPATH": str(ROOT / "sdk/python"), "FIXTURE_ASYNC": "1", "FIXTURE_ISOLATE": "1"})

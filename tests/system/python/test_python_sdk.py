@@ -114,6 +114,9 @@ def test_manual(c, w):
     (folder / "mistakes.py").write_text(
         'from tasks import add, greet\nadd.submit("1", 2)\nx: str = add.submit(1, 2).result()\n'
         'y: int = greet.submit("a").result()\nz: str = greet("a")\n', encoding="ascii")
+    (folder / "spellings.py").write_text(
+        'from chronos_tasks import App\nApp("a", edition=2)\nApp(name="a", edition=2, address="127.0.0.1:1")\n'
+        "App(edition=2, namespaced=False)\n", encoding="ascii")
     output = w.run(sys.executable, "-m", "mypy", "--strict", "--python-executable", w.python, ".", cwd=folder)[1]
     c.equal("the guide is well typed, and mypy finds wrong arguments and results",
             sorted(set(re.findall(r"^(\S+): error", output, re.M))), [f"mistakes.py:{n}" for n in (2, 3, 4, 5)])
@@ -133,11 +136,11 @@ def test_processes(c, w):
     first = w.submit("process").result(WAIT_S)
     c.equal("start hooks run once in each process", (first["hooks"], w.submit("process_async").result(WAIT_S)["hooks"]),
             (["sync"], ["sync", "async"]))
-    c.check("sys.exit fails only the job", "SystemExit" in w.submit("leave").wait(WAIT_S).error)
     c.equal("a handler can use multiprocessing and asyncio", w.submit("with_pool").result(WAIT_S), "done")
     c.equal("an async function runs behind a synchronous decorator",
             w.submit("decorated", {"seconds": 0}).wait(WAIT_S).result, "decorated")
     c.equal("the process is reused", w.submit("process").result(WAIT_S), first)
+    c.check("sys.exit fails only the job", "SystemExit" in w.submit("leave").wait(WAIT_S).error)
     c.equal("the decorated function can be stopped",
             w.submit("decorated", {"seconds": 600}, timeout=0.1, kill_grace=600).wait(WAIT_S).failure_reason, "timeout")
 
@@ -239,7 +242,7 @@ def test_client(c, w):
     c.check("a batch with a key is submitted once", [j.id for j in first] == [j.id for j in second] and
             len({j.id for j in first}) == 1001 and second[-1].existing)
     c.check("a unique key returns the existing job", w.submit("none", unique="u").existing)
-    app = sdk.App()
+    app = sdk.App(namespaced=False)
     with testing.capture(app) as captured:
         ids = [app.client.submit(JobRequest.task("none", i, unique=key, unique_conflict="replace")).id
                for i, key in enumerate("aba")]
@@ -279,7 +282,7 @@ def test_client(c, w):
 
 def test_mistakes(c, w):
     upstream = w.submit("none")
-    task = sdk.App(w.cluster.addresses).task()(stop)
+    task = sdk.App(namespaced=False, address=w.cluster.addresses).task()(stop)
     for text, call in (("job.id", lambda: w.submit("none", after=[upstream])),
                        ("job.id", lambda: w.submit("none", after=upstream)),
                        ("must be a string", lambda: w.submit("none", idempotency_key=0)),
@@ -303,7 +306,7 @@ def test_mistakes(c, w):
 
 ADVICE_APP = """import time
 from chronos_tasks import App
-app = App(name="advice")
+app = App("advice", namespaced=False)
 app.task("send_invoice", cron="0 3 1 1 *", queue="advice")(lambda: time.sleep(60))
 """
 
@@ -379,7 +382,7 @@ def test_two_tokens(c, w):
     error = raises(sdk.BatchError, sdk.Client(proxy.address, token=tokens["worker"]).submit_many,
                    [JobRequest.task("none")] * 100)
     c.equal("a batch is not divided if its token cannot submit at all",
-            ({result.code for result in error.results}, proxy.requests), ({"PERMISSION_DENIED"}, 2))
+            ({result.code for result in error.results}, proxy.requests), ({"PERMISSION_DENIED"}, 1))
     c.check("the error names the remedy", "give the client its own token" in str(error), error)
 
     w.cluster.cli("token", "revoke", "worker", env=admin)
@@ -411,7 +414,7 @@ def test_ordered_jobs(c, w):
     first, _ = asyncio.run(submit())
     c.equal("a slow submit keeps its place", [(job.input, job.blocked_by) for job in w.client.jobs(queue="ordered")],
             [("second", first.id), ("first", None)])
-    app, ran = sdk.App(), []
+    app, ran = sdk.App(namespaced=False), []
 
     @app.task(name="step", unique="ordered", unique_conflict="wait")
     def step(n):
@@ -449,7 +452,7 @@ def test_replacements_keep_their_order(c, w):
     async def burst():
         await asyncio.gather(*(app.async_client.submit(request(i)) for i in range(9)))
 
-    with testing.capture(app := sdk.App()) as captured:
+    with testing.capture(app := sdk.App(namespaced=False)) as captured:
         asyncio.run(burst())
     c.equal("capture() keeps the newest of concurrent submits", [job.spec["task"]["input"] for job in captured], [8])
 

@@ -62,7 +62,7 @@ def ends(pid):
 
 
 def test_replacement(c):
-    worker = start("--max-memory", "150", "--kill-leftovers")
+    worker = start("--max-memory", "150")
     c.equal("a handler gets an event loop of its own", call("default_loop"), "done")
     pid = call("with_executor")
     c.equal("an idle thread pool does not cause a replacement", call("process")["pid"], pid)
@@ -72,21 +72,6 @@ def test_replacement(c):
     c.check("MemoryError fails the job", "MemoryError" in submit("no_memory").wait(WAIT_S).error)
     c.check("and its process is replaced", call("process")["pid"] != pid and ends(pid))
     c.check("a process above max_memory is replaced", ends(call("grow")))
-    c.check("with --kill-leftovers, a thread that a handler leaves ends with its process",
-            ends(call("with_thread")) and logged("left a thread"))
-    call("in_background", {"path": str(directory / "background")})
-    c.check("a program in the background ends", ends((directory / "background").read_text()))
-
-    path, gate = directory / "thread", directory / "gate"
-    neighbour = submit("wait_async", {"path": str(gate)})
-    job = submit("stuck_thread", {"path": str(path)})
-    c.require("two async handlers start", poll_for(lambda: path.exists() and os.path.exists(f"{gate}.1"), WAIT_S))
-    job.cancel()
-    job.wait(WAIT_S)
-    c.check("after an async handler has left a thread, new jobs get a new process",
-            call("process_async")["pid"] != int(path.read_text()))
-    gate.touch()
-    c.check("the old process ends after its other job", neighbour.result(WAIT_S) == 1 and ends(path.read_text()))
 
     path = directory / "blocker"
     blocker = submit("block_marked", {"path": str(path)})
@@ -96,67 +81,6 @@ def test_replacement(c):
     path.touch()
     c.equal("the blocking job completes in a process of its own", (blocker.wait(WAIT_S).state, stop(worker)),
             ("completed", 0))
-
-
-def test_background_work(c):
-    def finishes(path, *kinds):
-        path.touch()
-        return poll_for(lambda: all(os.path.exists(f"{path}.{kind}") for kind in kinds), WAIT_S)
-
-    def fail(task, name):
-        """Runs a handler that leaves work and fails. Returns the ids of its programs."""
-        submit(task, {"path": str(directory / name), "fail": True}).wait(WAIT_S)
-        return (directory / f"{name}.pids").read_text().split()
-
-    kinds = ("thread", "program", "detached")
-    worker = start("--max-jobs", "4")
-    for task, probe in (("leave_work", "process"), ("leave_work_async", "process_async")):
-        path = directory / task
-        pid = call(task, {"path": str(path)})[0]
-        c.equal(f"{task}: background work does not cause a replacement", call(probe)["pid"], pid)
-        c.check("the programs of a later handler that fails end", all(map(ends, fail(task, f"{task}-failed"))))
-        c.check("its process is replaced, and exits when the earlier job's work has finished",
-                call(probe)["pid"] != pid and finishes(path, *kinds) and ends(pid))
-    path = directory / "recycled"
-    call("leave_task", {"path": str(path)})
-    pids = [call("process_async")["pid"] for _ in range(3)]
-    c.check("an asyncio task outlasts max_jobs", pids[0] != pids[-1] and finishes(path, "task") and ends(pids[0]))
-    stop(worker)
-
-    worker = start("--no-kill-leftovers")
-    fail("leave_work", "tolerated")
-    c.check("with --no-kill-leftovers, work outlasts its handler's failure", finishes(directory / "tolerated", *kinds))
-    for event, cause in (
-            ("a kill", lambda: submit("stubborn", {"path": f"{path}.x"}, timeout=0.1, kill_grace=0.1).wait(WAIT_S)),
-            ("the worker's exit", lambda: stop(worker))):
-        path = directory / event
-        pid, program, _ = call("leave_work", {"path": str(path)})
-        cause()
-        c.check(f"only a detached program outlasts {event}", ends(pid) and ends(program) and finishes(path, "detached"))
-
-
-def test_stop_with_background_work(c):
-    worker = start()
-    pid = call("leave_call", {"path": str(directory / "upload")})
-    submit("decorated", {"seconds": 600}, timeout=0.5).wait(WAIT_S)
-    c.check("a later timeout ends background work with a warning",
-            ends(pid) and logged(f"ending the background work of handler process {pid}"))
-    stop(worker)
-
-
-def test_stop_with_process(c):
-    worker = start()
-    for method in ("fork", "forkserver"):
-        paths = [directory / f"{method}{i}" for i in range(2)]
-        jobs = [submit("with_process", {"path": str(path), "method": method}) for path in paths]
-        c.require("two handlers start processes", poll_for(lambda: all(path.exists() for path in paths), WAIT_S))
-        call("process_async")
-        for job, path in zip(jobs, paths):
-            was_alive = processes.alive(int(path.read_text()))
-            job.cancel()
-            c.check(f"{method}: a process ends with its own handler, although another job has succeeded meanwhile",
-                    was_alive and ends(path.read_text()))
-    stop(worker)
 
 
 def test_complete_after_stop(c):
@@ -217,16 +141,6 @@ def test_private_logs(c):
         c.equal(f"{name}: the output has only the text that the application's handler writes",
                 (job.state, job.output), ("completed", expected))
         stop(worker)
-    worker = start()
-    path = {"path": str(directory / "daemon")}
-    call("with_executor")
-    pid = call("with_daemon", path)
-    job = submit("after_daemon", path).wait(WAIT_S)
-    c.check("a thread of an earlier job logs neither into the next job's output nor under its id",
-            job.result == pid and "earlier" not in job.output and logged("INFO from an earlier job"), job)
-    c.check("the output includes the job's own thread, and its call in a shared pool",
-            "from its own thread" in job.output and "from a thread" in job.output, job.output)
-    stop(worker)
 
 
 def test_crashes(c):
@@ -279,35 +193,15 @@ def test_report_wait(c):
     c.check("the poll with the last report waits for the next job",
             poll_for(lambda: call("echo", {"value": 1}) == 1 and arrived.is_set(), WAIT_S))
     c.equal("the node accepts that poll", call("echo", {"value": 2}), 2)
-    proxy.rename = b'"report_wait_ms"', b'"unknown_field_"'
-    arrived.clear()
-    c.check("a result is not lost if a node does not know the field",
-            poll_for(lambda: call("echo", {"value": 3}) == call("echo", {"value": 3}) and arrived.is_set(), WAIT_S))
     c.equal("the worker then exits normally", stop(worker), 0)
     proxy.close()
 
 
-def test_async_leftovers(c):
-    worker = start()
-    for fail, timeout in ((False, 0.2), (True, WAIT_S)):
-        path = directory / f"fan{fail}"
-        job = submit("fan_out", {"path": str(path), "fail": fail}, timeout=timeout, kill_grace=WAIT_S).wait(WAIT_S)
-        c.check(f"the tasks of a handler are cancelled before its {job.failure_reason} is reported",
-                job.state == "failed" and path.exists() and ends(path.read_text()), job)
-    path = {"path": str(directory / "memory")}
-    hog, healthy = client.submit_many(sdk.JobRequest.task(task, path) for task in ("hog", "allocate"))
-    c.equal("a MemoryError in a shared process fails only the job that has it alone too",
-            (hog.wait(WAIT_S).error, healthy.wait(WAIT_S).state, healthy.info().attempt),
-            ("MemoryError", "completed", 2))
-    stop(worker)
-
-
 def test_main_process_killed(c):
-    worker = start("--processes", "2")
-    paths = {(task, detached): directory / f"{task}{detached}"
-             for task in ("with_subprocess", "with_subprocess_async") for detached in (False, True)}
-    jobs = [submit(task, {"path": str(path), "detached": detached}) for (task, detached), path in paths.items()]
-    c.require("handlers start programs", poll_for(lambda: all(path.exists() for path in paths.values()), WAIT_S))
+    worker = start()
+    paths = [directory / task for task in ("with_subprocess", "with_subprocess_async")]
+    jobs = [submit(path.name, {"path": str(path)}) for path in paths]
+    c.require("handlers start programs", poll_for(lambda: all(path.exists() for path in paths), WAIT_S))
     children = processes.descendants(worker.pid)
     worker.kill()
     c.check("all handlers and programs end if the main process is killed", all(map(ends, children)))
@@ -342,25 +236,9 @@ def test_cut_off(c):
     stop(successor)
 
 
-def test_shared_task(c):
-    worker = start()
-    # The handler's own exception is its failure, whereas a timeout may be due to the cancellation.
-    for symptom, options, expected in (("raises", {}, ("failed", 1, None)),
-                                       ("hangs", {"timeout": 1 + checks.patience() / 2}, ("completed", 2, 0))):
-        path = str(directory / symptom)
-        bad = submit("share_task", {"path": path, "fail": True}, retry=sdk.Retry(1, delay=0.001))
-        c.require("a job creates a shared asyncio task", poll_for(lambda: os.path.exists(f"{path}.True"), WAIT_S))
-        good = submit("share_task", {"path": path, "fail": False}, **options).wait(WAIT_S)
-        c.equal(f"a job that {symptom} after the task's cancellation has {expected[0]} in attempt {expected[1]}",
-                (good.state, good.attempt, good.result), expected)
-        c.equal("the job that failed first is charged", (bad.wait(WAIT_S).state, bad.info().attempt), ("failed", 2))
-        c.check("a warning names both jobs", logged(f"tasks of job {bad.id}, which the jobs {good.id} may be using"))
-    stop(worker)
-
-
 def test_reload(c):
     def write(body):
-        (directory / "new").write_text("from chronos_tasks import App\napp = App()\n"
+        (directory / "new").write_text("from chronos_tasks import App\napp = App(namespaced=False)\n"
                                        f"@app.task\ndef version():\n    return {body}\n", encoding="ascii")
         (directory / "new").rename(directory / "edited.py")
 
@@ -377,7 +255,7 @@ def test_reload(c):
 
 def test_schedules(c):
     def sync(decorator, *arguments):
-        (directory / "shop.py").write_text("from chronos_tasks import App\napp = App(name='shop')\n"
+        (directory / "shop.py").write_text("from chronos_tasks import App\napp = App('shop')\n"
                                            f"@app.task{decorator}\ndef purge(): pass\n", encoding="ascii")
         return processes.run([*COMMAND, "shop", "--sync-schedules", *arguments], WAIT_S, env=ENV, cwd=directory)[1]
 
@@ -413,7 +291,7 @@ def test_client(c):
         c.check("CHRONOS_ALLOW_HTTP permits an http:// address with TLS settings",
                 list(sdk.Client(f"http://{cluster.addresses}", token="").jobs(queue="json")))
 
-    slow, timeouts = sdk.App(cluster.addresses, name="slow", token="", timeout=30), []
+    slow, timeouts = sdk.App(namespaced=False, address=cluster.addresses, name="slow", token="", timeout=30), []
     send = slow.client._transport.send
     slow.client._transport.send = lambda request: timeouts.append(request.timeout) or send(request)
     for name in "abc":
@@ -447,8 +325,7 @@ def test_client(c):
         answered.set()
 
 
-checks.run(test_replacement, test_background_work, test_stop_with_background_work, test_stop_with_process,
-           test_complete_after_stop, test_failing_hook, test_logs, test_private_logs, test_crashes,
-           test_async_leftovers, test_shared_task, test_reload, test_schedules, test_client, test_cut_off,
-           test_many_short_jobs, test_rate_per_key, test_report_wait, test_main_process_killed,
+checks.run(test_replacement, test_complete_after_stop, test_failing_hook, test_logs, test_private_logs, test_crashes,
+           test_reload, test_schedules, test_client, test_cut_off, test_many_short_jobs, test_rate_per_key,
+           test_report_wait, test_main_process_killed,
            on_failure=lambda: print(log.read_text(errors="replace")[-3000:]))

@@ -22,7 +22,7 @@ try:
 except ImportError:
     pydantic = None
 
-app = App(convert=True)
+app = App(namespaced=False, strict=False, convert=True)
 NOON = datetime(2026, 5, 1, 12, 0, 0, 250000, timezone.utc)
 received = []
 
@@ -149,7 +149,7 @@ def deliver(hint, value, **options):
         received[:] = [value]
 
     receive.__annotations__ = {"value": hint}
-    other = App(convert=True, **options)
+    other = App("other", **{"strict": False, "convert": True, **options})
     testing.run(other, other.task(receive).request(value))
     return received[0]
 
@@ -160,7 +160,7 @@ def is_retried(hint, value, **options):
         pass
 
     receive.__annotations__ = {"value": hint}
-    other = App(convert=True, **options)
+    other = App("other", **{"strict": False, "convert": True, **options})
     error = error_of(testing.run, other, JobRequest.task(other.task(receive).name, {"value": value}))
     return "final" not in _handler.raised(error)
 
@@ -204,14 +204,14 @@ class Payment:
 
 
 def test_snapshots(c):
-    other, row = App(convert=True), {"ids": [1]}
+    other, row = App(namespaced=False, strict=False, convert=True), {"ids": [1]}
 
     @other.task
     def pay(payment: Payment, rows=None) -> UUID:
         return payment.key
 
     requests = [JobRequest.task("pay", {"rows": row}), pay.request({}, row),
-                App().task(pay.function).request(None, row)]
+                App(namespaced=False).task(pay.function).request(None, row)]
     row["ids"].append(2)
     c.equal("a request is a snapshot", [r.spec["task"]["input"]["rows"] for r in requests], [{"ids": [1]}] * 3)
     # Otherwise, a repeated submit with an idempotency key would conflict with the first.
@@ -233,29 +233,29 @@ def test_snapshots(c):
 
 
 def test_without_the_option(c):
-    old = App()
+    lenient = App("lenient", strict=False)
 
-    @old.task()
+    @lenient.task()
     def echo(size: Size, user: UUID, when: datetime) -> Order:
         return [size, user, when]
 
-    @old.task()
+    @lenient.task()
     def now() -> datetime:
         return NOON
 
-    @old.task(convert=True)
+    @lenient.task(convert=True)
     def year(when: datetime) -> int:
         return when.year
 
     values = [2, str(UUID(int=1)), "not a time"]
-    c.equal("annotations have no effect, as in release 0.4.0", testing.run(old, echo.request(*values)), values)
+    c.equal("annotations have no effect", testing.run(lenient, echo.request(*values)), values)
     for value in (NOON, {UUID(int=1): 1}):
         error = error_of(echo.submit, 2, "", value)
         c.check(f"the error for the argument {value} names the option",
-                isinstance(error, TypeError) and "App(convert=True)" in str(error), repr(error))
-    error = error_of(testing.run, old, now.request())
-    c.check("so does the error for a result", isinstance(error, Final) and "App(convert=True)" in str(error), error)
-    c.equal("a single task can have the option", testing.run(old, year.request(NOON)), 2026)
+                isinstance(error, TypeError) and "conversion is off" in str(error), repr(error))
+    error = error_of(testing.run, lenient, now.request())
+    c.check("so does the error for a result", isinstance(error, Final) and "conversion is off" in str(error), error)
+    c.equal("a single task can have the option", testing.run(lenient, year.request(NOON)), 2026)
 
 
 def test_pydantic(c):
@@ -277,7 +277,7 @@ def test_pydantic(c):
     c.check("an invalid model is a final failure",
             isinstance(error_of(testing.run, app, JobRequest.task("first", {"customers": [{}]})), Final))
 
-    strict = App(strict=True)
+    strict = App(namespaced=False)
     newer = {"customers": [{"since": NOON.isoformat(), "Balance": "1", "currency": "USD"}]}
     error = error_of(testing.run, strict, JobRequest.task(strict.task(first.function).name, newer))
     c.check("in strict mode, a model does not drop a new field", "unknown field currency" in str(error), error)
@@ -308,7 +308,7 @@ def test_pydantic(c):
         return Removal(), Renaming()
 
     produce.__annotations__ = {"return": tuple[Removal, Union[Removal, Renaming]]}
-    strict = App(strict=True)
+    strict = App(namespaced=False)
     c.check("in a strict app, they also do in a result, even if it needs an unset discriminator",
             "name" not in given(testing.run(strict, strict.task(produce).request())[1]))
     changed = Patch()
@@ -328,7 +328,7 @@ def test_pydantic(c):
 
 
 def test_middleware(c):
-    other = App()
+    other = App(namespaced=False)
 
     @other.task
     async def fail():

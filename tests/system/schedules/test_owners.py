@@ -25,7 +25,7 @@ NEVER = "0 3 29 2 *"
 ENTRY = f"# chronos: {NAME}\n{NEVER} /bin/work\n"
 SYNC_JS = """
 const [, library, name, ...schedules] = process.argv;
-const app = new (require(library).App)({ name });
+const app = new (require(library).App)(name, { namespaced: false });
 for (const schedule of schedules) app.schedule(schedule, '0 3 29 2 *', { task: { name: 'work' } });
 app.syncSchedules().catch((error) => { console.log(error.code); process.exitCode = 2; });
 """
@@ -83,7 +83,7 @@ class World(Fixture):
         return self.schedule("import", "-", "--anywhere", "--host", host, "-u", "root", "--allow-empty", stdin=text)
 
     def sync_python(self, name: str, *schedules: str) -> bool:
-        app = sdk.App(name=name, address=self.cluster.addresses)
+        app = sdk.App(name, namespaced=False, address=self.cluster.addresses)
         for schedule in schedules:
             app.schedule(schedule, NEVER, sdk.JobRequest({"task": {"name": "work"}}))
         try:

@@ -10,7 +10,7 @@ from chronos_tasks import App, context
 
 STAGES = 10
 STAGE_S = int(os.environ["STAGE_MS"]) / 1000
-app = App("ledger", edition=2)
+app = App("ledger")
 ledger = os.open(os.environ["LEDGER"], os.O_WRONLY | os.O_APPEND)
 worker = os.getpid()
 
@@ -34,23 +34,17 @@ async def work_async(key, stage):
 
 def run(key):
     tokens = []
-    try:
-        for stage in range(STAGES):
-            tokens.append(context().stage(f"s{stage}", work, key, stage))
-            record("saved", key, stage)
-    finally:
-        record("cleanup", key, len(tokens))
+    for stage in range(STAGES):
+        tokens.append(context().stage(f"s{stage}", work, key, stage))
+        record("saved", key, stage)
     return tokens
 
 
 async def run_async(key):
     tokens = []
-    try:
-        for stage in range(STAGES):
-            tokens.append(await context().stage_async(f"s{stage}", work_async, key, stage))
-            record("saved", key, stage)
-    finally:
-        record("cleanup", key, len(tokens))
+    for stage in range(STAGES):
+        tokens.append(await context().stage_async(f"s{stage}", work_async, key, stage))
+        record("saved", key, stage)
     return tokens
 
 

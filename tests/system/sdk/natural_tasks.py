@@ -15,7 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 from chronos_tasks import App, context, testing
 
 CONFIG = json.loads(sys.argv[1])
-app = App("natural", edition=2, track_leftovers=CONFIG["tracks"])
+app = App("natural")
 ledger = os.open(CONFIG["ledger"], os.O_WRONLY | os.O_APPEND)
 shared = {}  # The resources that the jobs of a process share.
 
@@ -237,7 +237,7 @@ def run_with_helpers():
             checkpoint = interrupted.checkpoint
 
 
-task = app.task("run", isolate=CONFIG["kind"] == "other", **CONFIG["options"])(
+task = app.task("run", isolate=CONFIG["kind"] == "other", resumable=True)(
     handle if CONFIG["kind"] == "processes" else handle_async)
 if "job" in CONFIG:
     run_with_helpers()

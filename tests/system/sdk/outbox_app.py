@@ -18,7 +18,7 @@ from chronos_tasks.outbox import Outbox
 DRIVER, NAME, COMMAND = sys.argv[1:4]
 IS_ASYNC = "async" in DRIVER
 library = importlib.import_module(DRIVER.removesuffix("_async"))
-app = App("shop", edition=2, defaults={"queue": NAME})
+app = App("shop", defaults={"queue": NAME})
 outbox = Outbox(app, table=NAME)
 
 if DRIVER == "sqlalchemy":

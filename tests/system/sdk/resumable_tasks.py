@@ -1,7 +1,7 @@
 """The Python worker of test_resumable.py. ../typescript/programs/resumable.mjs has the same tasks.
 
-The arguments are the kind of handler, the queue, the drain timeout in seconds, and "mixed" to add tasks without the
-declaration. Each event is a line of the file "ledger".
+The arguments are the kind of handler, the queue, the drain timeout in seconds, and "ordinary" if the tasks are not
+resumable. Each event is a line of the file "ledger".
 """
 import asyncio
 import contextlib
@@ -11,8 +11,8 @@ import time
 
 from chronos_tasks import App, Snooze, context
 
-KIND, QUEUE, DRAIN_S, *MIXED = sys.argv[1:]
-app = App("long", edition=2, defaults={"resumable": True})
+KIND, QUEUE, DRAIN_S, *ORDINARY = sys.argv[1:]
+app = App("long", defaults={"resumable": not ORDINARY})
 
 
 def note(word):
@@ -37,14 +37,13 @@ async def gate_async():
 
 
 def gated():
-    """Swallows every exception, and returns whether the code of abandonment has been imported."""
+    """Swallows every exception."""
     try:
         for name, work in (("first", lambda: note("first")), ("gate", gate), ("last", lambda: note("last"))):
             with contextlib.suppress(BaseException):
                 context().typed_stage(name, work)
     finally:
         note("cleanup")
-    return "chronos_tasks._stages.abandoning" in sys.modules
 
 
 async def gated_async():
@@ -54,7 +53,6 @@ async def gated_async():
                 await context().typed_stage_async(name, work)
     finally:
         note("cleanup")
-    return "chronos_tasks._stages.abandoning" in sys.modules
 
 
 async def renamed():
@@ -64,17 +62,6 @@ async def renamed():
         raise Snooze(0)
 
 
-async def raising():
-    context().raise_on_return = True
-    await context().stage_async("only", int)
-
-
-async def undeclared():
-    await context().stage_async("only", asyncio.sleep, 0.05)
-
-
 app.task("gated", on_failure=lambda *_: note("on_failure"))(gated if KIND == "isolated" else gated_async)
 app.task(isolate=KIND == "isolated")(renamed)
-for function in (raising, undeclared) if MIXED else ():
-    app.task(resumable=False, isolate=KIND == "isolated")(function)
-app.run(processes=2, queues=[QUEUE], drain_timeout=float(DRAIN_S), complete_after_stop=True)
+app.run(processes=2, queues=[QUEUE], drain_timeout=float(DRAIN_S), complete_after_stop=not ORDINARY)

@@ -5,7 +5,6 @@ The argument is the worker's configuration as JSON. ../typescript/programs/scrip
 import asyncio
 import concurrent.futures
 import contextlib
-import contextvars
 import json
 import os
 import pathlib
@@ -23,10 +22,9 @@ LEDGER = pathlib.Path("ledger")
 FOREVER_S = 3600
 CALLS = 20
 STOPS = (sdk.Stopped, asyncio.CancelledError)
-app = sdk.App("shop", edition=2) if CONFIG["edition"] == 2 else sdk.App()
+app = sdk.App("shop")
 pools, shared_programs = {}, []
 cache: list[object] = []
-connections: list[contextvars.Context] = []  # A connection runs all callbacks in the context that has opened it.
 
 
 class Unreachable(Exception):
@@ -105,20 +103,12 @@ async def start_program(way):
         cache.append(executor := concurrent.futures.ProcessPoolExecutor(1))
         executor.submit(run_in_pool, attempt.job_id, attempt.attempt)
     elif not shared_programs:
-        with sdk.shared():
-            shared_programs.append(subprocess.Popen(["sleep", CONFIG["sleep"]]))
+        shared_programs.append(subprocess.Popen(["sleep", CONFIG["sleep"]]))
 
 
 def start_task(name, work):
-    """Starts an asyncio task. The ledger records the request to cancel it, and its end two loop iterations later."""
-    def cancel(*args, **options):
-        if is_pending := type(task).cancel(task, *args, **options):
-            note("cancelling", name, attempt)
-        return is_pending
-
+    """Starts an asyncio task. The ledger records its cancellation."""
     attempt, task = sdk.context(), asyncio.ensure_future(work)
-    task.cancel = cancel
-    note("opened", name)
     task.add_done_callback(lambda _: task.cancelled() and note("severed", name, attempt))
     cache.append(task)
     return task
@@ -127,11 +117,10 @@ def start_task(name, work):
 def open_pool(name):
     """Starts the permanent task or thread of a connection pool on first use."""
     if name not in pools:
-        with sdk.shared() if name == "sharedpool" else contextlib.nullcontext():
-            if sdk.context().is_async:
-                pools[name] = start_task(name, asyncio.Event().wait())
-            else:
-                pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
+        if sdk.context().is_async:
+            pools[name] = start_task(name, asyncio.Event().wait())
+        else:
+            pools[name] = concurrent.futures.ThreadPoolExecutor(1).submit(threading.Event().wait)
 
 
 def look_up():
@@ -143,21 +132,6 @@ def look_up():
 
 async def look_up_shielded():
     await asyncio.shield(look_up())
-
-
-async def refresh_token():
-    """Awaits a task that concurrent jobs share, without shield(). The stop of any of those jobs cancels the task."""
-    if "token" not in pools or pools["token"].done():
-        pools["token"] = asyncio.create_task(asyncio.sleep(0.6))
-    try:
-        await pools["token"]
-    except asyncio.CancelledError:
-        if sdk.context().stop_reason:
-            note("severed", "token")
-        raise
-
-
-GROUP_CALLS = {"group": look_up_shielded, "directgroup": refresh_token}
 
 
 async def call_in_group(call):
@@ -174,25 +148,6 @@ async def join(call):
         if not sdk.context().stop_reason:
             note("disconnected")
         raise
-
-
-async def lead_flight(seconds):
-    """Makes a call without a task of its own. Concurrent jobs await its future, which is cancelled with the caller."""
-    flight = pools["flight"] = asyncio.get_running_loop().create_future()
-    try:
-        await asyncio.sleep(seconds)
-    except asyncio.CancelledError:
-        note("severed", "flight")
-        flight.cancel()
-        raise
-    flight.set_result(None)
-
-
-async def listen() -> None:
-    """Cancels a child of the job's own task group in a callback of the last connection."""
-    async with asyncio.TaskGroup() as group:
-        child = group.create_task(asyncio.sleep(FOREVER_S))
-        asyncio.get_running_loop().call_soon(child.cancel, context=connections[-1] if connections else None)
 
 
 async def keep_calling(detail: str, attempt: sdk.Context) -> None:
@@ -218,24 +173,11 @@ async def perform(step):
     if step.startswith("nap"):
         await sleep(int(step[3:]) / 10)
     elif step.endswith("pool"):
-        open_pool(step.removeprefix("strict"))
+        open_pool(step)
     elif step == "lookup":
         await join(look_up())
-    elif step == "flight":
-        await (join(pools[step]) if step in pools and not pools[step].done() else lead_flight(0.6))
-    elif step == "connect":
-        connections.append(contextvars.copy_context())
-    elif step == "listen":
-        await listen()
-    elif step == "open":
-        pathlib.Path("gate").touch()
-    elif step == "task":
-        start_task(step, asyncio.Event().wait())
     elif step == "calls":
         start_calls()
-    elif step == "gate":
-        while not os.path.exists("gate"):
-            await sleep(0.05)
     elif step == "grow":
         cache.append(b"x" * (CONFIG["memory"] << 20))
         note("large")
@@ -247,15 +189,6 @@ async def fail_soon():
     await sleep(0.2)
     note("raise", "retried")
     raise Unreachable
-
-
-async def fail_during_flight():
-    """Fails, and leaves a call running. The call is endless only if the worker must cancel it.
-
-    "Asyncio tasks": the tasks of a job without a retry policy continue, so a job that joins the call awaits its end.
-    """
-    has_policy = sdk.context().failures or not sdk.context().is_last_attempt
-    await asyncio.gather(fail_soon(), lead_flight(FOREVER_S if has_policy else 0.6))
 
 
 async def fail_while_calling(ending: str) -> None:
@@ -299,27 +232,17 @@ async def wait_for_stop(ending):
             raise
 
 
-async def exit_soon():
-    await sleep(0.05)
-    note("crash", "exit")
-    sys.exit(0)
-
-
 async def end(ending):
     errors = {"raise": ("retried", Unreachable), "other": ("other", KeyError), "final": ("final", sdk.Final),
-              "starve": ("memory", MemoryError), "raise-timed": ("retried", Unreachable)}
+              "starve": ("memory", MemoryError)}
     if ending in errors:
         note("raise", errors[ending][0])
         raise errors[ending][1]
     if ending == "snooze" and f"snooze {sdk.context().job_id} " not in LEDGER.read_text(encoding="ascii"):
         note("snooze")
         raise sdk.Snooze(0.001)
-    if CONFIG["plain"] and ending in ("gather", "group", "quit"):
+    if ending in ("gather", "group", "quit"):
         await fail_while_calling(ending)
-    elif ending == "gather":
-        await (fail_during_flight() if sdk.context().is_async else fail_soon())
-    elif ending == "exit":
-        await asyncio.gather(exit_soon(), asyncio.sleep(FOREVER_S), return_exceptions=True)
     elif ending == "crash":
         note("crash")
         os.kill(os.getpid(), signal.SIGKILL)
@@ -346,16 +269,14 @@ async def play(steps, ending, recovers, is_timed):
 async def follow(steps, ending, recovers, is_timed):
     note_programs()
     for step in steps:
-        if step not in GROUP_CALLS:
+        if step != "group":
             await perform(step)
-        elif not await call_in_group(GROUP_CALLS[step]):
+        elif not await call_in_group(look_up_shielded):
             note("disconnected")
             return sdk.context().attempt
     if any(program.poll() is not None for program in shared_programs) or (
             "sharedpool" in pools and pools["sharedpool"].done()):
         note("broken")
-    if "strictpool" in steps and pools["pool"].done() and not sdk.context().stop_reason:
-        await end("raise")  # This pool notices that its task has ended, and raises an error of its own.
     if "pool" in steps and pools["pool"].done() and not sdk.context().stop_reason:
         note("disconnected", "hangs" if is_timed else "-")
         # A call to a pool without its task either hangs or raises CancelledError.
@@ -376,19 +297,14 @@ def succeeded(result, attempt):
     note("on_success", f"{result},{app.client.job(attempt.job_id).info().state}", attempt)
 
 
-POLICIES = {"any": {}, "listed": {"retry_on": Unreachable}}
-if not CONFIG["released"]:
-    POLICIES["filtered"] = {"retry_on": Unreachable, "filter_timeouts": True}
-    app.on_success(succeeded)
-if CONFIG["edition"] == 1 and not CONFIG["released"]:
-    from chronos_tasks._worker.edition1 import pools as tracking
-    tracking.THROTTLE_TIMEOUT = 2
+POLICIES = {"any": {}, "listed": {"retry_on": Unreachable},
+            "filtered": {"retry_on": Unreachable, "filter_timeouts": True}}
+app.on_success(succeeded)
 for policy, options in POLICIES.items():
     options |= {"isolate": True} if CONFIG["kind"] == "isolate" else {}
     app.task(policy, **options)(play_blocking if CONFIG["kind"] == "processes" else play)
 app.on_failure(lambda _, attempt: note("on_failure", attempt=attempt))
-if CONFIG["plain"]:
-    app.on_process_start(note_processes)
+app.on_process_start(note_processes)
 app.on_process_exit(lambda: write(f"exit - 0 {os.getpid()} -"))
 if CONFIG["kind"] == "uvloop":
     import uvloop

@@ -110,7 +110,7 @@ def test_python(c):
 
 def test_asyncio(c):
     """The table has only synchronous handlers."""
-    app, failures, tasks = App(), [], []
+    app, failures, tasks = App(namespaced=False), [], []
 
     @app.task(retry=2, on_failure=lambda error, _: failures.append(type(error)))
     async def cancel_own_task():

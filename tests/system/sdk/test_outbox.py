@@ -355,7 +355,9 @@ def mixed_tokens(c, w):
             old = w.start(first, name, "relay", CHRONOS_TOKEN=tokens[first])
             wait_for(lambda: w.values(name), WAIT_S)
             new = w.start(second, name, "relay", CHRONOS_TOKEN=tokens[second])
-            c.check(f"{second} reports the other token", poll_for(lambda: "relay waits" in w.log(name), WAIT_S))
+            c.check(f"{second} submits the row too", poll_for(lambda: w.postgres.query(
+                f"SELECT count(*) FROM pg_stat_activity WHERE application_name = '{name}' "
+                "AND wait_event_type = 'Lock'") == [2], WAIT_S))
         eventually(c, "the row has one job", lambda: (w.errors(name), w.values(name)), ([], [0]))
         stop(old)
         w.insert(name, spec(name, 1))

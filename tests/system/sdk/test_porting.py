@@ -14,7 +14,6 @@ import re
 import shutil
 import subprocess
 import sys
-import unittest
 from datetime import date
 
 from tests.system.lib import checks, node_sdk, processes
@@ -87,7 +86,7 @@ def test_python_warnings(c):
         policy == Retry(2, jitter=0.5) != Retry(2) and "jitter=0.5" in repr(policy) and hash(policy),
     )
     c.check(
-        "a policy without a jitter suits older nodes",
+        "a policy without a jitter leaves it to the cluster",
         "jitter_milli" not in JobRequest.task("t", retry=Retry(1)).spec["retry"],
     )
 
@@ -151,7 +150,7 @@ def error_of(function, *args, **kwargs):
 
 
 def test_decorators(c):
-    app = App(name="shop", strict=True)
+    app = App("shop")
 
     def supplying(*supplied, **named):
         return lambda function: functools.wraps(function)(
@@ -165,9 +164,11 @@ def test_decorators(c):
         raise KeyError
 
     day = date(2030, 1, 2)
-    first = app.task("first")(supplying("db")(welcome))
+    first = app.task("first", supplied=["connection"])(supplying("db")(welcome))
     explicit = app.task("explicit")(functools.wraps(welcome)(lambda day: welcome("db", day)))
-    keyword = app.task("keyword")(supplying(connection="db")(lambda n, *, connection: [connection, n]))
+    keyword = app.task("keyword", supplied=["connection"])(
+        supplying(connection="db")(lambda n, *, connection: [connection, n])
+    )
     passing = app.task("passing")(supplying()(welcome))
     cached = app.task("cached")(functools.lru_cache(welcome))
     nightly = app.task("nightly", cron="@daily", supplied=["connection"], retry=3, retry_on=OSError)(
@@ -187,8 +188,8 @@ def test_decorators(c):
         ],
         ["db 2030", "db 2030", ["db", 1], "db 2030", "db 2030"],
     )
-    c.check("an ambiguous position is rejected with the remedy", "option supplied" in error_of(first.request, day))
-    c.check("an unknown name is rejected", "unexpected keyword" in error_of(first.request, month=1))
+    c.check("a missing argument is rejected with the remedy", "option supplied" in error_of(passing.request, day=day))
+    c.check("an unknown name is rejected", "unexpected keyword" in error_of(first.request, day, month=1))
     c.check("a wrapper with its own parameters is checked exactly", "'day'" in error_of(explicit.request))
     swapping = functools.wraps(welcome)(lambda day, connection: welcome(connection, day))
     inputs = [app.task("swapping")(swapping).request(day, "db").spec["task"]["input"]]
@@ -199,24 +200,11 @@ def test_decorators(c):
         inputs,
         [{"connection": "db", "day": "2030-01-02"}] * 2,
     )
-    declared = app.task("declared", supplied=["connection"])(supplying("db")(welcome))
-    exact = app.task("exact", supplied=[])(supplying()(welcome))
-    c.equal("a declared argument has no position", testing.run(app, declared.request(day)), "db 2030")
-    c.check(
-        "with the option, a missing argument is rejected",
-        "'day'" in error_of(declared.request) and "'connection'" in error_of(exact.request, day=day),
-    )
+    c.equal("a supplied argument has no position", testing.run(app, first.request(day)), "db 2030")
+    c.check("with the option, a missing argument is rejected", "'day'" in error_of(first.request))
     c.check(
         "the option must name parameters",
         "no parameter 'db'" in error_of(app.task("typo", supplied=["db"]), supplying("db")(welcome)),
-    )
-    with unittest.TestCase().assertLogs("chronos_tasks") as logs:
-        passing.request(day=day)
-        passing.request()
-    c.check(
-        "without it, the task warns once",
-        len(logs.output) == 1 and "supplied=['connection']" in logs.output[0],
-        logs.output,
     )
     with testing.eager(app):
         c.equal("retry_on applies to such a task", nightly.submit().info().attempt, 1)

@@ -1,5 +1,5 @@
 #!/usr/bin/env tools/python
-"""Resumable tasks combine with the other features of jobs, and their workers report what a deployment has changed.
+"""Tasks with stages combine with the other features of jobs, and their workers report what a deployment has changed.
 
 Shared and isolated handlers of both SDKs run the tasks of resumable_tasks.py against a real node. The task "gated" has
 three stages and swallows every exception. Its second stage lasts until the test opens its gate.
@@ -41,15 +41,14 @@ async def handle() -> int:
 class Worker:
     """The successive workers of one queue."""
 
-    def __init__(self, language, kind, nodes=None):
+    def __init__(self, language, kind):
         self.name = f"{language}, {kind}"
         self.directory = pathlib.Path(temporary_directory())
         self.queue = self.directory.name
-        self.cluster = nodes or cluster
-        self.client = sdk.Client(self.cluster.addresses, token="")
+        self.client = sdk.Client(cluster.addresses, token="")
         self._command = [*PROGRAMS[language], kind, self.queue]
         self._env = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "sdk/python"), "SDK": str(node_sdk.SDK),
-                     "CHRONOS_ADDRESS": self.cluster.addresses}
+                     "CHRONOS_ADDRESS": cluster.addresses}
         (self.directory / "ledger").touch()
 
     def start(self, drain_s=600, *arguments):
@@ -86,7 +85,7 @@ class Worker:
         worker_id = jobs[0].info().raw["worker_id"]
         self.process.terminate()
         wait_for(lambda: "draining" in next(
-            line for line in self.cluster.must("worker", "list").splitlines() if worker_id in line), WAIT_S)
+            line for line in cluster.must("worker", "list").splitlines() if worker_id in line), WAIT_S)
         for job in jobs:
             self.open(job)
         return self.process.wait(WAIT_S * checks.patience())
@@ -103,8 +102,8 @@ def test_stops(c):
         c.equal(f"{w.name}: a cancelled handler cleans up, and cannot complete its job",
                 (finished(job).state, w.noted(job)), ("cancelled", REPEATED[:3]))
         retry = w.open(job.retry())
-        c.equal(f"{w.name}: a manual retry resumes, without the code of abandonment",
-                (finished(retry).result, w.noted(retry)), (False, REPEATED[3:]))
+        c.equal(f"{w.name}: a manual retry resumes", (finished(retry).state, w.noted(retry)),
+                ("completed", REPEATED[3:]))
         job = w.reach_gate(timeout=1, retry=sdk.Retry(100, delay=0.001))
         wait_for(lambda: job.info().attempt > 1, WAIT_S)
         c.equal(f"{w.name}: a retry resumes after a timeout",
@@ -148,15 +147,26 @@ def test_deployment(c):
         w.stop()
 
 
+def test_not_resumable(c):
+    for w in (Worker(*kind).start(600, "ordinary") for kind in KINDS):
+        job = w.reach_gate()
+        c.equal(f"{w.name}: during a deployment, a task that is not resumable starts further stages, and completes",
+                (w.deploy(job), job.info().state, w.noted(job)), (0, "completed", ["first", "gate", "last", "cleanup"]))
+        w.start(0.1, "ordinary")
+        job = w.reach_gate()
+        c.equal(f"{w.name}: the drain timeout runs its cleanup, and requeues it without a failure",
+                (w.stop(), w.noted(job), job.info().state, job.info().raw["failures"]), (0, REPEATED[:3], "pending", 0))
+        w.start(600, "ordinary")
+        c.equal(f"{w.name}: it resumes at its first unfinished stage", (finished(w.open(job)).state, w.noted(job)),
+                ("completed", REPEATED))
+        c.equal(f"{w.name}: there is no warning", (w.stop(), "stage" in w.log(), job.info().output), (0, False, ""))
+
+
 def test_reports(c):
-    for w in (Worker(*kind).start(0.1, "mixed") for kind in KINDS):
+    for w in (Worker(*kind).start(0.1) for kind in KINDS):
         output = finished(w.client.submit(w.request("renamed"))).output
         c.equal(f"{w.name}: the job's output and the worker's log name the renamed stage, and not a nested one",
                 [(text.count("take-money"), "kept" in text) for text in (output, w.log())], [(1, False)] * 2)
-        infos = list(map(finished, w.client.submit_many(w.request(task) for task in ["undeclared", "raising"] * 4)))
-        c.equal(f"{w.name}: only a task that would be abandoned causes a warning, once and only in the worker's log",
-                (w.log().count("is not resumable"), "task long:undeclared has stages" in w.log(),
-                 {(info.state, info.output) for info in infos}), (1, True, {("completed", "")}))
         job = w.reach_gate()
         w.stop()
         w.start()
@@ -168,22 +178,11 @@ def test_reports(c):
 
 
 def test_helper_report(c):
-    app = sdk.App("long", edition=2)
+    app = sdk.App("long")
     task = app.task("without_stages", resumable=True)(lambda: None)
     with unittest.TestCase().assertLogs("chronos_tasks") as logs:
         testing.run(app, task.request(), checkpoint=sdk.Checkpoint(stages={"removed": 1}))
     c.check("the helpers name a removed stage, even if no other remains", "'removed'" in logs.output[0], logs.output)
-
-
-def test_older_level(c):
-    held = Cluster(1, flags=(*FLAGS, "--cluster.hold_level", "8"), workers=False)
-    for w in (Worker(*kind, held).start() for kind in KINDS[::2]):
-        w.deploy(job := w.reach_gate())
-        c.equal(f"{w.name}: at level 8, the stages have no duration",
-                [stage.get("duration_ms") for stage in job.info().raw["checkpoint"]["stages"]], [None] * 2)
-        w.start()
-        c.equal(f"{w.name}: the job resumes", (finished(job).state, w.noted(job)), ("completed", RESUMED))
-        w.stop()
 
 
 def test_types(c):
@@ -198,4 +197,4 @@ def test_types(c):
 if __name__ == "__main__":
     node_sdk.build()
     cluster = Cluster(1, flags=FLAGS, workers=False)
-    checks.run(test_stops, test_deployment, test_reports, test_helper_report, test_older_level, test_types)
+    checks.run(test_stops, test_deployment, test_not_resumable, test_reports, test_helper_report, test_types)

@@ -166,10 +166,6 @@ def test_ledger(c):
     c.equal("no stage whose save was acknowledged starts again", problems["started again"][:2], [])
     c.equal("no acknowledged save is lost", problems["acknowledged and lost"][:2], [])
     c.equal("no stage is skipped", problems["skipped"][:2], [])
-    # A shared handler is cancelled as a whole if its attempt is lost, which only a freeze causes here.
-    c.equal("no abandoned Python handler runs its cleanup between a finished stage and an unfinished one",
-            [e for e in w.events() if e.word == "cleanup" and 0 < e.stage < STAGES and e.key % 2 == 0
-             and not (w.kinds[e.worker] == "shared" and e.worker in w.frozen)][:2], [])
     kind_of = {(e.key, e.token): w.kinds[e.worker] for e in w.events()}
     moves = collections.Counter((kind_of[key, old], kind_of[key, new]) for key, info in enumerate(infos)
                                 for old, new in zip(info.result, info.result[1:]) if old != new)

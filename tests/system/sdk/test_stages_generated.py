@@ -12,8 +12,8 @@ real node. The oracle reads only the handlers' ledger and the exits of the worke
 
 The operations are:
 
-    worker KIND [tracks]   KIND is "processes" (synchronous or isolated handlers), "shared", or "other" (isolated async
-                           handlers in Python, and app.start() in TypeScript); "tracks" sets track_leftovers
+    worker KIND            KIND is "processes" (synchronous or isolated handlers), "shared", or "other" (isolated async
+                           handlers in Python, and app.start() in TypeScript)
     job                    starts another handler, which the following operations build
     hold RESOURCE          holds the resource until the next "release", or to the end; if a lock is taken, the job ends
     release
@@ -23,7 +23,7 @@ The operations are:
     deploy HOW             replaces the worker during the previous stages; HOW is "shutdown", "drain" (by an operator),
                            "overrun" (the stage outlasts the drain timeout) or "deaf" (it also ignores the signal)
 
-SDKS=python or SDKS=typescript selects one SDK. With RESUMABLE=0, the tasks lack the declaration, and break the rules.
+SDKS=python or SDKS=typescript selects one SDK.
 """
 import collections
 import compileall
@@ -47,7 +47,6 @@ sys.path.insert(0, str(ROOT / "sdk/python"))
 from chronos_tasks import Client, JobRequest  # noqa: E402
 
 SDKS = os.environ.get("SDKS", "python,typescript").split(",")
-OPTIONS = {"resumable": True} if os.environ.get("RESUMABLE") != "0" else {}
 WAIT_S = 20
 CONCURRENT = ("all", "group", "limited", "queue")
 SHAPES = ("one", "one", "nested", "cursor", "all", "group", "limited") * 2 + ("queue",)  # A queue delays a shutdown.
@@ -64,7 +63,7 @@ class Event(NamedTuple):
 
 
 def generate(rng):
-    sequence = [f"worker {rng.choice(('processes', 'shared', 'shared', 'other'))}" + " tracks" * (rng.random() < 0.2)]
+    sequence = [f"worker {rng.choice(('processes', 'shared', 'shared', 'other'))}"]
     deployments = rng.choice((("shutdown",), ("shutdown", "drain"), ("overrun", "overrun", "deaf")))
     for _ in range(rng.choice((1, 1, 1, 2, 3))):
         steps = []
@@ -85,12 +84,12 @@ class Plan:
     """The workers' configuration and the jobs' inputs that a sequence describes."""
 
     def __init__(self, sequence):
-        self.kind, self.tracks = "shared", False
+        self.kind = "shared"
         self.jobs = []  # The nested steps of each job.
         self.steps = []  # The steps with stages of each job.
         for position, (verb, *words) in enumerate(map(str.split, sequence)):
             if verb == "worker":
-                self.kind, self.tracks = words[0], "tracks" in words
+                self.kind = words[0]
                 continue
             if verb == "job" or not self.jobs:
                 blocks, catches = [[]], False
@@ -143,7 +142,7 @@ class Run:
         (self.directory / ledger).touch()
         config = json.dumps({
             "name": name, "queue": self.queue, "ledger": str(self.directory / ledger), "kind": self.plan.kind,
-            "tracks": self.plan.tracks, "options": OPTIONS, "slots": self.plan.slots,
+            "slots": self.plan.slots,
             "drainMs": 200 if self.plan.overruns else 3_600_000, "sdk": str(node_sdk.SDK), **fields})
         if self.sdk == "python":
             return forks.start([str(ROOT / "tests/system/sdk/natural_tasks.py"), config], directory)

@@ -19,13 +19,13 @@ from tests.system.lib.cluster import BIN, ROOT, cli, free_base_port, temporary_d
 
 DAY = 86400
 PYTHON_WORKER = """from chronos_tasks import App
-app = App("py", edition=2)
+app = App("py")
 @app.task(name="python")
 def python(): return 1
 app.run()
 """
 NODE_WORKER = """import { App } from 'chronos-tasks';
-const app = new App({ name: 'ts', edition: 2 });
+const app = new App('ts');
 app.task('typescript', {}, () => 1);
 await app.run();
 """

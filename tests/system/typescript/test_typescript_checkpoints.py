@@ -1,8 +1,7 @@
 #!/usr/bin/env tools/python
 """TypeScript handlers save checkpoints, resume from them, return their jobs during a drain, and show live output.
 
-The test installs the package, and runs programs/checkpoints.mjs against a real node, and against one that is held at
-the feature level before checkpoints.
+The test installs the package, and runs programs/checkpoints.mjs against a real node.
 """
 import os
 import re
@@ -13,10 +12,8 @@ from tests.system.lib.cluster import BIN, Cluster
 
 def test_cases(c: checks.Checks) -> None:
     project = node_sdk.install()
-    flags = ("--worker.heartbeat_interval", "250ms")
-    current, held = (Cluster(1, workers=False, flags=(*flags, *more)) for more in ((), ("--cluster.hold_level", "7")))
-    env = {"PATH": os.environ["PATH"], "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": current.addresses,
-           "OLD_ADDRESS": held.addresses}
+    cluster = Cluster(1, workers=False, flags=("--worker.heartbeat_interval", "250ms"))
+    env = {"PATH": os.environ["PATH"], "CHRONOS_BIN": BIN, "CHRONOS_ADDRESS": cluster.addresses}
     code, output, errors = processes.run(["node", "--test-reporter=tap", "checkpoints.mjs"],
                                          seconds=600 * checks.patience(), env=env, cwd=project)
     failed = "; ".join(re.findall(r"^ +not ok \d+ - (.*)", output, re.MULTILINE))

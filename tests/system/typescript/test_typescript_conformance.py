@@ -3,4 +3,5 @@
 from tests.system.lib import conformance, node_sdk
 
 if __name__ == "__main__":
-    conformance.main(["node", str(node_sdk.install() / "fixture.mjs")], env={}, isolated=False)
+    conformance.main(["node", str(node_sdk.install() / "fixture.mjs")], env={}, isolated=False,
+                     omitted=["leftovers"])  # The programs of a shared handler belong to the application.

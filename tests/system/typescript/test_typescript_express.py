@@ -22,7 +22,7 @@ WAIT_S = 30
 COMPLETED = "JOB_STATE_COMPLETED"
 UNSYNCED_APP = """import { App } from 'chronos-tasks';
 const tokenFile = 'one.token';
-const app = new App({ name: 'unsynced', edition: 2, %s });
+const app = new App('unsynced', { %s });
 app.task('report', { cron: '0 3 1 1 *' }, () => {});
 await app.run({ %s });
 """

@@ -15,7 +15,7 @@ from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
 
 BODY = """
 (async () => {
-  const app = new App();
+  const app = new App({ namespaced: false });
   const add = app.task('add', { resumable: true }, ({ a, b }) => a + b);
   if (isHandlerProcess) await app.run();
   for (const isolate of [false, process.argv[1]]) {
@@ -51,7 +51,7 @@ for (const [name, type] of Object.entries(esm).filter(([, type]) => type.prototy
 class Mine extends esm.Final {}
 assert.ok(new Mine() instanceof cjs.Final && !(new cjs.Final() instanceof Mine) && !(new Error() instanceof esm.Final));
 
-const app = new esm.App();
+const app = new esm.App({ namespaced: false });
 const fail = app.task('fail', { retry: 3 }, () => {
   throw new cjs.Final(`attempt ${cjs.currentContext().attempt}`);
 });

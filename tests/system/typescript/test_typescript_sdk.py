@@ -16,7 +16,7 @@ PAGES = ("docs/guide/typescript.md", "docs/guide/long-tasks.md", "docs/guide/mig
 # This CommonJS file compiles only if inputs, results and options are typed.
 TYPES = """import { App } from 'chronos-tasks';
 import { run } from 'chronos-tasks/testing';
-const app = new App();
+const app = new App({ namespaced: false });
 const length = app.task('length', async (text: string) => text.length);
 export const results: Promise<number>[] = [length.call('a'), run(app, length.request('a'))];
 export const one: Promise<number> = app.task('one', () => 1).call();

@@ -14,7 +14,7 @@ const input = z.object({ id: z.string().default(() => `order-${clock}`), days: z
 /** Submits two jobs of a new task. Returns the stored fields, the warnings, and the ids in two attempts an hour apart. */
 async function observe(t, appOptions, taskOptions, jobOptions, value = {}) {
   const warn = t.mock.method(process, 'emitWarning', () => {});
-  const app = new App(appOptions);
+  const app = new App({ namespaced: false, strict: false, ...appOptions });
   const task = app.task(`task-${++tasks}`, { input, ...taskOptions }, ({ id }) => id);
   const [job] = await capture(app, async () => [await task.submit(value, jobOptions), await task.submitMany([value], jobOptions)]);
   const hours = [];
@@ -54,8 +54,8 @@ test('only a generated default in a job with a delay or a start time causes the 
 });
 
 test('an invalid inputDefaults is rejected', () => {
-  assert.throws(() => new App({ defaults: { inputDefaults: true } }), /inputDefaults of the app must be 'submit' or 'worker'/);
-  assert.throws(() => new App().remoteTask('a', { inputDefaults: 'client' }), /inputDefaults of task a must be/);
+  assert.throws(() => new App({ namespaced: false, defaults: { inputDefaults: true } }), /inputDefaults of the app must be 'submit' or 'worker'/);
+  assert.throws(() => new App({ namespaced: false }).remoteTask('a', { inputDefaults: 'client' }), /inputDefaults of task a must be/);
 });
 
 withApp('a submit checks an input whose defaults it leaves to the worker', async ({ app }) => {

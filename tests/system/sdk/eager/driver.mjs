@@ -6,7 +6,7 @@ import { App, BatchError, ChronosError, currentContext, Final, RetryAfter, Snooz
 import { eager } from 'chronos-tasks/testing';
 
 const [mode, file] = process.argv.slice(2);
-const app = new App({ name: 'typescript', namespaced: true, strict: true });
+const app = new App('typescript');
 const succeeded = new Set();
 let ids = {};
 

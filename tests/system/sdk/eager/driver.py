@@ -13,7 +13,7 @@ from typing import Any
 import chronos_tasks as sdk
 from chronos_tasks import testing
 
-app = sdk.App(name="python", namespaced=True, strict=True)
+app = sdk.App("python")
 
 
 def note(title, actor, *event):

@@ -11,7 +11,7 @@ from chronos_tasks import App
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-app = App(name="lazy", strict=True)
+app = App("lazy")
 
 
 def traced(function):

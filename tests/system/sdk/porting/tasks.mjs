@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { App } from 'chronos-tasks';
 
-const app = new App({ name: 'typescript', namespaced: true });
+const app = new App('typescript');
 const tasks = Object.fromEntries(Object.entries({
   retried: { retry: { times: 2, jitter: 0.25 } }, long: { runTimeoutMs: -1 }, complete: { retry: 1, runTimeoutMs: 900_000 },
   unchecked: { retry: 1, checkPolicy: false }, idle: { retryOn: RangeError }, confirmed: { retryOn: RangeError, retry: 0 },

@@ -2,7 +2,7 @@
 
 from chronos_tasks import App, Retry
 
-app = App(name="python", namespaced=True)
+app = App("python")
 tasks = {
     name: app.task(name, **options)(lambda: None)
     for name, options in {

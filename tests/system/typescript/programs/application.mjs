@@ -4,7 +4,7 @@ import { AsyncResource } from 'node:async_hooks';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { App, Final, JobFailed, RetryAfter, Snooze } from 'chronos-tasks';
+import { App, Client, Final, JobFailed, RetryAfter, Snooze } from 'chronos-tasks';
 import { capture, eager, run } from 'chronos-tasks/testing';
 import { cli, until, withApp } from './support.mjs';
 
@@ -15,15 +15,15 @@ const warnings = [];
 process.on('warning', ({ message }) => warnings.push(message));
 const warned = (pattern) => until(() => warnings.some((message) => pattern.test(message)));
 
-withApp('namespaced apps share neither tasks, keys nor queues', async ({ queue, remote }) => {
+withApp('namespaced apps share neither tasks, keys nor queues', async ({ queue }) => {
   assert.throws(() => new App({ namespaced: true }), /needs a name/);
-  assert.throws(() => new App({ defaults: { unique: { key: 'k' } } }), /cannot apply to all tasks/);
-  assert.equal(new App({ name: 'shop', namespaced: true }).task('shop:a', () => {}).name, 'shop:a');
+  assert.throws(() => new App({ namespaced: false, defaults: { unique: { key: 'k' } } }), /cannot apply to all tasks/);
+  assert.equal(new App('shop').task('shop:a', () => {}).name, 'shop:a');
   const names = [`${queue}-shop`, `${queue}-blog`];
-  const apps = names.map((name) => new App({ name, namespaced: true }));
+  const apps = names.map((name) => new App(name));
   const tasks = apps.map((app, i) => app.task('clear', () => names[i]));
   const jobs = await Promise.all(tasks.map((task) => task.submit(null, { unique: { key: 'k' }, idempotencyKey: 'i' })));
-  assert.throws(() => new App({ name: 'shop.eu', namespaced: true }), /a dot/);
+  assert.throws(() => new App('shop.eu'), /a dot/);
   assert.throws(() => apps[0].schedule('digest:7', '@manual', { noop: {} }), /runs no task of that app/);
   await assert.rejects(apps[0].client.schedule('digest:7', '@manual', tasks[0].request()), /runs no task of that app/);
   await apps[0].client.schedule(`${names[1]}:7`, '@manual', tasks[1].request());
@@ -35,10 +35,10 @@ withApp('namespaced apps share neither tasks, keys nor queues', async ({ queue, 
   const runs = await Promise.all(apps.map((app) => app.client.trigger(`${names[0]}:${queue}`, {}, { idempotencyKey: 't' })));
   assert.notEqual(runs[0].id, runs[1].id);
   assert.equal((await runs[0].wait()).steps[0].state, 'JOB_STATE_COMPLETED');
-  jobs.push(await new App().remoteTask(`${names[1]}:clear`).submit(), await remote('clear').submit());
-  const workers = apps.map((app, i) => app.start(i === 0 ? { plainNames: true } : { queues: { [names[1]]: 1 } }));
+  jobs.push(await new App({ namespaced: false }).remoteTask(`${names[1]}:clear`).submit());
+  const workers = apps.map((app, i) => app.start(i === 0 ? {} : { queues: { [names[1]]: 1 } }));
   try {
-    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [names[0], names[1], names[1], names[0]]);
+    assert.deepEqual(await Promise.all(jobs.map((job) => job.result())), [names[0], names[1], names[1]]);
     const id = await workers[0].ready();
     assert.equal(cli('cluster', 'status').workers.find((worker) => worker.id === id).labels['chronos.app'], names[0]);
   } finally {
@@ -46,64 +46,46 @@ withApp('namespaced apps share neither tasks, keys nor queues', async ({ queue, 
   }
 });
 
-withApp('schedules and planners survive the switch to a namespace, and other apps cannot touch them', async ({ queue }) => {
-  const withDefault = { '~standard': { version: 1, validate: (value) => ({ value: { size: 1, ...value } }) } };
-  const [old, switched, other] = [['a', false], ['a', true], ['b', true]].map(([name, namespaced]) => {
-    const app = new App({ name: `${queue}-${name}`, namespaced, plainNames: namespaced && name === 'a', strict: true });
-    const task = app.task(`${queue}-day`, { input: withDefault }, () => {});
-    const one = task.request({});
-    const plan = app.task('plan', async (n) => {
-      const submitBatch = (idempotencyKey) => app.client.submitBatch([one], task.request({ n }), { name: queue, idempotencyKey });
-      if (n) return (await submitBatch()).id;
-      const handles = await Promise.all([submitBatch(), submitBatch(queue + 0),
-        ...[queue, `${queue}-a:k`].map((key) => task.submit({}, { idempotencyKey: key, unique: { key } })),
-        app.client.submitMany([one, task.request({}, { queue: `${queue}-a` })], { idempotencyKey: queue })]);
-      if (!namespaced) throw new Snooze(3_600_000);
-      return [handles.flat().every(({ existing }) => existing), (await (await task.submit({})).info()).spec.task.name === task.name];
-    });
-    app.schedule(`${queue}-0`, '@manual', task.request({}));
-    const set = (n) => app.client.schedule(`${queue}-${n}`, '@manual', task.request({}));
-    return { app, set, drop: (n) => app.client.deleteSchedule(`${queue}-${n}`), plan: (n) => run(app, plan.request(n)) };
+withApp('an app whose namespace has changed cannot leave a schedule under both names', async ({ queue }) => {
+  const [plain, moved, other] = [['a', false], ['a', true], ['b', true]].map(([name, namespaced]) => {
+    const app = new App(`${queue}-${name}`, { namespaced });
+    const request = app.task(`${queue}-day`, () => {}).request();
+    app.schedule(`${queue}-0`, '@manual', request);
+    const set = (n) => app.client.schedule(`${queue}-${n}`, '@manual', request);
+    return { app, set, drop: (n) => app.client.deleteSchedule(`${queue}-${n}`) };
   });
   const short = (name) => name.replaceAll(`${queue}-`, '');
   const names = () => cli('schedule', 'list').schedules.map(({ spec }) => spec.name).filter((name) => name.includes(queue)).map(short).sort();
-  for (const { app } of [old, other]) await app.syncSchedules();
-  for (const n of [1, 2, 3]) await old.set(n);
-  await Promise.all([other.set(1), other.drop(2)]);
-  assert.deepEqual(names(), ['0', '1', '2', '3', 'b.0', 'b.1']);
-  await assert.rejects(other.app.client.trigger(`${queue}-3`), { code: 'NOT_FOUND' });
-  assert.deepEqual(await switched.app.syncSchedules(), { created: [], updated: [`${queue}-a.${queue}-0`], deleted: [] });
-  for (const each of [switched, old, switched]) await each.set(1);
-  await switched.drop(2);
-  await warned(/deleting schedule \S+-2,/);
-  assert.deepEqual(names(), ['3', 'a.0', 'a.1', 'b.0', 'b.1']);
-  const { client } = switched.app;
-  for (const [name, expected] of [[`${queue}-3`, '3'], [`${queue}-1`, 'a.1'], [`:${queue}-b.${queue}-1`, 'b.1']]) {
+  const remedyOf = (call) => call.then(assert.fail, ({ code, message }) => code === 'FAILED_PRECONDITION' && /`chronos (.*)`/.exec(message)[1]);
+  await plain.app.syncSchedules();
+  await plain.set(1);
+  cli('schedule', 'pause', `${queue}-1`);
+  const remedies = await Promise.all([moved.app.syncSchedules(), moved.app.syncSchedules({ dryRun: true }), moved.set(1), moved.drop(1)].map(remedyOf));
+  assert.deepEqual(remedies.map(short), [0, 0, 1, 1].map((n) => `schedule rename ${n} a.${n}`));
+  assert.deepEqual(names(), ['0', '1']);
+  await other.app.syncSchedules();
+  await other.set(`b:${queue}-1`);
+  assert.deepEqual(names(), ['0', '1', 'b.0', 'b.1']);
+  await assert.rejects(moved.app.client.trigger(`${queue}-1`), { code: 'NOT_FOUND' });
+  for (const remedy of new Set(remedies)) cli(...remedy.split(' '));
+  assert.deepEqual(await moved.app.syncSchedules(), { created: [], updated: [`${queue}-a.${queue}-0`], deleted: [] });
+  assert.equal((await moved.set(1)).paused, true);
+  const { client } = moved.app;
+  for (const [name, expected] of [[`${queue}-0`, 'a.0'], [`:${queue}-b.${queue}-1`, 'b.1']]) {
     assert.equal(short((await client.job((await client.trigger(name)).id).info()).schedule), expected);
   }
-  const planner = await client.submit({ task: { name: 'plan' }, queue });
-  for (const [i, { app }] of [old, switched].entries()) {
-    if (i) await planner.runNow();
-    const worker = app.start({ queues: [queue] });
-    await until(() => planner.info().then(({ attempt, state }) => attempt > i && state !== 'JOB_STATE_RUNNING')).finally(() => worker.stop());
-  }
-  assert.deepEqual(await planner.result(), [true, true]);
-  await warned(/keys outside the namespace/);
-  await switched.plan(1);
-  await assert.rejects(switched.plan(2), /another callback.*generated values/);
-  for (const name of ['a', 'b']) await new App().client.submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
+  const reverse = await Promise.all([plain.app.syncSchedules(), plain.set(1)].map(remedyOf));
+  assert.deepEqual(reverse.map(short), [0, 1].map((n) => `schedule rename a.${n} ${n}`));
+  assert.deepEqual(names(), ['a.0', 'a.1', 'b.0', 'b.1']);
+});
+
+withApp('a repeated batch with another callback causes a warning, or fails a strict task', async ({ app, queue, task }) => {
+  const report = task('report', () => {});
+  const plan = task('plan', async (n) => (await app.client.submitBatch([report.request()], report.request(n), { name: queue })).id);
+  assert.equal(await run(app, plan.request(1)), await run(app, plan.request(1)));
+  await assert.rejects(run(app, plan.request(2)), /another callback.*generated values/);
+  for (const name of ['a', 'b']) await new Client().submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
   await warned(/another callback/);
-  // A rollback moves or deletes only the schedules that the namespaced app stored.
-  assert.deepEqual(await old.app.syncSchedules(), { created: [], updated: [`${queue}-0`], deleted: [] });
-  await switched.set(2);
-  await old.app.client.trigger(`${queue}-2`);
-  cli('schedule', 'pause', `${queue}-a.${queue}-1`);
-  for (const [n, input] of [[1, {}], [2, 'other']]) await new App().client.schedule(`${queue}-${n}`, '@manual', { task: { name: `${queue}-day`, input } });
-  assert.equal((await old.set(1)).paused, true);
-  await assert.rejects(old.set(2), /another app/);
-  await old.drop(2);
-  for (const n of [1, `a.${queue}-3`, 3]) await old.set(n);
-  assert.deepEqual(names(), ['0', '1', '3', 'a.3', 'b.0', 'b.1']);
 });
 
 withApp('a submit warns if a job of another task holds its key', async ({ queue, remote }) => {
@@ -121,7 +103,7 @@ withApp("a synchronization protects another program's schedules, and a dry run l
   assert.deepEqual((await app.syncSchedules({ dryRun: true })).updated, []);
   cli('schedule', 'update', `${queue}.purge`, '--timeout', '1m');
   assert.deepEqual((await app.syncSchedules({ dryRun: true })).updated, [`${queue}.purge`]);
-  await new App({ name: queue }).syncSchedules({ dryRun: true });
+  await new App({ namespaced: false, name: queue }).syncSchedules({ dryRun: true });
   await warned(new RegExp(`deleting the schedules ${queue}, ${queue}.purge, which another program`));
   await app.client.schedule(`${queue}.x`, '@manual', { noop: {} }, { labels: { 'chronos.app': queue, 'chronos.program': 'billing' } });
   await assert.rejects(app.syncSchedules(), /belongs to the program billing/);
@@ -129,14 +111,14 @@ withApp("a synchronization protects another program's schedules, and a dry run l
 
 test('a nested option inherits the omitted fields, or causes a warning', async () => {
   for (const [strict, onConflict, expected] of [[true, 'replace', 'replace'], [false, 'wait', 'wait'], [false, 'replace', undefined]]) {
-    const app = new App({ strict, defaults: { labels: { a: '1' }, retry: { factor: 3 } } });
+    const app = new App({ namespaced: false, strict, defaults: { labels: { a: '1' }, retry: { factor: 3 } } });
     const task = app.task('nested', { unique: { onConflict }, labels: { b: '1' }, retry: 5 }, () => {});
     const { unique, labels, retry } = task.request(null, { unique: { key: 'k' }, retry: { delayMs: 1 } });
     assert.deepEqual([unique.onConflict, labels], [expected, { a: '1', b: '1' }]);
     assert.deepEqual(retry, strict ? { times: 5, factor: 3, delayMs: 1 } : { delayMs: 1 });
     const cleared = task.request(null, { labels: {}, retry: 0 });
     assert.deepEqual([cleared.labels, cleared.retry], [{}, 0]);
-    const timed = new App({ strict, defaults: { delayMs: 9, retry: { maxDelayMs: 5 } } }).remoteTask('timed', { runAtMs: 7, retry: { delayMs: 6 } });
+    const timed = new App({ namespaced: false, strict, defaults: { delayMs: 9, retry: { maxDelayMs: 5 } } }).remoteTask('timed', { runAtMs: 7, retry: { delayMs: 6 } });
     assert.deepEqual([timed.request().delayMs, timed.request().retry], [undefined, { delayMs: 6 }]);
     assert.deepEqual([1, 0].map((delayMs) => timed.request(null, { delayMs }).runAtMs), [undefined, strict ? undefined : 7]);
   }
@@ -152,7 +134,7 @@ test('a request is a snapshot of its input and its options', async () => {
     }
   }
   for (const [input, hasMiddleware] of [[undefined, false], [ANY, false], [undefined, true]]) {
-    const app = new App();
+    const app = new App('shop', { strict: false });
     if (hasMiddleware) app.aroundSubmit(async (_, next) => (await null, next()));
     const task = app.task('task', { input }, () => {});
     const [value, labels] = [{ list: [0], at: new Date(0), row: new Row() }, { n: '' }];
@@ -171,7 +153,7 @@ test('a request is a snapshot of its input and its options', async () => {
 });
 
 test('middleware can change an input that is an instance', async () => {
-  const app = new App();
+  const app = new App('shop', { strict: false });
   app.aroundSubmit(([{ task }], next) => ((task.input.tenant = 't'), next()));
   const task = app.task('task', () => {});
   assert.deepEqual(inputsOf(await capture(app, () => task.submit(new (class Order {})()))), [{ tenant: 't' }]);
@@ -211,7 +193,7 @@ withApp('the context has the labels, the last attempt and typed parameters', asy
 withApp('retryOn selects the errors to retry, and onFailure follows the final one', async ({ queue }) => {
   const calls = [];
   const hook = (owner) => (error, { input, attempt }) => void calls.push(`${owner} ${input} ${error.name} ${attempt}`);
-  const app = new App({ defaults: { queue, retry: QUICKLY, retryOn: [RangeError] }, onFailure: hook('app') });
+  const app = new App({ namespaced: false, defaults: { queue, retry: QUICKLY, retryOn: [RangeError] }, onFailure: hook('app') });
   const errors = { range: new RangeError(), type: new TypeError(), final: new Final(), after: new RetryAfter(1) };
   const handler = (kind, { signal }) => (errors[kind] ? Promise.reject(errors[kind]) : once(signal, 'abort'));
   const byClass = app.task('byClass', { onFailure: () => JSON.parse('{') }, handler);
@@ -268,26 +250,26 @@ withApp('each queue has its own concurrency, and the hooks run once', async ({ a
 
 withApp('a repeated batch with other members causes a warning, or fails a strict task', async ({ queue }) => {
   const plan = (options, names) => {
-    const app = new App(options);
+    const app = new App({ namespaced: false, ...options });
     const submit = () => app.client.submitBatch(names.map((name) => ({ task: { name }, queue })), undefined, { name: queue });
     return run(app, app.task('plan', async () => (await submit()).id).request());
   };
-  const id = await plan({}, ['a']);
-  assert.equal(await plan({ strict: true }, ['a']), id);
-  for (const names of [['b'], ['a', 'b'], ['not a name']]) assert.equal(await plan({}, names), id);
+  const id = await plan({ strict: false }, ['a']);
+  assert.equal(await plan({}, ['a']), id);
+  for (const names of [['b'], ['a', 'b'], ['not a name']]) assert.equal(await plan({ strict: false }, names), id);
   await warned(new RegExp(`batch ${id} with other members`));
-  await assert.rejects(plan({ strict: true }, ['b']), Final);
+  await assert.rejects(plan({}, ['b']), Final);
 });
 
 test('a batch stops reading its members at the limit', async () => {
   function* endless() {
     for (;;) yield { noop: {} };
   }
-  await assert.rejects(new App().client.submitBatch(endless()), /at most 100,000/);
+  await assert.rejects(new App({ namespaced: false }).client.submitBatch(endless()), /at most 100,000/);
 });
 
 test('captures are separate, wait for their submits, and check options', async () => {
-  const app = new App({ address: '127.0.0.1:1', callTimeoutMs: 1 });
+  const app = new App({ namespaced: false, address: '127.0.0.1:1', callTimeoutMs: 1 });
   const mail = app.task('mail', { input: ANY }, () => {});
   const fromServer = AsyncResource.bind((input) => mail.submit(input));
   assert.deepEqual(inputsOf(await capture(app, () => void mail.submit('not awaited'))), ['not awaited']);
@@ -311,7 +293,7 @@ test('captures are separate, wait for their submits, and check options', async (
 
 test('eager() runs jobs with their retries, hooks and dependencies', async () => {
   const failed = [];
-  const app = new App({ address: '127.0.0.1:1', callTimeoutMs: 1, onFailure: (_, { input }) => failed.push(input) });
+  const app = new App({ namespaced: false, address: '127.0.0.1:1', callTimeoutMs: 1, onFailure: (_, { input }) => failed.push(input) });
   const flaky = app.task('flaky', { retry: 2, delayMs: 86_400_000 }, (needed, { attempt, failures }) => {
     if (attempt === 1) throw new Snooze(86_400_000);
     return failures < needed ? JSON.parse('{') : attempt;
@@ -344,9 +326,9 @@ test('eager() runs jobs with their retries, hooks and dependencies', async () =>
 // The conformance suite covers the decisions.
 withApp("an approval is in the app's queue, and no test helper decides it", async ({ queue }) => {
   const steps = [{ name: 'own', job: { approval: {} } }, { name: 'other', job: { approval: {}, queue: 'legal' } }];
-  const cases = [[{ edition: 2 }, `${queue}-0`], [{}, 'default'], [{ edition: 2, defaults: { queue, retry: 3 } }, queue]];
+  const cases = [[{}, `${queue}-0`], [{ namespaced: false }, 'default'], [{ defaults: { queue, retry: 3 } }, queue]];
   for (const [i, [options, expected]] of cases.entries()) {
-    const app = new App({ name: `${queue}-${i}`, ...options });
+    const app = new App(`${queue}-${i}`, options);
     const schedule = `flow-${queue}`;
     app.schedule(schedule, '@manual', steps);
     await app.syncSchedules();
@@ -363,13 +345,13 @@ withApp("an approval is in the app's queue, and no test helper decides it", asyn
     await assert.rejects(started.approve(), { code: 'INVALID_ARGUMENT' });
     await assert.rejects(started.reject('own', { value: 1 }), /value is not an option/);
   }
-  const { client } = new App();
+  const { client } = new App({ namespaced: false });
   await assert.rejects(client.schedule(queue, '@manual', [{ name: 'a', job: { approval: { timeoutMs: 0 } } }]), /must be positive/);
   await assert.rejects(client.schedule(queue, '@manual', [{ name: 'a', approval: {} }]), /write job: \{ approval/);
 });
 
 test('a test sets the last completed tick, which is otherwise absent', async () => {
-  const app = new App();
+  const app = new App({ namespaced: false });
   const period = app.task('period', (_, { lastCompletedTickMs = 'none', tickMs }) => [lastCompletedTickMs, tickMs]);
   assert.deepEqual(await run(app, period.request(), { lastCompletedTickMs: 1000, tickMs: 2000 }), [1000, 2000]);
   assert.deepEqual(await run(app, period.request()), ['none', 0]);

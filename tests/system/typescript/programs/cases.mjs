@@ -1,21 +1,17 @@
 // Tests the behavior that is specific to the TypeScript SDK, against the cluster in CHRONOS_ADDRESS. Each case has its
 // own queue. The cases for response framing use a local server, because a node never sends those forms.
 import assert from 'node:assert/strict';
-import { AsyncResource } from 'node:async_hooks';
-import { spawn } from 'node:child_process';
-import { EventEmitter, once } from 'node:events';
-import fs, { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { createServer as createWebServer } from 'node:http';
-import { createRequire, syncBuiltinESMExports } from 'node:module';
-import { connect, createServer } from 'node:net';
-import { PassThrough } from 'node:stream';
+import { createRequire } from 'node:module';
+import { createServer } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Worker as Thread } from 'node:worker_threads';
-import { App, BatchError, Client, currentContext, Final, JobFailed, shared, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
+import { App, BatchError, Client, currentContext, Final, JobFailed, Snooze, Stopped, WaitTimeout } from 'chronos-tasks';
 import { capture, eager, run, runBatch } from 'chronos-tasks/testing';
-import { blockUntil, cli, isGone, listen, until, withApp } from './support.mjs';
+import { blockUntil, cli, listen, until, withApp } from './support.mjs';
 
 const TRACEPARENT = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01';
 const jobNow = (id) => cli('job', 'get', id);
@@ -29,7 +25,7 @@ test('require() and import load the same classes', () => {
 });
 
 test('invalid options are rejected by name', () => {
-  const app = new App();
+  const app = new App({ namespaced: false });
   assert.throws(() => app.start(), /has no tasks/);
   app.task('a', () => 1);
   assert.throws(() => app.task('a', () => 1), /already registered/);
@@ -46,7 +42,7 @@ test('invalid options are rejected by name', () => {
   assert.throws(() => new Snooze(NaN), RangeError);
   assert.throws(() => app.start({ queue: 'mail' }), /queue is not an option of a worker; .* queues/);
   assert.throws(() => app.start({ concurrency: '4' }), /but it is '4'/);
-  assert.throws(() => new App({ connection: {} }), /connection is not an option of a client/);
+  assert.throws(() => new App({ namespaced: false, connection: {} }), /connection is not an option of an app/);
   assert.throws(() => app.start({ maxJobs: 5 }), /needs the option isolate/);
   assert.throws(() => app.start({ isolate: true }), /path of a script that calls app.run/);
   assert.throws(() => app.start({ tokenFile: 'no-such-file' }), /cannot read .*no-such-file/);
@@ -128,7 +124,7 @@ withApp('the options of a submit or a wait are not silently dropped', async ({ a
   await delayed.cancel();
   await job.cancel();
   await assert.rejects(dependent.result(), new RegExp(`was cancelled: .*${job.id}`));
-});
+}, { strict: false });
 
 test('a web page is reported on one line, with the address', async () => {
   const server = createWebServer((_, response) => response.end('<a>\r\n<b>'));
@@ -150,12 +146,12 @@ test('a worker keeps a lifeline to each node, also if its poller has ended', { t
   const servers = replies.map((reply, i) => createWebServer({ keepAliveTimeout: 0 }, async (request, response) => {
     const { socket, url } = request;
     const { cursor, port } = JSON.parse(await text(request));
-    if (url.endsWith('/poll')) return response.writeHead(await sleep(20, pollStatus)).end('{"cursor":"c","worker_id":"w"}');
+    if (url.endsWith('/poll')) return response.writeHead(await sleep(20, pollStatus)).end('{"cursor":"c","worker_id":"w","level":9}');
     lifelines[i].push({ socket, isValid: cursor === 'c' && port === socket.remotePort });
     if (reply) response.writeHead(reply[0]).end(reply[1]);
   }));
   await Promise.all(servers.map(listen));
-  const app = new App({ address: servers.map((server) => `127.0.0.1:${server.address().port}`) });
+  const app = new App({ namespaced: false, address: servers.map((server) => `127.0.0.1:${server.address().port}`) });
   const logs = [];
   const state = () => lifelines.map((all) => all.at(-1)?.isValid && (all.at(-1).socket.readable ? 'open' : 'closed')).join();
   app.task('a', () => 1);
@@ -384,7 +380,7 @@ withApp('the test helpers follow the rules of a worker', async ({ app, task }) =
   const jobs = await capture(app, () => date.submitMany([{ a_b: 1 }, 2], { delayMs: 5 }));
   assert.deepEqual(jobs.map((job) => [job.task.input, job.delayMs]), [[{ a_b: 1 }, 5], [2, 5]]);
   await assert.rejects(capture(app, () => date.call()), /not possible during capture/);
-});
+}, { strict: false });
 
 withApp('capture drops replaced jobs, and call() follows a replacement', async ({ app, task, start }) => {
   const echo = task('echo', (value) => value);
@@ -413,7 +409,7 @@ withApp('the test helpers run a batch, and misuse of a batch is rejected', async
   assert.deepEqual(await outcome([1, 0, 1], 'ALL_DONE'), [1, 0, 2]);
   await assert.rejects(outcome([0], 'ALL_SUCCESS'), /zero/);
   assert.equal(await outcome([1], 'ANY_FAILED'), null);
-  const plan = task('plan', (names) => Promise.all(names.map((name) => app.client.submitBatch([], undefined, { name }))));
+  const plan = task('plan', (names) => Promise.all(names.map((name) => app.client.submitBatch([], undefined, { name }))).then(() => {}));
   await capture(app, () => run(app, plan.request(['a', 'b'])));
   await assert.rejects(capture(app, () => run(app, plan.request(['a', 'a']))), /several batches/);
   await assert.rejects(run(app, report.request()), /depends on 0 batches/);
@@ -437,7 +433,7 @@ withApp('a request that is not JSON fails the whole call, or with partial only i
     assert.match(alone.join(), /circular[^]*has a Set.*has a Map.*5000002 bytes, and the limit is 256 KiB/);
     assert.ok(results[0].id && results.at(-1).id);
   }
-});
+}, { strict: false });
 
 withApp('integers of any size keep their digits', async ({ app, queue, task, start }) => {
   const id = 1234567890123456789n;
@@ -472,24 +468,7 @@ withApp("JSON.stringify accepts the SDK's objects, and the SDK still sends their
     run(app, members.request(), { results: [id] })]);
   for (const json of [...objects.map((each) => JSON.stringify(each)), ...texts]) assert.ok(json.includes(`"${id}"`), json);
   assert.deepEqual([info.result, (await echo.call(info)).result], [id, id]);
-});
-
-withApp('options keep large integers as numbers, and accept a Set with a warning', async ({ queue, remote }) => {
-  const id = 1234567890123456789n;
-  const app = new App({ useBigInt: false, rejectCollections: false });
-  const echo = app.task('echo', { queue }, (input) => [JSON.stringify(input), id]);
-  const worker = app.start({ queues: [queue] });
-  try {
-    const warning = once(process, 'warning');
-    const job = await echo.submit(new Set([1]));
-    assert.match((await warning)[0].message, /an input has a Set/);
-    assert.deepEqual([await job.result(), (await job.info()).result], Array(2).fill(['{}', Number(id)]));
-    assert.deepEqual([await echo.call(id), await run(app, echo.request(id))], Array(2).fill([`${Number(id)}`, Number(id)]));
-    assert.deepEqual(await remote('echo').call(1), ['1', id]);
-  } finally {
-    await worker.stop();
-  }
-});
+}, { strict: false });
 
 test('jobs that replace each other are stored in the order of the calls', async () => {
   const stored = [];
@@ -535,260 +514,6 @@ withApp('a job in a batch has the same error as a single job', async ({ queue, t
   await one.submit();
   const [alone, batch] = [await one.submit().catch((e) => e), await one.submitMany([1, 2]).catch((e) => e)];
   assert.deepEqual([alone.reason, batch.results[1]], ['queue-full', alone]);
-});
-
-withApp('a stopped handler loses its subprocesses and threads, and others keep theirs', async ({ task, start }) => {
-  const started = [];
-  const launch = task('launch', async (hangs) => {
-    const shell = spawn('sh', ['-c', 'sleep 600 & echo $!; wait']);
-    const thread = new Thread('setInterval(() => {}, 1000)', { eval: true });
-    // A thread that is terminated before it is online exits with 0.
-    const [pid] = await Promise.all([once(shell.stdout, 'data'), once(thread, 'online')]);
-    started.push({ shell, thread, pid: Number(pid) });
-    if (hangs) await new Promise(() => {});
-  });
-  start();
-  await launch.call(false);
-  const job = await launch.submit(true, { killGraceMs: 50 });
-  const [kept, stopped] = await until(() => started.length === 2 && started);
-  await job.cancel();
-  await until(() => isGone(stopped.pid) && isGone(stopped.shell.pid) && stopped.thread.threadId === -1);
-  process.kill(kept.pid); // It throws if the process is gone.
-  assert.equal(await kept.thread.terminate(), 1);
-});
-
-// If each stop read the files of all processes, many stops would delay their reports until the cluster retries the jobs.
-withApp('a stop finds its programs without rereading the files of unrelated processes', async ({ task, start }) => {
-  const pids = [];
-  const launch = task('launch', async (_, { signal }) => {
-    const aborted = once(signal, 'abort');
-    const shell = spawn('sh', ['-c', 'orphan=$(sleep 600 >/dev/null & echo $!); env -i sleep 600 & echo $$ $! $orphan; wait']);
-    pids.push(String(await once(shell.stdout, 'data')).trim().split(' '));
-    await aborted;
-  });
-  const interrupt = async () => {
-    const job = await launch.submit();
-    const started = await until(() => pids.pop());
-    await job.cancel().then(() => job.wait());
-    await until(() => started.every(isGone));
-  };
-  const bystander = spawn('sleep', ['600'], { env: { PATH: process.env.PATH } });
-  const originals = { existsSync, readFileSync: fs.readFileSync };
-  const replace = (functions) => syncBuiltinESMExports(Object.assign(fs, functions));
-  const reads = [];
-  try {
-    await until(() => fs.readFileSync(`/proc/${bystander.pid}/environ`).length);
-    start();
-    await interrupt();
-    replace({ readFileSync: (path, ...rest) => (reads.push(String(path)), originals.readFileSync(path, ...rest)) });
-    await interrupt();
-    const unrelated = reads.filter((path) => path.startsWith(`/proc/${bystander.pid}/`));
-    if (existsSync('/proc/thread-self/children')) assert.deepEqual(unrelated, []);
-    // A kernel can be built without the lists of children.
-    replace({ existsSync: (path) => !String(path).endsWith('/children') && originals.existsSync(path) });
-    await interrupt();
-  } finally {
-    replace(originals);
-    bystander.kill();
-  }
-});
-
-withApp('a stop warns of a program that started in the context of another job', async ({ task, start, logs }) => {
-  let queued, child;
-  // Like a queue that limits concurrency, this job calls the next job's function.
-  const first = task('first', async () => void (await until(() => queued))());
-  const second = task('second', async (isBound, { signal }) => {
-    const launch = () => (child = spawn('sleep', ['600']));
-    queued = isBound ? AsyncResource.bind(launch) : launch;
-    await once(signal, 'abort');
-  });
-  start();
-  for (const isBound of [false, true]) {
-    queued = undefined;
-    const job = await second.submit(isBound);
-    await first.call();
-    await job.cancel().then(() => job.wait());
-    if (isBound) await until(() => isGone(child.pid));
-    else assert.ok(!isGone(child.pid) && child.kill());
-    assert.equal(logs.filter((message) => message.includes(`subprocess ${child.pid} (sleep) in job`)).length, isBound ? 0 : 1);
-  }
-});
-
-withApp('the wait for a program in another context ends with the grace period, and omits shared ones', async ({ task, start, logs }) => {
-  const launch = () => spawn('sleep', ['600']);
-  const launchOutside = AsyncResource.bind(launch);
-  let children;
-  const hang = task('hang', async (_, { signal }) => {
-    if (children) return;
-    children = [launchOutside(), shared(launch)];
-    await once(signal, 'abort');
-  });
-  start();
-  await hang.call(null, { runTimeoutMs: 300, killGraceMs: 1000, retry: { times: 5, delayMs: 1 } });
-  assert.deepEqual(children.map((child) => child.kill()), [true, true]);
-  assert.deepEqual(children.map(({ pid }) => logs.join().includes(`subprocess ${pid} `)), [true, false]);
-  assert.doesNotMatch(logs.join(), /is still running/);
-});
-
-withApp('a job with a total timeout does not wait for a program in another context', async ({ task, start, logs }) => {
-  const launchOutside = AsyncResource.bind(() => spawn('sleep', ['600']));
-  let child;
-  const hang = task('hang', async (_, { signal }) => {
-    if (child) return;
-    child = launchOutside();
-    await once(signal, 'abort');
-    // If the worker waited, the program would end before the report and cause no warning.
-    setTimeout(() => child.kill(), 1000);
-  });
-  start();
-  await hang.call(null, { runTimeoutMs: 300, totalTimeoutMs: 600_000, retry: { times: 5, delayMs: 1 } });
-  assert.ok(logs.join().includes(`subprocess ${child.pid} `));
-});
-
-withApp('a helper that an abandoned handler starts serves later jobs', async ({ task, start, logs }) => {
-  const events = new EventEmitter();
-  let helper;
-  const deaf = task('deaf', async () => {
-    await once(events, 'resume');
-    helper = spawn('cat');
-    events.emit('started');
-    await once(helper, 'exit');
-  });
-  const ask = task('ask', async () => (helper.stdin.end('hello'), (await once(helper, 'exit'))[0]));
-  start();
-  await assert.rejects(deaf.call(null, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
-  await Promise.all([once(events, 'started'), events.emit('resume')]);
-  assert.equal(await ask.call(null, { runTimeoutMs: 60_000, killGraceMs: 50 }), 0);
-  assert.match(logs.join(), /in the context of the abandoned job/);
-});
-
-withApp('with killLeftovers, an abandoned handler loses only the later programs whose start it calls or awaits', async ({ task, start, logs }) => {
-  const events = new EventEmitter();
-  const launch = async (event) => (await once(spawn('sleep', [event === 'handler' ? '600' : '0.3']), 'exit'))[1];
-  const call = (event) => new Promise((resolve) => events.emit(event, () => resolve(launch(event))));
-  const deaf = task('deaf', async () => {
-    events.on('socket', AsyncResource.bind((callback) => callback()));
-    for (;;) (await once(events, 'handler'))[0]();
-  });
-  const healthy = task('healthy', call);
-  start({ killLeftovers: true });
-  await assert.rejects(deaf.call(null, { runTimeoutMs: 50, killGraceMs: 50 }), /did not stop/);
-  assert.deepEqual([await healthy.call('socket'), await call('socket')], [null, null]);
-  assert.equal(logs.filter((message) => message.includes('in the context of the abandoned job')).length, 1);
-  assert.deepEqual([await healthy.call('handler'), await call('handler')], ['SIGKILL', 'SIGKILL']);
-});
-
-withApp('a shared subprocess survives an exception, and with killLeftovers off also a stop', async ({ task, start }) => {
-  let cat;
-  const ping = task('ping', async (end, { signal }) => {
-    (cat ??= spawn('cat')).stdin.write('pong');
-    const reply = String(await once(cat.stdout, 'data'));
-    if (end === 'throw') throw new Error('boom');
-    if (end) await (end === 'stop' ? once(signal, 'abort') : new Promise(() => {}));
-    return reply;
-  });
-  for (const [end, killLeftovers] of [['throw', undefined], ['stop', false], ['hang', false]]) {
-    const worker = start({ killLeftovers });
-    await assert.rejects(ping.call(end, end === 'throw' ? {} : { runTimeoutMs: 300, killGraceMs: 50 }));
-    assert.deepEqual([await ping.call(''), isGone(cat.pid)], ['pong', false]);
-    cat = void cat.kill();
-    await worker.stop();
-  }
-});
-
-withApp('a stop spares the helpers that wait for requests, and nothing that works', async ({ app, task, start }) => {
-  const node = (code, stdio) => spawn(process.execPath, ['-e', code], { stdio });
-  const replied = async (child, input = child.stdin, output = child.stdout) => {
-    input.write('ping\n');
-    await once(output, 'data');
-    return child;
-  };
-  const launchers = {
-    input: () => replied(spawn('sh', ['-c', 'cat; true'])),
-    pipes() {
-      const child = spawn('sh', ['-c', 'cat <&3 >&4 & sleep 600'], { stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe'] });
-      return replied(child, child.stdio[3], child.stdio[4]);
-    },
-    async port() {
-      const child = node("net.createServer().listen(0, '127.0.0.1', function () { console.log('%d', this.address().port) })");
-      await once(connect(Number(await once(child.stdout, 'data')), '127.0.0.1').on('error', () => {}), 'connect');
-      return child;
-    },
-    thread: () => new Thread('setInterval(() => {}, 1000)', { eval: true }),
-    forked: () => node('setInterval(() => {}, 1000)', ['ignore', 'ignore', 'ignore', 'ipc']),
-    busy: () => replied(spawn('sh', ['-c', 'read line; echo; sleep 600'])),
-    pipeline: () => replied(spawn('sh', ['-c', 'cat | (head -n 1; sleep 600)'])),
-    piped: () => replied(spawn('cat')).then((child) => (new PassThrough().pipe(child.stdin), child)),
-  };
-  const started = {};
-  const tasks = Object.entries(launchers).map(([name, launch]) => task(name, async (_, { signal }) => {
-    started[name] = await launch();
-    await once(signal, 'abort');
-  }));
-  const borrow = task('borrow', () => void (started.thread.postMessage(1), started.forked.send(1)));
-  const isAlive = ({ pid, threadId }) => (pid ? !isGone(pid) : threadId > 0);
-  const alive = () => Object.keys(launchers).filter((name) => isAlive(started[name])).join();
-  for (const [killLeftovers, expected] of [[undefined, 'input,pipes,port,thread,forked'], [true, '']]) {
-    for (const name in started) delete started[name];
-    const worker = start({ killLeftovers });
-    const jobs = await app.client.submitMany(tasks.map((each) => each.request()));
-    await until(() => Object.keys(started).length === jobs.length);
-    await borrow.call();
-    await Promise.all(jobs.map((job) => job.cancel().then(() => job.wait())));
-    await until(() => alive() === expected);
-    await worker.stop();
-    await until(() => alive() === '');
-  }
-});
-
-withApp('a presumed helper ends when another attempt starts the same program', async ({ task, start, logs }) => {
-  const started = [];
-  const session = task('session', async ({ script, hangs }, { signal }) => {
-    const child = spawn('sh', ['-c', script]);
-    child.stdin.write('ping\n');
-    await once(child.stdout, 'data');
-    started.push(child);
-    if (hangs) await once(signal, 'abort');
-    else await once(child.stdin.end() && child, 'exit');
-  });
-  const borrow = task('borrow', () => void started.at(-1).stdin.write('ping\n'));
-  const interrupt = async (script, meanwhile) => {
-    const count = started.length;
-    const job = await session.submit({ script, hangs: true });
-    await until(() => started.length > count);
-    await meanwhile?.();
-    await job.cancel().then(() => job.wait());
-    return started[count];
-  };
-  start();
-  const first = await interrupt('cat');
-  const borrowed = await interrupt('cat -u');
-  await borrow.call();
-  await session.call({ script: 'cat -u' });
-  assert.deepEqual([isGone(first.pid), isGone(borrowed.pid)], [false, false]);
-  assert.ok(logs.some((message) => message.includes(`kept subprocess ${first.pid} (sh)`)));
-  await session.call({ script: 'cat' });
-  await until(() => isGone(first.pid));
-  const later = await interrupt('cat');
-  const concurrent = await interrupt('cat -', () => session.call({ script: 'cat -' }));
-  await until(() => isGone(later.pid) && isGone(concurrent.pid));
-});
-
-withApp('with killLeftovers, a failed handler loses its referenced subprocesses and threads', async ({ task, start, logs }) => {
-  const launch = () => ({ child: spawn('sleep', ['600']), thread: new Thread('setInterval(() => {}, 1000)', { eval: true }) });
-  let own, shared;
-  const fail = task('fail', () => {
-    [own, shared] = [launch(), launch()];
-    shared.child.unref();
-    shared.thread.unref();
-    throw new Error('boom');
-  });
-  start({ killLeftovers: true });
-  await assert.rejects(fail.call(), /boom/);
-  await until(() => isGone(own.child.pid) && own.thread.threadId === -1);
-  assert.deepEqual([isGone(shared.child.pid), shared.thread.threadId > 0], [false, true]);
-  assert.match(logs.join(), /that task fail left running/);
-  shared.child.kill();
 });
 
 withApp('middleware cannot hide a failure or skip a handler, and submits use copies', async ({ app, task, start }) => {
@@ -850,7 +575,7 @@ withApp('a task declares its schedule, and a dry run changes nothing', async ({ 
     assert.deepEqual(await app.syncSchedules({ dryRun }), { created: [name], updated: [], deleted: [] });
   }
   assert.match(JSON.stringify(cli('schedule', 'get', name)), /Europe\/Berlin/);
-  assert.deepEqual((await new App({ name: queue }).syncSchedules()).deleted, [name]);
+  assert.deepEqual((await new App({ namespaced: false, name: queue }).syncSchedules()).deleted, [name]);
 });
 
 withApp('a log function that throws does not end the process', async ({ task, start }) => {
@@ -895,29 +620,27 @@ withApp('the timer of an idle connection does not keep the process alive', async
   assert.deepEqual([program.output, await program.exit], ['active: false\n', 0]);
 });
 
-for (const [fault, status] of [['is rejected', 400], ['loses its response', 503]]) {
-  withApp(`a report arrives if its waiting poll ${fault}`, async ({ queue, remote }) => {
-    let faults = 0;
-    const server = createWebServer(async (request, response) => {
-      const body = await text(request);
-      const isFaulty = body.includes('"report_wait_ms"');
-      const options = { method: 'POST', body, headers: { 'Content-Type': 'application/json' } };
-      const reply = isFaulty && status === 400 ? undefined : await fetch(`http://${process.env.CHRONOS_ADDRESS}${request.url}`, options);
-      const output = await reply?.text();
-      faults += isFaulty;
-      response.writeHead(isFaulty ? status : reply.status).end(output);
-    });
-    await listen(server);
-    const app = new App({ address: `127.0.0.1:${server.address().port}` });
-    app.task('attempt', (_, { attempt }) => attempt);
-    const worker = app.start({ queues: [queue] });
-    try {
-      await until(async () => (assert.equal(await remote('attempt').call(), 1), faults > 0));
-    } finally {
-      await worker.stop();
-    }
+withApp('a report arrives if its waiting poll loses its response', async ({ queue, remote }) => {
+  let faults = 0;
+  const server = createWebServer(async (request, response) => {
+    const body = await text(request);
+    const isFaulty = body.includes('"report_wait_ms"');
+    const options = { method: 'POST', body, headers: { 'Content-Type': 'application/json' } };
+    const reply = await fetch(`http://${process.env.CHRONOS_ADDRESS}${request.url}`, options);
+    const output = await reply.text();
+    faults += isFaulty;
+    response.writeHead(isFaulty ? 503 : reply.status).end(output);
   });
-}
+  await listen(server);
+  const app = new App({ namespaced: false, address: `127.0.0.1:${server.address().port}` });
+  app.task('attempt', (_, { attempt }) => attempt);
+  const worker = app.start({ queues: [queue] });
+  try {
+    await until(async () => (assert.equal(await remote('attempt').call(), 1), faults > 0));
+  } finally {
+    await worker.stop();
+  }
+});
 
 /** Starts a server that responds with `respond(body)`, and advances the clock of its client by `stepMs` each time. */
 async function slowServer(t, stepMs, respond) {

@@ -1,5 +1,4 @@
-// Tests checkpoints, drains and live output with each kind of worker, and with the test helpers. OLD_ADDRESS is a cluster
-// whose feature level has no checkpoints.
+// Tests checkpoints, drains and live output with each kind of worker, and with the test helpers.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,13 +7,15 @@ import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { App, CheckpointError, Final, Snooze } from 'chronos-tasks';
+import { App, Snooze } from 'chronos-tasks';
 import { eager, Interrupted, run } from 'chronos-tasks/testing';
 import { listen, until, withApp } from './support.mjs';
 
 const ADDRESS = process.env.CHRONOS_ADDRESS;
 const eventsOf = ({ output }) => [...output.matchAll(/^event (.*)\n/gm)].map(([, event]) => event);
 const namesOf = ({ stages }) => stages.map(({ name }) => name);
+/** Returns the stages of a checkpoint without their durations. */
+const stagesOf = ({ stages }) => stages.map(({ name, result }) => ({ name, result }));
 /** Returns the number of a finished job's attempts, except those that a busy worker has released. */
 const startsOf = ({ earlierAttempts }) => 1 + earlierAttempts.filter(({ end }) => end !== 'ATTEMPT_END_RELEASED').length;
 /** Returns true if the process exists and is not a zombie. */
@@ -25,21 +26,21 @@ function isAlive(pid) {
     return false;
   }
 }
-const post = (path, body, address = ADDRESS) => fetch(`http://${address}${path}`, {
+const post = (path, body) => fetch(`http://${ADDRESS}${path}`, {
   method: 'POST', body, headers: { 'Content-Type': 'application/json', Prefer: 'return=minimal' } });
 
 // A case that has timed out can still be waiting for a job, which would keep this program alive.
 after(() => void setTimeout(() => process.exitCode && process.exit(), 1000).unref());
 
 /** Starts a proxy to a cluster, and returns its address. `inspect` can change or delay a request, or return a status for it. */
-async function proxy(inspect, address = ADDRESS) {
+async function proxy(inspect) {
   const server = createServer(async (request, response) => {
     try {
       const body = JSON.parse(await text(request));
       const saves = body.reports?.filter(({ outcome }) => outcome === 'ATTEMPT_OUTCOME_SAVED') ?? [];
       const status = await inspect(body, saves, request.url);
       if (typeof status === 'number') return void response.writeHead(status).end();
-      const reply = await post(request.url, JSON.stringify(body), address);
+      const reply = await post(request.url, JSON.stringify(body));
       response.writeHead(reply.status, { 'Content-Type': 'application/json' }).end(await reply.text());
     } catch {
       response.destroy();
@@ -58,21 +59,20 @@ function follow(job) {
   return reader;
 }
 
-for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]]) {
+for (const isolate of [false, true]) {
   const withWorker = (name, body) => withApp(name, ({ launch, ...tools }) => body({
     ...tools,
-    launch: (options, env) => launch(['staged.mjs'], { isolate, concurrency: 1, ...options },
-      { APP: JSON.stringify({ name: 'staged', edition, namespaced: false }), ...env }),
+    launch: (options, env) => launch(['staged.mjs'], { isolate, concurrency: 1, ...options }, env),
   }));
 
-  describe(`edition ${edition}, ${isolate ? 'isolated' : 'shared'}`, { concurrency: 3 }, () => {
+  describe(isolate ? 'isolated' : 'shared', { concurrency: 3 }, () => {
     withWorker('stages run once, and every kind of retry resumes', async ({ remote, launch }) => {
       const worker = launch();
       const got = (saved) => `got [1,"12345678901234567891",1,null,${saved}]`;
       const job = await remote('resume').submit(null, { retry: { times: 1, delayMs: 1 } });
       const { failureMessage, checkpoint } = await job.wait();
       const stages = [{ name: 'first', result: { attempt: 1, id: 12345678901234567891n } }, { name: 'date', result: new Date(1).toJSON() }];
-      assert.deepEqual([failureMessage, checkpoint.value, checkpoint.stages.slice(0, 2)], ['saved 3', 3, stages]);
+      assert.deepEqual([failureMessage, checkpoint.value, stagesOf(checkpoint).slice(0, 2)], ['saved 3', 3, stages]);
       const resumed = await job.retry();
       await resumed.wait();
       assert.deepEqual({ ...await job.retry() }, { ...resumed, existing: true });
@@ -84,16 +84,16 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
 
     withWorker('concurrent stages and saves keep each other, and an invalid one changes nothing', async ({ remote, launch }) => {
       const worker = launch();
-      const { value, stages } = (await (await remote('concurrent').submit(200)).wait()).checkpoint;
-      assert.deepEqual([value, stages.sort((a, b) => a.result - b.result)],
+      const all = (await (await remote('concurrent').submit(200)).wait()).checkpoint;
+      assert.deepEqual([all.value, stagesOf(all).sort((a, b) => a.result - b.result)],
         ['last', Array.from({ length: 200 }, (_, i) => ({ name: `s${i}`, result: i }))]);
 
       const sibling = await (await remote('sibling').submit(null, { killGraceMs: 1 })).wait();
       assert.deepEqual([sibling.failureMessage, namesOf(sibling.checkpoint)], ['Error: status 429', ['nested', 'paid']]);
 
       const { checkpoint, failureMessage } = await (await remote('invalid').submit()).wait();
-      assert.deepEqual([failureMessage, checkpoint],
-        ['done', { value: 'kept', stages: [{ name: 'é'.repeat(64), result: 1 }, { name: 'large', result: 'kept' }] }]);
+      assert.deepEqual([failureMessage, checkpoint.value, stagesOf(checkpoint)],
+        ['done', 'kept', [{ name: 'é'.repeat(64), result: 1 }, { name: 'large', result: 'kept' }]]);
       const expected = [/with the saved value, the checkpoint would have 65667 bytes, but the limit is 65536; store large data/,
         /nested more than 128 levels/, /cannot be converted to JSON/, /with the result of the stage "large", the checkpoint would have/,
         /is used twice in one attempt/, ...Array(6).fill(/the stage name .* is invalid; use a string with 1 to 128 bytes/)];
@@ -101,7 +101,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       eventsOf(worker).forEach((event, i) => assert.match(event, new RegExp(`^CheckpointError .*${expected[i].source}`)));
     });
 
-    withWorker('a draining worker returns each job between two stages, without an error in its handler', async ({ remote, launch }) => {
+    withWorker('a draining worker returns each resumable job between two stages, even if its handler catches that', async ({ remote, launch }) => {
       const reactions = [1, 2];
       const first = launch({ concurrency: reactions.length });
       const jobs = await remote('drained').submitMany(reactions);
@@ -109,17 +109,17 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       first.child.kill('SIGTERM');
       assert.equal(await first.exit, 0);
       await until(() => first.child.stdout.closed);
-      assert.deepEqual(eventsOf(first).slice(jobs.length), []);
+      assert.deepEqual(eventsOf(first).slice(jobs.length), jobs.map(() => 'caught Stopped shutdown true'));
       for (const job of jobs) {
         const { state, failures, checkpoint, earlierAttempts } = await job.info();
         const { end, message } = earlierAttempts.at(-1);
-        assert.deepEqual([state, failures, namesOf(checkpoint), checkpoint.value, end, message],
-          ['JOB_STATE_PENDING', 0, ['a'], 'early', 'ATTEMPT_END_SNOOZED', 'its worker is draining']);
+        assert.deepEqual([state, failures, namesOf(checkpoint), checkpoint.value ?? null, end, message],
+          ['JOB_STATE_PENDING', 0, ['a'], null, 'ATTEMPT_END_SNOOZED', 'its worker is draining']);
       }
       const second = launch();
       for (const job of jobs) assert.equal((await job.wait()).state, 'JOB_STATE_COMPLETED');
-      await until(() => eventsOf(second).length >= 2 * jobs.length);
-      assert.deepEqual(eventsOf(second), jobs.flatMap(() => ['b', 'c']));
+      await until(() => eventsOf(second).length >= jobs.length);
+      assert.deepEqual(eventsOf(second), jobs.map(() => 'b'));
     });
 
     withWorker('a stage that cannot be stored is not retried, and one that hangs does not hide an error', async ({ remote, launch }) => {
@@ -148,61 +148,20 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal((await once.info()).result, 1);
     });
 
-    withWorker('the drain timeout interrupts a stage, and the rest of its handler only with throwOnReturn', async ({ remote, launch }) => {
-      const worker = launch({ concurrency: 2, drainTimeoutMs: 100 });
-      const jobs = await remote('overdue', { killGraceMs: 600_000 }).submitMany([false, true]);
-      await until(() => eventsOf(worker).length === 2);
+    withWorker('the drain timeout stops the stages and the handler of a task that is not resumable', async ({ remote, launch }) => {
+      const worker = launch({ drainTimeoutMs: 100 });
+      const job = await remote('overdue', { killGraceMs: 600_000 }).submit();
+      await until(() => eventsOf(worker).length === 1);
       worker.child.kill('SIGTERM');
       assert.equal(await worker.exit, 0);
       await until(() => worker.child.stdout.closed);
-      assert.deepEqual(eventsOf(worker).slice(2).sort(), ['destroy', 'left', 'left', 'left']);
-      for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
+      assert.deepEqual(eventsOf(worker).slice(1).sort(), ['destroy', 'left', 'left']);
+      assert.deepEqual(await job.info().then(({ state, failures }) => [state, failures]), ['JOB_STATE_PENDING', 0]);
     });
 
-    for (const cause of ['shutdown', 'lost']) {
-      const reachesAll = cause === 'lost' && !isolate;
-      withWorker(`a stop with the cause ${cause} reaches ${reachesAll ? 'the whole handler' : 'only the code inside the stages'}`, async ({ remote, launch }) => {
-        const ways = ['plain', 'resumed', 'concurrent', 'saving', 'cursor', 'throwing'];
-        let cursor;
-        const CHRONOS_ADDRESS = await proxy((body) => void (cursor = body.cursor));
-        const worker = launch({ concurrency: ways.length, drainTimeoutMs: 100 }, { CHRONOS_ADDRESS });
-        const jobs = await remote('outside').submitMany(ways);
-        await until(() => eventsOf(worker).length === ways.length);
-        const destroyed = reachesAll ? [...ways].sort() : ['cursor', 'throwing'];
-        const expected = [...destroyed.map((way) => `destroy ${way}`), ...Array(5).fill(`stopped ${cause}`)];
-        if (cause === 'lost') {
-          const reports = eventsOf(worker).map((event) => ({ attempt: JSON.parse(event.replace('attempt ', '')), outcome: 'ATTEMPT_OUTCOME_FAILED' }));
-          assert.ok((await post('/v1/workers/report', JSON.stringify({ cursor, reports }))).ok);
-          await until(() => eventsOf(worker).length >= ways.length + expected.length);
-        }
-        worker.child.kill('SIGTERM');
-        assert.equal(await worker.exit, 0);
-        await until(() => worker.child.stdout.closed);
-        assert.deepEqual(eventsOf(worker).slice(ways.length).sort(), expected);
-        if (cause === 'lost') return;
-        for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
-      });
-    }
-
-    if (edition === 2 && !isolate) withWorker('the timer of an abandoned handler does not keep the process alive', async ({ remote, launch }) => {
-      const worker = launch();
-      await remote('beating').submit();
-      await until(() => eventsOf(worker).length === 1);
-      worker.child.kill('SIGTERM');
-      await until(() => worker.child.exitCode === 0 && worker.output.includes('an abandoned handler may keep the process alive'));
-    });
-
-    if (!isolate) withWorker("an operator's drain keeps a job whose handler would never release its lock", async ({ remote, launch }) => {
-      const worker = launch();
-      const job = await remote('locking').submit({ delayMs: 0 });
-      await until(() => eventsOf(worker).length === 1);
-      assert.ok((await post('/v1/cluster/drain', JSON.stringify({ worker_id: (await job.info()).workerId, on: true }))).ok);
-      assert.deepEqual(await job.wait().then(({ result, attempt }) => [result, attempt]), [1, 1]);
-    });
-
-    if (!isolate) withWorker('with throwOnReturn, a returned job releases its lock', async ({ remote, launch }) => {
+    if (!isolate) withWorker('a returned job releases its lock', async ({ remote, launch }) => {
       const worker = launch({ concurrency: 2, drainTimeoutMs: 600_000 });
-      const jobs = await remote('locking').submitMany([0, 100].map((delayMs) => ({ delayMs, throwOnReturn: true })));
+      const jobs = await remote('locking').submitMany([0, 100].map((delayMs) => ({ delayMs })));
       await until(() => eventsOf(worker).length === 2);
       worker.child.kill('SIGTERM');
       assert.equal(await worker.exit, 0);
@@ -211,7 +170,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
     });
 
-    withWorker('with throwOnReturn, the worker waits for the cleanup, but only for killGraceMs', async ({ remote, launch }) => {
+    withWorker('the worker waits for the cleanup of a returned job, but only for killGraceMs', async ({ remote, launch }) => {
       const worker = launch({ concurrency: 2, drainTimeoutMs: 600_000 });
       const jobs = [await remote('releasing').submit(500, { killGraceMs: 600_000 }), await remote('releasing').submit(600_000, { killGraceMs: 100 })];
       await until(() => eventsOf(worker).length === 2);
@@ -220,18 +179,6 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       await until(() => worker.child.stdout.closed);
       assert.deepEqual(eventsOf(worker).slice(2), ['released 500']);
       for (const { state, failures } of await Promise.all(jobs.map((job) => job.info()))) assert.deepEqual([state, failures], ['JOB_STATE_PENDING', 0]);
-    });
-
-    withWorker('a drain waits for concurrent stages, and keeps a job whose stage has failed', async ({ remote, launch }) => {
-      const worker = launch({ concurrency: 2 });
-      const refunding = await remote('refunding').submit();
-      const overlap = await remote('overlap').submit();
-      await until(() => eventsOf(worker).length === 2);
-      worker.child.kill('SIGTERM');
-      assert.equal(await worker.exit, 0);
-      assert.equal((await refunding.info()).failureMessage, 'refunded');
-      const { state, failures, checkpoint } = await overlap.info();
-      assert.deepEqual([state, failures, namesOf(checkpoint)], ['JOB_STATE_PENDING', 0, ['short', 'next', 'nested', 'long']]);
     });
 
     withWorker('a stage that was stopped runs again, and a stopped handler can save', async ({ remote, launch }) => {
@@ -255,7 +202,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.equal((await job.info()).checkpoint ?? null, null);
     });
 
-    if (edition === 2) withWorker('a worker that was suspended beyond its lease starts no further stage', async ({ remote, launch }) => {
+    withWorker('a worker that was suspended beyond its lease starts no further stage', async ({ remote, launch }) => {
       let worker;
       let wasSuspended = false;
       // The acknowledgement of the first stage waits in the socket of the suspended worker, which may repeat that save when it continues.
@@ -273,7 +220,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
       assert.deepEqual([eventsOf(worker), eventsOf(other)[0]], [['first'], 'date']);
     });
 
-    if (edition === 1) withWorker('a stage after a long wait starts only if the attempt is not lost', async ({ queue, remote, launch }) => {
+    withWorker('a stage after a long wait starts only if the attempt is not lost', async ({ queue, remote, launch }) => {
       let cursor;
       const CHRONOS_ADDRESS = await proxy((body) => void ((cursor = body.cursor), delete body.running));
       const worker = launch({}, { CHRONOS_ADDRESS });
@@ -295,7 +242,7 @@ for (const [edition, isolate] of [[1, false], [1, true], [2, false], [2, true]])
     });
 
     withWorker('the output of a running handler is visible, and the stored output continues it', async ({ queue, remote, launch }) => {
-      const captureLogs = edition === 1;
+      const captureLogs = isolate;
       launch({ captureLogs });
       const job = await remote('talk').submit(queue);
       await until(async () => (await job.info()).state === 'JOB_STATE_RUNNING');
@@ -341,7 +288,7 @@ describe('requests', { concurrency: 3 }, () => {
       if (saves.length > 0) sizes.push(saves.length);
       return saves.some(({ checkpoint }) => checkpoint.value === 'rejected') && 413;
     });
-    const app = new App({ name: 'sharing', edition: 2, address });
+    const app = new App('sharing', { address });
     let [started, startAll] = [0];
     const all = new Promise((resolve) => (startAll = resolve));
     const task = app.task('save', async (i, context) => {
@@ -354,35 +301,12 @@ describe('requests', { concurrency: 3 }, () => {
     });
     const worker = app.start({ concurrency: 100 });
     try {
-      const { client } = new App();
+      const { client } = new App({ namespaced: false });
       const jobs = await client.submitMany(Array.from({ length: 100 }, (_, i) => ({ task: { name: task.name, input: i }, queue: 'sharing' })));
       const results = await Promise.all(jobs.map((job) => job.result()));
       assert.match(results[50].pop(), /^the cluster rejected the save: the request is too large/);
       assert.deepEqual(results, jobs.map((_, i) => (i === 50 ? [50] : [-i - 1, null])));
       assert.ok(Math.max(...sizes) >= 10, String(sizes));
-    } finally {
-      await worker.stop(0);
-    }
-  });
-
-  test('an older cluster receives no new field, and a stage fails before its work', async () => {
-    const requests = [];
-    const address = await proxy((body, saves, path) => void (saves.length > 0 || (path.endsWith('/report') && body.running) ? requests.push(body) : 0),
-      process.env.OLD_ADDRESS);
-    const app = new App({ name: 'old', edition: 2, address: process.env.OLD_ADDRESS });
-    const serving = new App({ name: 'old', edition: 2, address });
-    serving.task('save', async (_, { save, stage, saved, log }) => {
-      log('a line');
-      await sleep(1200); // Live output would be sent meanwhile.
-      const results = await Promise.allSettled([save(1), stage('a', () => requests.push('the stage has run'))]);
-      throw new Final([saved, ...results.map(({ reason }) => `${reason instanceof CheckpointError} ${reason.message}`)].join());
-    });
-    const worker = serving.start();
-    try {
-      const job = await app.client.submit({ task: { name: 'old:save' }, queue: 'old' });
-      assert.match((await job.wait()).failureMessage, /^(,true checkpoints need feature level 8; finish the upgrade of all nodes, [^,]*){2}$/);
-      await (await job.retry({ fromStart: false })).wait();
-      assert.deepEqual(requests, []);
     } finally {
       await worker.stop(0);
     }
@@ -405,8 +329,8 @@ describe('requests', { concurrency: 3 }, () => {
 
 describe('the test helpers', () => {
   /** Returns an app whose task has three stages and catches every error. */
-  function pipeline(edition) {
-    const [app, calls] = [new App({ name: 'shop', edition }), []];
+  function pipeline(resumable) {
+    const [app, calls] = [new App('shop', { defaults: { resumable } }), []];
     const task = app.task('pipeline', async (_, { stage }) => {
       const results = [];
       calls.push('start');
@@ -416,31 +340,31 @@ describe('the test helpers', () => {
     return { app, task, calls };
   }
 
-  for (const edition of [1, 2]) {
-    test(`in edition ${edition}, run() interrupts a handler after any stage, and resumes it`, async () => {
-      for (const [i, interruptAfter] of ['a', 'b', 'c'].entries()) {
-        const { app, task, calls } = pipeline(edition);
+  for (const resumable of [true, false]) {
+    test(`with resumable: ${resumable}, run() interrupts a handler after a stage, and resumes it`, async () => {
+      for (const [i, interruptAfter] of ['a', 'b'].entries()) {
+        const { app, task, calls } = pipeline(resumable);
         const error = await run(app, task.request(), { interruptAfter }).then(assert.fail, (thrown) => thrown);
         assert.ok(error instanceof Interrupted);
         assert.deepEqual(error.checkpoint.stages.at(-1), { name: interruptAfter, result: 'ABC'[i] });
         assert.equal(await run(app, task.request(), { checkpoint: error.checkpoint }), 'ABC');
         assert.equal(calls.join(''), `start${'abc'.slice(0, i + 1)}start${'abc'.slice(i + 1)}`);
       }
-      const { app, task } = pipeline(edition);
-      await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
+      const { app, task } = pipeline(resumable);
+      assert.equal(await run(app, task.request(), { draining: true }).catch((error) => error.name), resumable ? 'Interrupted' : 'ABC');
       assert.equal(await run(app, task.request(undefined, { maxAttempts: 1 }), { draining: true }), 'ABC');
     });
 
-    test(`in edition ${edition}, eager() interrupts a handler after each stage`, async () => {
-      const { app, task, calls } = pipeline(edition);
+    test(`with resumable: ${resumable}, eager() interrupts a handler before each further stage`, async () => {
+      const { app, task, calls } = pipeline(resumable);
       const [{ result, failures, checkpoint }] = await eager(app, () => task.submit(), { interrupt: true });
-      assert.deepEqual([result, failures, checkpoint, calls.splice(0).join('')], ['ABC', 0, undefined, 'startastartbstartcstart']);
+      assert.deepEqual([result, failures, checkpoint, calls.splice(0).join('')], ['ABC', 0, undefined, 'startastartbstartc']);
       await eager(app, () => task.submit(undefined, { maxAttempts: 1 }), { interrupt: true });
       assert.equal(calls.join(''), 'startabc');
     });
 
-    test(`in edition ${edition}, a stage returns null for undefined, in each attempt`, async () => {
-      const app = new App({ name: 'shop', edition });
+    test(`with resumable: ${resumable}, a stage returns null for undefined, in each attempt`, async () => {
+      const app = new App('shop', { defaults: { resumable } });
       const results = [];
       const task = app.task('find', async (_, { stage }) => {
         results.push(await stage('find', () => undefined));
@@ -449,43 +373,37 @@ describe('the test helpers', () => {
       await eager(app, () => task.submit(), { interrupt: true });
       assert.deepEqual([results.length > 1, new Set(results)], [true, new Set([null])]);
     });
-
-    test(`in edition ${edition}, a stage converts its result like a task, in each attempt`, async () => {
-      const app = new App({ name: 'shop', edition });
-      const task = app.task('date', (_, { stage }) => stage('now', () => new Date(0)).then((date) => typeof date));
-      if (edition === 1) assert.equal(await run(app, task.request()), 'string');
-      else await assert.rejects(run(app, task.request()), /^CheckpointError: the result of the stage "now" has an instance of Date/);
-    });
   }
 
+  test('a stage converts its result like a task, and rejects an unknown option', async () => {
+    const date = (app, options = {}) => run(app, app.task('date', (_, { stage }) => stage('now', options, () => new Date(0)).then((value) => typeof value)).request());
+    assert.equal(await date(new App('shop', { strict: false })), 'string');
+    await assert.rejects(date(new App('shop')), /^CheckpointError: the result of the stage "now" has an instance of Date/);
+    await assert.rejects(date(new App('shop'), { throwOnReturn: true }), /throwOnReturn is not an option of a stage/);
+  });
+
   test('run() interrupts only when the concurrent stages have finished', async () => {
-    const app = new App({ name: 'shop', edition: 2 });
-    const task = app.task('both', (_, { stage }) => Promise.all([stage('a', () => 1), stage('b', () => sleep(10))]));
+    const app = new App('shop');
+    const task = app.task('both', (_, { stage }) => Promise.all([stage('a', () => 1), stage('b', () => sleep(10))]).then(() => stage('c', () => 1)));
     await assert.rejects(run(app, task.request(), { interruptAfter: 'a' }), ({ checkpoint }) => namesOf(checkpoint).join() === 'a,b');
   });
 
-  test('after the failure of a stage, a job is not returned until that stage has succeeded', async () => {
-    const app = new App({ name: 'shop', edition: 2 });
-    const task = app.task('flaky', (_, { stage }) => stage('a', assert.fail).catch(() => stage('b', () => 1)).then(() => stage('a', () => 1)));
-    await assert.rejects(run(app, task.request(), { interruptAfter: 'b' }), ({ checkpoint }) => namesOf(checkpoint).join() === 'b,a');
-  });
-
-  test('with throwOnReturn, an interrupted handler runs its finally block, and its result is ignored', async () => {
-    const [app, events] = [new App({ name: 'shop', edition: 2 }), []];
+  test('an interrupted handler runs its finally block, and its result is ignored', async () => {
+    const [app, events] = [new App('shop', { defaults: { resumable: true } }), []];
     const task = app.task('release', (_, { stage, attempt }) =>
-      stage('a', { throwOnReturn: true }, () => 'whole').catch(() => 'partial').finally(() => sleep(20).then(() => events.push(attempt))));
+      stage('a', () => 1).then(() => stage('b', () => 'whole')).catch(() => 'partial').finally(() => sleep(20).then(() => events.push(attempt))));
     const [{ result }] = await eager(app, () => task.submit(), { interrupt: true });
     assert.deepEqual([result, events], ['whole', [1, 2]]);
     await assert.rejects(run(app, task.request(), { draining: true }), Interrupted);
     assert.equal(events.length, 3);
     const stuck = app.task('stuck', { killGraceMs: 10 }, (_, { stage, attempt }) =>
-      stage('a', { throwOnReturn: true }, () => attempt).catch(() => new Promise(() => undefined)));
-    assert.equal(await eager(app, () => stuck.submit(), { interrupt: true }).then(([job]) => job.result), 1);
+      stage('a', () => 1).then(() => stage('b', () => attempt)).catch(() => new Promise(() => undefined)));
+    assert.equal(await eager(app, () => stuck.submit(), { interrupt: true }).then(([job]) => job.result), 2);
     await assert.rejects(run(app, stuck.request(), { draining: true }), Interrupted);
   });
 
   test('run() passes a saved value in and out', async () => {
-    const [app, saves] = [new App({ name: 'shop', edition: 2 }), []];
+    const [app, saves] = [new App('shop'), []];
     const task = app.task('cursor', async (_, context) => {
       context.saved.row = 'a change of the copy';
       await context.save({ row: context.saved.row + 1 });
@@ -497,7 +415,7 @@ describe('the test helpers', () => {
   });
 
   test('a name is free again after its stage has thrown, and the number of stages is limited', async () => {
-    const app = new App({ name: 'shop', edition: 2 });
+    const app = new App('shop');
     let count = 0;
     const task = app.task('many', async (_, { stage }) => {
       await assert.rejects(stage('s0', Promise.resolve()), /must be a function/);
@@ -510,7 +428,7 @@ describe('the test helpers', () => {
   });
 
   test('eager() keeps the checkpoint for automatic and manual retries', async () => {
-    const app = new App({ name: 'shop', edition: 2 });
+    const app = new App('shop');
     const task = app.task('count', { retry: 1 }, async (_, { save, saved }) => (await save(saved + 1), assert.fail('always')));
     const jobs = await eager(app, async () => {
       const resumed = await (await task.submit()).retry();

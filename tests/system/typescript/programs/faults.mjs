@@ -1,5 +1,4 @@
-// Tests that a faulty handler harms only its own job. Each case runs faulty.mjs as a separate process, whose app
-// has the options in APP.
+// Tests that a faulty handler harms only its own job. Each case runs faulty.mjs as a separate process.
 import assert from 'node:assert/strict';
 import { rmSync, writeFileSync } from 'node:fs';
 import { createServer, request as forward } from 'node:http';
@@ -9,7 +8,6 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { isGone, listen, until, withApp } from './support.mjs';
 
 const ISOLATED = { isolate: true, concurrency: 1 };
-const TRACKS_LEFTOVERS = JSON.parse(process.env.APP ?? '{}').edition !== 2;
 const BRIEF = { runTimeoutMs: 100, killGraceMs: 100 };
 const pidAfter = async (word, program) => Number((await until(() => program.output.match(`${word} (\\d+)`)))[1]);
 
@@ -122,20 +120,10 @@ describe('faults', { concurrency: 4 }, () => {
     }
   }
 
-  withApp("only with abortOnFailure, the worker adds a listener for an abort's error", async ({ remote, launch }) => {
+  withApp("the worker adds a listener for an abort's error", async ({ remote, launch }) => {
     const worker = launch(['faulty.mjs'], {}, { COUNT_LISTENERS: '1' });
     await remote('rethrow').submit(null, BRIEF);
-    assert.equal(await pidAfter('others', worker), TRACKS_LEFTOVERS ? 0 : 1);
-  });
-
-  withApp('a process of release 0.7.0 receives no notice of a drain', async ({ queue, remote, launch }) => {
-    const worker = launch(['rolled_back.mjs'], ISOLATED, { GATE: queue });
-    const job = await remote('wait').submit();
-    await pidAfter('running', worker);
-    worker.child.kill('SIGTERM');
-    await until(() => worker.output.includes('draining'));
-    writeFileSync(queue, '');
-    assert.deepEqual([await worker.exit, (await job.info()).result], [0, 1]);
+    assert.equal(await pidAfter('others', worker), 1);
   });
 
   withApp('a shared callback harms no other job, and does not end the worker', async ({ queue, remote, launch }) => {
@@ -186,13 +174,10 @@ describe('faults', { concurrency: 4 }, () => {
     assert.ok(await remote('pid').call());
   });
 
-  withApp('a process is replaced if it is too large or leaves a subprocess', async ({ remote, launch }) => {
+  withApp('a process is replaced if it is too large', async ({ remote, launch }) => {
     const worker = launch(['faulty.mjs'], { ...ISOLATED, maxMemoryMiB: 200 });
     const [small, large, next] = [await remote('hoard').call(1), await remote('hoard').call(200), await remote('pid').call()];
     assert.deepEqual([small === large, large === next, await pidAfter('exiting', worker)], [true, false, large]);
-    if (!TRACKS_LEFTOVERS) return;
-    const daemon = await remote('daemon').call();
-    await until(() => isGone(daemon) && isGone(next));
   });
 
   withApp('a blocked handler process does not outlive its worker', async ({ remote, launch }) => {
@@ -203,22 +188,17 @@ describe('faults', { concurrency: 4 }, () => {
     await until(() => isGone(pid));
   });
 
-  for (const [options, task] of [[{}, 'subprocess'], [{ ...ISOLATED, isolate: 'faulty.mjs' }, 'backtrack']]) {
-    if (!TRACKS_LEFTOVERS && !options.isolate) continue; // The subprocess belongs to the application.
-    withApp(`a cut-off ${task} handler does not get its whole grace period`, async ({ remote, launch }) => {
-      let isCut = false;
-      const CHRONOS_ADDRESS = await proxy((body) => !isCut && body.replace(/(?<="lost_after_ms":)\d+/, '4000'));
-      const worker = launch(['faulty.mjs'], options, { CHRONOS_ADDRESS, EMBEDDED: '1' });
-      await remote(task).submit(null, { killGraceMs: 600_000 });
-      const pid = await pidAfter('(?:backtracking|spawned)', worker);
-      if (options.isolate) {
-        worker.child.kill('SIGHUP');
-        await pidAfter('blocked', worker);
-      }
-      isCut = true;
-      await until(() => isGone(pid));
-    });
-  }
+  withApp('a cut-off isolated handler does not get its whole grace period', async ({ remote, launch }) => {
+    let isCut = false;
+    const CHRONOS_ADDRESS = await proxy((body) => !isCut && body.replace(/(?<="lost_after_ms":)\d+/, '4000'));
+    const worker = launch(['faulty.mjs'], { ...ISOLATED, isolate: 'faulty.mjs' }, { CHRONOS_ADDRESS, EMBEDDED: '1' });
+    await remote('backtrack').submit(null, { killGraceMs: 600_000 });
+    const pid = await pidAfter('backtracking', worker);
+    worker.child.kill('SIGHUP');
+    await pidAfter('blocked', worker);
+    isCut = true;
+    await until(() => isGone(pid));
+  });
 
   withApp('an assignment that arrives late in the lease does not start', async ({ remote, launch }) => {
     let isLate = true;
@@ -249,7 +229,7 @@ describe('faults', { concurrency: 4 }, () => {
   withApp('node --watch reloads an isolated worker', async ({ queue, remote, launch }) => {
     const script = `${queue}.mjs`;
     const write = (version) => writeFileSync(script, `import { App } from 'chronos-tasks';
-      const app = new App();
+      const app = new App({ namespaced: false });
       app.task('version${version}', () => ${version});
       await app.run(JSON.parse(process.env.WORKER));`);
     write(1);

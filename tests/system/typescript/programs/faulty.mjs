@@ -1,5 +1,4 @@
-// A worker whose tasks misbehave, for faults.mjs and edition.mjs. WORKER has its options, and APP those of its app. It
-// prints events as "WORD PID" lines.
+// A worker whose tasks misbehave, for faults.mjs and workers.mjs. WORKER has its options. It prints events as "WORD PID" lines.
 import assert from 'node:assert/strict';
 import { AsyncResource } from 'node:async_hooks';
 import { execSync, spawn } from 'node:child_process';
@@ -7,7 +6,7 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, isHandlerProcess } from 'chronos-tasks';
 
-const app = new App(JSON.parse(process.env.APP ?? '{}'));
+const app = new App({ namespaced: false });
 const say = (word, pid = process.pid) => console.log(`${word} ${pid}`);
 const hoard = [];
 
@@ -49,7 +48,6 @@ app.task('breakpoint', () => {
   debugger;
   return 'continued';
 });
-app.task('subprocess', () => new Promise(() => say('spawned', spawn('sleep', ['600']).pid)));
 app.task('reject', () => void Promise.reject(new Error('forgotten')));
 app.task('throw', () => new Promise(() => setTimeout(() => JSON.parse('{'))));
 app.task('careless', async (path, { attempt, log, signal }) => {

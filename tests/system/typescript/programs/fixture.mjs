@@ -13,8 +13,9 @@ function explode(retryAfterMs) {
 const WHEN = { '~standard': { version: 1, vendor: 'fixture', validate: (value) => (
   value?.when instanceof Date ? { value } : { issues: [{ message: 'expected a date', path: ['when'] }] }) } };
 
+/** The suite uses plain names and values. */
 function newApp(options) {
-  const app = new App(options);
+  const app = new App({ namespaced: false, strict: false, ...options });
   app.aroundSubmit((requests, next) => {
     for (const each of requests) each.labels = { ...each.labels, via: 'middleware' };
     return next();
@@ -23,8 +24,7 @@ function newApp(options) {
 }
 
 async function worker(config) {
-  // The suite uses plain names and values.
-  const app = newApp({ edition: Number(process.env.FIXTURE_EDITION ?? 1), namespaced: false, strict: false });
+  const app = newApp({});
   const journal = (word, context) => appendFileSync(config.journal, `${word} ${context.jobId} ${context.attempt}\n`);
   const handlers = {
     add: ({ a, b }) => a + b,
@@ -54,7 +54,7 @@ async function worker(config) {
           if (existsSync(`${path}.${context.attempt}`)) return context.attempt;
         }
       });
-      return [first, await context.stage('second', { throwOnReturn: true }, () => context.attempt)];
+      return [first, await context.stage('second', () => context.attempt)];
     },
     spin({ path }, { attempt }) {
       while (!existsSync(`${path}.${attempt}`));
@@ -98,7 +98,7 @@ async function worker(config) {
     ...(config.extra && { extra: () => 'new' }),
   };
   for (const [name, handler] of Object.entries(handlers)) {
-    app.task(name, name === 'typed' ? { input: WHEN } : {}, (input, context) => {
+    app.task(name, { typed: { input: WHEN }, staged: { resumable: true } }[name] ?? {}, (input, context) => {
       journal('start', context);
       return handler(input, context);
     });
@@ -114,7 +114,7 @@ async function worker(config) {
   const { queue, concurrency, drain_timeout_ms: drainTimeoutMs, exit_when_idle_ms: exitWhenIdleMs } = config;
   const isolate = Boolean(process.env.FIXTURE_ISOLATE);
   const maxJobs = (isolate && config.max_jobs) || undefined;
-  await app.run({ queues: [queue], concurrency, drainTimeoutMs, exitWhenIdleMs, isolate, maxJobs, ...(process.env.FIXTURE_EDITION && { captureLogs: isolate }) });
+  await app.run({ queues: [queue], concurrency, drainTimeoutMs, exitWhenIdleMs, isolate, maxJobs, captureLogs: isolate });
 }
 
 function request(job) {
@@ -187,7 +187,7 @@ async function serve() {
     reopen: async ({ id }) => describeBatch(await client.batch(id).reopen()),
     batch_results: ({ id }) => arrayOf(client.batch(id).results()),
     sync({ app: name, schedules }) {
-      const app = new App({ name });
+      const app = new App(name, { namespaced: false });
       for (const each of schedules) app.schedule(each.name, each.cron, request(each.job));
       return app.syncSchedules();
     },

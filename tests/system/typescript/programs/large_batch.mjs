@@ -8,7 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { App } from 'chronos-tasks';
 
 const [count, directory] = [Number(process.argv[2]), process.argv[3]];
-const app = new App({ callTimeoutMs: 600_000 });
+const app = new App({ namespaced: false, callTimeoutMs: 600_000 });
 
 const double = app.task('double', async (n) => {
   while (n === count - 1 && !existsSync(`${directory}/gate`)) await sleep(20);

@@ -5,7 +5,7 @@ import { App } from 'chronos-tasks';
 
 const STAGES = 10;
 const ledger = openSync(process.env.LEDGER, 'a');
-const app = new App({ name: 'ledger', edition: 2 });
+const app = new App('ledger');
 
 async function run({ key }, { stage, fencingToken, signal }) {
   const tokens = [];

@@ -5,7 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 // The handler processes get no arguments.
 const config = JSON.parse((process.env.CONFIG ??= process.argv[2]));
 const load = (name) => import(`${config.sdk}/dist/${name}.mjs`); // resumable.mjs uses the CommonJS build.
-const app = new (await load('index')).App({ name: 'natural', edition: 2, trackLeftovers: config.tracks });
+const app = new (await load('index')).App('natural');
 const semaphores = new Map();
 
 class Busy extends Error {}
@@ -119,7 +119,7 @@ async function perform(job, steps) {
 }
 
 app.aroundTask((job, next) => holding(job, 'span', next));
-const task = app.task('run', config.options, ({ steps }, job) =>
+const task = app.task('run', { resumable: true }, ({ steps }, job) =>
   perform(job, steps).catch((error) => {
     if (!(error instanceof Busy)) throw error;
   }),

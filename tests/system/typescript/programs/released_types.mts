@@ -1,8 +1,10 @@
 // Uses of the types that the releases from 0.6.0 on allow. test_typescript_sdk.py compiles this file, and does not run it.
 import { App, type Context, currentContext, type Handler, type JobInfo, type Schedule, type SuccessHook, type TaskOptions } from 'chronos-tasks';
-import type { Task, TaskHandler } from 'chronos-tasks';
+import type { AppOptions, Task, TaskHandler } from 'chronos-tasks';
 
-const app = new App();
+const app = new App('shop');
+const declared: AppOptions = { name: 'shop', edition: 2, strict: false };
+export const spellings = [new App('shop', { strict: false }), new App({ name: 'shop', edition: 2 }), new App(declared), new App({ namespaced: false })];
 const announce: SuccessHook = () => undefined;
 
 // The options of tasks with different results fit one list, and one parameter.
@@ -63,7 +65,7 @@ export class AppOfTaskHandlers extends App {
     return Reflect.apply(App.prototype.task, this, [name, ...rest]);
   }
 }
-export const apps: App[] = [new AppOfHandlers(), new AppOfTaskHandlers()];
+export const apps: App[] = [new AppOfHandlers('shop'), new AppOfTaskHandlers({ name: 'shop', edition: 2 })];
 export const registry: { task<I, R>(name: string, handler: Handler<I, R>): Task<I, R> } = app;
 
 // App.task infers the types of a handler that is declared or wrapped elsewhere.

@@ -5,11 +5,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const { App, Snooze } = createRequire(import.meta.url)(`${process.env.SDK}/dist/index.cjs`);
 // The handler processes get no arguments.
-const [kind, queue, drainS, mixed] = (process.env.ARGUMENTS ??= process.argv.slice(2).join(' ')).split(' ');
-const app = new App({ name: 'long', edition: 2, defaults: { resumable: true } });
+const [kind, queue, drainS, ordinary] = (process.env.ARGUMENTS ??= process.argv.slice(2).join(' ')).split(' ');
+const app = new App('long', { defaults: { resumable: !ordinary } });
 const note = ({ jobId }, word) => appendFileSync('ledger', `${jobId} ${word}\n`);
 
-// It swallows every exception, and returns whether its signal was changed for an abandonment.
+// It swallows every exception.
 app.task('gated', { onFailure: (_, job) => note(job, 'on_failure') }, async (_, job) => {
   try {
     for (const name of ['first', 'gate', 'last']) {
@@ -21,7 +21,6 @@ app.task('gated', { onFailure: (_, job) => note(job, 'on_failure') }, async (_, 
   } finally {
     note(job, 'cleanup');
   }
-  return Object.hasOwn(job.signal, 'aborted');
 });
 
 app.task('renamed', async (_, { stage, attempt }) => {
@@ -29,10 +28,5 @@ app.task('renamed', async (_, { stage, attempt }) => {
   await stage(attempt > 1 ? 'charge-card' : 'take-money', () => 0);
   if (attempt === 1) throw new Snooze(0);
 });
-
-if (mixed) {
-  app.task('raising', { resumable: false }, (_, { stage }) => stage('only', { throwOnReturn: true }, () => 0));
-  app.task('undeclared', { resumable: false }, (_, { stage }) => stage('only', () => sleep(50)));
-}
 
 await app.run({ concurrency: kind === 'isolated' ? 2 : 10, isolate: kind === 'isolated', captureLogs: true, queues: [queue], drainTimeoutMs: drainS * 1000 });

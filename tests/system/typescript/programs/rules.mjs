@@ -1,15 +1,14 @@
 // The TypeScript worker of test_worker_rules.py, and the counterpart of rules_tasks.py. Its arguments are the SDK's module
 // and the worker's options.
 import assert from 'node:assert/strict';
-import childProcess, { spawn } from 'node:child_process';
+import { execSync } from 'node:child_process';
 import { once } from 'node:events';
 import { appendFileSync, existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const { App, Final } = await import(process.argv[2]);
-const { execSync } = childProcess; // Like a CommonJS module, this copies the function before the worker starts.
 const note = (...words) => appendFileSync('ledger', `${words.join(' ')}\n`);
-const app = new App({ onFailure: (_, { jobId }) => note('on_failure', jobId) });
+const app = new App({ namespaced: false, onFailure: (_, { jobId }) => note('on_failure', jobId) });
 
 async function awaitGate() {
   while (!existsSync('gate')) await sleep(20);
@@ -28,12 +27,6 @@ app.task('final_at_stop', async (_, { jobId, signal }) => {
   note('waiting', jobId);
   await once(signal, 'abort');
   throw new Final('the state is unknown');
-});
-app.task('start_late', async (_, { jobId }) => {
-  note('waiting', jobId);
-  await awaitGate();
-  await once(spawn('sleep', ['3600']), 'exit');
-  note('over', jobId);
 });
 app.task('leave_program', async ({ prefix }, { jobId, signal }) => {
   execSync(`${prefix} /bin/sh -c 'echo program $$ >>ledger; echo waiting ${jobId} >>ledger; exec sleep 300' &`, { stdio: 'ignore' });

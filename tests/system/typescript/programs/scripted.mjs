@@ -1,9 +1,8 @@
 // The TypeScript worker of test_workers_generated.py, and the counterpart of scripted_tasks.py. Each job performs the
 // steps of its input, and writes to the ledger. The argument is the worker's configuration as JSON.
-import { AsyncResource } from 'node:async_hooks';
 import { exec, execFile, execSync, spawn } from 'node:child_process';
-import { EventEmitter, once } from 'node:events';
-import { appendFileSync, existsSync, readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -14,15 +13,10 @@ const sdk = await import(config.module);
 const SIGKILL_BIT = 0x100n;
 const CALLS = 20;
 const NO_JOB = { jobId: '-', attempt: 0 };
-const app = new sdk.App(config.edition === 2 ? { name: 'shop', edition: 2 } : {});
+const app = new sdk.App('shop');
 const cache = [];
 const pools = {};
-const callbacks = [];
-const retries = new EventEmitter();
-/** Like a connection, this timer calls the callbacks of all jobs in the context that has created it. */
-const connect = () => setInterval(() => callbacks.splice(0).forEach((callback) => callback()), 20);
-const outsideJobs = new AsyncResource('application');
-let sharedProgram, connection, queue;
+let sharedProgram, queue;
 
 /** The only error that the tasks with retryOn retry. */
 class Unreachable extends Error {}
@@ -88,39 +82,6 @@ function startProgram(way, { jobId, attempt }) {
   ways[way]();
 }
 
-/** Starts a program in a callback of the connection. A brief program ends soon after its job's stop. */
-async function startInCallback(way, { jobId, attempt, signal }) {
-  connection ??= outsideJobs.runInAsyncScope(connect);
-  const child = await new Promise((resolve) => callbacks.push(() => resolve(spawn('sleep', [config.sleep], { stdio: 'ignore' }))));
-  appendFileSync('ledger', `program ${jobId} ${attempt} ${child.pid} ${way}\n`);
-  if (way !== 'brief') return;
-  void Promise.resolve(signal.aborted || once(signal, 'abort')).then(() => sleep(500)).then(() => child.kill('SIGKILL'));
-}
-
-/** The first attempt ignores its stop, and starts a program when its retry runs in the same process. */
-async function overrun({ jobId, attempt, failures }) {
-  if (failures > 0) {
-    retries.emit(jobId);
-    await sleep(0);
-    return;
-  }
-  note('deaf');
-  await once(retries, jobId);
-  const child = spawn('sleep', [config.sleep], { stdio: 'ignore' });
-  appendFileSync('ledger', `program ${jobId} ${attempt} ${child.pid} overrun\n`);
-  await new Promise(() => {});
-}
-
-/** The handler ignores its stop, and calls the callbacks of all jobs, as the first user of a hand-written queue does. */
-async function drain() {
-  connection ??= 'drained by a handler';
-  note('deaf');
-  for (;;) {
-    await sleep(20);
-    for (const callback of callbacks.splice(0)) callback();
-  }
-}
-
 /** Sends a line through a helper program that the first job starts, and that the later ones use like a connection. */
 async function usePool(name) {
   const open = () => {
@@ -134,18 +95,10 @@ async function usePool(name) {
 }
 
 async function perform(step, context) {
-  const open = () => setInterval(() => {}, 1000);
   if (step.startsWith('nap')) await sleep(Number(step.slice(3)) * 100);
-  else if (step.endsWith('pool') && config.plain) await usePool(step);
-  else if (step.endsWith('pool')) pools[step] ??= step === 'pool' ? open() : sdk.shared(open);
-  else if (step === 'connect') connection ??= connect();
-  else if (step === 'callback' || step === 'brief') await startInCallback(step, context);
-  else if (step === 'overrun') await overrun(context);
-  else if (step === 'drain') await drain();
+  else if (step.endsWith('pool')) await usePool(step);
   else if (step === 'calls') void keepCalling(context);
   else if (step === 'queue') await runInQueue(context);
-  else if (step === 'open') appendFileSync('gate', '');
-  else if (step === 'gate') while (!existsSync('gate')) await sleep(50);
   else if (step !== 'grow') startProgram(step, context);
   else if (cache.push(Buffer.alloc(config.memory << 20, 1))) note('large');
 }
@@ -168,11 +121,10 @@ function end(ending, context) {
   const never = new Promise(() => {});
   const endings = {
     raise: () => raise('retried', new Unreachable()),
-    'raise-timed': () => endings.raise(),
     other: () => raise('other', new TypeError()),
     starve: () => raise('other', new RangeError('Array buffer allocation failed')),
     final: () => raise('final', new sdk.Final('no such user')),
-    gather: () => Promise.all([sleep(20).then(endings.raise), config.plain ? keepCalling(context, context.signal) : never]),
+    gather: () => Promise.all([sleep(20).then(endings.raise), keepCalling(context, context.signal)]),
     group: () => endings.gather(),
     snooze() {
       if (readFileSync('ledger', 'ascii').includes(`snooze ${context.jobId} `)) return endings.return();
@@ -199,21 +151,20 @@ async function play({ steps, ending, recovers }, context) {
   return context.attempt;
 }
 
-const hooks = { onFailure: (_, context) => note('on_failure', '-', context) };
-const policies = { any: {}, listed: { retryOn: Unreachable } };
-if (!config.released) {
-  policies.filtered = { retryOn: Unreachable, filterTimeouts: true };
-  hooks.onSuccess = async (result, context) => {
+const hooks = {
+  onFailure: (_, context) => note('on_failure', '-', context),
+  async onSuccess(result, context) {
     const { state } = await app.client.job(context.jobId).info();
     note('on_success', `${result},${state.replace('JOB_STATE_', '').toLowerCase()}`, context);
-  };
-}
+  },
+};
+const policies = { any: {}, listed: { retryOn: Unreachable }, filtered: { retryOn: Unreachable, filterTimeouts: true } };
 for (const [name, options] of Object.entries(policies)) app.task(name, { ...options, ...hooks }, play);
-if (config.plain) app.onProcessStart(noteProcesses);
+app.onProcessStart(noteProcesses);
 // With a slow exit, an early report or an early replacement would overlap the process.
-app.onProcessExit(() => sleep(config.plain && sdk.isHandlerProcess ? 300 : 0).then(() => note('exit', '-', NO_JOB)));
+app.onProcessExit(() => sleep(sdk.isHandlerProcess ? 300 : 0).then(() => note('exit', '-', NO_JOB)));
 const limits = { maxJobs: config.jobs || undefined, maxMemoryMiB: config.memory || undefined };
-const options = { queues: [config.queue], drainTimeoutMs: 3_600_000, killLeftovers: config.kills || undefined };
+const options = { queues: [config.queue], drainTimeoutMs: 3_600_000 };
 const isolated = { ...options, ...limits, concurrency: 2 };
 if (['uvloop', 'isolate'].includes(config.kind) && !sdk.isHandlerProcess) {
   // Node.js has one kind of event loop and one kind of handler, so these sequences test an embedded worker instead.

@@ -1,13 +1,12 @@
-// A worker whose tasks save checkpoints, for checkpoints.mjs. WORKER has its options, and APP those of its app. It prints
-// events as lines that start with "event".
-import assert from 'node:assert/strict';
+// A worker whose tasks save checkpoints, for checkpoints.mjs. WORKER has its options. It prints events
+// as lines that start with "event".
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, writeFileSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, Final, Snooze } from 'chronos-tasks';
 
-const app = new App(JSON.parse(process.env.APP));
+const app = new App({ namespaced: false });
 const say = (...words) => console.log('event', ...words);
 const onFailure = (error) => say('onFailure', error.name);
 const DATE = { '~standard': { version: 1, validate: (value) => (value instanceof Date ? { value } : { issues: [{ message: 'no date' }] }) } };
@@ -55,32 +54,15 @@ app.task('invalid', async (_, context) => {
   throw new Final('done');
 });
 
-/** Runs three stages. The first one lasts until the worker drains. A failure would be undone. */
-app.task('drained', { onFailure }, async (_, context) => {
-  const { stage, attempt } = context;
-  context.signal.addEventListener('abort', () => say('aborted', context.signal.reason.cause));
+/** Runs two stages. The first one lasts until the worker drains. */
+app.task('drained', { onFailure, resumable: true }, async (_, context) => {
+  await context.stage('a', async () => (say('a'), await waitFor(() => context.draining)));
   try {
-    await stage('a', async () => (say('a'), context.log('in a'), await waitFor(() => context.draining)));
-    // Neither a call with the signal nor a save may fail when the job is returned.
-    const pause = () => sleep(100, 0, { signal: context.signal }).then(() => context.save('late'));
-    await Promise.all([context.save('early'), stage('b', () => say('b')), pause()]);
+    await context.stage('b', () => say('b'));
   } catch (error) {
     say('caught', error.name, error.cause, context.signal.aborted);
-    return 'undone';
+    await context.save('skipped').catch(() => undefined);
   }
-  await stage('c', () => say('c'));
-  return attempt;
-});
-
-/** The stage "short" is followed by another one, for which the stage "long" waits. That one then starts a nested stage. */
-app.task('overlap', async (_, context) => {
-  const { stage } = context;
-  let isDone = false;
-  await Promise.all([
-    stage('long', () => waitFor(() => isDone).then(() => stage('nested', () => 1))),
-    stage('short', () => (say('short'), waitFor(() => context.draining))).then(() => stage('next', () => 1)).then(() => (isDone = true)),
-  ]);
-  await stage('last', () => say('last'));
 });
 
 app.task('sibling', (_, { stage }) => Promise.all([
@@ -88,67 +70,25 @@ app.task('sibling', (_, { stage }) => Promise.all([
   stage('bad', () => Promise.reject(new Error('status 429'))),
 ]));
 
-/** A stage fails during a drain, after a concurrent one has finished. The handler then undoes its work in a further stage. */
-app.task('refunding', (_, context) => Promise.all([
-  context.stage('first', () => waitFor(() => context.draining).then(() => sleep(200)).then(() => Promise.reject(new Error('declined')))),
-  (say('waiting'), waitFor(() => context.draining)).then(() => context.stage('second', () => 1)),
-]).catch(async () => {
-  await sleep(200);
-  await context.stage('refund', () => 1);
-  throw new Final('refunded');
-}));
-
-/** Its cleanup would undo its first stage. A nested stage and a concurrent one outlast the drain timeout. */
-app.task('overdue', async (throwOnReturn, { stage, signal }) => {
+/** A nested stage and a concurrent one outlast the drain timeout. */
+app.task('overdue', async (_, { stage, signal }) => {
   await stage('create', () => 1);
   try {
     const wait = () => sleep(600_000, 0, { signal });
     await Promise.all([
-      stage('outer', { throwOnReturn }, () => stage('use', () => (say('use'), wait())).finally(() => say('left'))),
-      throwOnReturn || stage('other', () => wait().finally(() => sleep(100).then(() => say('left')))),
+      stage('outer', () => stage('use', () => (say('use'), wait())).finally(() => say('left'))),
+      stage('other', () => wait().finally(() => sleep(100).then(() => say('left')))),
     ]);
   } finally {
     say('destroy');
   }
 });
 
-/** Its cleanup would undo its first stage. It waits outside its stages, in the given way, until it is stopped. */
-app.task('outside', async (way, context) => {
-  const { stage, save, saved, signal, jobId, attempt, fencingToken } = context;
-  const create = () => stage('create', { throwOnReturn: way === 'throwing' }, () => 1);
-  const wait = (given) => sleep(600_000, 0, { signal: given, ref: false });
-  const poll = async (check) => {
-    for (; ; await sleep(10, 0, { ref: false })) check();
-  };
-  const waits = {
-    timer: () => wait(signal),
-    combined: () => wait(AbortSignal.any?.([context.signal]) ?? context.signal),
-    flag: () => poll(() => signal.aborted && assert.fail(signal.reason)),
-    method: () => poll(() => signal.throwIfAborted()),
-    check: () => poll(context.throwIfStopped),
-  };
-  if (way === 'cursor') await save(1);
-  else if (way !== 'resumed' || !saved) await create();
-  if (way === 'resumed' && !saved) throw await save(true).then(() => new Snooze(0));
-  try {
-    const names = Object.keys(waits);
-    const calls = names.map((name) => waits[name]());
-    const report = (error) => say('stopped', (error.name === 'Stopped' ? error : error.cause).cause);
-    if (way === 'concurrent') calls.push(...names.map((name) => stage(name, () => waits[name]().catch(report))));
-    if (way === 'saving') calls.push((async () => { for (;;) await save(1); })());
-    if (way === 'concurrent') await stage('started', () => 1); // All stages are running when this one has been saved.
-    say('attempt', JSON.stringify({ job_id: jobId, attempt, fencing_token: fencingToken }));
-    await Promise.race(calls);
-  } finally {
-    say('destroy', way);
-  }
-});
-
 /** Its cleanup takes the given time. */
-app.task('releasing', async (cleanupMs, context) => {
+app.task('releasing', { resumable: true }, async (cleanupMs, context) => {
   try {
     await context.stage('first', () => (say('first'), waitFor(() => context.draining)));
-    await context.stage('second', { throwOnReturn: true }, () => 1);
+    await context.stage('second', () => 1);
   } finally {
     await sleep(cleanupMs, 0, { ref: false });
     say('released', cleanupMs);
@@ -168,17 +108,6 @@ app.task('spawning', async ({ detached, file }, { stage }) => {
   }
 });
 
-/** Only its cleanup ends its timer. */
-app.task('beating', async (_, context) => {
-  const timer = setInterval(() => {}, 1000);
-  try {
-    await context.stage('first', () => (say('first'), waitFor(() => context.draining)));
-    await context.stage('second', () => 1);
-  } finally {
-    clearInterval(timer);
-  }
-});
-
 let lock = Promise.resolve();
 /** Calls the functions of all jobs one after another, like a shared limiter. */
 function exclusive(body) {
@@ -188,12 +117,11 @@ function exclusive(body) {
 }
 
 /** Reaches a stage during a drain, while it holds the lock. */
-app.task('locking', { onFailure }, async ({ delayMs, throwOnReturn }, context) => {
+app.task('locking', { onFailure, resumable: true }, async ({ delayMs }, context) => {
   say('waiting');
   await waitFor(() => context.draining);
   await sleep(delayMs);
-  const options = throwOnReturn ? { throwOnReturn } : {};
-  return exclusive(() => context.stage('a', options, () => 1)).catch((error) => say('caught', error.name, error.cause));
+  return exclusive(() => context.stage('a', () => 1)).catch((error) => say('caught', error.name, error.cause));
 });
 
 app.task('starved', (isFinal, { stage }) => Promise.all([
@@ -215,11 +143,9 @@ app.task('blocking', async (_, context) => {
 
 app.task('timeout', async (_, { stage, save, signal, attempt, saved }) => {
   await stage('whole', () => attempt);
-  try {
-    return [await stage('partial', () => (saved ? attempt : waitFor(() => signal.aborted))), saved];
-  } finally {
-    await save('after the stop');
-  }
+  if (saved) return [await stage('partial', () => attempt), saved];
+  // A save fails once a call of stage() has thrown the stop.
+  await stage('partial', () => waitFor(() => signal.aborted).then(() => save('after the stop')));
 });
 
 app.task('stale', async (gate, { save, signal, jobId, attempt, fencingToken }) => {

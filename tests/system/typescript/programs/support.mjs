@@ -19,12 +19,13 @@ async function expiry(signal) {
 
 /**
  * Defines a case. `task` registers a task in the case's queue, and `start` starts a worker for that queue. `launch`
- * starts Node.js with the arguments, and passes it the queue and the worker's options in WORKER.
+ * starts Node.js with the arguments, and passes it the queue and the worker's options in WORKER. By default,
+ * the app has no namespace, so that it can submit the tasks of such a program by name.
  */
 export function withApp(name, body, appOptions) {
   test(name, async ({ signal }) => {
     const queue = `case-${randomUUID()}`;
-    const app = new App({ name: queue, ...appOptions });
+    const app = new App({ name: queue, namespaced: false, ...appOptions });
     const [workers, programs, logs] = [[], [], []];
     const task = (taskName, handler, options) => app.task(taskName, { queue, ...options }, handler);
     const remote = (taskName, options) => app.remoteTask(taskName, { queue, ...options });

@@ -1,5 +1,5 @@
 // Runs a shared and an isolated worker, whose handlers start programs and threads, fail and time out. It then prints the
-// functions of Node.js that have been replaced in each kind of process. The argument has the app's options as JSON.
+// functions of Node.js that have been replaced in each kind of process. With an argument, the workers have `captureLogs`.
 import { execSync, spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -37,7 +37,7 @@ async function main() {
   const loaded = bindings.length;
   const { App, isHandlerProcess } = await import('chronos-tasks');
   const queue = randomUUID();
-  const app = new App({ name: 'shop', defaults: { queue }, ...JSON.parse((process.env.APP ??= process.argv[2])) });
+  const app = new App('shop', { defaults: { queue } });
   const fail = app.task('fail', () => Promise.reject(new Error('status 503')));
   const hang = app.task('hang', { runTimeoutMs: 100 }, (_, { signal }) => once(signal, 'abort'));
   const inspect = app.task('inspect', async () => {
@@ -50,7 +50,7 @@ async function main() {
   if (isHandlerProcess) await app.run();
   const replaced = {};
   for (const isolate of [false, process.argv[1]]) {
-    const worker = app.start({ queues: [queue], isolate, concurrency: 1 });
+    const worker = app.start({ queues: [queue], isolate, concurrency: 1, captureLogs: process.argv.length > 2 });
     for (const task of [fail, hang]) await (await task.submit()).wait();
     replaced[isolate ? 'isolated' : 'shared'] = await inspect.call();
     await worker.stop();

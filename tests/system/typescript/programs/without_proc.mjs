@@ -1,4 +1,4 @@
-// Runs both kinds of worker where /proc is empty, as a stand-in for other systems. The argument is the edition.
+// Runs both kinds of worker where /proc is empty, as a stand-in for other systems.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -9,7 +9,7 @@ import { App, isHandlerProcess } from 'chronos-tasks';
 
 assert.ok(!existsSync('/proc/self'));
 const queue = randomUUID();
-const app = new App({ name: 'shop', edition: Number((process.env.EDITION ??= process.argv[2])), defaults: { queue } });
+const app = new App('shop', { defaults: { queue } });
 const hoard = [];
 const pid = app.task('pid', (mebibytes) => (hoard.push(Buffer.alloc(mebibytes << 20)), process.pid));
 const hang = app.task('hang', { runTimeoutMs: 100, killGraceMs: 100 }, () => new Promise(() => {}));

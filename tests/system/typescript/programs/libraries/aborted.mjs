@@ -6,7 +6,7 @@ import { App } from 'chronos-tasks';
 
 const transport = () => ({ send: async () => ({}), flush: async () => true });
 Sentry.init({ dsn: 'http://key@127.0.0.1/1', transport });
-const app = new App({ name: 'shop', edition: 2, namespaced: false });
+const app = new App('shop', { namespaced: false });
 app.task('dump', (_, { signal }) => {
   spawn('sleep', ['600'], { signal });
   throw new Error('the upload has failed');

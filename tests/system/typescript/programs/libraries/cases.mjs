@@ -93,7 +93,7 @@ describe('libraries', { concurrency: 2 }, () => {
     for (const [each, message] of [[foreign, /input is invalid: at: /], [await wrong.submit(), /result is invalid/]]) {
       await assert.rejects(each.result(), (error) => message.test(error.message) && error.job.attempt === 1);
     }
-  });
+  }, { strict: false });
 
   withApp('dates survive in unions and in schemas with a fallback', async ({ app, task }) => {
     const [at, text] = [new Date(0), new Date(0).toJSON()];
@@ -113,7 +113,7 @@ describe('libraries', { concurrency: 2 }, () => {
       await run(app, task(`case${i}`, (value) => void (received = value), { input }).request(given));
       assert.deepEqual(received, expected);
     }
-  });
+  }, { strict: false });
 
   for (const [provider, isolate] of [['sentry', false], ['own', false], ['own', true]]) {
     withApp(`failures and spans belong to their jobs, with provider ${provider} and isolate: ${isolate}`, async (world) => {

@@ -5,7 +5,7 @@ import * as otel from '@opentelemetry/api';
 import * as Sentry from '@sentry/node';
 import { App, Snooze, useOpenTelemetry, useSentry } from 'chronos-tasks';
 
-const app = new App({ onFailure: (_, { jobId }) => console.log(`gave up ${jobId}`) });
+const app = new App({ namespaced: false, onFailure: (_, { jobId }) => console.log(`gave up ${jobId}`) });
 if (process.env.PROVIDER === 'own') {
   const { OTLPTraceExporter } = await import('@opentelemetry/exporter-trace-otlp-grpc');
   const { B3Propagator } = await import('@opentelemetry/propagator-b3');

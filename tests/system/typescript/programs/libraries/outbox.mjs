@@ -8,7 +8,7 @@ import pg from 'pg';
 import { z } from 'zod';
 
 const [name, command] = process.argv.slice(2);
-const app = new App({ name: 'shop', edition: 2, defaults: { queue: name } });
+const app = new App('shop', { defaults: { queue: name } });
 const outbox = new Outbox(app, { table: name });
 const echo = app.task('echo', { retry: 3 }, ({ value }) => value);
 const typed = app.remoteTask('typed', { input: z.object({ value: z.number() }) });

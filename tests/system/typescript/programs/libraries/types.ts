@@ -5,7 +5,7 @@ import { App, Outbox, useOpenTelemetry, useSentry } from 'chronos-tasks';
 import * as pg from 'pg';
 import { z } from 'zod';
 
-const app = new App();
+const app = new App({ namespaced: false });
 useSentry(app, Sentry);
 useOpenTelemetry(app, otel);
 
@@ -18,7 +18,7 @@ later.submit({ at: 'today' });
 // @ts-expect-error The result must be a date.
 app.task('wrong', { result: z.date() }, () => 'today');
 
-const shop = new App({ name: 'shop', namespaced: true, defaults: { retry: { times: 3, factor: 1.5 }, retryOn: [RangeError] } });
+const shop = new App('shop', { defaults: { retry: { times: 3, factor: 1.5 }, retryOn: [RangeError] } });
 const ship = shop.task('ship', { retryOn: (error) => error instanceof TypeError, onFailure: (_, { labels }) => labels }, () => 1);
 ship.submit(undefined, { runAt: new Date(), unique: { key: 'k', onConflict: 'replace' }, when: 'all_done' });
 shop.client.jobs({ states: ['failed', 'JOB_STATE_CANCELLED'], createdAfterMs: new Date() });

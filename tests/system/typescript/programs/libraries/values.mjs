@@ -107,7 +107,7 @@ test('generated values arrive equal without a cluster, and only ambiguous ones a
   const count = Number(process.env.COUNT ?? 100);
   let accepted = 0;
   for (let id = 0; id < count; id++) {
-    const app = new App({ strict: true });
+    const app = new App({ namespaced: false });
     const { accepts, check } = declare(app, id);
     if (await accepts()) await eager(app, () => (accepted++, check(false)));
   }
@@ -115,7 +115,7 @@ test('generated values arrive equal without a cluster, and only ambiguous ones a
 });
 
 withApp('generated values arrive equal through a cluster', async ({ queue }) => {
-  const [app, cases] = [new App({ strict: true }), []];
+  const [app, cases] = [new App({ namespaced: false }), []];
   for (let id = 0; id < 20; id++) {
     const each = declare(app, id, queue);
     if (await each.accepts()) cases.push(each);
@@ -139,11 +139,11 @@ withApp('without strict, upstream results are plain JSON unless the reader asks'
   const reads = mock.method(app.client, 'info');
   assert.deepEqual(await resultsOf({ convert: true }), Array(20).fill([at, text]).flat());
   assert.ok(reads.mock.callCount() <= 3, `${reads.mock.callCount()} jobs were read one by one`);
-});
+}, { strict: false });
 
 /** Returns what two attempts of one job receive. */
 async function attempts(input, value, options) {
-  const [app, seen] = [new App(options), []];
+  const [app, seen] = [new App({ namespaced: false, strict: false, ...options }), []];
   const task = app.task('task', { input }, (received) => void seen.push(received));
   const [job] = await capture(app, () => task.submit(value));
   for (const attempt of [1, 2]) await run(app, job, { attempt });
@@ -180,7 +180,7 @@ test('a value that would change causes a warning, and is rejected with strict', 
   assert.deepEqual((await attempts(untyped, { meta: [at] })).seen[0], { meta: [at.toJSON()] });
   await assert.rejects(attempts(untyped, { meta: [at] }, { strict: true }), /would arrive changed at meta.0/);
   await assert.rejects(attempts(undefined, { a: [at] }, { strict: true }), /has an instance of Date at a.0/);
-  const app = new App({ strict: true });
+  const app = new App({ namespaced: false });
   await assert.rejects(run(app, app.task('date', () => at).request()), /the result has an instance of Date/);
 });
 
@@ -189,7 +189,7 @@ withApp('an input from a newer program is retried, and with strict every invalid
   const valid = { size: 'small', by: { kind: 'air' } };
   const values = [{ ...valid, size: 'large' }, { ...valid, note: '' }, { ...valid, by: { kind: 'sea' } }, { ...valid, by: 7 }, {}];
   for (const [strict, expected] of [[false, [2, 2, 2, 1, 1]], [true, [2, 2, 2, 2, 2]]]) {
-    const app = new App({ strict });
+    const app = new App({ namespaced: false, strict });
     app.task('ship', { input }, () => {});
     const worker = app.start({ queues: [queue], log: () => {} });
     const jobs = await remote('ship', { retry: { times: 1, delayMs: 1 } }).submitMany(values);
@@ -199,7 +199,7 @@ withApp('an input from a newer program is retried, and with strict every invalid
 });
 
 test('with strict, a field that the schema would drop is an error, unlike one that it transforms', async () => {
-  const app = new App({ strict: true });
+  const app = new App({ namespaced: false });
   const item = z.object({ n: z.number(), flag: z.unknown() }).transform(({ n, flag }) => [n, Boolean(flag)]);
   const input = z.object({ items: z.array(item), id: z.string().default(randomUUID) });
   const pay = app.task('pay', { input }, ({ items }) => items);

@@ -5,7 +5,7 @@ import { App } from 'chronos-tasks';
 import { z } from 'zod';
 
 const release = process.env.RELEASE;
-export const app = new App({ name: 'shop', tokenFile: 'app.token' });
+export const app = new App({ namespaced: false, name: 'shop', tokenFile: 'app.token' });
 
 const Order = z.object({ id: z.string(), placedAt: z.date() });
 

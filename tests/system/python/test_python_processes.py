@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
-"""A Python worker of edition 2 follows the rules of shared and isolated handlers, and works on a developer's machine.
+"""A Python worker follows the rules of shared and isolated handlers, and works on a developer's machine.
 
-Real workers run the tasks of plain_tasks.py against one node, some of them in a pseudo-terminal or without /proc.
+Real workers run the tasks of process_tasks.py against one node, some of them in a pseudo-terminal or without /proc.
 """
 import contextlib
 import os
@@ -23,7 +23,7 @@ import chronos_tasks as sdk  # noqa: E402
 WAIT_S = 30
 RETRY = sdk.Retry(1, delay=0.001)
 LIMITS = {"hang": {"timeout": 1, "kill_grace": 600}, "ignore": {"timeout": 1, "kill_grace": 0.1}}
-POOLS = 3  # With -p 1, the tasks of plain_tasks.py need one process for each kind of handler.
+POOLS = 3  # With -p 1, the tasks of process_tasks.py need one process for each kind of handler.
 
 
 class Worker:
@@ -34,7 +34,7 @@ class Worker:
         self.queue = self.directory.name
         self.touch("ledger")
         self.touch("log")
-        command = [sys.executable, "-B", "-m", "chronos_tasks", "plain_tasks", "-p", "1", "-q", self.queue,
+        command = [sys.executable, "-B", "-m", "chronos_tasks", "process_tasks", "-p", "1", "-q", self.queue,
                    "--drain-timeout", "0", *arguments]
         env = {"PATH": os.environ["PATH"], "PYTHONPATH": f"{ROOT / 'sdk/python'}:{ROOT / 'tests/system/python'}",
                "CHRONOS_ADDRESS": cluster.addresses, "TERM": "dumb", **variables}
@@ -98,18 +98,14 @@ def all_end(pids):
 
 
 def test_runtime(c):
-    for name, arguments, edition in (("shared", (), "2"), ("isolated", ("--isolate",), "2"), ("tracked", (), "1")):
-        worker = Worker(*arguments, EDITION=edition)
+    for name, arguments, variables, expected in (("shared", (), {}, []), ("isolated", ("--isolate",), {}, []),
+                                                 ("control", (), {"REPLACE": "1"}, ["os.system"])):
+        worker = Worker(*arguments, **variables)
         job = worker.started("hold")
-        job.cancel()  # Edition 1 wraps some functions only at the first stop.
+        job.cancel()
         finished(job)
-        found = [worker.call(task).result for task in ("inspect_runtime", "inspect_runtime_async")]
-        if edition == "2":
-            c.equal(f"{name}: no function is replaced, and no module of edition 1 is loaded", found, [[[], []]] * 2)
-        else:
-            c.check("the same inspection finds the wrappers and modules of edition 1", found[1][1] and {
-                "os.system", "subprocess.Popen.__init__", "asyncio.Task.cancel", "StreamHandler.emit", "task factory",
-                "_UnixSelectorEventLoop.call_soon"} <= set(found[1][0]), found)
+        c.equal(f"{name}: the worker replaces no function, even at a stop",
+                [worker.call(task).result for task in ("inspect_runtime", "inspect_runtime_async")], [expected] * 2)
         worker.stop()
 
 
@@ -226,10 +222,9 @@ def test_isolate_options(c):
     c.check("with --kill-leftovers, the programs of a completed attempt end",
             all_end(worker.pids(worker.call("leave_async", {"ending": "return"}))))
     worker.stop()
-    for arguments, text in ((["--kill-leftovers"], "isolate=True"), (["--max-memory-grace", "9"], "track_leftovers")):
-        worker = Worker(*arguments)
-        c.check(f"{arguments[0]} is rejected if it would have no effect",
-                worker.process.wait(WAIT_S) == 1 and text in worker.log(), worker.log())
+    worker = Worker("--kill-leftovers")
+    c.check("--kill-leftovers is rejected for shared handlers",
+            worker.process.wait(WAIT_S) == 1 and "isolate=True" in worker.log(), worker.log())
 
 
 def test_process_bound(c):
@@ -334,18 +329,17 @@ def test_log(c):
 
 
 def test_terminal(c):
-    for edition in ("1", "2"):
-        worker = Worker(terminal=True, EDITION=edition)
-        neighbour, settings = worker.started("hold"), termios.tcgetattr(worker.terminal)
-        c.equal(f"edition {edition}: a program cannot change the terminal, and is not suspended",
-                (worker.call("use_terminal").result, termios.tcgetattr(worker.terminal) == settings), (1, True))
-        errors = [worker.call(task, {"number": 1}).error for task in ("debug_sync", "debug_async")]
-        c.check(f"edition {edition}: breakpoint() fails the attempt, and names the option",
-                all("--debugger" in error for error in errors), errors)
-        worker.touch("gate")
-        c.equal(f"edition {edition}: the other job continues", outcomes(neighbour), [("completed", 1)])
-        os.write(worker.keyboard, b"\x03")
-        c.equal(f"edition {edition}: Ctrl-C stops the worker", worker.process.wait(WAIT_S), 0)
+    worker = Worker(terminal=True)
+    neighbour, settings = worker.started("hold"), termios.tcgetattr(worker.terminal)
+    c.equal("a program cannot change the terminal, and is not suspended",
+            (worker.call("use_terminal").result, termios.tcgetattr(worker.terminal) == settings), (1, True))
+    errors = [worker.call(task, {"number": 1}).error for task in ("debug_sync", "debug_async")]
+    c.check("breakpoint() fails the attempt, and names the option",
+            all("--debugger" in error for error in errors), errors)
+    worker.touch("gate")
+    c.equal("the other job continues", outcomes(neighbour), [("completed", 1)])
+    os.write(worker.keyboard, b"\x03")
+    c.equal("Ctrl-C stops the worker", worker.process.wait(WAIT_S), 0)
 
 
 def test_debug(c):
@@ -354,8 +348,8 @@ def test_debug(c):
         wait_for(lambda: worker.log().count("(Pdb)") > prompts, WAIT_S)
         return job
 
-    for edition, arguments in (("1", ()), ("2", ("--reload",)), ("2", ())):
-        worker = Worker("--debugger", *arguments, terminal=True, EDITION=edition)
+    for arguments in (("--reload",), ()):
+        worker = Worker("--debugger", *arguments, terminal=True)
         for factor, task in enumerate(("debug_sync", "debug_async"), 7):
             job = prompted(task, timeout=0.1, kill_grace=600)
             time.sleep(0.3)  # The time limit must pass.
@@ -363,7 +357,7 @@ def test_debug(c):
             wait_for(lambda: f"{111 * factor}\n" in worker.log(), WAIT_S)
             os.write(worker.keyboard, b"continue\n")
             info = finished(job)
-            c.equal(f"edition {edition} {' '.join(arguments)}: {task} continues after the debugger, beyond its limit",
+            c.equal(f"{arguments}: {task} continues after the debugger, beyond its limit",
                     (info.state, info.result, info.output), ("completed", 111, ""))
         worker.stop()
     worker = Worker("--debugger", terminal=True)
@@ -379,18 +373,17 @@ def test_debug(c):
 
 
 def test_without_proc(c):
-    for system, edition in (("linux", "1"), ("linux", "2"), ("darwin", "1"), ("darwin", "2")):
-        name = f"{system}, edition {edition}"
-        worker = Worker("--max-memory", "100", SYSTEM=system, EDITION=edition)
+    for system in ("linux", "darwin"):
+        worker = Worker("--max-memory", "100", SYSTEM=system)
         for task, ending in (("leave", "ignore"), ("leave_async", "raise")):
             job = worker.submit(task, {"ending": ending}, **LIMITS.get(ending, {}))
-            c.check(f"{name}: after {ending}, the process group ends",
+            c.check(f"{system}: after {ending}, the process group ends",
                     finished(job).state == "failed" and all_end(worker.pids(job)[:2]), worker.log())
         if system == "linux":  # The unit of the peak memory is different on macOS.
-            c.check(f"{name}: max_memory applies", all_end([worker.call("grow").result]))
+            c.check(f"{system}: max_memory applies", all_end([worker.call("grow").result]))
         job = worker.started("leave", {"ending": "hang"})
         worker.process.kill()
-        c.check(f"{name}: a handler and its group end with the main process", all_end(worker.pids(job)[:2]))
+        c.check(f"{system}: a handler and its group end with the main process", all_end(worker.pids(job)[:2]))
 
 
 if __name__ == "__main__":

@@ -1,5 +1,4 @@
-// Tests edition 2: its options, its two kinds of worker, and the test helpers. The cases for a debugger and for
-// queueMicrotask() apply to both editions.
+// Tests the options of an app, both kinds of worker, and the test helpers.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { getEventListeners } from 'node:events';
@@ -11,8 +10,6 @@ import { eager, lifespan, run } from 'chronos-tasks/testing';
 import { isGone, until, withApp } from './support.mjs';
 
 const ISOLATED = { isolate: true, concurrency: 1 };
-const EDITION_2 = { edition: 2, namespaced: false };
-const appOf = (options) => ({ APP: JSON.stringify(options) });
 const pidsAfter = (word, program) => [...program.output.matchAll(new RegExp(`^${word} (\\d+)`, 'gm'))].map(([, pid]) => Number(pid));
 
 /** Returns true if SIGKILL is pending for a process, which then runs no more code. */
@@ -24,38 +21,43 @@ function isKilled(pid) {
   }
 }
 
-test('an option that a task cannot have causes a warning', async () => {
-  const [app, warnings] = [new App({ name: 'shop', edition: 2 }), []];
-  process.on('warning', ({ message }) => message.includes('not an option') && warnings.push(message));
+test('an unknown option is rejected', () => {
+  const app = new App('shop');
   app.task('valid', { runAt: new Date(), idempotencyKey: 'a', retry: 1, run_timeout_ms: 5, unique: { key: 'a' } }, () => 1);
-  await assert.rejects(app.task('invalid', { isolate: true, retries: 5 }, () => 1).submit(), /isolate|retries/);
-  await until(() => warnings.length >= 2);
-  assert.match(warnings.join(), /^chronos: isolate is not .* rejected by the submits of task shop:invalid; pass it to app.run\(\) instead,chronos: retries is not [^,]*, [^,]*, or correct its name$/);
+  assert.throws(() => app.task('a', { isolate: true }, () => 1), /isolate is not an option of task shop:a; pass it to app.run\(\) instead/);
+  assert.throws(() => app.remoteTask('a', { retries: 5 }), /retries is not an option of task a; remove it, or correct its name/);
+  assert.throws(() => new App('shop', { defaults: { retries: 5 } }), /retries is not an option of an app's defaults/);
+  for (const name of ['trackLeftovers', 'abortOnFailure', 'plainNames', 'useBigInt', 'rejectCollections']) {
+    assert.throws(() => new App('shop', { [name]: false }), new RegExp(`${name} is not an option of an app; the options are (?!.*edition)`));
+  }
+  for (const name of ['killLeftovers', 'plainNames']) assert.throws(() => app.start({ [name]: true }), /is not an option of a worker/);
 });
 
-test('an unknown edition is an error with the remedy, and edition 2 needs a name', () => {
-  for (const edition of [0, 3, 1.5, '2', null, true]) {
-    assert.throws(() => new App({ name: 'shop', edition }), /is unknown; use a number from 1 to 2, or upgrade chronos-tasks/);
+test('an app whose names would change is rejected with the remedies', () => {
+  for (const args of [[], [{}], [{ address: 'node' }], [{ name: 'shop' }], [{ name: 'shop', edition: undefined, namespaced: undefined }]]) {
+    assert.throws(() => new App(...args), /new App\('shop'\); .* namespaced: false, .* with chronos-tasks 0.9.0$/);
   }
-  assert.throws(() => new App({ edition: 2 }), /needs a name; add the option name/);
-  const app = new App({ name: 'shop', edition: 2 });
-  app.task('a', () => 1);
-  assert.throws(() => app.start({ killLeftovers: true }), /needs an app with the option trackLeftovers; remove it, and use isolate/);
+  assert.throws(() => new App({ name: 'shop', edition: 1 }), /edition 1 has been removed; delete the option edition, add namespaced: false/);
+  for (const edition of [0, 3, 1.5, '2', null, true]) assert.throws(() => new App('shop', { edition }), /unknown edition/);
+  for (const args of [[{ edition: 2 }], [{ namespaced: true }], ['']]) assert.throws(() => new App(...args), /needs a name/);
+  assert.throws(() => new App('shop', { name: 'blog' }), /remove the option name/);
+  assert.throws(() => new App({ name: 'shop' }, { namespaced: false }), /must be its name/);
+  assert.throws(() => new App('shop', { namespaced: 'no' }), /must be true or false/);
 });
 
 const VARIANTS = [
-  [{}, false, false, false],
-  [{ edition: 1 }, false, false, false],
-  [{ edition: 2 }, true, true, true],
-  [{ edition: 2, namespaced: undefined, strict: undefined }, true, true, true],
-  [{ edition: 2, namespaced: false }, false, true, true],
-  [{ edition: 2, strict: false }, true, false, true],
-  [{ edition: 2, abortOnFailure: false }, true, true, false],
-  [{ abortOnFailure: true }, false, false, true],
+  [['shop'], true, true],
+  [['shop', { namespaced: undefined, strict: undefined }], true, true],
+  [['shop', { namespaced: false }], false, true],
+  [['shop', { strict: false }], true, false],
+  [[{ name: 'shop', edition: 2 }], true, true],
+  [[{ name: 'shop', edition: 2, namespaced: false }], false, true],
+  [[{ name: 'shop', namespaced: true }], true, true],
+  [[{ namespaced: false }], false, true],
 ];
-for (const [options, isNamespaced, isStrict, aborts] of VARIANTS) {
-  test(`the app and the test helpers follow ${JSON.stringify(options)}`, async () => {
-    const app = new App({ name: 'shop', ...options });
+for (const [args, isNamespaced, isStrict] of VARIANTS) {
+  test(`the app and the test helpers follow ${JSON.stringify(args)}`, async () => {
+    const app = new App(...args);
     const signals = [];
     const echo = app.task('echo', (value, { signal }) => (signals.push(signal), value));
     const fail = app.task('fail', (_, { signal }) => (signals.push(signal), Promise.reject(new Error('status 503'))));
@@ -65,13 +67,13 @@ for (const [options, isNamespaced, isStrict, aborts] of VARIANTS) {
     await assert.rejects(run(app, fail.request()), /503/);
     await assert.rejects(run(app, fail.request(), { signal: new AbortController().signal }), /503/);
     await assert.rejects(eager(app, () => fail.call()), /503/);
-    assert.deepEqual(signals.map(({ aborted }) => aborted), [false, false, aborts, aborts, aborts]);
+    assert.deepEqual(signals.map(({ aborted }) => aborted), [false, false, true, true, true]);
     assert.equal(await eager(app, () => echo.call(new Date())).then(() => false, () => true), isStrict);
   });
 }
 
 test("run() passes on the abort of the test's signal", async () => {
-  const app = new App({ name: 'shop', edition: 2 });
+  const app = new App('shop');
   const controller = new AbortController();
   await run(app, app.task('one', () => 1).request(), { signal: controller.signal });
   assert.deepEqual(getEventListeners(controller.signal, 'abort'), []);
@@ -80,7 +82,7 @@ test("run() passes on the abort of the test's signal", async () => {
 });
 
 test('lifespan() runs the hooks of a process around its body', async () => {
-  const [app, events] = [new App({ name: 'shop', edition: 2 }), []];
+  const [app, events] = [new App('shop'), []];
   for (const n of [1, 2]) {
     app.onProcessStart(() => sleep(1).then(() => events.push(`start ${n}`)));
     app.onProcessExit(() => events.push(`exit ${n}`));
@@ -104,7 +106,7 @@ describe('workers', { concurrency: 4 }, () => {
     await assert.rejects(flaky.call(), /second/);
     assert.deepEqual(seen, [true, true, true, false]);
     assert.deepEqual(signals.map(({ reason }) => [reason.name, reason.cause]), errors.map((error) => ['AbortError', error]));
-  }, EDITION_2);
+  });
 
   withApp('a shared worker leaves the program of a stopped handler to the application', async ({ task, start, logs }) => {
     let child;
@@ -120,10 +122,10 @@ describe('workers', { concurrency: 4 }, () => {
     } finally {
       child?.kill();
     }
-  }, EDITION_2);
+  });
 
   withApp('an isolated process is reused after a completed attempt, and ends with a failed one', async ({ remote, launch }) => {
-    const worker = launch(['faulty.mjs'], ISOLATED, appOf(EDITION_2));
+    const worker = launch(['faulty.mjs'], ISOLATED);
     const [first, daemon] = [await remote('pid').call(), await remote('daemon').call()];
     assert.deepEqual([await remote('pid').call(), isGone(daemon)], [first, false]);
     const { failureMessage } = await (await remote('litter').submit()).wait();
@@ -134,7 +136,7 @@ describe('workers', { concurrency: 4 }, () => {
   });
 
   withApp('a failure stands if the exit hooks outlast the time limit', async ({ queue, remote, launch }) => {
-    const worker = launch(['faulty.mjs'], ISOLATED, { ...appOf(EDITION_2), EXIT_GATE: queue });
+    const worker = launch(['faulty.mjs'], ISOLATED, { EXIT_GATE: queue });
     const pid = await remote('pid').call();
     const job = await (await remote('litter').submit(null, { runTimeoutMs: 2000, killGraceMs: 100 })).wait();
     assert.deepEqual([job.failureReason, /^Error: left/.test(job.failureMessage)], ['FAILURE_REASON_ERROR', true]);
@@ -143,7 +145,7 @@ describe('workers', { concurrency: 4 }, () => {
   });
 
   withApp('a failure is reported only after its process and programs have ended', async ({ queue, remote, launch }) => {
-    const worker = launch(['faulty.mjs'], { isolate: true, concurrency: 2 }, { ...appOf(EDITION_2), EXIT_GATE: queue });
+    const worker = launch(['faulty.mjs'], { isolate: true, concurrency: 2 }, { EXIT_GATE: queue });
     const job = await remote('litter').submit();
     const [pid] = await until(() => pidsAfter('exiting', worker)[0] && pidsAfter('exiting', worker));
     await remote('pid').call(); // A report that had not waited would precede this job's.
@@ -155,7 +157,7 @@ describe('workers', { concurrency: 4 }, () => {
   });
 
   withApp('onFailure is called if the total timeout passes during the exit hooks', async ({ queue, remote, launch }) => {
-    const worker = launch(['faulty.mjs'], ISOLATED, { ...appOf(EDITION_2), EXIT_GATE: queue });
+    const worker = launch(['faulty.mjs'], ISOLATED, { EXIT_GATE: queue });
     await remote('pid').call();
     const job = await remote('expire').submit(null, { totalTimeoutMs: 3000, retry: { times: 9, delayMs: 1 } });
     assert.equal((await job.wait()).state, 'JOB_STATE_FAILED');
@@ -163,14 +165,14 @@ describe('workers', { concurrency: 4 }, () => {
     assert.equal(pidsAfter('failed', worker).length, 1);
   });
 
-  withApp('in edition 1, a handler process opens no inspector', async ({ remote, launch }) => {
-    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], ISOLATED);
+  withApp('with inspectProcesses: false, a handler process opens no inspector', async ({ remote, launch }) => {
+    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], { ...ISOLATED, inspectProcesses: false });
     await remote('pid').call();
     assert.equal(worker.output.match(/listening on ws:/g).length, 1);
   });
 
   withApp('a replacement starts only after its predecessor has exited', async ({ queue, remote, launch }) => {
-    const worker = launch(['faulty.mjs'], { isolate: true, concurrency: 2, maxJobs: 1 }, { ...appOf(EDITION_2), EXIT_GATE: queue });
+    const worker = launch(['faulty.mjs'], { isolate: true, concurrency: 2, maxJobs: 1 }, { EXIT_GATE: queue });
     const children = () => readFileSync(`/proc/${worker.child.pid}/task/${worker.child.pid}/children`, 'ascii').match(/\d+/g) ?? [];
     const jobs = await remote('pid').submitMany(Array(4).fill(null));
     await until(() => pidsAfter('exiting', worker).length >= 2);
@@ -180,35 +182,33 @@ describe('workers', { concurrency: 4 }, () => {
   });
 
   withApp('the background programs of a handler process do not outlive a killed worker', async ({ remote, launch }) => {
-    const worker = launch(['faulty.mjs'], ISOLATED, appOf(EDITION_2));
+    const worker = launch(['faulty.mjs'], ISOLATED);
     const pid = await remote('background').call();
     assert.ok(!isGone(pid));
     worker.child.kill('SIGKILL');
     await until(() => isGone(pid));
   });
 
-  for (const [app, captureLogs, expected] of [[{}, undefined, true], [EDITION_2, undefined, false], [EDITION_2, true, true]]) {
-    withApp(`with ${JSON.stringify({ ...app, captureLogs })}, the console is ${expected ? '' : 'not '}captured`, async ({ remote, launch }) => {
-      launch(['faulty.mjs'], { ...ISOLATED, captureLogs }, appOf(app));
+  for (const [captureLogs, expected] of [[undefined, false], [true, true]]) {
+    withApp(`with ${JSON.stringify({ captureLogs })}, the console is ${expected ? '' : 'not '}captured`, async ({ remote, launch }) => {
+      launch(['faulty.mjs'], { ...ISOLATED, captureLogs });
       assert.equal((await (await remote('print').submit()).wait()).outputText, `${expected ? 'printed\n' : ''}logged\n`);
     });
   }
 
-  for (const app of [{}, EDITION_2]) {
-    withApp(`an error in a microtask of a handler does not end a worker with ${JSON.stringify(app)}`, async ({ remote, launch }) => {
-      const worker = launch(['faulty.mjs'], {}, { ...appOf(app), OWN_ERROR: 'microtask' });
-      assert.equal(await remote('microtask').call(), 'done');
-      await until(() => worker.output.includes('the worker continues: Error: in a microtask'));
-      assert.equal(await remote('pid').call(), worker.child.pid);
-      worker.child.kill('SIGUSR2');
-      assert.equal(await worker.exit, 1, "the application's own microtask still ends the process");
-    });
+  withApp('an error in a microtask of a handler does not end a worker', async ({ remote, launch }) => {
+    const worker = launch(['faulty.mjs'], {}, { OWN_ERROR: 'microtask' });
+    assert.equal(await remote('microtask').call(), 'done');
+    await until(() => worker.output.includes('the worker continues: Error: in a microtask'));
+    assert.equal(await remote('pid').call(), worker.child.pid);
+    worker.child.kill('SIGUSR2');
+    assert.equal(await worker.exit, 1, "the application's own microtask still ends the process");
+  });
 
-    withApp(`an error in a microtask fails an isolated attempt with ${JSON.stringify(app)}`, async ({ remote, launch }) => {
-      launch(['faulty.mjs'], ISOLATED, appOf(app));
-      await assert.rejects(remote('microtask').call(), /failed: Error: in a microtask/);
-    });
-  }
+  withApp('an error in a microtask fails an isolated attempt', async ({ remote, launch }) => {
+    launch(['faulty.mjs'], ISOLATED);
+    await assert.rejects(remote('microtask').call(), /failed: Error: in a microtask/);
+  });
 
   /** Attaches the debugger of Node.js to the inspector that has started last, once `count` of them have. */
   async function attach(worker, count, launch) {
@@ -220,7 +220,7 @@ describe('workers', { concurrency: 4 }, () => {
   }
 
   withApp('a worker that a debugger has paused is not killed, but a blocked one is', async ({ remote, launch }) => {
-    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], {}, appOf(EDITION_2));
+    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], {});
     const client = await attach(worker, 1, launch);
     await remote('breakpoint').submit(null, { runTimeoutMs: 100, killGraceMs: 100 });
     await until(() => client.output.includes('break in'));
@@ -232,7 +232,7 @@ describe('workers', { concurrency: 4 }, () => {
   });
 
   withApp('a debugger can attach to an isolated handler', async ({ remote, launch }) => {
-    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], ISOLATED, appOf(EDITION_2));
+    const worker = launch(['--inspect=127.0.0.1:0', 'faulty.mjs'], ISOLATED);
     const client = await attach(worker, 2, launch);
     const job = await remote('breakpoint').submit();
     await until(() => client.output.includes('break in'));

@@ -1,6 +1,7 @@
-"""The Python worker of test_python_plain.py. Its handlers append their events to the file `ledger`.
+"""The Python worker of test_python_processes.py. Its handlers append their events to the file `ledger`.
 
-EDITION selects the edition, LOOP=uvloop the event loop, and SYSTEM imitates a system without /proc.
+LOOP=uvloop selects the event loop, and SYSTEM imitates a system without /proc. With REPLACE, it replaces a
+function of the standard library.
 """
 import asyncio
 import concurrent.futures.process
@@ -44,13 +45,15 @@ ORIGINALS = standard_functions()
 if "SYSTEM" in os.environ:
     sys.platform = os.environ["SYSTEM"]
     sys.addaudithook(hide_proc)
+if "REPLACE" in os.environ:
+    os.system = functools.partial(os.system)
 if os.environ.get("LOOP") == "uvloop":
     import uvloop
     asyncio.set_event_loop_policy(uvloop.EventLoopPolicy())
 
 from chronos_tasks import App, Snooze, Stopped, context  # noqa: E402
 
-app = App(name="plain", edition=int(os.environ.get("EDITION", "2")), namespaced=False)
+app = App(namespaced=False)
 held: list[object] = []
 cache = {}
 tenant = contextvars.ContextVar("tenant", default="none")
@@ -305,11 +308,11 @@ def grow():
 
 
 def changes(*objects):
-    """Returns the replaced functions, and the modules of edition 1 that this process has loaded."""
+    """Returns the replaced functions."""
     replaced = [name for name, value in standard_functions().items() if ORIGINALS.get(name, value) is not value]
     replaced += [f"{type(item).__name__}.{name}" for item in (*objects, *logging.root.handlers)
                  for name in getattr(item, "__dict__", ()) if callable(getattr(type(item), name, None))]
-    return [sorted(replaced), sorted(name for name in sys.modules if "edition1" in name)]
+    return sorted(replaced)
 
 
 @app.task
@@ -322,8 +325,8 @@ def inspect_runtime():
 @app.task
 async def inspect_runtime_async():
     await (await asyncio.create_subprocess_exec("true")).wait()
-    replaced, modules = changes(loop := asyncio.get_running_loop())
-    return [replaced + ["task factory"] * bool(loop.get_task_factory()), modules]
+    loop = asyncio.get_running_loop()
+    return changes(loop) + ["task factory"] * bool(loop.get_task_factory())
 
 
 class Masking(logging.StreamHandler):

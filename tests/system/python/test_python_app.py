@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
-"""The editions of the Python SDK have the defaults that the manual states, and the testing helpers follow them.
+"""An App has safe defaults, which the testing helpers follow, and rejects the programs whose names would change.
 
-It also checks the sources that a worker of edition 2 loads. No cluster is needed.
+It also checks the SDK's sources. No cluster is needed.
 """
 import argparse
 import ast
@@ -10,8 +10,10 @@ import functools
 import json
 import os
 import re
+import socket
 import sys
 from datetime import date
+from unittest import mock
 
 from tests.system.lib import checks, processes
 from tests.system.lib.cluster import ROOT
@@ -19,15 +21,14 @@ from tests.system.lib.cluster import ROOT
 sys.path.insert(0, str(ROOT / "sdk/python"))
 
 from chronos_tasks import App, cli, testing  # noqa: E402
-from chronos_tasks._common import editions as _editions, http as _http  # noqa: E402
 from chronos_tasks._handler import context as _handler  # noqa: E402
 from chronos_tasks._worker import attempt as _attempt  # noqa: E402
 
 PACKAGE = ROOT / "sdk/python/chronos_tasks"
 ENV = {"PATH": os.environ["PATH"], "PYTHONPATH": str(PACKAGE.parent), "PYTHONDONTWRITEBYTECODE": "1"}
-# The names with an underscore that the SDK uses but does not define, apart from those of edition 1 and Celery.
+# The names with an underscore that the SDK uses but does not define, apart from those of Celery.
 FOREIGN_NAMES = {
-    "_exit", "_fields", "_replace",  # The standard library documents these as public.
+    "_exit",  # The standard library documents it as public.
     "_sock",  # gevent
     "_initialize_channel_and_stub",  # OpenTelemetry
 }
@@ -45,15 +46,6 @@ def python(code):
     return "".join(processes.run([sys.executable, "-c", code], 60, env=ENV)[1:]).strip()
 
 
-def test_manual(c):
-    section = (ROOT / "docs/reference/editions.md").read_text().partition("\n## Python SDK\n")[2].partition("\n## ")[0]
-    rows = re.findall(r"^\| (.+?) \| `(.+?)` \| `(.+?)` \|", section, re.M)
-    c.equal("the manual has exactly the table of the SDK", rows,
-            [("The first argument", *values) if name == "first_argument" else (f"`{name}`", *map(repr, values))
-             for name, *values in zip(_editions.Defaults._fields, *_editions.EDITIONS.values())])
-    c.check("each row is a difference", all(old != new for _, old, new in rows))
-
-
 def behavior(app):
     """Returns the name of a task, the type of an argument after its JSON, and whether an argument may be missing."""
     def decorated(day: date, other: int):
@@ -63,29 +55,51 @@ def behavior(app):
     day = date(2027, 1, 2) if app._strict else "2027-01-02"
     with testing.eager(app):
         results = {task.submit(day, 1).result(), testing.run(app, task.request(day, 1))}
-    return task.name, *results, not error_of(task.request, day=day), app._track_leftovers
+    return task.name, *results, not error_of(task.request, day=day)
 
 
 def test_options(c):
-    old, new = ("work", "str", True, True), ("shop:work", "date", False, False)
-    c.equal("without an edition, the first one applies", behavior(App(name="shop")), old)
-    c.equal("edition 2 changes each default, also in the testing helpers", behavior(App("shop", edition=2)), new)
-    c.equal("options override edition 2", behavior(App(
-        "shop", edition=2, namespaced=False, strict=False, defaults={"supplied": None}, track_leftovers=True)), old)
-    c.equal("options override edition 1", behavior(App(
-        name="shop", namespaced=True, strict=True, defaults={"supplied": []}, track_leftovers=False)), new)
-    apps = App("shop"), App("shop", edition=2), App(address="shop", name="blog", edition=2)
-    c.equal("the first argument is the address in edition 1, and the name in edition 2",
-            [(app._name, app._address) for app in apps], [("", "shop"), ("shop", None), ("blog", "shop")])
-    for args, options, remedy in (
-            (["node:7400"], {}, "address="), (["node"], {"name": "shop"}, "address="), ([["node"]], {}, "address="),
-            ([], {"address": "node"}, "needs a name"), (["a"], {"address": "b", "edition": 1}, "cannot be given"),
-            *(([], {"edition": value}, "from 1 to 2, or upgrade") for value in (0, 3, "2", 2.0, True, None))):
+    for args, options, name, kind in (
+            (["shop"], {}, "shop:work", "date"), (["shop"], {"edition": 2}, "shop:work", "date"),
+            ([], {"name": "shop", "edition": 2}, "shop:work", "date"),
+            ([], {"name": "shop", "namespaced": True}, "shop:work", "date"),
+            (["shop"], {"strict": False}, "shop:work", "str"), ([], {"namespaced": False}, "work", "date"),
+            (["shop"], {"namespaced": False}, "work", "date"),
+            ([], {"name": "shop", "namespaced": False}, "work", "date"),
+            (["shop.eu"], {"edition": 2, "namespaced": False}, "work", "date")):
+        c.equal(f"App(*{args}, **{options}), also in the testing helpers", behavior(App(*args, **options)),
+                (name, kind, False))
+    app = App("shop")
+    for option in ("track_leftovers", "plain_names", "max_memory_grace"):
+        c.check(f"the unknown argument {option} is rejected", option in error_of(App, "shop", **{option: True}))
+    for option, value in (("cancel_tasks_on_failure", True), ("supplied", None)):
+        c.check(f"{option}={value} is rejected in a task and in the defaults",
+                option in error_of(lambda: app.task(**{option: value})(asyncio.sleep))
+                and option in error_of(App, "shop", defaults={option: value}))
+
+
+def test_changed_names(c):
+    """These programs had no namespace in release 0.9.0, where the first argument was an address."""
+    keep, address = "namespaced=False", "address="
+    for args, options, remedies in (
+            ([], {}, [keep, 'App("shop")', "0.9.0"]), ([], {"name": "blog"}, [keep, 'App("blog")', "0.9.0"]),
+            ([None], {}, [keep]), ([], {"address": "node"}, [keep]), (["node"], {"name": "shop"}, [keep, address]),
+            *(([first], more, [keep, address]) for more in ({}, {"namespaced": False}) for first in (
+                "node:7400", "a,b", ["node"], "https://node", "10.0.0.1", "node.example", "localhost", "LocalHost",
+                socket.gethostname())),
+            (["node:7400"], {"edition": 2}, [address]), ([], {"edition": 2}, ["needs a name"]),
+            (["node:7400"], {"edition": 1}, ["edition 1 has been removed", keep]),
+            (["shop"], {"namespaced": "no"}, ["True or False"]),
+            *((["shop"], {"edition": value}, ["unknown edition"]) for value in (0, 3, "2", 2.0, True))):
+        with mock.patch.dict(os.environ, CHRONOS_ADDRESS=""):
+            error = error_of(App, *args, **options)
         c.check(f"App(*{args}, **{options}) is rejected with the remedy",
-                remedy in error_of(App, *args, **{"edition": 2, **options}))
-    app = App("shop", edition=2)
-    app.task("work", cancel_tasks_on_failure=True)(asyncio.sleep)
-    c.check("cancel_tasks_on_failure is rejected for a shared handler", "isolate=True" in error_of(app.run))
+                all(text in error for text in remedies), error)
+    with mock.patch.dict(os.environ, CHRONOS_ADDRESS="node1:7400, chronos"):
+        c.check("so is the host of a configured node", all(address in error_of(App, x) for x in ("node1", "chronos")))
+        c.equal("such a name is valid if it cannot be an address",
+                [App("chronos", **options)._prefix for options in ({"edition": 2}, {"namespaced": True},
+                                                                   {"address": "node1"})], ["chronos:"] * 3)
 
 
 def test_own_command(c):
@@ -98,31 +112,34 @@ def test_own_command(c):
     parser.add_argument("--debug", action="store_true")
     cli.add_worker_arguments(parser)
     for arguments in (["--debug"], ["--debugger", "--isolate"]):
-        cli.execute(Subclass(), vars(parser.parse_args(arguments)))
+        cli.execute(Subclass("shop"), vars(parser.parse_args(arguments)))
     c.equal("the program keeps its --debug, and run() gets no new argument", calls, [(False, False), (True, True)])
-    c.equal("the abbreviations of --max-memory remain valid",
-            {parser.parse_args(["--max-memory"[:size], "5"]).max_memory for size in range(7, 13)}, {5})
 
 
 def test_django(c):
     def configured(**setting):
         return python(f"import json\nfrom django.conf import settings\nsettings.configure(CHRONOS={setting!r})\n"
                       "from chronos_tasks.django import app\n"
-                      "print(json.dumps([app._prefix, app._strict, app._track_leftovers, app._default_supplied]))")
+                      "print(json.dumps([app._name, app._prefix, app._strict]))")
 
     for setting, expected in (
-            ({}, ["", False, True, None]), ({"EDITION": 2}, ["shop:", True, False, []]),
-            ({"EDITION": 2, "NAMESPACED": False, "STRICT": False, "TRACK_LEFTOVERS": True}, ["", False, True, []])):
-        c.equal(f"the setting {setting}", configured(NAME="shop", **setting), json.dumps(expected))
-    c.check("an unknown edition names the setting",
-            'ImproperlyConfigured: CHRONOS["EDITION"]: unknown edition 3' in configured(NAME="shop", EDITION=3))
-    c.check("edition 2 needs a name", 'ImproperlyConfigured: set CHRONOS["NAME"]' in configured(EDITION=2))
-    for edition in 1, 2:
-        output = python(f"""
+            ({"NAMESPACE": "shop"}, ["shop", "shop:", True]), ({"NAME": "shop", "EDITION": 2}, ["shop", "shop:", True]),
+            ({"NAME": "shop", "NAMESPACED": True}, ["shop", "shop:", True]), ({"NAMESPACED": False}, ["", "", True]),
+            ({"NAME": "shop", "EDITION": 2, "NAMESPACED": False, "STRICT": False}, ["shop", "", False])):
+        c.equal(f"the setting {setting}", configured(**setting), json.dumps(expected))
+    for setting, remedy in (
+            ({}, '"NAMESPACED": False'), ({"NAME": "blog"}, '{"NAMESPACE": "blog"}'), ({"EDITION": 2}, "has no name"),
+            ({"NAME": "shop", "EDITION": 1}, 'removed; delete CHRONOS["EDITION"]'), ({"NAMESPACE": ""}, "has no name"),
+            ({"NAMESPACE": "shop", "EDITION": 3}, "unknown edition 3"), ({"NAMESPACED": "shop"}, "True or False"),
+            ({"NAMESPACE": "shop", "NAME": "blog"}, "replaces NAME"),
+            ({"NAMESPACE": "shop", "TRACK_LEFTOVERS": True}, "unknown key")):
+        error = configured(**setting).splitlines()[-1]
+        c.check(f"the setting {setting} is rejected", "ImproperlyConfigured" in error and remedy in error, error)
+    output = python("""
 import contextvars, threading
 from asgiref.sync import sync_to_async
 from django.conf import settings
-settings.configure(CHRONOS={{"NAME": "shop", "EDITION": {edition}}})
+settings.configure(CHRONOS={"NAMESPACE": "shop"})
 from chronos_tasks import testing
 from chronos_tasks.django import app
 variable = contextvars.ContextVar("variable", default="clean")
@@ -131,12 +148,11 @@ async def query():
     variable.set("leaked")
     return await sync_to_async(threading.get_ident)()
 print(testing.run(app, query.request()) == threading.get_ident(), variable.get())""")
-        c.equal(f"edition {edition}: run() leaks no context variable, and only edition 2 queries in the test's thread",
-                output, f"{edition == 2} clean")
+    c.equal("run() queries in the test's thread, and leaks no context variable", output, "True clean")
 
 
 def test_lifespan(c):
-    app, events = App("shop", edition=2), []
+    app, events = App("shop"), []
     app.on_process_start(lambda: events.append("start"))
     app.on_process_exit(lambda: events.append("exit"))
 
@@ -161,8 +177,6 @@ def test_lifespan(c):
         c.equal("an async block works inside a synchronous one", asyncio.run(async_test()), [True, True])
     events.clear()
     c.check("run() rejects a task in place of its request", "task.request(" in error_of(testing.run, app, query))
-    advice = _http.Endpoints("shop", "", None, None).advice(_http.Unreachable("UNAVAILABLE", ""))
-    c.check("an unreachable address that can be the app's name points to the edition", "edition=2" in advice, advice)
     c.equal("async handlers run on the loop of the start hooks, and the exit hooks run in reverse order",
             (asyncio.run(async_test()), events[0], events[2:]), ([True, True], "start", ["close", "exit"]))
     events.clear()
@@ -187,9 +201,9 @@ def private_names(tree):
                         for part in f"{getattr(node, 'module', '')}.{alias.name}".split("."))
 
 
-def foreign_names(paths, others=()):
-    """Returns the private names that the files use, although neither they nor the others define them."""
-    trees = {path: ast.parse(path.read_bytes()) for path in (*paths, *others)}
+def foreign_names(paths):
+    """Returns the private names that the files use, but do not define."""
+    trees = {path: ast.parse(path.read_bytes()) for path in paths}
     defined = {getattr(node, "name", None) or getattr(node, "attr", None) or getattr(node, "id", None)
                for tree in trees.values() for node in ast.walk(tree)
                if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef)
@@ -199,11 +213,8 @@ def foreign_names(paths, others=()):
 
 
 def test_private_attributes(c):
-    plain = [path for path in PACKAGE.rglob("*.py") if path.parent.name not in ("edition1", "celery")]
-    c.equal("edition 2 uses no private name of the standard library", foreign_names(plain) - FOREIGN_NAMES, set())
-    found = foreign_names(list(PACKAGE.glob("_worker/edition1/*.py")), plain)
-    c.check("the same search finds those of edition 1",
-            {"_exception", "_cancel_message", "_current_frames", "_target", "_thread"} <= found, found)
+    paths = [path for path in PACKAGE.rglob("*.py") if path.parent.name != "celery"]
+    c.equal("the SDK uses no other private name of a library", foreign_names(paths), FOREIGN_NAMES)
 
 
 def test_transitions(c):
@@ -222,7 +233,7 @@ def test_without_fork(c):
         "sys.modules.update(dict.fromkeys(['fcntl', 'resource', 'termios']))\n"
         "del os.fork, os.register_at_fork, os.sysconf, os.killpg, signal.SIGKILL, signal.SIGUSR1\n"
         "from chronos_tasks import App, testing\n"
-        "app = App('shop', edition=2)\n"
+        "app = App('shop')\n"
         "print(testing.run(app, app.task('one')(lambda: 1).request()))\n"
         "app.run()")
     c.check("without the POSIX modules, tests work, and a worker names the remedy",
@@ -230,5 +241,5 @@ def test_without_fork(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_manual, test_options, test_own_command, test_django, test_lifespan, test_private_attributes,
-               test_transitions, test_without_fork)
+    checks.run(test_options, test_changed_names, test_own_command, test_django, test_lifespan,
+               test_private_attributes, test_transitions, test_without_fork)
