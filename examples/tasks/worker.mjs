@@ -8,7 +8,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { App, Final } from 'chronos-tasks';
 
-const app = new App({ edition: 2, namespaced: false }); // Without a namespace, the tasks keep their plain names.
+const app = new App({ namespaced: false }); // Without a namespace, the tasks keep their plain names.
 
 app.task('add', ({ a, b }) => a + b);
 

@@ -10,7 +10,7 @@ import time
 
 from chronos_tasks import App, Final, context
 
-app = App(edition=2, namespaced=False)  # Without a namespace, the tasks have the names of their functions.
+app = App(namespaced=False)  # Without a namespace, the tasks have the names of their functions.
 
 
 @app.task()
