@@ -27,6 +27,9 @@ ALLOWED = {
     # The text comes from a job.
     "src/server/api/jobs/explain_job.c": 2,
     "sdk/python/chronos_tasks/django/backend.py": 1,
+    # An older node has no reason for an unknown field or method. The match only adds advice to its message.
+    "sdk/python/chronos_tasks/_common/release.py": 1,
+    "sdk/typescript/src/common/release.ts": 1,
 }
 
 
