@@ -56,7 +56,7 @@ async function chronos(target, concurrency) {
   const [address, credentials] = target.split(/@(.*)/);
   const read = (name) => credentials && readFileSync(`${credentials}/${name}`, 'utf8').trim();
   const [ca, token] = [read('ca.crt'), read('admin-token')];
-  const app = new App({ namespaced: false, address, token, tls: ca && { ca } });
+  const app = new App({ namespaced: false, edition: 2, address, token, tls: ca && { ca } }); // The SDK of 0.9.0 needs the edition.
   const task = app.task('add', add);
   const more = otherSdk ? {} : JSON.parse(process.env.WORKER_OPTIONS ?? '{}');
   const worker = app.start({ concurrency, token: read('worker-token'), ...more });

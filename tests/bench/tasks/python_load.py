@@ -31,7 +31,7 @@ def add(a, b):
 class Chronos:
     def __init__(self, address):
         from chronos_tasks import App
-        self.app = App(namespaced=False, address=address)
+        self.app = App(address=address, namespaced=False, edition=2)  # The SDK of 0.9.0 needs the edition.
         self.add = self.app.task()(add)
         self.status = f"http://{address.split(',')[0]}/v1/cluster"
         self.before = self.completed()
