@@ -13,7 +13,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
 KILL_WAIT = 1.0  # The worker waits this many seconds for killed programs to exit.
@@ -89,21 +89,17 @@ def kill(pids: Iterable[int]) -> None:
             os.kill(pid, number)
 
 
-def _descendants(leader: int, kept: Container[int] = ()) -> list[Process]:
-    """Returns the descendants of a process, without the trees of the detached programs whose id or group is kept."""
-    def children(pid: int) -> list[Process]:
-        return [p for p in table.get(pid, ()) if p.group == leader or not (p.pid in kept or p.group in kept)]
-
+def _descendants(leader: int) -> list[Process]:
     table = _children_by_parent(leader)
-    found = children(leader)
+    found = list(table.get(leader, ()))
     for process in found:
-        found.extend(children(process.pid))
+        found.extend(table.get(process.pid, ()))
     return found
 
 
-def kill_descendants(leader: int, kept: Container[int] = ()) -> bool:
-    """Kills the descendants of a handler process, except the detached ones in `kept`. Returns True if any ran."""
-    found = _descendants(leader, kept)
+def kill_descendants(leader: int) -> bool:
+    """Kills the descendants of a handler process. Returns True if any ran."""
+    found = _descendants(leader)
     kill(process.pid for process in found)
     return not all(process.is_zombie for process in found)
 

@@ -21,11 +21,11 @@ from .._client.client import Client
 from .._common.errors import ApiError, Unavailable
 from .._common.http import Endpoints
 from .._common.jobs import to_json
+from .._common.release import LEVEL_MIN
 from . import _options
 
 Message = dict[str, Any]
 
-LEVEL = 9  # The cluster must have at least this feature level.
 FAILURES_MAX = 10 ** 9  # The limit of Resubmission.failures.
 ERROR_PROPERTY = "chronos_error"  # In the message of a retry, this property describes the cause.
 ID_LABEL = "celery.id"
@@ -94,8 +94,8 @@ class Broker:
             if error.code in ("UNAUTHENTICATED", "PERMISSION_DENIED"):
                 advice = "Celery needs a token with --role submitter, and its workers also need --allow work"
             raise ImproperlyConfigured(f"Chronos rejects the connection: {error.message}; {advice}") from None
-        if status["feature_level"] < LEVEL:
-            cause = f"Celery needs feature level {LEVEL}, but the cluster has {status['feature_level']}"
+        if status["feature_level"] < LEVEL_MIN:
+            cause = f"Celery needs feature level {LEVEL_MIN}, but the cluster has {status['feature_level']}"
             if status.get("feature_level_pending"):
                 raise Disconnected(f"{cause}, and is about to raise it")
             raise ImproperlyConfigured(f"{cause}; upgrade all nodes, and run `chronos cluster finalize` if the upgrade "

@@ -87,7 +87,7 @@ def _kill_tree(pid: int) -> None:
     with contextlib.suppress(ProcessLookupError):
         if pid != os.getpid():
             os.kill(pid, signal.SIGSTOP)  # Otherwise the task would react to the end of its programs.
-        kill_descendants(pid, ())
+        kill_descendants(pid)
         os.kill(pid, signal.SIGKILL)
 
 

@@ -15,8 +15,8 @@
 #include <cmocka.h>
 
 #define NODES 3
-#define OLD_LEVEL 8
-#define OLD_RELEASE "0.8.0"
+#define OLD_LEVEL 7
+#define OLD_RELEASE "0.7.0"
 
 static struct node_world w;
 
@@ -92,6 +92,7 @@ static void test_missing_member(_unused_ void **state) {
     node_world_run(&w, 1000);
     assert_int_equal(a.status, REPLICA_OK);
     assert_int_equal(fsm_worker_find(replica_fsm(leader()), "w")->running, 0);
+    assert_false(fsm_worker_find(replica_fsm(leader()), "w")->lost);
     stream_open(&s, leader());
     stream_hello(&s, "w", 2, 1);
     node_world_run(&w, 100);

@@ -1,21 +1,10 @@
 /* The API for the pause of a task, and for the jobs that wait for a job.
  *
- * Goal: levels, roles and scopes apply, and long lists are bounded. Method: calls to one node. */
+ * Goal: roles and scopes apply, and long lists are bounded. Method: calls to one node. */
 #include "unit/server/api/api_client.h"
 
 #define PAUSE "{'name': 'own', 'task': 'send'}"
 #define ORDERED "'noop': {}, 'unique': {'key': 'k', 'on_conflict': 'UNIQUE_CONFLICT_WAIT'}"
-
-static void test_below_level_7(_unused_ void **state) {
-    struct api_client *c = api_client_new(&(struct world_options){.feature_level_max = 6});
-    struct caller anyone = caller_with(c, "");
-    const json_t *error = rpc_try(&anyone, "PauseTask", PAUSE);
-
-    assert_int_equal(code_of(error), RPC_FAILED_PRECONDITION);
-    assert_non_null(strstr(text_at(error, "message"), "upgrade"));
-    assert_int_equal(code_of(rpc_try(&anyone, "ResumeTask", PAUSE)), RPC_FAILED_PRECONDITION);
-    api_client_free(c);
-}
 
 static void test_invalid_requests(_unused_ void **state) {
     static const char *const rests[] = {"", ", 'task': 'a b'", ", 'task': 'a', 'until_ms': 1",
@@ -62,8 +51,7 @@ static void test_many_waiting_jobs(_unused_ void **state) {
 }
 
 int main(void) {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_below_level_7),
-                                       cmocka_unit_test(test_invalid_requests),
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_invalid_requests),
                                        cmocka_unit_test(test_all_paused_tasks_are_listed),
                                        cmocka_unit_test(test_many_waiting_jobs)};
 
