@@ -73,7 +73,8 @@ add_dependencies(chronos_worker_embeds chronos-keeper chronos-keeper-pam)
 
 # Only those that tell it: another version compiles nothing else anew.
 set_source_files_properties(core/node/replica.c worker/worker_session.c cli/help/cmd_version.c cli/help/manual.c
-  server/cmd_server.c server/server_start.c worker/http/http_message.c platform/os/crash.c PROPERTIES
+  server/cmd_server.c server/server_start.c worker/http/http_message.c platform/os/crash.c
+  net/rpc/rpc_client.c server/api/cluster/cluster.c PROPERTIES
   COMPILE_DEFINITIONS CHRONOS_VERSION="${PROJECT_VERSION}")
 
 # The dashboard is made by node, while the compiler works; without node or its packages its files are empty.
@@ -81,7 +82,7 @@ set(dashboard ${CMAKE_BINARY_DIR}/dashboard)
 set(dashboard_files ${dashboard}/index.html.gz ${dashboard}/app.js.gz ${dashboard}/app.css.gz ${dashboard}/icon.svg.gz)
 file(GLOB dashboard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/*.* ${CMAKE_SOURCE_DIR}/web/src/*/*
   ${CMAKE_SOURCE_DIR}/web/*.js ${CMAKE_SOURCE_DIR}/web/*.sh ${CMAKE_SOURCE_DIR}/web/package-lock.json
-  ${CMAKE_SOURCE_DIR}/proto/chronos/v1/*.proto)
+  ${CMAKE_SOURCE_DIR}/proto/chronos/v1/*.proto ${CMAKE_SOURCE_DIR}/src/base/release.h)
 if(CHRONOS_QUICK)
   set(dashboard_options --quick)
 endif()

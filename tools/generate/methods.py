@@ -98,11 +98,12 @@ def method_row(method: Method) -> str:
     return c.initializer(
         service=service_descriptor(method), name=c.string(method.name),
         access="STATUS_READ" if retry_class(method) == "read" else "STATUS_WRITE", right=ROLES[role(method)],
-        scope=scope(method), level=method.level,
+        scope=scope(method), level=method.gate,
         rules="" if method.client_streaming else "&" + rules_name(method.input),
         kind="RPC_" + kind, on_call=handler(method),
         barrier="barrier" in method.tags, consistency_offset=consistency_offset(method),
         or_run="or_run" in method.tags, while_stopping="while_stopping" in method.tags,
+        at_any_level="at_any_level" in method.tags or "while_stopping" in method.tags,
         without_contact="without_quorum" in method.tags,
         request_bytes_max=size and quantity(method, "max_request", size).value, long_field=c.string(long_field))
 

@@ -17,17 +17,13 @@ struct pause_options {
         "until", 0, "TIME", (at) + offsetof(struct pause_options, until),                          \
         "resume automatically at this time, such as 2h (from now) or 2026-07-01T12:00:00Z"),       \
         FLAG_OPTION("shorten", 0, (at) + offsetof(struct pause_options, shorten),                  \
-                    "let --until replace a longer pause (the default of edition 1 nodes)"),        \
+                    "let --until replace a longer pause"),                                         \
         FLAG_OPTION("keep-longer", 0, (at) + offsetof(struct pause_options, keep_longer),          \
-                    "leave a longer pause in force (the default of edition 2 nodes)")
+                    "leave a longer pause in force, which is the default")
 
 /* Converts @o to the fields of a request. Returns 0, or the exit code after printing an error. */
 int pause_options_read(const struct pause_options *o, int64_t *ret_until_ms,
                        Chronos__V1__LongerPauseRule *ret_rule) _must_check_;
-/* Checks that the cluster supports @o, because an older node would ignore --keep-longer. Returns 0,
- * or the exit code after printing an error about @what. */
-int pause_options_require(struct client *c, const char *what,
-                          const struct pause_options *o) _must_check_;
 /* Returns the end of the pause that is in force after a request to pause until @until_ms has met
  * @longer, which may be NULL. Returns 0 if that pause is indefinite. */
 int64_t pause_options_end_ms(int64_t until_ms, const Chronos__V1__LongerPause *longer);

@@ -1,12 +1,12 @@
 /* `chronos cluster`: the cluster as its operators see it. */
 #include "cli/cluster/cmd_cluster.h"
-#include "cli/cluster/status_editions.h"
 #include "cli/commands.h"
+#include "base/release.h"
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"
+#include "core/fsm/fsm_limits.h"
 #include "lib/diagnosis/verdict.h"
-#include "lib/edition/edition.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -185,7 +185,7 @@ static void print_maintenance(const Chronos__V1__GetClusterStatusResponse *s) {
         const Chronos__V1__NodeStatus *n = s->nodes[i];
         const Chronos__V1__StateRepair *r = n->last_repair;
 
-        if (n->membership[0] && n->snapshot_percent >= 0) /* an older node reports neither */
+        if (n->snapshot_percent >= 0)
             text_fieldf("Snapshot", "sending to node %" PRIu64 ": %" PRId64 "%%", n->id,
                         n->snapshot_percent);
         if (n->is_indexing)
@@ -254,23 +254,17 @@ static void print_alarms(const Chronos__V1__GetClusterStatusResponse *s, enum al
 }
 
 /* @unhealthy is NULL if the schedules could not be read. */
-static void print_health(const Chronos__V1__GetClusterStatusResponse *received,
+static void print_health(const Chronos__V1__GetClusterStatusResponse *s,
                          const Chronos__V1__ListSchedulesResponse *unhealthy, size_t alarms_max,
                          bool is_cut_off) {
-    Chronos__V1__GetClusterStatusResponse completed = *received, *s = &completed;
     _cleanup_(arena_done) struct arena a = {0};
     size_t alarms = 0, schedules = 0;
-    struct verdict storage;
     char when[32];
     bool ok;
 
     arena_init(&a, SIZE_MAX);
-    must_do(alarms_upgrade(s, cli_now_ms(), &a) ? 0 : -ENOMEM);
-    if (!s->verdict) /* the node is older */
-        verdict_attach(&storage, s);
     ok = !is_cut_off && s->verdict->n_causes == 0 && (!unhealthy || unhealthy->n_schedules == 0);
-    text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention",
-                        unhealthy || received->verdict ? "" : " (schedules not checked)");
+    text_field_coloured("Health", ok ? "32" : "31", ok ? "OK" : "needs attention", "");
     if (is_cut_off)
         text_field("Problem", "this node cannot reach the leader, so its view may be out of date");
     print_alarms(s, GROUP_STALLS, alarms_max, &alarms, &a);
@@ -313,10 +307,12 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
     list.only_unwell = true;
     list.page_size = VERDICT_UNHEALTHY_MAX; /* the critical ones need not be the first */
     list.consistency = CHRONOS__V1__CONSISTENCY__CONSISTENCY_STALE;
-    print_health(
-        s, s->leader_id > 0 && cli_try(c, &list.base, &unhealthy, &ignored) == 0 ? unhealthy : NULL,
-        v->verbose ? SIZE_MAX : ROWS_SHOWN,
-        !v->local && s->leader_id > 0 && s->answered_by != s->leader_id);
+    print_health(s,
+                 cluster_serves_reads(s) && cli_try(c, &list.base, &unhealthy, &ignored) == 0
+                     ? unhealthy
+                     : NULL,
+                 v->verbose ? SIZE_MAX : ROWS_SHOWN,
+                 !v->local && s->leader_id > 0 && s->answered_by != s->leader_id);
     if (s->leader_id > 0)
         text_fieldf("Leader", "node %" PRIu64, s->leader_id);
     text_fieldf("Jobs",
@@ -326,10 +322,7 @@ static int run_status(void *values, _unused_ char **rest, _unused_ size_t rest_c
                 s->jobs_cancelled);
     text_fieldf("Schedules", "%" PRIu64, s->schedules);
     text_fieldf("Feature level", "%u", s->feature_level);
-    status_editions_print(s, v->verbose);
     print_maintenance(s);
-    if (status_is_held_below_editions(s))
-        text_field("Downgrade", EDITION_HOLD_NOTE);
     if (v->verbose)
         print_raft(s);
     putchar('\n');
@@ -425,16 +418,35 @@ static const struct arg_command cmd_log = {
     .run = run_log,
 };
 
-static void print_finalized(const void *m) {
-    const Chronos__V1__FinalizeUpgradeResponse *res = m;
-
-    printf("The feature level is %s %u.\n", res->changed ? "now" : "already", res->feature_level);
+bool cluster_serves_reads(const Chronos__V1__GetClusterStatusResponse *s) {
+    return s->leader_id != 0 && (s->feature_level >= FEATURE_LEVEL_MIN || s->feature_level_pending);
 }
 
 static int run_finalize(void *values, _unused_ char **rest, _unused_ size_t rest_count) {
+    const struct cli_common *common = values;
     const Chronos__V1__FinalizeUpgradeRequest req = CHRONOS__V1__FINALIZE_UPGRADE_REQUEST__INIT;
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(cli_reply_freep) ProtobufCMessage *reply = NULL;
+    const Chronos__V1__FinalizeUpgradeResponse *res;
+    struct client_error e;
+    int r = cli_connect(common, &c);
 
-    return cli_query(values, "cluster finalize", &req.base, print_finalized);
+    if (r != 0)
+        return r;
+    if (cli_try(c, &req.base, &reply, &e) != 0)
+        return cli_fail("cluster finalize", &e);
+    res = (const void *) reply;
+    /* A node of the previous release reports success at its own highest level. */
+    if (!res->changed && res->feature_level < FSM_FEATURE_LEVEL_MAX)
+        return cli_error(
+            "cluster finalize: the contacted node runs an older release, so the "
+            "feature level remains %" PRIu32 "; upgrade all nodes first",
+            res->feature_level);
+    if (common->output == CLI_JSON)
+        return cli_print_message(reply);
+    printf("The feature level is %s %" PRIu32 ".\n", res->changed ? "now" : "already",
+           res->feature_level);
+    return EXIT_CODE_OK;
 }
 
 static const struct arg_command cmd_finalize = {
@@ -462,12 +474,6 @@ static const struct arg_command *const children[] = {&cmd_status,
                                                      &cmd_finalize,
                                                      NULL};
 
-static const struct arg_alias aliases[] = {{"close", &cmd_auth_enable},
-                                           {"open", &cmd_auth_disable},
-                                           {"declare-lost", &cmd_worker_declare_lost},
-                                           {"forget-worker", &cmd_worker_forget},
-                                           {NULL, NULL}};
-
 const struct arg_command cmd_cluster = {
     .name = "cluster",
     .summary = "manage the nodes and cluster-wide settings",
@@ -476,5 +482,4 @@ const struct arg_command cmd_cluster = {
         "  chronos cluster join-token",
     .common = "status join-token drain undrain remove replace pause resume retention",
     .children = children,
-    .aliases = aliases,
 };

@@ -14,11 +14,9 @@ extern const struct arg_command cmd_cluster_replace;
 extern const struct arg_command cmd_cluster_transfer;
 extern const struct arg_command cmd_cluster_drain;
 extern const struct arg_command cmd_cluster_undrain;
-extern const struct arg_command cmd_worker_declare_lost;
 extern const struct arg_command cmd_cluster_pause;
 extern const struct arg_command cmd_cluster_resume;
 extern const struct arg_command cmd_cluster_retention;
-extern const struct arg_command cmd_worker_forget;
 extern const struct arg_command cmd_cluster_join_token;
 extern const struct arg_command cmd_worker_drain;
 extern const struct arg_command cmd_worker_undrain;
@@ -31,3 +29,5 @@ void cluster_print_workers(const Chronos__V1__GetClusterStatusResponse *s);
 
 /* A node id from the command line. Returns 0, or the exit code after printing why. */
 int cluster_parse_node(const char *text, uint64_t *ret) _must_check_;
+/* Returns false if @s shows that other reads would fail, for lack of a leader or of an upgrade. */
+bool cluster_serves_reads(const Chronos__V1__GetClusterStatusResponse *s);

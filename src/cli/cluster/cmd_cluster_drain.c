@@ -5,7 +5,7 @@
 #include "cli/call/lost_report.h"
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
-#include "lib/edition/edition.h"
+#include "common/config/config.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -18,14 +18,13 @@
 #define HEARTBEAT_WAIT_MS 15000
 #define UNDRAINED_MS 2000 /* a new leader can take this long to show a drain */
 #define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
-#define RESTART_LEVEL 7   /* from this level and release on, a stopped @reboot entry starts again */
-#define RESTART_RELEASE "0.7.0"
+#define REPORT_MS 30000   /* for the last reports of a worker, after its jobs have exited */
 
 struct drain_values {
     struct cli_common common;
     const char *worker;
     uint64_t drain_ms;
-    const char *wait_extra; /* NULL if the editions of the workers decide */
+    const char *wait_extra; /* NULL if it was not given */
     bool wait, ignore_daemons;
 };
 
@@ -176,20 +175,17 @@ static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest
     return r;
 }
 
-/* Returns the default of --wait-extra. It is the longest that the edition of a worker selects, of
- * those that are alive and still have attempts. */
+/* Returns the default of --wait-extra. It includes the longest possible cleanup only if a worker of
+ * the drain is alive and still has attempts. */
 static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
                                 const Chronos__V1__GetClusterStatusResponse *s) {
-    uint64_t ms = edition_duration_ms(EDITION_DEFAULT, "drain --wait-extra");
-
     for (size_t i = 0; i < s->n_workers; i++) {
         const Chronos__V1__WorkerStatus *w = s->workers[i];
 
-        if (w->edition > 0 && w->is_alive && w->running > 0 && drain_covers(req, s, w))
-            ms = MAX(ms, edition_duration_ms(MIN(w->edition, (uint32_t) EDITION_LATEST),
-                                             "drain --wait-extra"));
+        if (w->is_alive && w->running > 0 && drain_covers(req, s, w))
+            return CONFIG_DRAIN_GRACE_MS_MAX + REPORT_MS;
     }
-    return (int64_t) ms;
+    return REPORT_MS;
 }
 
 /* Returns true if a worker of the drain accepts jobs, as it does after `undrain`. A cleanup can
@@ -239,7 +235,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
         if (r != EXIT_CODE_OK)
             return r;
         if (is_undrained(req, s))
-            default_ms = (int64_t) edition_duration_ms(EDITION_DEFAULT, "drain --wait-extra");
+            default_ms = REPORT_MS;
         else
             default_ms = MAX(default_ms, default_extra_ms(req, s));
         if (cli_now_ms() >= jobs->until_ms + (extra_ms >= 0 ? extra_ms : default_ms)) {
@@ -272,25 +268,6 @@ static void print_drained(const struct drain_values *v, const Chronos__V1__SetDr
     cli_print_json(&b);
 }
 
-/* Checks that each ignored daemon would start again after the drain. Returns 0 or the exit code. */
-static int check_daemons(const struct drain_jobs *jobs) {
-    const Chronos__V1__GetClusterStatusRequest ask = CHRONOS__V1__GET_CLUSTER_STATUS_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__GetClusterStatusResponse *s = NULL;
-    const int r = cli_call(jobs->client, "drain", &ask.base, &s);
-
-    for (size_t i = 0; r == 0 && i < s->n_workers; i++) {
-        const Chronos__V1__WorkerStatus *w = s->workers[i];
-
-        if (drain_jobs_daemons(jobs, w->id) > 0 &&
-            (s->feature_level < RESTART_LEVEL || strverscmp(w->version, RESTART_RELEASE) < 0))
-            return cli_error(
-                "drain: --ignore-daemons needs feature level %d, and release " RESTART_RELEASE
-                " on worker %s, to start its @reboot entries again; upgrade, or omit the option",
-                RESTART_LEVEL, w->id);
-    }
-    return r;
-}
-
 /* The jobs are looked at on both sides of the order: before it some may still begin there, and
  * after it a short drain may be over. */
 static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req,
@@ -305,8 +282,6 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     jobs.client = c;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
-    if (r == EXIT_CODE_OK && v->ignore_daemons)
-        r = check_daemons(&jobs);
     if (r == EXIT_CODE_OK)
         r = cli_call(c, target_text(req, id), &req->base, &res);
     jobs.until_ms = cli_now_ms() + req->timeout_ms;
@@ -388,8 +363,9 @@ static const struct arg_option drain_options[] = {
     FLAG_OPTION(
         "ignore-daemons", 0, offsetof(struct drain_values, ignore_daemons),
         "do not wait for the @reboot entries of mirrored crontabs; --timeout still stops them"),
-    STRING_OPTION("wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
-                  "how long --wait continues after --timeout (default: by the worker's edition)"),
+    STRING_OPTION(
+        "wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
+        "how long --wait continues after --timeout (default: 1h30s for jobs that clean up)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 

@@ -131,7 +131,8 @@ static int fetch(struct put *p, struct client *c, const char *name, uint64_t *re
 }
 
 #define EDIT_STEPS                                                                                 \
-    "to change the job of a step, edit the output of \"chronos schedule export %s\" and apply it"
+    "to change the job of a step, edit the output of \"chronos schedule export %s --source "       \
+    "NAME\" and apply it"
 
 static int change(struct put *p, char **argv, size_t argc) {
     const char *option = field_options_given_for_job(&p->v->fields), *name = p->spec->name;
@@ -197,7 +198,7 @@ static int update(struct put *p, char **rest, size_t rest_count) {
     if (r != 0)
         return r;
     done = schedule_spec_changes(before, p->spec, &p->arena) ? "updated" : "unchanged";
-    if (masked_restore(p->spec->job, before->job, &why) != 0) /* older nodes do not check */
+    if (masked_restore(p->spec->job, before->job, &why) != 0)
         return cli_usage("%s: job.%s", rest[0], why.s);
     if (p->spec->n_steps > 0)
         p->spec->job = NULL;

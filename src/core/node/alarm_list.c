@@ -26,8 +26,7 @@ struct section {
     const struct alarm_sink *out;
     uint64_t node_id;
     const struct reporters *reporters; /* NULL if no other node's alarms are listed */
-    bool is_down;  /* the alarms are from the last report of an unreachable node */
-    bool is_mixed; /* an older leader would report the end of a follower's cluster alarms */
+    bool is_down; /* the alarms are from the last report of an unreachable node */
 };
 
 static bool is_listed_elsewhere(const struct section *s, const struct alarm *x) {
@@ -44,7 +43,7 @@ static void add_to_section(void *arg, const struct alarm *x) {
         return;
     copy = *x;
     copy.node_id = s->node_id;
-    if (x->state == ALARM_RAISED && (s->is_down || (s->is_mixed && alarm_is_of_cluster(x))))
+    if (x->state == ALARM_RAISED && s->is_down)
         copy.state = ALARM_QUIET;
     alarm_emit(s->out, &copy);
 }
@@ -52,7 +51,10 @@ static void add_to_section(void *arg, const struct alarm *x) {
 void replica_own_alarms(struct replica *r, const struct alarm_sink *out) {
     struct section s = {.out = out, .node_id = r->o.id};
     const struct alarm_sink own = {.take = add_to_section, .arg = &s, .local_only = true};
+    struct alarm upgrade;
 
+    if (replica_upgrade_alarm(r, &upgrade))
+        alarm_emit(&own, &upgrade);
     stalls_own_alarms(r, &own);
     alarm_emit(&own, &r->divergence.alarm);
     alarm_emit(&own, &r->disk_space.alarm);
@@ -105,9 +107,11 @@ static bool is_dead(struct replica *r, uint64_t id, struct alarm *ret) {
     return true;
 }
 
+/* Omits the alarm "upgrade", because a member that has not applied the rise yet still reports it.
+ */
 static void add_report(const struct peer *p, struct section *s) {
     for (size_t i = 0; p && i < p->alarms_count; i++)
-        if (p->alarms[i].kind != ALARM_NONE)
+        if (p->alarms[i].kind != ALARM_NONE && !alarm_is(&p->alarms[i], ALARM_UPGRADE_WAITS))
             add_to_section(s, &p->alarms[i]);
 }
 
@@ -139,11 +143,8 @@ static struct reporters choose_reporters(struct replica *r) {
 static void list_member(struct replica *r, uint64_t id, const struct reporters *reporters,
                         const struct alarm_sink *out) {
     const struct peer *p = peer_find(r, id);
-    struct section s = {.out = out,
-                        .node_id = id,
-                        .reporters = reporters,
-                        .is_down = !peer_is_alive(r, id),
-                        .is_mixed = fsm_feature_level(r->fsm) < ALARMS_LIST_LEVEL};
+    struct section s = {
+        .out = out, .node_id = id, .reporters = reporters, .is_down = !peer_is_alive(r, id)};
     struct alarm x;
 
     if (id == r->o.id)
@@ -179,5 +180,6 @@ void replica_alarms(struct replica *r, const struct alarm_sink *out) {
         list_member(r, config->members[i].id, &reporters, out);
     if (!raft_config_find(config, r->o.id)) /* it is joining or leaving */
         replica_own_alarms(r, out);
-    controllers_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
+    if (replica_is_working(r)) /* otherwise, queues and workers stand still for one known reason */
+        controllers_alarms(r, &(struct alarm_sink){.take = add_to_section, .arg = &others});
 }

@@ -108,6 +108,6 @@ void apply_committed(struct replica *r) {
         if (apply_entry(r, e) < 0)
             return;
     }
-    if (!r->failed)
-        (void) replica_step(r, &ev, NULL);
+    if (!r->failed && replica_step(r, &ev, NULL) == 0)
+        replica_note_leadership(r); /* it depends on the feature level */
 }

@@ -8,7 +8,7 @@
 #include "crontab/host/cron_daemon.h"
 #include "lib/cron/cron.h"
 #include "lib/job/cron_command.h"
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 #include "platform/os/files.h"
 
 #include <fcntl.h>
@@ -171,7 +171,7 @@ const char *mirror_needs_cluster(struct mirror *x, const struct import_entry *e)
     const Chronos__Internal__V1__HostEntry *line = mirror_line(x, e);
 
     if (!line->start)
-        return x->cache.new_entry ? "a pending takeover" : "an older release";
+        return "a pending takeover";
     return line->start->needs_cluster[0] ? line->start->needs_cluster
                                          : cron_entry_needs_cluster(line->spec);
 }

@@ -1,11 +1,12 @@
-/* Connects lib/schedule/host_cron.h to the worker's clock, files, executors and session (ADR-0088).
+/* Connects lib/host_cron/host_cron.h to the worker's clock, files, executors and session
+ * (ADR-0088).
  *
  * A run that the worker starts itself is called local. It has no slot and no lease, and it is not
  * in the worker's journal or its hello message. cron_run_is_name() recognizes its id. All functions
  * accept NULL for @c, which is the case of a worker that does not run as root. Thread: the loop. */
 #pragma once
 
-#include "lib/schedule/host_cron.h"
+#include "lib/host_cron/host_cron.h"
 #include "worker/ref.h"
 
 struct worker;
@@ -42,8 +43,8 @@ enum host_cron_verdict worker_cron_arbitrate(struct worker_cron *c,
                                              enum host_permit *ret_why);
 void worker_cron_assigned(struct worker_cron *c, const Chronos__V1__Assignment *a);
 
-/* Notes a new session with a cluster of the feature level @level. 0 means that it has ended. */
-void worker_cron_connect(struct worker_cron *c, uint32_t level);
+/* Notes the start or the end of a session. */
+void worker_cron_connect(struct worker_cron *c, bool is_connected);
 /* Notes the log index in a NodeHeartbeatAck, which is the fencing token of later local runs. */
 void worker_cron_note_index(struct worker_cron *c, uint64_t index);
 /* Handles NodeCronChanged. */

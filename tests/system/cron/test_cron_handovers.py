@@ -28,7 +28,7 @@ def perform(w: World, sequence: str) -> None:
 
 
 def mirrored_host(machine: Machine) -> World:
-    w = World(machine, 2)
+    w = World(machine)
     w.set_up([])
     perform(w, "until 10")
     return w
@@ -175,11 +175,9 @@ def test_drain_of_node_and_worker(c: checks.Checks, machine: Machine) -> None:
             "plain on web1: 2 ticks" in (text := w.command("cluster undrain 1")), text)
 
 
-def daemon_host(machine: Machine, *commands: str, hold_level: int = 0) -> World:
+def daemon_host(machine: Machine, *commands: str) -> World:
     """Returns a host that runs `daemon`. The commands precede its boot."""
-    w = World(machine, 2)
-    if hold_level:
-        w.editions["node"]["CHRONOS_SERVER_CLUSTER_HOLD_LEVEL"] = str(hold_level)
+    w = World(machine)
     w.set_up([])
     perform(w, "remove slow; add daemon; wait 5")
     for command in commands:
@@ -195,10 +193,8 @@ def daemons(w: World) -> tuple[int, int]:
 
 def test_ignore_daemons(c: checks.Checks, machine: Machine) -> None:
     """The host starts the daemon, unless its schedule has a setting that needs the cluster."""
-    for setting, hold_level in itertools.product(([], ["schedule update daemon --overlap skip"]), (0, 8)):
-        w = daemon_host(machine, *setting, hold_level=hold_level)
-        if hold_level:
-            c.equal("the level is held", json.loads(w.command("status -o json"))["feature_level"], hold_level)
+    for setting in [], ["schedule update daemon --overlap skip"]:
+        w = daemon_host(machine, *setting)
         c.equal("the option needs --wait", w.try_command("worker drain web1 --ignore-daemons")[0], 2)
         perform(w, "add job09; until 15")  # Its run of this minute has 10 more seconds.
         before = w.clock.monotonic
@@ -228,7 +224,7 @@ def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
     """The copy lists a job of the cluster as running, so the worker kills the daemon."""
     for kind in "triggered", "started by the cluster":
         if kind == "triggered":
-            w = World(machine, 2)
+            w = World(machine)
             w.set_up([])
             perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6")
         else:
@@ -240,7 +236,7 @@ def test_daemon_after_rollback(c: checks.Checks, machine: Machine) -> None:
         perform(w, "trigger daemon; wait 10")
         c.equal("until it is triggered", (daemons(w), alarms(w)), ((2, 1), ""))
     for remedy in "acknowledge", "enable":
-        w = World(machine, 2)
+        w = World(machine)
         w.set_up([])
         perform(w, "remove slow; add daemon; wait 15; trigger daemon; wait 6; disable; snapshot; rollback; wait 40")
         c.check("after cron disable, check reports it",
@@ -389,7 +385,7 @@ def test_disable_after_cron(c: checks.Checks, machine: Machine) -> None:
 
 def test_stop_after_enable(c: checks.Checks, machine: Machine) -> None:
     """The worker is stopped before it has noticed the first handover, and directly after a later one."""
-    w = World(machine, 2)
+    w = World(machine)
     w.write_crontab("plain", True)
     perform(w, "start node; boot; wait 3; freeze worker")
     w.take_over()

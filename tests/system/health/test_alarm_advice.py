@@ -27,15 +27,18 @@ from tests.system.lib.cron_host import OUT, SENDMAIL, write
 RECEIVER = "http://127.0.0.1:7601/"
 FAULTS = "tests/system/faults/test_faults.py"
 EXPIRY = "tests/system/security/test_expiry.py"
+LOW_LEVEL = "tests/system/cluster/test_low_level.py"
 PARTS, FOLLOWED = [], set()
 # The kinds that no part raises: the file and the function of the test that does, and the reason.
 ELSEWHERE = {
+    "UPGRADE_WAITS": (LOW_LEVEL, "test_missing_member", "That test follows it to its end."),
+    "UPGRADE_HELD": (LOW_LEVEL, "test_hold", "That test follows it to its end."),
     "SCRUB": ("tests/system/storage/test_scrub.py", "damage_log", "That test follows it until no alarm remains."),
     "INODES": ("tests/system/storage/test_disk_full.py", "test_inodes", "That test follows it to its end."),
     "BACKUP_HUNG": ("tests/system/storage/test_hung_backups.py", "test_frozen", "That test follows it to its end."),
     "LOG_LOST": ("tests/system/storage/test_restored_disk.py", "test_restored", "That test replaces the node."),
     "DISK_STALLED": (FAULTS, "test_hung_follower", "That test repairs the disk, and ends with a healthy check."),
-    "REPLICATION_STALLED": ("tests/upgrade/test_released_faults.py", "test_hung_old_node", "That test repairs it."),
+    "REPLICATION_STALLED": (FAULTS, "test_large_messages_to_node", "That test repairs the path."),
     "COMMIT_STALLED": (FAULTS, "test_hung_majority", "That test repairs the disks."),
     "WORKER_STALLED": (FAULTS, "test_large_packets_to_worker", "That test repairs the path."),
     "FURTHER_CERTIFICATE": (EXPIRY, "test_public_certificate", "That test follows it to its end."),
@@ -54,7 +57,7 @@ ELSEWHERE = {
 NOT_FOLLOWED = {
     "NONE": "It is not an alarm.",
     "FOREIGN": "It is the text of another release.",
-    "KEYS_SHARED": "It needs a feature level below 5 and a full table, whose limit cannot be lowered at that level.",
+    "UNUSED": "It is not an alarm.",
     "SECRET_KEY_FIPS": "It needs OpenSSL's FIPS provider.",
 }
 machine = functools.cache(Machine)

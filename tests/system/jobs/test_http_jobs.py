@@ -18,8 +18,8 @@ import time
 
 import grpc
 
-from tests.system.lib import certificates, checks, processes, rpc
-from tests.system.lib.cluster import BIN, Cluster, silent_address, temporary_directory
+from tests.system.lib import backups, certificates, checks, processes, rpc
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, silent_address, temporary_directory
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import post
 
@@ -214,7 +214,7 @@ def test_one_request(c, w):
 
 def test_trace_context(c, w):
     members = [f"v{i}={'x' * 96}" for i in range(6)]
-    for state, header, expected in (("a=1,\tb=2", (), "a=1, b=2"), (",".join(members), (), ",".join(members[:5])),
+    for state, header, expected in (("a=1,\tb=2", (), "a=1,\tb=2"), (",".join(members), (), ",".join(members[:5])),
                                     ("a=1", ("--header", f"traceparent={TRACE[:-1]}0"), None)):
         code = w.cluster.cli("job", "submit", "--wait", "--http", w.server.url + "/trace", *header,
                              env={"TRACEPARENT": TRACE, "TRACESTATE": state})[0]
@@ -290,7 +290,7 @@ def test_dependents(c, w):
     step = f"{{name: a, job: {{queue: held, http: '{w.server.url}/step'}}}}"
     flow = f"schedules: [{{name: page, cron: '@manual', steps: [{step}]}}]"
     w.cluster.cli("queue", "pause", "held")
-    w.cluster.cli("schedule", "apply", "-f", "-", stdin=flow.encode())
+    w.cluster.cli("schedule", "apply", "--source=test", "-", stdin=flow.encode())
     run = json.loads(w.cluster.cli("schedule", "trigger", "page", "-o", "json")[1])["outcome"]["job_id"]
     waiter = w.node.client.submit(rpc.shell("true", after_run=[run])).job_id
     w.cluster.cli("queue", "resume", "held")
@@ -454,13 +454,14 @@ def test_schedules(c, w):
     cli("update", "ping", "--method", "PUT")
     exported = cli("export")
     c.check("an export applies without changes",
-            "1 unchanged" in cli("apply", "-f", "-", stdin=exported.encode()), exported)
+            "1 unchanged" in cli("apply", "--source=test", "-", stdin=exported.encode()), exported)
     cli("trigger", "ping")
     got = checks.wait_for(lambda: w.of("/tick"), 5)[0]
     c.equal("a run names its schedule", (got["method"], got["body"], got["headers"]["Chronos-Schedule"]),
             ("PUT", b"1\n2", "ping"))
     c.check("and its tick", got["headers"]["Chronos-Tick"].endswith("Z"), got["headers"])
-    code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", stdin=(exported + "      shell: ls\n").encode())
+    code, _, err = w.cluster.cli("schedule", "apply", "--source=test", "-",
+                                 stdin=(exported + "      shell: ls\n").encode())
     c.check("two kinds in one job are rejected", code != 0 and "only one of" in err, err)
     w.server.scripts["/tick"] = [(502, b"<html>\n<h1>Bad Gateway</h1>\n</html>\n")]
     w.wait(got["headers"]["Chronos-Job-Id"])
@@ -556,7 +557,7 @@ def test_lease(c):
 def test_level_6_workflows(c):
     """A workflow that was defined at level 6 omits a large page from its inputs, as in release 0.6.0.
 
-    A cluster that is formed with a hold stands for an upgraded one."""
+    A backup whose level is rewritten stands for the data of that release."""
     server = serve()
     server.scripts.update({"/page": [(200, b"<html>" + b"x" * 70_000 + b"</html>")],
                            "/json": [(200, json.dumps(list(range(20000))).encode())]})
@@ -566,7 +567,7 @@ def test_level_6_workflows(c):
         steps = [{"name": "get", "job": {"http": server.url + path, "queue": name, **options}},
                  {"name": "use", "after": ["get"], "job": {"shell": 'cat "$CHRONOS_INPUTS"'}}]
         schedule = {"name": name, "cron": "@manual", "description": description, "steps": steps}
-        code, _, err = w.cluster.cli("schedule", "apply", "-f", "-", *flags,
+        code, _, err = w.cluster.cli("schedule", "apply", "--source=test", "-", *flags,
                                      stdin=json.dumps({"schedules": [schedule]}).encode())
         assert code == 0, err
         return "ends the rule of release 0.6.0" in err
@@ -578,15 +579,27 @@ def test_level_6_workflows(c):
         first, second = (w.wait(step["job_id"]) for step in w.json("workflow", "get", run)["steps"])
         return [first.state, second.output_tail]
 
-    for level, expected in ((6, omitted), (7, failed)):
-        w = Fixture(1, flags=("--cluster.hold_level", str(level), "--worker.http_allow", "127.0.0.1"))
+    def restore_at(level):
+        backup = w.dir / "state.backup"
+        w.cli("backup", "create", str(backup))
+        backup.write_bytes(backups.with_level(backup.read_bytes(), FEATURE_LEVEL, level))
+        w.node.lose_disk()
+        w.cli("restore", str(backup), "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address",
+              w.node.peer_address)
+        w.cluster.start()
+
+    for level, expected in ((7, failed), (6, omitted)):
+        # After a restore, open runs wait for worker.lost_after.
+        w = Fixture(1, flags=("--worker.http_allow", "127.0.0.1", "--worker.heartbeat_interval", "1s",
+                              "--worker.lease", "4s", "--worker.lost_after", "4s"))
         define("kept", description="first")
         define("kept")
         define("edited")
-        c.equal(f"level {level}: a step with a large page", outcome(trigger("kept")), expected)
+        define("json", path="/json")
+        define("required", http_require_result=True)
         w.cli("queue", "pause", "edited")
         open_run = trigger("edited")
-        w.cli("cluster", "finalize")
+        restore_at(level)
         warned = [define("kept"), define("edited", "--dry-run", description="new"), define("edited", description="new"),
                   define("edited", description="newer"), define("new")]
         c.equal(f"level {level}: only the edit that ends the rule warns",
@@ -596,10 +609,8 @@ def test_level_6_workflows(c):
                 [outcome(trigger("kept")), outcome(open_run)], [expected] * 2)
         c.equal(f"level {level}: later definitions have the current rule",
                 [outcome(trigger(name)) for name in ("edited", "new")], [failed] * 2)
-        w.cluster.stop()
-    w = Fixture(1, flags=("--cluster.hold_level", "6", "--worker.http_allow", "127.0.0.1"))
-    define("json", path="/json")
-    define("required", http_require_result=True)
+        if level == 7:
+            w.cluster.stop()
     c.equal("level 6: large JSON and a required result still fail the step",
             [outcome(trigger(name)) for name in ("json", "required")], [failed] * 2)
     jobs = w.client.submit_many([PB.JobSpec(http={"url": server.url + "/page"}), rpc.shell("true", after=["#0"])])

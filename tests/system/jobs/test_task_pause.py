@@ -84,7 +84,7 @@ def test_pause(c: Checks, w: Teams) -> None:
         submit(w, "send_invoice", "--in", batch)
         path = pathlib.Path(w.cluster.directory, "flow.yaml")
         path.write_text(WORKFLOW, "ascii")
-        w.must("schedule", "apply", "-f", str(path))
+        w.must("schedule", "apply", "--source=test", "-f", str(path))
         w.must("schedule", "trigger", "flow")
         passes_over(c, w, app, "a retry, a job, a member and a step wait, and the other task runs")
         elsewhere = w.must("job", "submit", "--task", "send_invoice")
@@ -111,7 +111,7 @@ def test_pause(c: Checks, w: Teams) -> None:
     with worker(w, token) as app:
         passes_over(c, w, app, "the pause outlasts changes of the queue and a failover")
         # On a slow machine, the end can have passed when the request arrives.
-        checks.wait_for(lambda: w.attempt("queue", "pause", *SEND, "--until", "2s")[0] == 0, WAIT_S)
+        checks.wait_for(lambda: w.attempt("queue", "pause", *SEND, "--until", "2s", "--shorten")[0] == 0, WAIT_S)
         started = [app.finish("COMPLETED")["attempt"]["job_id"] for _ in range(4)]
         c.equal("the jobs start in order at the end of the pause", started, sorted(started))
     c.equal("the pause is gone", queue(w)["paused_tasks"], 0)

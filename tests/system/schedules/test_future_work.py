@@ -148,8 +148,8 @@ def test_deletions(c: Checks, w: World) -> None:
     yearly = {"cron": "@yearly"}
     w.cli("schedule", "apply", "-f", "-", stdin=files(kept=yearly, pruned=yearly).encode())
     w.cli("schedule", "pause", "pruned", "--reason", "pays twice")
-    w.says(c, "schedule apply -f - --prune", "- pruned", "paused: pays twice", r"~ kept  cron; next run .* -> ",
-           stdin=files(kept={"cron": "0 0 2 7 *"}))
+    w.says(c, "schedule apply -f - --prune --prune-paused", "- pruned", "paused: pays twice",
+           r"~ kept  cron; next run .* -> ", stdin=files(kept={"cron": "0 0 2 7 *"}))
 
 
 def test_completed_ticks(c: Checks, w: World) -> None:
@@ -158,7 +158,8 @@ def test_completed_ticks(c: Checks, w: World) -> None:
     w.says(c, "schedule set-completed export 2020-01-05", "skip the time from the beginning to 2020-01-05")
     w.says(c, "schedule set-completed export 2020-01-03", "repeat the time from 2020-01-03.* to 2020-01-05")
     for option in " --dry-run", "":
-        w.says(c, "schedule apply -f - --prune" + option, "warning: export: .*discards the last completed tick",
+        w.says(c, "schedule apply -f - --prune --prune-paused" + option,
+               "warning: export: .*discards the last completed tick",
                "set-completed NEW_NAME 2020-01-03T00:00:00Z", stdin=files(kept=daily, renamed=daily))
 
 
@@ -186,7 +187,8 @@ def test_stops(c: Checks, w: World) -> None:
     """test_lost_ticks.py checks the reports at the end of these stops."""
     w.buffering("stopped")
     w.says(c, "schedule pause stopped --drop-buffered", "2 buffered ticks dropped")
-    w.says(c, "schedule pause stopped --until 1h", "warning: .*pause", "chronos schedule lost .* stopped")
+    w.says(c, "schedule pause stopped --until 1h --shorten", "warning: .*pause",
+           "chronos schedule lost .* stopped")
     w.says(c, "schedule resume stopped", "stopped resumed")
     w.says(c, "cluster pause", "no jobs start and no schedules fire")
     w.says(c, "cluster resume", "has resumed")
@@ -227,7 +229,7 @@ def test_workers(c: Checks, _: World) -> None:
                            ("mail", "--queue", "mail"), ("app", "--task", "send")):
         w.cli("schedule", "create", name, "--cron", "@yearly", *options, *([] if name == "app" else ["--", "true"]))
     steps = [{"name": "a", "job": {"shell": "true", "host": "node2"}}, {"name": "b", "job": {"shell": "true"}}]
-    w.cli("schedule", "apply", "-f", "-",
+    w.cli("schedule", "apply", "--source=flow", "-",
           stdin=json.dumps({"schedules": [{"name": "flow", "cron": "@yearly", "steps": steps}]}).encode())
     w.says(c, "cluster remove 2", "2 schedules can no longer run.* node2 .*: flow, second;")
     c.require("its worker is forgotten",

@@ -19,13 +19,13 @@ from tests.system.lib.cluster import BIN, ROOT, cli, free_base_port, temporary_d
 
 DAY = 86400
 PYTHON_WORKER = """from chronos_tasks import App
-app = App("py", edition=2)
+app = App("py")
 @app.task(name="python")
 def python(): return 1
 app.run()
 """
 NODE_WORKER = """import { App } from 'chronos-tasks';
-const app = new App({ name: 'ts', edition: 2 });
+const app = new App('ts');
 app.task('typescript', {}, () => 1);
 await app.run();
 """
@@ -67,7 +67,7 @@ class World:
     def nodes(self, flags):
         members = [f"--member={n}={self.address(n, 2)},{self.address(n)}" for n in self.numbers]
         for n in self.numbers:
-            self.start(n, [BIN, "server", "--edition=2", "--bootstrap", *members, f"--node.id={n}",
+            self.start(n, [BIN, "server", "--bootstrap", *members, f"--node.id={n}",
                            f"--node.data_dir={self.dir}/node{n}", f"--node.listen={self.address(n)}",
                            f"--node.peer_listen={self.address(n, 2)}", "--wal.segment_bytes=1MiB",
                            "--worker.enabled=false", "--cluster.raft.election_timeout=1s", *flags(n)])
@@ -276,7 +276,7 @@ def setup(w):
     """Sets up the worker `joined` with a new join token. Returns the exit code and the error."""
     etc = w.dir / "etc"
     etc.mkdir(exist_ok=True)
-    (etc / "chronos.yaml").write_text(f"edition: 2\nworker:\n  data_dir: {w.dir}/joined\n")
+    (etc / "chronos.yaml").write_text(f"worker:\n  data_dir: {w.dir}/joined\n")
     token = w.must("cluster", "join-token", "--for", "worker")
     code, _, error = w.run("setup", "worker", token, "--dir", etc, "--json")
     return code, error if code else ""

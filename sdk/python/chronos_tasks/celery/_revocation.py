@@ -11,9 +11,9 @@ import itertools
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from .._calls import _parts
-from .._errors import ApiError
-from .._jobs import to_json
+from .._client.calls import _parts
+from .._common.errors import ApiError
+from .._common.jobs import to_json
 from . import _backlog, _deferred
 from ._broker import ID_LABEL, QUEUE_LABEL, REVOKED_HEADER, Broker, safe_name, task_spec, unpack
 
@@ -53,7 +53,7 @@ def revoke(broker: Broker, control_queue: str, jobs: list[Job]) -> None:
     for (queue, task, label), members in kinds.items():
         cancelled: set[str] = set()
         try:
-            if len(members) < MANY or not label:  # A sender of release 0.7.0 omits the label.
+            if len(members) < MANY or not label:  # A job that release 0.7.0 has stored lacks the label.
                 for job in members:
                     cancelled.update(_backlog.cancel(broker, job))
             else:

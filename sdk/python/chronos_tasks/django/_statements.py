@@ -12,7 +12,7 @@ from typing import Any
 from django.db.backends.signals import connection_created
 
 from .. import App, Context, Stopped
-from .._logs import thread_attempt
+from .._handler.logs import thread_attempt
 
 log = logging.getLogger("chronos_tasks")
 
@@ -44,12 +44,6 @@ def _execute(execute: Callable[..., Any], sql: str, params: Any, many: bool, con
             _cancel(driver)
             _running.pop(driver, None)
         connection.close()
-        raise
-    except Exception:
-        with _cancelling:
-            _running.pop(driver, None)
-        if attempt._stages:  # The error of a cancelled statement would run the cleanup of an abandoned handler.
-            attempt._stages.suspend_after_stop(connection.close)
         raise
     finally:
         with _cancelling:

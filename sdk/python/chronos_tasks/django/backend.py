@@ -25,9 +25,9 @@ from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.utils.json import normalize_json
 from django.utils.timezone import now
 
-from .. import ApiError, Final, JobInfo, JobRequest, Snooze, context
+from .. import ApiError, Final, JobInfo, JobRequest, Snooze, __all__ as exported, context
 from .._app import _flag
-from .._jobs import convert, inherit, qualified, without_conflicts
+from .._common.jobs import convert, inherit, qualified, without_conflicts
 from ._project import TaskSource, app, discover
 
 __all__ = ["ChronosBackend", "job_request"]
@@ -97,10 +97,9 @@ class ChronosBackend(BaseTaskBackend, TaskSource):
         _find_tasks()
         for path, task in _tasks.items():
             if path not in _registered:
-                # Each job has its own options. This policy applies only if a node does not report the last attempt.
                 options = settings.TASKS.get(task.backend, {}).get("OPTIONS", {})
-                app.task(path, convert=False, retry=options.get("retry", app._defaults.get("retry")) or 0,
-                         resumable=options.get("resumable", app._default_resumable), check_policy=False)(_handler(task))
+                app.task(path, convert=False, retry=0, check_policy=False,  # Each job has its own options.
+                         resumable=options.get("resumable", app._default_resumable))(_handler(task))
                 _registered.add(path)
 
 
@@ -118,10 +117,7 @@ def job_request(task: Task, /, *args: Any, **kwargs: Any) -> JobRequest[Any]:
         start = {"run_at": task.run_after.astimezone(timezone.utc)}  # Django makes TIME_ZONE the local time zone.
         options = {**without_conflicts(options, start, False), **start}
         call["run_after"] = options["run_at"].isoformat()
-    request = JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
-    if app._prefix:
-        request._plain = {"queue": queue if app._defaults.get("queue") else task.queue_name}, {}
-    return request
+    return JobRequest.task(qualified(app._prefix, task.module_path), call, **options)
 
 
 def _find_tasks() -> None:
@@ -245,8 +241,11 @@ def _error(message: str, output: str) -> TaskError:
     """Returns the error of an attempt. Its class is JobFailed if no exception is named, as after a crash."""
     path = "chronos_tasks.JobFailed"
     name = re.split(r":|\n", message, maxsplit=1)[0]
-    if f"{Final.__module__}.Final: {message}" in output:  # The message of a Final does not include the class.
+    # Stored errors name the private module of a class of this package, which differs between releases.
+    if re.search(rf"chronos_tasks[\w.]*\.Final: {re.escape(message)}", output):  # Its message lacks the class.
         path = "chronos_tasks.Final"
+    elif own := re.fullmatch(r"chronos_tasks\.[\w.]+\.(\w+)", name):
+        path = f"chronos_tasks.{own[1]}" if own[1] in exported else path
     elif re.fullmatch(r"\w+(\.\w+)+", name):
         path = name
     elif isinstance(kind := getattr(builtins, name, None), type) and issubclass(kind, BaseException):

@@ -19,7 +19,6 @@
 #include "core/controllers/scheduler.h"
 #include "core/fsm/command.h"
 #include "core/fsm/cluster/numbers.h"
-#include "lib/edition/edition.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -121,8 +120,7 @@ static struct lease *lease_start(struct replica *r, const struct fsm_worker *w) 
 static struct mono before_over(const struct replica *r) {
     const struct numbers_known began = {.greatest = fsm_begun_index(replica_fsm(r))};
     uint64_t borne_ns = MAX(lease_ns(r), replica_settings(r)->worker_lost_after_ns);
-    int64_t borne_ms =
-        (int64_t) ((fsm_feature_level(replica_fsm(r)) < 2 ? lease_ns(r) : borne_ns) / NS_PER_MS);
+    int64_t borne_ms = (int64_t) (borne_ns / NS_PER_MS);
     int64_t left_ms = numbers_seen_ms(&began) + borne_ms - (int64_t) replica_own_wall_ms(r);
 
     if (began.greatest == 0 || left_ms <= 0)
@@ -159,9 +157,17 @@ static void leases_reset(struct replica *r) {
     if (!replica_is_leader(r))
         return;
     ls->before_over = ls->check_at = before_over(r);
-    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next)
-        if ((!w->lost || w->running > 0) && !lease_start(r, w))
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w; w = w->next) {
+        struct lease *l;
+
+        if (w->lost && w->running == 0)
+            continue;
+        l = lease_start(r, w);
+        if (!l)
             replica_fail(r, -ENOMEM, "leases: out of memory");
+        else if (replica_leads(r)) /* the level has just risen, and no worker was served before */
+            l->is_new = true;
+    }
 }
 
 /* Frees the leases of removed workers, once they outnumber the others. Every process of an
@@ -399,8 +405,7 @@ static int lose_propose(struct replica *r, const struct lease *l) {
     memcpy(a->worker_id, l->worker_id, strlen(l->worker_id) + 1);
     item.worker_id = l->worker_id;
     item.incarnation = l->incarnation;
-    if (fsm_feature_level(replica_fsm(r)) >= 2)
-        item.silent_ms = silent_ms(r, l);
+    item.silent_ms = silent_ms(r, l);
     item.exited = exits_has(r, l->worker_id, l->incarnation);
     body.items = items;
     body.n_items = 1;
@@ -530,10 +535,15 @@ static void leases_message(struct replica *r, uint64_t from,
 
 /* ---- status ---------------------------------------------------------------------------------- */
 
+/* Returns true if @w is known only from a backup, or from before an offline upgrade. */
+static bool is_awaited(const struct replica *r, const struct fsm_worker *w) {
+    return w->registered_index < fsm_begun_index(replica_fsm(r)) || !replica_is_working(r);
+}
+
 const char *leases_state(struct replica *r, const struct fsm_worker *w) {
     if (w->lost)
         return w->running > 0 ? "unreachable" : "lost";
-    if (w->registered_index < fsm_begun_index(replica_fsm(r)))
+    if (is_awaited(r, w))
         return "awaited";
     if (w->draining || fsm_worker_is_spent(w, 0) || (replica_is_leader(r) && leases_draining(r, w)))
         return "draining";
@@ -585,7 +595,7 @@ static bool describe_host(const struct fsm_worker *w, struct arena *a,
 }
 
 bool leases_is_alive(struct replica *r, const struct fsm_worker *w) {
-    return !w->lost && w->registered_index >= fsm_begun_index(replica_fsm(r)) &&
+    return !w->lost && !is_awaited(r, w) &&
            (!replica_is_leader(r) || (leases_hold(r, w->id, w->incarnation) &&
                                       !leases_silent(r, w, (int64_t) (lease_ns(r) / NS_PER_MS))));
 }
@@ -635,8 +645,6 @@ static bool leases_list_workers(struct replica *r, struct arena *a,
         if (!describe_host(w, a, st) || !split_names(w->tasks, a, &st->tasks, &st->n_tasks) ||
             !split_names(w->queues, a, &st->queues, &st->n_queues))
             return false;
-        if (st->edition == 0 && st->n_tasks == 0) /* older releases report none */
-            st->edition = EDITION_DEFAULT;
         if (fsm_read_worker(replica_fsm(r), w->id, a, &rec) == 0) {
             st->version = rec->version;
             /* Copy the labels one by one. The two map entry types have the same fields, but

@@ -1,0 +1,32 @@
+// Associates asynchronous code with the attempt that started it.
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { Context } from './context';
+import { sharedByCopies } from './copies';
+
+/** @internal The members of `Attempt` that are available to the code that runs in its asynchronous context. */
+export interface CurrentAttempt {
+  readonly context: Context;
+  readonly link: { readonly isIsolated: boolean; readonly capturesLogs: boolean; log(message: string): void };
+  fail(error: unknown): boolean;
+  write(text: string): void;
+  waitFor<T>(promise: Promise<T>): Promise<T>;
+}
+
+/**
+ * @internal `attempt` is absent in the test helpers, which leave the process's output and errors alone.
+ * `stages` has the User of each enclosing stage (open-transactions.ts).
+ */
+export const current = sharedByCopies(
+  'current',
+  () => new AsyncLocalStorage<{ context: Context; attempt?: CurrentAttempt; isInStage?: boolean; stages?: readonly object[] } | undefined>(),
+);
+
+/** Returns the context of the handler that is calling, for example to add the job's id to log records. */
+export function currentContext(): Context | undefined {
+  return current.getStore()?.context;
+}
+
+/** Calls `start` outside of any attempt, like a function of `onProcessStart`, so it has no current context. */
+export function shared<Result>(start: () => Result): Result {
+  return current.run(undefined, start);
+}

@@ -1,0 +1,82 @@
+// The names of an app's schedules in the cluster, and the owners of stored schedules.
+import { ChronosError } from './errors';
+import { required } from './release';
+import type { JobOptions } from './request';
+import type * as api from './schema';
+
+/** The value of this label is the name of the app that runs a worker or declares a schedule. */
+export const APP_LABEL = 'chronos.app';
+/** This label distinguishes programs that were given the same name by mistake. */
+export const SDK_LABEL = 'chronos.sdk';
+/** The value of this label is the name of the namespaced app that stored the schedule. */
+export const NAMESPACE_LABEL = 'chronos.namespace';
+/** @internal */
+export const LABELS_MAX = 32;
+
+/** The jobs of a schedule's definition. */
+export interface Work {
+  job?: JobOptions | undefined;
+  steps?: readonly { job?: JobOptions | undefined }[] | undefined;
+}
+
+export function ownerOf({ owner }: api.Schedule): api.ScheduleOwner {
+  return required(owner, 'owner');
+}
+
+export class Namespace {
+  /**
+   * `app` is empty unless the app is namespaced. `hasTask` takes a name without the app's prefix. `previous` is the name
+   * of an app that is not namespaced, but may have been earlier. `queue` is the app's default queue.
+   */
+  constructor(
+    readonly app = '',
+    readonly hasTask: (name: string) => boolean = () => false,
+    private readonly previous = '',
+    readonly queue = '',
+  ) {}
+
+  /** Returns a schedule's name in the cluster. "APP:NAME" is in another namespace, and ":NAME" is in none. */
+  resolve(name: string): string {
+    if (!name || typeof name !== 'string') return name; // The node reports the error.
+    const colon = name.lastIndexOf(':');
+    const [app, plain] = [colon < 0 ? this.app : name.slice(0, colon), name.slice(colon + 1)];
+    return app && !plain.startsWith(`${app}.`) ? `${app}.${plain}` : plain;
+  }
+
+  /** Throws if a name such as "digest:7" would store a schedule in another namespace that has none of its tasks. */
+  checkTarget(name: string, spec: Work): void {
+    const app = /^(.+):/.exec(name)?.[1];
+    if (!app || app === this.app || this.workOf(spec).some(([task]) => task.startsWith(`${app}:`))) return;
+    const problem = `schedule ${name} would be in the namespace ${app}, but runs no task of that app`;
+    const remedy = `use a name without a colon, or ":${this.resolve(name)}" if that is intended`;
+    throw new ChronosError('INVALID_ARGUMENT', `${problem}; ${remedy}`);
+  }
+
+  /** Returns the name that the schedule would have with the other value of `namespaced`, or "" if that is the same. */
+  former(name: string): string {
+    if (this.previous) {
+      const namespace = new Namespace(this.previous);
+      return namespace.resolve(namespace.former(name));
+    }
+    return this.resolve(name) !== name && !name.includes(':') ? name : '';
+  }
+
+  /** Returns true if a schedule with a former name is the app's. `next` is its next definition, if any. */
+  owns(schedule: api.Schedule, next: Work): boolean {
+    const { kind, name } = ownerOf(schedule);
+    if (this.previous) return ['OWNER_KIND_APP', 'OWNER_KIND_NONE'].includes(kind) && schedule.spec.labels[NAMESPACE_LABEL] === this.previous;
+    if (kind === 'OWNER_KIND_APP') return name === this.app;
+    if (kind !== 'OWNER_KIND_NONE') return false;
+    const work = this.workOf(schedule.spec);
+    return JSON.stringify(work) === JSON.stringify(this.workOf(next)) || work.some(([task]) => task && this.hasTask(task));
+  }
+
+  /** Returns the task of each job, and its command or URL. */
+  private workOf(spec: Work): [string, unknown][] {
+    const jobs = (spec.steps?.length ? spec.steps : [spec]).flatMap(({ job }) => job ?? []);
+    return jobs.map(({ task, shell, command, http }) => {
+      const name = task?.name ?? '';
+      return [name.startsWith(`${this.app}:`) ? name.slice(this.app.length + 1) : name, [shell, command?.argv, http?.url].find(Boolean)];
+    });
+  }
+}
