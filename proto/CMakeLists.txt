@@ -36,7 +36,7 @@ set(generated api_handlers.h call_rule_table.h command_functions.h command_table
 list(TRANSFORM generated PREPEND ${out}/chronos/generated/)
 add_custom_command(OUTPUT ${generated}
   COMMAND ${SYSTEM_PYTHON} -B ${CMAKE_SOURCE_DIR}/tools/generate/generate.py ${generated}
-  DEPENDS ${protos} ${generators} ${CMAKE_SOURCE_DIR}/src/base/release.h)
+  DEPENDS ${protos} ${generators} ${CMAKE_SOURCE_DIR}/src/lib/codec/release.h)
 list(APPEND sources ${generated})
 
 # Makes the bytes of a file available as the array SYMBOL, declared in SYMBOL.h.

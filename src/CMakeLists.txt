@@ -82,7 +82,7 @@ set(dashboard ${CMAKE_BINARY_DIR}/dashboard)
 set(dashboard_files ${dashboard}/index.html.gz ${dashboard}/app.js.gz ${dashboard}/app.css.gz ${dashboard}/icon.svg.gz)
 file(GLOB dashboard_sources CONFIGURE_DEPENDS ${CMAKE_SOURCE_DIR}/web/src/*.* ${CMAKE_SOURCE_DIR}/web/src/*/*
   ${CMAKE_SOURCE_DIR}/web/*.js ${CMAKE_SOURCE_DIR}/web/*.sh ${CMAKE_SOURCE_DIR}/web/package-lock.json
-  ${CMAKE_SOURCE_DIR}/proto/chronos/v1/*.proto ${CMAKE_SOURCE_DIR}/src/base/release.h)
+  ${CMAKE_SOURCE_DIR}/proto/chronos/v1/*.proto ${CMAKE_SOURCE_DIR}/src/lib/codec/release.h)
 if(CHRONOS_QUICK)
   set(dashboard_options --quick)
 endif()

@@ -238,6 +238,8 @@ bool worker_able(void *arg, char *why, size_t bytes) {
     int r;
 
     if (w->is_cluster_too_old) {
+        session_abandon(w->session,
+                        "the cluster may have been upgraded"); /* only a welcome has its level */
         (void) snprintf(why, bytes, RELEASE_CLUSTER_TOO_OLD);
         return false;
     }

@@ -5,7 +5,7 @@
 #include "worker/cron/cron_mirror.h"
 #include "worker/executor.h"
 #include "worker/forward/forward.h"
-#include "base/release.h"
+#include "lib/codec/release.h"
 #include "worker/hold_off.h"
 #include "worker/journal.h"
 #include "worker/logread.h"

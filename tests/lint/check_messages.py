@@ -17,8 +17,6 @@ SOURCES = (("src", "*.c", C), ("web/src", "*.ts*", TYPESCRIPT), ("sdk/typescript
            ("sdk/python/chronos_tasks", "*.py", PYTHON))
 # The number of matching lines that each file may have.
 ALLOWED = {
-    # Responses of older nodes.
-    "src/cli/call/schedule_calls.c": 1,
     # The result is only displayed.
     "src/cli/view/run_view.c": 1,
     # The detail of an audit record is a value, not a sentence.

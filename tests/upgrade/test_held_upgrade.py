@@ -221,6 +221,24 @@ def check_new_cluster(c, _):
     cluster.stop()
 
 
+def check_old_cluster(c, _):
+    """The new CLI and the new worker reject a cluster below the lowest working level, until its level has risen."""
+    cluster = Cluster(1, flags=["--cluster.hold_level", "8"], start=False, workers=False)
+    node = cluster.nodes[0]
+    node.program = OLD
+    cluster.start()
+    code, _, err = cluster.cli("job", "submit", "true")
+    c.check("the CLI reports that the cluster is too old", code == 1 and "too old" in err, err)
+    cluster.start_worker("new")
+    c.check("so does the worker", checks.poll_for(lambda: "too old" in cluster.must("status"), 30, 0.1))
+    job = cli("job", "submit", "true", address=node.address, program=OLD)[1].strip()
+    c.equal("it takes no job", node.client.get(job).state, rpc.PENDING)
+    cluster.must("cluster", "finalize")
+    c.check("until the advised command has run",
+            checks.poll_for(lambda: node.client.get(job).state == rpc.COMPLETED, 60))
+    cluster.stop()
+
+
 if __name__ == "__main__":
     cron_host.enter()
     world = World()
@@ -229,5 +247,5 @@ if __name__ == "__main__":
         for stage in start, go_and_return, check_ledger:
             stage(c, world)
 
-    checks.run(trip, *checks.bind(world, check_newer_settings, check_editions, check_new_cluster),
+    checks.run(trip, *checks.bind(world, check_newer_settings, check_editions, check_new_cluster, check_old_cluster),
                on_failure=world.print_logs)

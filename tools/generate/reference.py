@@ -241,8 +241,8 @@ def configuration_page(rows: list[list[str]]) -> str:
         *(f"## {title}\n\n" + table("Setting, Default, Values, Description", (setting_row(*row) for row in section))
           for title, section in sections),
         "## Settings without effect\n\n" + table("Setting, Accepted value, Description", [
-            ["`edition`", "`2`", "It is also accepted as an option of commands, in schedule files and by the SDKs. In a "
-             "Celery URL, it stands for `topics=amqp` and `kill_worker=false`."],
+            ["`edition`", "`2`", "It is also accepted as an option of commands, in schedule files and by the SDKs. "
+             "In a Celery URL, it stands for `topics=amqp` and `kill_worker=false`."],
             ["`node.bootstrap_once`, `node.keep_longer_pauses`", "`true`", "A node always behaves in this way."]]))
 
 

@@ -14,7 +14,8 @@ NOTICE = "Generated from proto/ by tools/generate. Do not edit."
 PUBLIC = "chronos.v1."
 INTERNAL = "chronos.internal.v1."
 # A cluster does no work below this feature level.
-LEVEL_MIN = int(re.findall(r"#define FEATURE_LEVEL_MIN (\d+)", (ROOT / "src/base/release.h").read_text("utf-8"))[0])
+LEVEL_MIN = int(re.findall(r"#define FEATURE_LEVEL_MIN (\d+)",
+                           (ROOT / "src/lib/codec/release.h").read_text("utf-8"))[0])
 
 # The annotations that each kind of declaration accepts. Those after the bar take no value.
 ANNOTATIONS = {

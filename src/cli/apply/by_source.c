@@ -1,5 +1,5 @@
 /* See by_source.h. The first part makes the decisions. The second only reports the schedules that
- * the command keeps or deletes although its user may expect otherwise. */
+ * the command keeps although its user may expect otherwise. */
 #include "cli/apply/by_source.h"
 
 #include "cli/apply/owner_edits.h"
@@ -34,7 +34,6 @@ struct survey {
     bool starts_source;             /* the files define no existing schedule of an own source */
     struct schedule_warning left;   /* schedules of other owners that are left behind */
     struct schedule_warning shared; /* kept schedules of such a source */
-    struct schedule_warning unread; /* deleted schedules of a file that the command has not read */
 };
 
 /* ---- decisions ------------------------------------------------------------------------------- */
@@ -156,12 +155,9 @@ static int note_undefined(void *arg, const Chronos__V1__Schedule *stored) {
 
     if (schedule_list_find(&round->wanted, stored->spec->name) != SIZE_MAX)
         return 0;
-    if (round->plan.prune && may_prune(s, stored)) {
-        /* The guard reports the files of which no schedule remains. */
-        if (schedule_files_count_named(&round->request->files, source) == 0 &&
-            prune_guard_defines_file(round->plan.guard, source))
-            add_listed(s, &s->unread, stored);
-    } else if (is_own(round->request, source)) {
+    if (round->plan.prune && may_prune(s, stored))
+        return 0;
+    if (is_own(round->request, source)) {
         if (!prune_guard_is_defined(round->plan.guard, source))
             add_listed(s, &s->shared, stored);
     } else if (is_left_behind(s, stored)) {
@@ -217,8 +213,6 @@ static void warn(void *arg) {
     print_warning(&s->shared, "the source already has schedules, and the files define none of them",
                   "A prune with these files would delete them. If the files are a copy, give them "
                   "their own \"source\", and apply them once with --take-over.");
-    print_warning(&s->unread, "the plan deletes schedules of files that this command has not read",
-                  "If these files still exist, pass all files of the source, or their directory.");
     print_warning(&s->left,
                   "these schedules keep running, because they do not belong to this source",
                   "If no other deployment defines one, remove it with \"chronos schedule delete "

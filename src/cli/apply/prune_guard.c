@@ -38,10 +38,10 @@ static const struct {
                                  "its existing schedules",
                                  "If the files are a copy, give them their own \"source\". If they "
                                  "replace these schedules, add --prune-whole-source."},
-    [PRUNE_RISK_WHOLE_FILE] = {"whole_file", "--prune-whole-source",
-                               "delete the schedules of a file that was not passed",
-                               "Pass all files of the source, or their directory. If the file was "
-                               "deleted, pass the directory, or add --prune-whole-source."},
+    [PRUNE_RISK_WHOLE_FILE] =
+        {"whole_file", "--prune-whole-source", "delete the schedules of a file that was not passed",
+         "Pass all files of the source, or their directory. If the file was "
+         "deleted or renamed, pass the directory, or add --prune-whole-source."},
     [PRUNE_RISK_LEFT_BEHIND] = {"left_behind", "--fail-if-left-behind", "leave schedules behind",
                                 "Add them to the files, delete them, or omit "
                                 "--fail-if-left-behind."},
@@ -55,7 +55,7 @@ bool prune_guard_is_defined(const struct prune_guard *g, const char *source) {
     return s;
 }
 
-bool prune_guard_defines_file(const struct prune_guard *g, const char *source) {
+static bool defines_file(const struct prune_guard *g, const char *source) {
     const struct defined_source *s = g->first_source;
 
     while (s && strcmp(source, s->source) != 0)
@@ -63,18 +63,15 @@ bool prune_guard_defines_file(const struct prune_guard *g, const char *source) {
     return s;
 }
 
-/* Returns true if no argument can be the file of @source. A renamed file is recognized by its
- * schedules, and an emptied one by its base name. Files in different directories can share a base
- * name, so an argument does not count if it may be another such file. */
+/* Returns true if no argument can be the file of @source. Files in different directories can share
+ * a base name, so each such file that still has a schedule needs an argument of its own. */
 static bool omits_file(const struct prune_guard *g, const char *source) {
-    size_t others = 0;
+    size_t needed = !defines_file(g, source);
 
-    if (prune_guard_defines_file(g, source))
-        return false;
     for (const struct defined_source *s = g->first_source; s; s = s->next)
-        others += source_name_is(source, s->name) &&
+        needed += source_name_is(source, s->name) &&
                   strcmp(source_base_name(source), source_base_name(s->source)) == 0;
-    return schedule_files_count_named(g->files, source) <= others;
+    return schedule_files_count_named(g->files, source) < needed;
 }
 
 /* Returns the name of @stored with its source and its pause. */
@@ -111,7 +108,7 @@ void prune_guard_note_defined(struct prune_guard *g, const Chronos__V1__Schedule
     struct defined_source s = {.next = g->first_source};
 
     ASSERT(!g->has_deletions); /* Each deletion is judged immediately. */
-    if (!source_has_name(source) || prune_guard_defines_file(g, source))
+    if (!source_has_name(source) || defines_file(g, source))
         return;
     s.name = TEXT(g, "%.*s", (int) source_name_length(source), source);
     s.source = TEXT(g, "%s", source);
@@ -128,7 +125,7 @@ void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule
         add_finding(g, PRUNE_RISK_PAUSED, stored);
     if (!prune_guard_is_defined(g, source))
         add_finding(g, PRUNE_RISK_WHOLE_SOURCE, stored);
-    else if (omits_file(g, source))
+    else if (omits_file(g, source) || schedule_files_is_defined_above(g->files, stored, g->arena))
         add_finding(g, PRUNE_RISK_WHOLE_FILE, stored);
 }
 

@@ -37,8 +37,6 @@ struct prune_guard {
 void prune_guard_note_defined(struct prune_guard *g, const Chronos__V1__Schedule *stored);
 /* Returns true if prune_guard_note_defined() has received a schedule with the name of @source. */
 bool prune_guard_is_defined(const struct prune_guard *g, const char *source);
-/* Like prune_guard_is_defined(), but also compares the file of @source. */
-bool prune_guard_defines_file(const struct prune_guard *g, const char *source);
 /* Notes that the plan deletes @stored. */
 void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule *stored);
 /* Notes that the plan leaves @stored behind. If that is permitted, the caller reports it. */

@@ -1,6 +1,7 @@
 /* See schedule_files.h. */
 #include "cli/apply/schedule_files.h"
 
+#include "base/hex.h"
 #include "cli/apply/source_name.h"
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
@@ -9,9 +10,11 @@
 
 #include <dirent.h>
 #include <errno.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #define ENTRIES_MAX 100000
 #define TEXT(arena, ...) ((char *) must_have(arena_printf(arena, __VA_ARGS__)))
@@ -198,4 +201,61 @@ size_t schedule_files_count_named(const struct schedule_files *files, const char
         count += strcmp(a->file, base) == 0;
     }
     return count;
+}
+
+/* Reverses source_escape(). */
+static char *source_unescape(const char *text, struct arena *arena) {
+    char *out = TEXT(arena, "%s", text), *end = out;
+
+    for (const char *c = text; *c; c++) {
+        const int high = *c == '%' ? hex_digit((uint8_t) c[1]) : -1;
+        const int byte =
+            high < 0 || hex_digit((uint8_t) c[2]) < 0 ? -1 : 16 * high + hex_digit((uint8_t) c[2]);
+        const bool is_escaped = byte > 0 && (byte < ' ' || byte > '~');
+
+        *end++ = is_escaped ? (char) byte : *c;
+        c += is_escaped ? 2 : 0;
+    }
+    *end = '\0';
+    return out;
+}
+
+/* Returns true if @path is a valid file that defines @schedule, and has no other name than @name.
+ */
+static bool file_defines(const char *path, const char *name, const char *schedule) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
+    _cleanup_(freep) char *text = NULL;
+    struct schedule_list list = {0};
+    struct errtext why = {""};
+    struct stat st;
+    size_t len = 0;
+
+    return stat(path, &st) == 0 && S_ISREG(st.st_mode) && access(path, R_OK) == 0 &&
+           schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len) == 0 &&
+           schedule_yaml_read(path, text, len, &arena, &list, &why) == 0 &&
+           (!list.source || strcmp(list.source, name) == 0) &&
+           schedule_list_find(&list, schedule) != SIZE_MAX;
+}
+
+bool schedule_files_is_defined_above(const struct schedule_files *files,
+                                     const Chronos__V1__Schedule *stored, struct arena *arena) {
+    const char *source = source_of(stored);
+    const char *relative = source_unescape(source + source_name_length(source) + 1, arena);
+
+    for (size_t i = 0; relative[0] && i < files->count; i++) {
+        const struct schedule_argument *a = &files->arguments[i];
+        _cleanup_(freep) char *above = source_name_is(source, a->name) && strcmp(a->path, "-") != 0
+                                           ? realpath(a->path, NULL)
+                                           : NULL;
+
+        for (char *slash; above && (slash = strrchr(above, '/'));) {
+            char path[PATH_MAX];
+
+            *slash = '\0';
+            (void) snprintf(path, sizeof(path), "%s/%s", above, relative);
+            if (file_defines(path, a->name, stored->spec->name))
+                return true;
+        }
+    }
+    return false;
 }

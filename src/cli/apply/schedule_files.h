@@ -6,6 +6,8 @@
 
 #include "cli/specfile/schedule_yaml.h"
 
+#include "chronos/v1/schedule.pb-c.h"
+
 /* A path on the command line. */
 struct schedule_argument {
     const char *path;
@@ -28,3 +30,7 @@ int schedule_files_read(const char *const *paths, size_t count, const char *opti
  * stored @source. Returns SIZE_MAX if files cannot be compared, because a directory or a pipe has
  * that name and so stands for all its files, or because @source is that of a pipe. */
 size_t schedule_files_count_named(const struct schedule_files *files, const char *source);
+/* Returns true if the file that the source of @stored records is in a directory above an argument,
+ * and still defines that schedule. The argument is then only a part of the deployment. */
+bool schedule_files_is_defined_above(const struct schedule_files *files,
+                                     const Chronos__V1__Schedule *stored, struct arena *arena);

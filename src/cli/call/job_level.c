@@ -1,7 +1,7 @@
 #include "cli/call/job_level.h"
 
 #include "cli/call/common.h"
-#include "base/release.h"
+#include "lib/codec/release.h"
 #include "lib/schema/field_rules.h"
 
 #include <stdio.h>

@@ -229,17 +229,21 @@ bool schedule_changed_since(struct client *c, const char *name, uint64_t revisio
            (revision > 0 ? res->schedule->revision > revision : res->schedule->updated_at_ms > ms);
 }
 
-bool schedule_warn_of_repeat(struct client *c, const char *name, int64_t from_ms) {
+int64_t schedule_last_completed_ms(struct client *c, const char *name) {
     _cleanup_(cli_reply_freep) Chronos__V1__ScheduleResponse *res = NULL;
     struct client_error ignored;
+
+    return schedule_try_get(c, name, &res, &ignored) == 0 ? res->schedule->last_completed_tick_ms
+                                                          : 0;
+}
+
+bool schedule_warn_of_repeat(const char *name, int64_t last_ms, int64_t from_ms) {
     struct errtext text;
 
-    if (schedule_try_get(c, name, &res, &ignored) != 0 ||
-        res->schedule->last_completed_tick_ms <= from_ms)
+    if (last_ms <= from_ms)
         return false;
     (void) fflush(stdout);
-    text_warn("%s: %s", name,
-              covered_repeat_text(res->schedule->last_completed_tick_ms / 1000, &text));
+    text_warn("%s: %s", name, covered_repeat_text(last_ms / 1000, &text));
     return true;
 }
 

@@ -60,6 +60,8 @@ bool schedule_lacks_zone(const Chronos__V1__ScheduleSpec *spec);
 /* Returns true if the schedule @name can be read, and its definition was changed after @revision.
  * If the revision is unknown (0), it compares the time of the change with @ms instead. */
 bool schedule_changed_since(struct client *c, const char *name, uint64_t revision, int64_t ms);
-/* Prints a warning and returns true if the schedule @name has a completed tick after @from_ms, at
- * which the period of a run starts. */
-bool schedule_warn_of_repeat(struct client *c, const char *name, int64_t from_ms);
+/* Returns the last completed tick of the schedule @name, or 0 if it has none or cannot be read. */
+int64_t schedule_last_completed_ms(struct client *c, const char *name);
+/* Prints a warning and returns true if that tick, @last_ms, is after @from_ms, at which the period
+ * of a run starts. */
+bool schedule_warn_of_repeat(const char *name, int64_t last_ms, int64_t from_ms);

@@ -1,7 +1,7 @@
 /* `chronos cluster`: the cluster as its operators see it. */
 #include "cli/cluster/cmd_cluster.h"
 #include "cli/commands.h"
-#include "base/release.h"
+#include "lib/codec/release.h"
 #include "cli/call/common.h"
 #include "cli/must.h"
 #include "cli/view/schedule_view.h"

@@ -176,7 +176,7 @@ static void warn_of_repeat(struct client *c, const Chronos__V1__Job *j, struct i
         must_do(bytesmap_put(&ids->checked, slice_of_text(name), from_ms));
     }
     *from_ms = j->last_completed_tick_ms;
-    if (schedule_warn_of_repeat(c, j->schedule, *from_ms))
+    if (schedule_warn_of_repeat(j->schedule, schedule_last_completed_ms(c, j->schedule), *from_ms))
         *from_ms = INT64_MIN;
 }
 

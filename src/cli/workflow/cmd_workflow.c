@@ -173,12 +173,15 @@ static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *old = NULL, *res = NULL;
     struct client_error e;
+    int64_t last_completed_ms;
     int r = cli_connect(&v->common, &c);
 
     if (r == 0)
         r = workflow_fetch(c, rest[0], &old);
     if (r != 0)
         return r;
+    /* Afterwards, this could already be the tick of the rerun itself. */
+    last_completed_ms = schedule_last_completed_ms(c, old->run->schedule);
     req.id = old->run->id;
     req.current_definition = v->current;
     req.from = (char **) (uintptr_t) v->from.items; /* packing only reads them */
@@ -197,7 +200,8 @@ static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
             "since; to use the current one, add --current",
             req.id, old->run->schedule);
     if (!res->existing)
-        (void) schedule_warn_of_repeat(c, res->run->schedule, res->run->last_completed_tick_ms);
+        (void) schedule_warn_of_repeat(res->run->schedule, last_completed_ms,
+                                       res->run->last_completed_tick_ms);
     for (size_t i = 0; !res->existing && i < res->run->n_steps; i++) {
         const Chronos__V1__RunStep *s = res->run->steps[i];
 

@@ -2,7 +2,7 @@
 
 #include "base/address.h"
 #include "base/base64.h"
-#include "base/release.h"
+#include "lib/codec/release.h"
 #include "common/client/call_rule.h"
 #include "base/exit_code.h"
 #include "common/client/login.h"
@@ -10,6 +10,7 @@
 #include "common/client/retry.h"
 #include "lib/codec/pack.h"
 
+#include "chronos/v1/access_service.pb-c.h"
 #include "chronos/v1/cluster_service.pb-c.h"
 
 #include <errno.h>
@@ -636,7 +637,9 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
     ProtobufCMessage *status = NULL;
     int r;
 
-    if (!c->checks_release)
+    /* A login has no credentials yet, so its probe would only be audited as a rejected call. */
+    if (!c->checks_release ||
+        request->descriptor == &chronos__v1__exchange_id_token_request__descriptor)
         return call(c, path, request, reply, ret_reply, reterr);
     r = is_status ? call(c, path, request, reply, &status, reterr)
                   : ask_version(c, &status, reterr);
@@ -648,8 +651,9 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
     }
     if (status)
         protobuf_c_message_free_unpacked(status, NULL);
-    /* The credentials of a worker cannot read the status, but may allow the call. */
-    if (!is_status && (r == 0 || r == RPC_PERMISSION_DENIED))
+    /* The credentials of a worker cannot read the status, but may allow the call. If they do not,
+     * the error and the audit trail should name the call itself. */
+    if (!is_status && (r == 0 || r == RPC_PERMISSION_DENIED || r == RPC_UNAUTHENTICATED))
         return call(c, path, request, reply, ret_reply, reterr);
     return r;
 }

@@ -158,7 +158,8 @@ static void list_member(struct replica *r, uint64_t id, const struct reporters *
         x.node_id = id;
         alarm_emit(out, &x);
     }
-    if (is_dead(r, id, &x)) {
+    /* Otherwise, the alarm "upgrade" names the member, and no node can replace it. */
+    if (replica_is_working(r) && is_dead(r, id, &x)) {
         x.node_id = id;
         alarm_emit(out, &x);
     }

@@ -15,7 +15,7 @@
  * Thread: the loop. */
 #pragma once
 
-#include "base/release.h"
+#include "lib/codec/release.h"
 #include "lib/loop/share.h"
 #include "core/fsm/fsm.h"
 #include "core/raft/raft.h"

@@ -455,10 +455,6 @@ const char *rpc_call_peer(struct rpc_call *c) {
     return c->stream.conn ? h2_conn_peer(c->stream.conn) : "";
 }
 
-bool rpc_call_is_proxied(const struct rpc_call *c) {
-    return c->client[0] != '\0';
-}
-
 uint64_t rpc_call_origin(const struct rpc_call *c) {
     if (c->client[0] != '\0')
         return c->client_origin;

@@ -7,7 +7,7 @@
  */
 #include "net/rpc/rpc_channel.h"
 
-#include "base/release.h"
+#include "lib/codec/release.h"
 
 #include "net/rpc/rpc_wire.h"
 

@@ -91,8 +91,6 @@ const struct rpc_method *rpc_call_method(const struct rpc_call *c);
 /* Returns the client's address, such as "ipv4:127.0.0.1:5012". An address that a trusted proxy
  * reported has no port. The string is borrowed. */
 const char *rpc_call_peer(struct rpc_call *c);
-/* Returns true if a trusted proxy reported that address. */
-bool rpc_call_is_proxied(const struct rpc_call *c);
 /* The same for all calls of one IPv4 address or IPv6 network; 0: not known. */
 uint64_t rpc_call_origin(const struct rpc_call *c);
 /* The client's certificate says who it is, as tls_common_name(). */

@@ -79,7 +79,7 @@ def test_dev(c):
     c.check("dev: a second one on its ports is refused, with a way out",
             code == 1 and "--base-port" in err and str(dev.base) in err, (code, err))
     c.equal("dev: jobs run", dev.cli("job", "submit", "--wait", "--", "true")[0], 0)
-    dev.cli("job", "submit", "--shell", "trap '' TERM; sleep 300 & sleep 301")
+    dev.cli("job", "submit", "--kill-grace", "2s", "--shell", "trap '' TERM; sleep 300 & sleep 301")
     checks.wait_for(lambda: processes.with_environment("CHRONOS_JOB_ID="), 5)
     before = processes.descendants(os.getpid())
     code, out, err, seconds = dev.end()

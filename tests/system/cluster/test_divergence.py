@@ -49,15 +49,17 @@ def upgraded_cluster(name):
 def minority_cluster():
     """Returns a stopped cluster in which node 3 has diverged, and no node knows that yet.
 
-    The golden cluster "minority" would repair that node before it does any work, which system.alarm_advice tests. Three different
-    states reach the working feature level without a repair, and node 2 then gets a copy of the state of node 1."""
+    The golden cluster "minority" would repair that node before it does any work, which system.alarm_advice tests.
+    Three different states reach the working feature level without a repair, and node 2 then gets a copy of the state
+    of node 1."""
     w = upgraded_cluster("all-different")
     for n in w.nodes:
         n.flags = ["--worker.enabled=false"]
         n.start()
     checks.wait_for(lambda: all(s and s.feature_level == FEATURE_LEVEL for s in map(Node.status, w.nodes)), 30)
     await_same_index(w)
-    for n in w.nodes:
+    leader = w.leader()
+    for n in sorted(w.nodes, key=lambda n: n is leader):  # An election would add an entry that some nodes lack.
         n.kill(signal.SIGTERM)
         os.unlink(n.log_path)
     source, target = (pathlib.Path(n.data_dir, "state") for n in w.nodes[:2])

@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """A cluster whose stored feature level is too low for any work, and programs that are too old for a cluster.
 
-Goal: the cluster names the cause of its wait, and its operator can inspect it, back it up and end the wait. Meanwhile, a
-host starts each tick of its crontab once. Method: this program starts on the golden cluster of release 0.8.0.
+Goal: the cluster names the cause of its wait, and its operator can inspect it, back it up and end the wait. Meanwhile,
+a host starts each tick of its crontab once. Method: this program starts on the golden cluster of release 0.8.0.
 """
 import json
 import lzma
@@ -64,8 +64,8 @@ def check_waiting(c: Checks, m: Machine, cause: str, advice: str) -> None:
         c.check(f"{' '.join(args[:2])} fails with the cause", code != 0 and cause in text, text)
     backup = f"{m.cluster.directory}/waiting.backup"
     m.run("backup", "create", backup)
-    c.equal("a backup has the stored level", json.loads(m.run("backup", "inspect", backup, "-o", "json"))["feature_level"],
-            LEVEL)
+    c.equal("a backup has the stored level",
+            json.loads(m.run("backup", "inspect", backup, "-o", "json"))["feature_level"], LEVEL)
     ticks = ledger("first")
     m.pass_minute(["entry"])
     c.equal("the host starts its crontab entry, and the cluster starts nothing", ledger("first"), ticks)
@@ -93,6 +93,8 @@ def test_missing_member(c: Checks, m: Machine) -> None:
     check_waiting(c, m, "node 3 is unreachable", "chronos cluster remove")
     code, text = attempt(m, "cluster", "finalize")
     c.check("finalize names the member", code == 1 and "node 3" in text, text)
+    c.require("the member counts as down", poll_for(lambda: " nodes_alive=2 " in attempt(m, "check")[1], 30, 0.1))
+    c.check("no alarm advises its replacement", "replace" not in attempt(m, "status")[1], attempt(m, "status"))
     m.run("cluster", "remove", "3")
     check_working(c, m)
 
@@ -120,7 +122,8 @@ def hello_error(m: Machine, agent: str, version: str) -> str:
     out.put(rpc.worker_pb.WorkerMessage(hello={"worker_id": f"w{version}", "incarnation": 1, "slots": 1, "hello": 1,
                                                "version": version}))
     with grpc.insecure_channel(m.cluster.nodes[0].address, [("grpc.primary_user_agent", agent)]) as channel:
-        session = channel.stream_stream("/chronos.v1.WorkerService/Session", rpc.worker_pb.WorkerMessage.SerializeToString)
+        session = channel.stream_stream("/chronos.v1.WorkerService/Session",
+                                        rpc.worker_pb.WorkerMessage.SerializeToString)
         try:
             token = WORKER_TOKEN.read_text("ascii").strip()
             next(session(iter(out.get, None), timeout=30, metadata=[("authorization", f"Bearer {token}")]))

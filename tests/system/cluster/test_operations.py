@@ -193,7 +193,7 @@ def test_maintenance(c, w):
     w.procedure(c, MEMBERSHIP, "Host maintenance", [1, 2, 3])
     w.procedure(c, MEMBERSHIP, "Pausing all work", [1, 2, 3])
     w.procedure(c, UPGRADE, "Rolling upgrade", [1, 2, 3])
-    w.procedure(c, UPGRADE, "Releases before 0.9.0", [1, 2, 3])  # system.offline_upgrade has the data of those releases.
+    w.procedure(c, UPGRADE, "Releases before 0.9.0", [1, 2, 3])  # system.offline_upgrade has their data.
 
 
 def test_restore(c, w):

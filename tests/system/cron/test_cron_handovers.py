@@ -4,7 +4,6 @@
 Method: the host of generated_world.py, in virtual time. Its entries `plain`, `fixed` and `slow` run every minute, and
 the ledger shows which scheduler has started each run.
 """
-import itertools
 import json
 import pathlib
 import re

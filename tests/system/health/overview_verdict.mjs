@@ -10,8 +10,8 @@ const web = `${process.argv[2]}/web`;
 const contents = `${readFileSync(`${web}/src/overview/overview.tsx`, 'utf8')}
   export async function currentVerdict() {
     const s = await loadSummary();
-    const work = await loadWork(s.feature_level).catch(() => undefined);
-    return verdictOf(areasOf(s, work, ''), s, work);
+    const work = await loadWork().catch(() => undefined);
+    return verdictOf(areasOf(s, work, ''), s.verdict);
   }`;
 const esbuild = createRequire(`${web}/`)('esbuild');
 const { outputFiles } = await esbuild.build({

@@ -412,6 +412,14 @@ def test_items_of_tasks(c: Checks, w: Batches) -> None:
             {"plain": ('{"id":7}', '{"id":7}', run), "own": ("1", '{"id":7}', run)})
     text = w.cli("schedule", "get", "tasks")
     c.check("a schedule whose items run is not waiting", "Waiting" not in text, text)
+    w.define("old-sdk", w.returns("list", ["a"]),
+             S.Step(name="s", for_each="list", job=J.JobSpec(task=J.Task(name="t"))))
+    w.trigger("old-sdk")
+    with TaskWorker(w.cluster.addresses, ["t"]) as worker:
+        item = worker.finish("FAILED", message="the input of t must be a JSON object with its arguments, or null")
+    w.wait(item["member_of"])
+    text = w.why(item["attempt"]["job_id"])
+    c.check("why names the remedy for a worker of release 0.4.0", "upgrade chronos-tasks" in text, text)
 
 
 def test_lists(c: Checks, w: Batches) -> None:

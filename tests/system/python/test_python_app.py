@@ -64,7 +64,6 @@ def test_options(c):
             ([], {"name": "shop", "edition": 2}, "shop:work", "date"),
             ([], {"name": "shop", "namespaced": True}, "shop:work", "date"),
             (["shop"], {"strict": False}, "shop:work", "str"), ([], {"namespaced": False}, "work", "date"),
-            (["shop"], {"namespaced": False}, "work", "date"),
             ([], {"name": "shop", "namespaced": False}, "work", "date"),
             (["shop.eu"], {"edition": 2, "namespaced": False}, "work", "date")):
         c.equal(f"App(*{args}, **{options}), also in the testing helpers", behavior(App(*args, **options)),
@@ -95,6 +94,8 @@ def test_changed_names(c):
             error = error_of(App, *args, **options)
         c.check(f"App(*{args}, **{options}) is rejected with the remedy",
                 all(text in error for text in remedies), error)
+    c.check("so is any first argument of an app without a namespace",
+            address in error_of(App, "node1", namespaced=False))
     with mock.patch.dict(os.environ, CHRONOS_ADDRESS="node1:7400, chronos"):
         c.check("so is the host of a configured node", all(address in error_of(App, x) for x in ("node1", "chronos")))
         c.equal("such a name is valid if it cannot be an address",

@@ -306,7 +306,7 @@ def test_mistakes(c, w):
 
 ADVICE_APP = """import time
 from chronos_tasks import App
-app = App("advice", namespaced=False)
+app = App(name="advice", namespaced=False)
 app.task("send_invoice", cron="0 3 1 1 *", queue="advice")(lambda: time.sleep(60))
 """
 

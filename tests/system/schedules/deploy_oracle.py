@@ -82,9 +82,8 @@ class Oracle:
                 if command.prune and ("--label" not in command.options or has_label(s))}
 
     def omits_file(self, command: Command) -> bool:
-        kept = {self.files[s] for s in self.owned_by(command.name) & command.schedules}
         return command.passed is not None and bool(
-            {self.files[s] for s in self.removed(command)} - kept - command.passed - {""})
+            {self.files[s] for s in self.removed(command)} - command.passed - {""})
 
     def missing_options(self, command: Command, stored: Cluster) -> list[str]:
         removed = self.removed(command)

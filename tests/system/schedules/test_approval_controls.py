@@ -11,7 +11,6 @@ from typing import Any
 
 from tests.system.lib import checks
 from tests.system.lib.checks import Checks, wait_for
-from tests.system.lib.cluster import Cluster
 from tests.system.lib.receiver import Receiver
 from tests.system.schedules.test_approvals import BUILD, PUBLISH, Json, World, file_of, gate
 

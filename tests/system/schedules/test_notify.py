@@ -82,7 +82,7 @@ def test_a_life(c):
     process.send_signal(signal.SIGTERM)
     last = m.wait_for("STOPPING=1")
     c.check("it says that it stops, and how long that may take",
-            last and "EXTEND_TIMEOUT_USEC=60000000" in last, m.said)
+            last and "EXTEND_TIMEOUT_USEC=3658000000" in last, m.said)
     c.equal("and stops", process.wait(20), 0)
 
 

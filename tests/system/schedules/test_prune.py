@@ -198,7 +198,7 @@ def test_omitted_file(c: checks.Checks, w: World) -> None:
             ("a file is renamed", {"d/new.yaml": "c"}, ["d/a.yaml", "d/sub/a.yaml", "d/new.yaml"], "abcxy"),
             ("the files are merged", {"all.yaml": "abcxy"}, ["all.yaml"], "abcxy"),
             ("a directory lacks files", {"e/a.yaml": "a"}, ["e"], "a"),
-            ("a pipe lacks them", {}, ["-"], "a")):
+            ("a pipe lacks them", dict[str, str](), ["-"], "a")):
         deploy_directory()
         for path, names in files.items():
             w.write(path, document(names, **SHOP))
@@ -207,8 +207,13 @@ def test_omitted_file(c: checks.Checks, w: World) -> None:
     w.deploy("-", "ab", **SHOP)
     expect(c, "nor does a file that replaces a pipe", w.deploy("s.yaml", "a", "--prune", **SHOP), 0, "- b")
     deploy_directory()
-    expect(c, "a renamed file that also drops a schedule gets a warning", w.deploy("n.yaml", "abcx", "--prune", **SHOP),
-           0, "has not read", "  y (shop:sub/a.yaml)")
+    expect(c, "a file that takes only some schedules of another is rejected",
+           w.deploy("n.yaml", "abcx", "--prune", **SHOP), 2, "not passed", "  y (shop:sub/a.yaml)")
+    deploy_directory()
+    w.write("d/größe.yaml", document("g", **SHOP))
+    w.apply("d")
+    c.equal("so is a subdirectory whose neighbors still define their schedules", report(w, "d/sub", "--prune"),
+            (2, True, [(name, WHOLE, False) for name in "acgx"], []))
 
 
 def test_label(c: checks.Checks, w: World) -> None:

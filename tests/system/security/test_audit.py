@@ -156,7 +156,7 @@ def test_closed(c, w):
     code, out, err = run(admin, "audit", "--refused", "-o", "json")
     calls = [json.loads(line) for line in out.splitlines()]
     c.equal("that is told apart", [(e["name"], e["method"]) for e in calls],
-            [("ann", "SetWorkPause"), ("", "PauseQueue"), ("ann", "ListAudit")])
+            [("ann", "SetWorkPause"), ("", "GetClusterStatus"), ("", "PauseQueue"), ("ann", "ListAudit")])
     c.check("with all that is known", all(e["address"].startswith("127.0.0.1:") and e["reason"] and
                                           e["node"] == 1 for e in calls), out + err)
     rows = run(admin, "audit", "--refused")[1].splitlines()[1:]

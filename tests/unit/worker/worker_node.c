@@ -1,6 +1,6 @@
 #include "unit/worker/worker_node.h"
 
-#include "base/release.h"
+#include "lib/codec/release.h"
 
 #include "unit/platform/os_test.h"
 #include "platform/os/log_sink.h"

@@ -24,15 +24,15 @@ def _known_hosts() -> set[str]:
     return {"localhost", *hosts}
 
 
-def _check_first(first: object, name: str, may_be_address: bool) -> str:
+def _check_first(first: object, name: str, may_be_address: bool, is_plain: bool) -> str:
     """Returns the positional argument. Raises TypeError if it is an address, or may be one."""
     if name or not isinstance(first, str) or re.search("[:,/]", first):
         raise TypeError(f"the first argument of App is its name; if {first!r} is an address, pass it as address=, and "
                         f"add namespaced=False unless the app already has a namespace; {MOVE}")
-    if may_be_address and ("." in first or first.lower() in _known_hosts()):
+    if may_be_address and (is_plain or "." in first or first.lower() in _known_hosts()):
         raise TypeError(f"the first argument of App is its name, but {first!r} may be the address of a node; for an "
                         f"address, write App(address={first!r}, namespaced=False), and for a name, "
-                        f"App(name={first!r}, namespaced=True)")
+                        f"App(name={first!r}, namespaced={not is_plain})")
     return first
 
 
@@ -52,7 +52,7 @@ def naming(first: object, name: str, namespaced: bool | None, edition: object, h
     if namespaced is not None and not isinstance(namespaced, bool):
         raise TypeError(f"namespaced must be True or False, but it is {namespaced!r}")
     if first is not None:
-        name = _check_first(first, name, edition is None and not (has_address or namespaced))
+        name = _check_first(first, name, edition is None and not (has_address or namespaced), namespaced is False)
     elif edition is None and namespaced is None:
         raise TypeError("this App does not state whether it has a namespace; for a new app, write "
                         f'App("{name or "shop"}"); for an existing app, add namespaced=False, which keeps the names of '

@@ -25,7 +25,7 @@ from .._common.http import (BODY_WEIGHT, AsyncTransport, Endpoints, Request, Unr
                             fits_one_body, weight)
 from .._common.jobs import to_json
 from .._common.log import log
-from .._common.release import LEVEL_MIN, check_level
+from .._common.release import check_level
 from .._common.version import __version__
 from .._handler.context import OUTPUT_BYTES, Ending, failure
 from .._handler.execute import success_hooks
@@ -61,7 +61,6 @@ POLL = "/v1/workers/poll"
 SLOTS_MAX = 10_000
 EXPLANATIONS_MAX = 10
 REPORT_WAIT_MS = 20  # The poll with the last report waits this long for the next job, which saves a request.
-RETURN_LEVEL = LEVEL_MIN  # Only the Celery transport uses this name.
 EXPIRY_SLACK = 0.25  # An assignment can arrive this late, which delays the worker's estimate of its total timeout.
 MINIMAL_SLOTS = 32  # With this many slots, responses are large, and the worker requests their minimal form.
 FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")

@@ -283,9 +283,11 @@ static void add_environment(struct explanation *x, const Chronos__Internal__V1__
                             const Chronos__V1__JobSpec *spec) {
     const struct fsm_worker *w = fsm_worker_find(explain_fsm(x), rec->worker_id);
     const bool lacks_file = mentions(rec, "No such file or directory");
-    /* If the program itself is missing, the worker adds the hint to its own message. */
-    const bool lacks_program =
-        rec->failure_reason != REASON(START) && rec->exit_code == EXIT_NOT_FOUND;
+    /* Only workers of release 0.5.0 and earlier report a missing program in these words. Later
+     * ones add the hint themselves. */
+    const bool lacks_program = rec->failure_reason == REASON(START)
+                                   ? lacks_file && mentions(rec, ": execute: ")
+                                   : rec->exit_code == EXIT_NOT_FOUND;
     char user[128];
 
     if (lacks_program && has_default_path(rec, spec, &x->call->api->scratch))
@@ -308,6 +310,12 @@ static void add_defaults(struct explanation *x, const Chronos__Internal__V1__Job
     if (!spec->container && (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ||
                              spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL))
         add_environment(x, rec, spec);
+    /* Only the Python SDK of release 0.4.0 reports this for an item. */
+    if (rec->member_of != 0 && rec->step[0] != '\0' &&
+        strstr(rec->failure_message, "must be a JSON object with its arguments"))
+        explain_detail(x,
+                       "Its worker does not support items that are not objects; upgrade "
+                       "chronos-tasks on all workers of this task");
     /* A command worker names the limit and the option in its own message. */
     if (rec->failure_reason == REASON(WORKER_LOST) && is_task(rec))
         explain_detail(x, "If the worker is only cut off, the handler may still be running there");

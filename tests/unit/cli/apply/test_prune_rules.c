@@ -30,7 +30,7 @@ static Chronos__V1__Schedule *stored(const char *source, const char *key, struct
     return s;
 }
 
-static struct schedule_argument directory = {.name = "shop"};
+static struct schedule_argument directory = {.path = "-", .name = "shop"};
 static const struct schedule_files whole_directory = {.arguments = &directory, .count = 1};
 
 /* Goal: only a name identifies a source, and neither a host nor a longer name counts as that name.
@@ -113,7 +113,7 @@ static void test_whole_file(void **state) {
         {"a.yaml", "shop:a.yaml", "shop:b.yaml", true},
         {"a.yaml", "shop:a.yaml", "shop:sub/a.yaml", true},
         {"a.yaml", "shop:a.yaml", "shop:a.yaml", false},
-        {"new.yaml", "shop:old.yaml", "shop:old.yaml", false},
+        {"new.yaml", "shop:old.yaml", "shop:old.yaml", true},
         {"b.yaml", "shop:a.yaml", "shop:sub/b.yaml", false},
         {"a.yaml", "shop:a.yaml", "shop:", false},
         {NULL, "shop:a.yaml", "shop:b.yaml", false},
@@ -122,8 +122,8 @@ static void test_whole_file(void **state) {
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-        struct schedule_argument arguments[] = {{.name = "blog"},
-                                                {.name = "shop", .file = cases[i].passed}};
+        struct schedule_argument arguments[] = {
+            {.path = "-", .name = "blog"}, {.path = "-", .name = "shop", .file = cases[i].passed}};
         const struct schedule_files files = {.arguments = arguments, .count = ARRAY_LEN(arguments)};
         struct prune_guard g = {.arena = &arena, .files = &files};
 

@@ -41,9 +41,9 @@ struct node_world_node {
     /* What the replica told the network below. */
     bool peer_set[NODE_WORLD_MAX];
     char peer_address[NODE_WORLD_MAX][2][32];
-    bool link[NODE_WORLD_MAX];  /* usable for sending */
+    bool link[NODE_WORLD_MAX];        /* usable for sending */
     uint64_t dial_at[NODE_WORLD_MAX]; /* after a rejected hello, no link is made before this time */
-    bool reset[NODE_WORLD_MAX]; /* the other side closed it */
+    bool reset[NODE_WORLD_MAX];       /* the other side closed it */
     /* With node_world.servers only. */
     unsigned told_of;       /* id of the node its configuration file names; 0 = the first one */
     unsigned refusals;      /* hellos refused, by whomever */
