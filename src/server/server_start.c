@@ -533,6 +533,7 @@ static int start_worker(struct server *s) {
         .argv = s->worker_argv,
         .data_dir = s->config.worker.data_dir,
         .pid_file = arena_printf(&s->arena, "%s/worker.pid", s->config.node.data_dir),
+        .version = CHRONOS_VERSION,
         .log = &s->log,
     };
 

@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -17,6 +18,7 @@
 #define BACKOFF_MIN_MS 200
 #define BACKOFF_MAX_MS 5000
 #define STOP_POLL_MS 20
+#define COMMAND_LINE_BYTES 32768
 
 /* IDLE --start--> RUNNING --exit--> IDLE (backoff)
  * FOREIGN: the lock is held by a worker that an earlier server started.
@@ -52,18 +54,49 @@ static bool lock_held(const struct supervise *s) {
     return fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0 && errno == EWOULDBLOCK;
 }
 
+/* Returns the name of the file that marks the worker as one of this release. Like the pid file, it
+ * contains the worker's pid, so it says nothing about a worker that another release has started. */
+static const char *mark_path(const struct supervise *s, char out[PATH_MAX]) {
+    (void) snprintf(out, PATH_MAX, "%s-%s", s->o.pid_file, s->o.version);
+    return out;
+}
+
+/* Kills the worker that holds the lock if another release has started it, because the cluster may
+ * reject that worker. Its jobs continue in their keepers, and its successor adopts them. */
+static void kill_other_release(const struct supervise *s) {
+    const pid_t pid = sibling_read_pid(s->o.pid_file);
+    char path[PATH_MAX], arguments[COMMAND_LINE_BYTES];
+    ssize_t len;
+
+    if (pid == 0 || sibling_read_pid(mark_path(s, path)) == pid)
+        return;
+    /* The pid file may be stale. */
+    (void) snprintf(path, sizeof(path), "/proc/%ld/cmdline", (long) pid);
+    len = files_read_text(path, arguments, sizeof(arguments));
+    if (len <= 0 || !memmem(arguments, (size_t) len, s->o.data_dir, strlen(s->o.data_dir) + 1))
+        return;
+    log_info(s->o.log, "replacing the worker of another release", "pid=%ld", (long) pid);
+    (void) kill(pid, SIGKILL);
+}
+
 static void write_pid(const struct supervise *s) {
+    char mark[PATH_MAX];
     int r = sibling_write_pid(s->o.pid_file, s->pid);
 
+    if (r == 0)
+        r = sibling_write_pid(mark_path(s, mark), s->pid);
     if (r < 0)
         log_warn(s->o.log, "cannot write the worker's pid file", "file=%s error=\"%s\"",
                  s->o.pid_file, err_name(r));
 }
 
 static void stopped(struct supervise *s) {
+    char mark[PATH_MAX];
+
     s->state = SUP_STOPPED;
     (void) uv_timer_stop(&s->timer);
     (void) unlink(s->o.pid_file);
+    (void) unlink(mark_path(s, mark));
     s->on_stopped(s->arg);
 }
 
@@ -125,9 +158,11 @@ static void start(struct supervise *s) {
     if (s->state >= SUP_STOPPING || s->process_open)
         return;
     if (lock_held(s)) {
-        if (s->state != SUP_FOREIGN)
+        if (s->state != SUP_FOREIGN) {
             log_info(s->o.log, "a worker started by an earlier server is still running",
                      "data_dir=%s", s->o.data_dir);
+            kill_other_release(s);
+        }
         s->state = SUP_FOREIGN;
         retry_later(s);
         return;

@@ -3,7 +3,8 @@
  * What it is: start, restart with backoff after an unexpected end, stop. The server process itself
  * never runs a job.
  * A worker outlives a server that dies: it moves to another node and keeps its jobs. A server that
- * comes back finds its lock held, leaves it alone, and takes over once it is gone.
+ * comes back finds its lock held, leaves it alone, and takes over once it is gone. It replaces the
+ * worker of another release at once.
  * Thread: the loop. */
 #pragma once
 
@@ -17,6 +18,7 @@ struct supervise_options {
     const char *const *argv; /* of the worker, NULL-terminated; borrowed until supervise_free */
     const char *data_dir;    /* the worker's; its lock file tells whether one runs */
     const char *pid_file;    /* written with the pid of the worker */
+    const char *version;     /* of this program */
     const struct logger *log;
 };
 

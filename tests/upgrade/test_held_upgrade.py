@@ -239,6 +239,26 @@ def check_old_cluster(c, _):
     cluster.stop()
 
 
+def check_surviving_worker(c, _):
+    """The embedded worker of a killed old server is replaced, and its job continues."""
+    cluster = Cluster(1, start=False)
+    node, go = cluster.nodes[0], f"{cluster.directory}/go"
+    node.program = OLD
+    cluster.start()
+    job = node.client.submit(rpc.shell(f"touch {go}.started; until test -e {go}; do sleep 0.05; done")).job_id
+    wait_for(lambda: os.path.exists(f"{go}.started"), 30)
+    old_pid = node.worker_pid
+    node.kill()
+    node.program = NEW
+    cluster.start()
+    c.check("the worker is replaced", checks.poll_for(lambda: node.worker_pid not in (None, 0, old_pid), 30))
+    write(go, "")
+    wait_for(lambda: node.client.get(job).state in rpc.TERMINAL, 30)
+    c.equal("and the first attempt completes", (node.client.get(job).state, node.client.get(job).attempt),
+            (rpc.COMPLETED, 1))
+    cluster.stop()
+
+
 if __name__ == "__main__":
     cron_host.enter()
     world = World()
@@ -247,5 +267,6 @@ if __name__ == "__main__":
         for stage in start, go_and_return, check_ledger:
             stage(c, world)
 
-    checks.run(trip, *checks.bind(world, check_newer_settings, check_editions, check_new_cluster, check_old_cluster),
+    checks.run(trip, *checks.bind(world, check_newer_settings, check_editions, check_new_cluster,
+                                  check_old_cluster, check_surviving_worker),
                on_failure=world.print_logs)

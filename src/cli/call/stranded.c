@@ -3,6 +3,7 @@
 #include "base/patterns.h"
 #include "cli/call/schedule_calls.h"
 #include "cli/must.h"
+#include "lib/codec/release.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/secrets/secret_uses.h"
 
@@ -101,8 +102,8 @@ int stranded_find_schedules(const struct cli_common *common, const struct strand
     const int r = connect_briefly(common, &c);
 
     /* The change itself reports an unavailable cluster or a missing permission. */
-    ret->is_incomplete =
-        r != 0 || cli_try(c, &req.base, &status, &e) != 0 || status->leader_id == 0;
+    ret->is_incomplete = r != 0 || cli_try(c, &req.base, &status, &e) != 0 ||
+                         status->leader_id == 0 || status->feature_level < FEATURE_LEVEL_MIN;
     x.status = status;
     if (!ret->is_incomplete)
         ret->is_incomplete =

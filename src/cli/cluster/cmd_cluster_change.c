@@ -50,7 +50,7 @@ static void warn_about_crontabs(struct client *c, uint64_t id) {
     struct client_error e;
 
     /* The report of an unavailable cluster is left to the next call. */
-    if (cli_try(c, &req.base, &s, &e) == 0 && s->leader_id != 0 &&
+    if (cli_try(c, &req.base, &s, &e) == 0 && cluster_serves_reads(s) &&
         cron_hosts_list(c, &hosts) == 0 && hosts.len > 0)
         text_warn(
             "if the host of node %" PRIu64

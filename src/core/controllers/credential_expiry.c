@@ -23,6 +23,8 @@
 /* A worker with an expired certificate tries to renew it every minute. If it is connected and has
  * stopped doing so, it has joined again. */
 #define REJOINED_MS (90 * 1000)
+/* A worker that is rejected for its release tries one node each second. */
+#define OLD_WORKER_GONE_MS 15000LL
 
 struct entry {
     struct alarm alarm;
@@ -106,6 +108,16 @@ void credential_expiry_note_token(struct replica *r, const struct fsm_token *t) 
 
 void credential_expiry_note_certificate(struct replica *r, const struct alarm *x, int64_t warn_ms) {
     keep(r, x, warn_ms);
+}
+
+void credential_expiry_note_old_worker(struct replica *r, const char *id, const char *version) {
+    struct alarm x;
+
+    alarm_set(&x, ALARM_WORKER_TOO_OLD, id,
+              "worker %s cannot connect, because it runs release %.32s, and the cluster serves "
+              "only " RELEASE_MIN " or later",
+              id, version);
+    keep(r, &x, 2 * OLD_WORKER_GONE_MS);
 }
 
 static bool has_ended(struct replica *r, const struct entry *e) {

@@ -201,6 +201,9 @@ static const struct alarm_type {
     [ALARM_WORKER_LOCKED_OUT] = {"worker_locked_out", "node", "worker", .per_object = true,
                                  .advice = {MANUAL("Restart it with --join and a new token from "
                                                    "\"chronos cluster join-token --for worker\"")}},
+    [ALARM_WORKER_TOO_OLD] =
+        {"worker_locked_out", "node", "worker", .per_object = true,
+         .advice = {MANUAL("Upgrade it now, because its jobs run again once it counts as lost")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */

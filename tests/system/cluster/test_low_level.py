@@ -95,7 +95,8 @@ def test_missing_member(c: Checks, m: Machine) -> None:
     c.check("finalize names the member", code == 1 and "node 3" in text, text)
     c.require("the member counts as down", poll_for(lambda: " nodes_alive=2 " in attempt(m, "check")[1], 30, 0.1))
     c.check("no alarm advises its replacement", "replace" not in attempt(m, "status")[1], attempt(m, "status"))
-    m.run("cluster", "remove", "3")
+    code, text = attempt(m, "cluster", "remove", "3")
+    c.check("the removal succeeds without an error", code == 0 and "does no work" not in text, text)
     check_working(c, m)
 
 
@@ -141,6 +142,8 @@ def test_old_programs(c: Checks, m: Machine) -> None:
     for agent, version, error in (("chronos/2", "0.8.0", rejection), ("chronos/2", "0.9.0", ""),
                                   ("chronos/0.10.0", "0.10.0", ""), ("a-custom-worker", "0.1.0", "")):
         c.equal(f"the worker {agent} of version {version}", hello_error(m, agent, version), error)
+    c.check("an alarm names the rejected worker", poll_for(
+        lambda: "worker w0.8.0 cannot connect, because it runs release 0.8.0" in attempt(m, "status")[1], 30, 0.1))
     response = subprocess.check_output(
         ["curl", "-si", "--http2-prior-knowledge", "-A", "chronos", "-H", "content-type: application/grpc",
          "--data-binary", "@-", f"http://{m.cluster.nodes[0].address}/chronos.v1.ClusterService/GetClusterStatus"],

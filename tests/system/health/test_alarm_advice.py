@@ -32,6 +32,7 @@ PARTS, FOLLOWED = [], set()
 # The kinds that no part raises: the file and the function of the test that does, and the reason.
 ELSEWHERE = {
     "UPGRADE_WAITS": (LOW_LEVEL, "test_missing_member", "That test follows it to its end."),
+    "WORKER_TOO_OLD": (LOW_LEVEL, "test_old_programs", "It needs the program of an unsupported release."),
     "UPGRADE_HELD": (LOW_LEVEL, "test_hold", "That test follows it to its end."),
     "SCRUB": ("tests/system/storage/test_scrub.py", "damage_log", "That test follows it until no alarm remains."),
     "INODES": ("tests/system/storage/test_disk_full.py", "test_inodes", "That test follows it to its end."),

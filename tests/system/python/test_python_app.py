@@ -81,7 +81,8 @@ def test_changed_names(c):
     """These programs had no namespace in release 0.9.0, where the first argument was an address."""
     keep, address = "namespaced=False", "address="
     for args, options, remedies in (
-            ([], {}, [keep, 'App("shop")', "0.9.0"]), ([], {"name": "blog"}, [keep, 'App("blog")', "0.9.0"]),
+            ([], {}, [keep, 'App("shop")', "0.9.0"]),
+            ([], {"name": "blog"}, [keep, 'had edition=2, write App("blog")', "Before you upgrade"]),
             ([None], {}, [keep]), ([], {"address": "node"}, [keep]), (["node"], {"name": "shop"}, [keep, address]),
             *(([first], more, [keep, address]) for more in ({}, {"namespaced": False}) for first in (
                 "node:7400", "a,b", ["node"], "https://node", "10.0.0.1", "node.example", "localhost", "LocalHost",

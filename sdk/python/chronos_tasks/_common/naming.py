@@ -11,8 +11,8 @@ import socket
 
 from .http import DEFAULT_ADDRESS, parse_address
 
-MOVE = ('to move it into a namespace, first follow "Moving an app into a namespace" in the changelog, with '
-        "chronos-tasks 0.9.0")
+MOVE = ('then read "Before you upgrade" in the changelog, because values are now checked strictly; to move it into a '
+        'namespace, first follow "Moving an app into a namespace" there, with chronos-tasks 0.9.0')
 
 
 def _known_hosts() -> set[str]:
@@ -54,9 +54,9 @@ def naming(first: object, name: str, namespaced: bool | None, edition: object, h
     if first is not None:
         name = _check_first(first, name, edition is None and not (has_address or namespaced), namespaced is False)
     elif edition is None and namespaced is None:
-        raise TypeError("this App does not state whether it has a namespace; for a new app, write "
-                        f'App("{name or "shop"}"); for an existing app, add namespaced=False, which keeps the names of '
-                        f"its tasks, queue, keys and schedules; {MOVE}")
+        raise TypeError("this App does not state whether it has a namespace; for a new app, or one that had edition=2, "
+                        f'write App("{name or "shop"}"); for an app that never had a namespace, add namespaced=False, '
+                        f"which keeps the names of its tasks, queue, keys and schedules; {MOVE}")
     if not re.fullmatch(r"[A-Za-z0-9._-]{0,63}", name):
         raise ValueError(f"invalid app name {name!r}; use at most 63 letters, digits and ._-")
     if namespaced is False:

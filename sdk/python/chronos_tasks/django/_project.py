@@ -32,9 +32,10 @@ def _apply_namespace(values: dict[str, Any], has_edition: bool) -> None:
     elif values["NAMESPACED"] is None:
         if not has_edition:
             raise ImproperlyConfigured(
-                "the setting CHRONOS does not state whether the project has a namespace; for a new project, write "
-                f'CHRONOS = {{"NAMESPACE": "{values["NAME"] or "shop"}"}}; for an existing project, add "NAMESPACED": '
-                f"False, which keeps the names of its tasks, queue, keys and schedules; {MOVE}")
+                "the setting CHRONOS does not state whether the project has a namespace; for a new project, or one "
+                f'that had "EDITION": 2, write CHRONOS = {{"NAMESPACE": "{values["NAME"] or "shop"}"}}; for a project '
+                'that never had a namespace, add "NAMESPACED": False, which keeps the names of its tasks, queue, keys '
+                f"and schedules; {MOVE}")
         values["NAMESPACED"] = True
     if not isinstance(values["NAMESPACED"], bool):
         raise ImproperlyConfigured('CHRONOS["NAMESPACED"] must be True or False; the key for a name is NAMESPACE')

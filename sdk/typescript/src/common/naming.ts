@@ -12,7 +12,7 @@ export interface NamingOptions {
    * this is false, the app uses all names as they are.
    */
   namespaced?: boolean | undefined;
-  /** The value 2 is accepted, and has no effect. */
+  /** The value 2 is accepted. With the option `name`, it states that the app has a namespace. */
   edition?: number | undefined;
 }
 
@@ -31,10 +31,11 @@ export function naming(first: string | undefined, options: NamingOptions): { nam
   if (namespaced !== undefined && typeof namespaced !== 'boolean') throw new TypeError(`namespaced must be true or false, but it is ${inspect(namespaced)}`);
   if (first !== undefined && options.name !== undefined) throw new TypeError('the first argument of App is its name, so remove the option name');
   if (first === undefined && edition === undefined && namespaced === undefined) {
-    const fresh = `for a new app, write new App('${name || 'shop'}')`;
-    const existing = 'for an existing app, add namespaced: false, which keeps the names of its tasks, queue, keys and schedules';
-    const move = 'to move it into a namespace, first follow "Moving an app into a namespace" in the changelog, with chronos-tasks 0.9.0';
-    throw new TypeError(`this App does not state whether it has a namespace; ${fresh}; ${existing}; ${move}`);
+    const fresh = `for a new app, or one that had edition: 2, write new App('${name || 'shop'}')`;
+    const existing = 'for an app that never had a namespace, add namespaced: false, which keeps the names of its tasks, queue, keys and schedules';
+    const values = 'then read "Before you upgrade" in the changelog, because values are now checked strictly';
+    const move = 'to move it into a namespace, first follow "Moving an app into a namespace" there, with chronos-tasks 0.9.0';
+    throw new TypeError(`this App does not state whether it has a namespace; ${fresh}; ${existing}; ${values}; ${move}`);
   }
   if (!/^[\w.-]{0,63}$/.test(name)) throw new TypeError(`invalid app name "${name}"; use at most 63 letters, digits and ._-`);
   if (namespaced === false) return { name, isNamespaced: false };

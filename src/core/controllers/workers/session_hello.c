@@ -7,6 +7,7 @@
 #include "base/words.h"
 #include "core/controllers/workers/beats.h"
 #include "core/controllers/workers/leases.h"
+#include "core/controllers/credential_expiry.h"
 #include "core/controllers/workers/worker_work.h"
 #include "core/fsm/access/hosts.h"
 #include "core/fsm/command.h"
@@ -472,13 +473,14 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
                            "hello must be the first message and must be sent only once");
         return;
     }
-    if (s->is_own_program && h->version[0] && strverscmp(h->version, RELEASE_MIN) < 0) {
-        worker_session_end(s, CODE_FAILED_PRECONDITION, RELEASE_CLIENT_TOO_OLD);
-        return;
-    }
     if (!worker_id_ok(h->worker_id)) {
         worker_session_end(s, CODE_INVALID_ARGUMENT,
                            "hello.worker_id: must be 1 to 64 characters of A-Z a-z 0-9 . _ -");
+        return;
+    }
+    if (s->is_own_program && h->version[0] && strverscmp(h->version, RELEASE_MIN) < 0) {
+        credential_expiry_note_old_worker(s->replica, h->worker_id, h->version);
+        worker_session_end(s, CODE_FAILED_PRECONDITION, RELEASE_CLIENT_TOO_OLD);
         return;
     }
     if (h->slots == 0 || h->slots > SESSION_SLOTS_MAX || h->incarnation == 0 ||

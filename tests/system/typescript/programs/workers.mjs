@@ -35,7 +35,7 @@ test('an unknown option is rejected', () => {
 
 test('an app whose names would change is rejected with the remedies', () => {
   for (const args of [[], [{}], [{ address: 'node' }], [{ name: 'shop' }], [{ name: 'shop', edition: undefined, namespaced: undefined }]]) {
-    assert.throws(() => new App(...args), /new App\('shop'\); .* namespaced: false, .* with chronos-tasks 0.9.0$/);
+    assert.throws(() => new App(...args), /had edition: 2, write new App\('shop'\); .* namespaced: false, .* with chronos-tasks 0.9.0$/);
   }
   assert.throws(() => new App({ name: 'shop', edition: 1 }), /edition 1 has been removed; delete the option edition, add namespaced: false/);
   for (const edition of [0, 3, 1.5, '2', null, true]) assert.throws(() => new App('shop', { edition }), /unknown edition/);

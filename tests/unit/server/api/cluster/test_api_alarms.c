@@ -81,6 +81,7 @@ static const struct alarm_case {
     [ALARM_CA_CERTIFICATE] = {"ca_certificate", .subject = "node 1"},
     [ALARM_CLIENT_CERTIFICATE] = {"client_certificate", .subject = "certificate x"},
     [ALARM_WORKER_CERTIFICATE] = {"worker_certificate", .subject = "worker x"},
+    [ALARM_WORKER_TOO_OLD] = {"worker_locked_out", .subject = "worker x"},
     [ALARM_WORKER_LOCKED_OUT] = {"worker_locked_out", .subject = "worker x"},
 };
 
