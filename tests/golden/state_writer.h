@@ -41,3 +41,4 @@ void write_level_9(struct writer *w);
 void write_level_9_corrections(struct writer *w);
 void write_level_9_controls(struct writer *w);
 void write_level_9_tasks(struct writer *w);
+void write_level_10(struct writer *w);

@@ -576,6 +576,7 @@ static void write_entries(struct writer *w) {
     write_level_7(w);
     write_level_8(w);
     write_level_9(w);
+    write_level_10(w);
 }
 
 static void write_records(FILE *f, struct kv *kv) {

@@ -125,7 +125,7 @@ void prune_guard_note_deleted(struct prune_guard *g, const Chronos__V1__Schedule
         add_finding(g, PRUNE_RISK_PAUSED, stored);
     if (!prune_guard_is_defined(g, source))
         add_finding(g, PRUNE_RISK_WHOLE_SOURCE, stored);
-    else if (omits_file(g, source) || schedule_files_is_defined_above(g->files, stored, g->arena))
+    else if (omits_file(g, source) || schedule_files_omits_above(g->files, stored, g->arena))
         add_finding(g, PRUNE_RISK_WHOLE_FILE, stored);
 }
 

@@ -14,10 +14,15 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <unistd.h>
 
 #define ENTRIES_MAX 100000
 #define TEXT(arena, ...) ((char *) must_have(arena_printf(arena, __VA_ARGS__)))
+
+struct file_identity {
+    struct file_identity *next;
+    dev_t device;
+    ino_t inode;
+};
 
 struct reading {
     struct arena *arena;
@@ -95,6 +100,15 @@ static int read_file(struct reading *r, const char *path, const char *relative) 
     return 0;
 }
 
+/* Like read_file(), for the regular file @st. */
+static int read_regular_file(struct reading *r, const char *path, const char *relative,
+                             const struct stat *st) {
+    const struct file_identity id = {r->files.first_read, st->st_dev, st->st_ino};
+
+    r->files.first_read = must_have(arena_memdup(r->arena, &id, sizeof(id)));
+    return read_file(r, path, relative);
+}
+
 /* A path that is still to be visited. */
 struct entry {
     struct entry *next;
@@ -139,7 +153,7 @@ static int read_directory(struct reading *r, const char *path) {
         else if (S_ISDIR(st.st_mode))
             code = expand(e, r->arena, &count);
         else if (S_ISREG(st.st_mode) && is_schedule_file(e->path))
-            code = read_file(r, e->path, relative);
+            code = read_regular_file(r, e->path, relative, &st);
     }
     if (code == 0 && !r->argument->name)
         return cli_usage(
@@ -160,7 +174,7 @@ static int read_argument(struct reading *r, struct schedule_argument *a) {
         return read_directory(r, a->path);
     if (S_ISREG(st.st_mode) && strcmp(a->path, "/dev/stdin") != 0) {
         a->file = source_escape(base, r->arena);
-        return read_file(r, a->path, base);
+        return read_regular_file(r, a->path, base, &st);
     }
     return read_file(r, a->path, "");
 }
@@ -220,25 +234,32 @@ static char *source_unescape(const char *text, struct arena *arena) {
     return out;
 }
 
-/* Returns true if @path is a valid file that defines @schedule, and has no other name than @name.
- */
-static bool file_defines(const char *path, const char *name, const char *schedule) {
+static bool was_read(const struct schedule_files *files, const struct stat *st) {
+    const struct file_identity *id = files->first_read;
+
+    while (id && (id->device != st->st_dev || id->inode != st->st_ino))
+        id = id->next;
+    return id;
+}
+
+/* Returns true if the file @path may belong to the source @name, which has the schedule @schedule.
+ * A file that is invalid or has no key `source` may do so if it mentions either name. */
+static bool may_belong(const char *path, const char *name, const char *schedule) {
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     _cleanup_(freep) char *text = NULL;
     struct schedule_list list = {0};
     struct errtext why = {""};
-    struct stat st;
     size_t len = 0;
 
-    return stat(path, &st) == 0 && S_ISREG(st.st_mode) && access(path, R_OK) == 0 &&
-           schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len) == 0 &&
-           schedule_yaml_read(path, text, len, &arena, &list, &why) == 0 &&
-           (!list.source || strcmp(list.source, name) == 0) &&
-           schedule_list_find(&list, schedule) != SIZE_MAX;
+    if (schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len) != 0)
+        return true;
+    if (schedule_yaml_read(path, text, len, &arena, &list, &why) == 0 && list.source)
+        return strcmp(list.source, name) == 0;
+    return memmem(text, len, name, strlen(name)) || memmem(text, len, schedule, strlen(schedule));
 }
 
-bool schedule_files_is_defined_above(const struct schedule_files *files,
-                                     const Chronos__V1__Schedule *stored, struct arena *arena) {
+bool schedule_files_omits_above(const struct schedule_files *files,
+                                const Chronos__V1__Schedule *stored, struct arena *arena) {
     const char *source = source_of(stored);
     const char *relative = source_unescape(source + source_name_length(source) + 1, arena);
 
@@ -250,10 +271,12 @@ bool schedule_files_is_defined_above(const struct schedule_files *files,
 
         for (char *slash; above && (slash = strrchr(above, '/'));) {
             char path[PATH_MAX];
+            struct stat st;
 
             *slash = '\0';
             (void) snprintf(path, sizeof(path), "%s/%s", above, relative);
-            if (file_defines(path, a->name, stored->spec->name))
+            if (stat(path, &st) == 0 && S_ISREG(st.st_mode) && !was_read(files, &st) &&
+                may_belong(path, a->name, stored->spec->name))
                 return true;
         }
     }

@@ -16,10 +16,13 @@ struct schedule_argument {
     const char *file; /* its base name as a source records it; NULL for a directory or a pipe */
 };
 
+struct file_identity;
+
 struct schedule_files {
     struct schedule_argument *arguments;
     size_t count;
     struct schedule_list definitions; /* of all files, which share the items */
+    struct file_identity *first_read; /* of all regular files */
 };
 
 /* Reads the @count @paths into @arena. @option is the value of --source, or NULL. Returns 0, or the
@@ -31,6 +34,6 @@ int schedule_files_read(const char *const *paths, size_t count, const char *opti
  * that name and so stands for all its files, or because @source is that of a pipe. */
 size_t schedule_files_count_named(const struct schedule_files *files, const char *source);
 /* Returns true if the file that the source of @stored records is in a directory above an argument,
- * and still defines that schedule. The argument is then only a part of the deployment. */
-bool schedule_files_is_defined_above(const struct schedule_files *files,
-                                     const Chronos__V1__Schedule *stored, struct arena *arena);
+ * and was not read. The argument is then only a part of the deployment. */
+bool schedule_files_omits_above(const struct schedule_files *files,
+                                const Chronos__V1__Schedule *stored, struct arena *arena);

@@ -216,7 +216,7 @@ static uint8_t *digest_work(const struct fsm *f, uint8_t *p) {
 
 void fsm_digest(const struct fsm *f, uint8_t ret[16]) {
     uint8_t all[16 + 8 + 8 + 8 + 8 * JOB_STATE_COUNT + 8 + 8 + 16 + SCHEDULES_DIGEST_BYTES +
-                WORK_DIGEST_BYTES + RETENTION_DIGEST_BYTES + 8 + AUDIT_DIGEST_BYTES];
+                WORK_DIGEST_BYTES + RETENTION_DIGEST_BYTES + 8 + 8 + AUDIT_DIGEST_BYTES];
     XXH128_hash_t config = XXH3_128bits(f->config.data, f->config.len);
     XXH128_canonical_t out;
     uint8_t *p = all;
@@ -236,7 +236,7 @@ void fsm_digest(const struct fsm *f, uint8_t ret[16]) {
     put_le64(p + 16, config.low64);
     put_le64(p + 24, config.high64);
     p += 32;
-    ASSERT(p + SCHEDULES_DIGEST_BYTES + WORK_DIGEST_BYTES + RETENTION_DIGEST_BYTES + 8 +
+    ASSERT(p + SCHEDULES_DIGEST_BYTES + WORK_DIGEST_BYTES + RETENTION_DIGEST_BYTES + 8 + 8 +
                AUDIT_DIGEST_BYTES ==
            all + sizeof(all));
     if (schedules_ever(f))
@@ -245,6 +245,10 @@ void fsm_digest(const struct fsm *f, uint8_t ret[16]) {
     p = retention_digest(f, p);
     if (f->clock_steps_ms != 0) { /* so that a state whose clock was never set has its old digest */
         put_le64(p, (uint64_t) f->clock_steps_ms);
+        p += 8;
+    }
+    if (f->set_back_index != 0) {
+        put_le64(p, f->set_back_index);
         p += 8;
     }
     if (f->audit.last > 0) { /* nor does one without a trail have another */

@@ -127,6 +127,7 @@ static int take_meta(struct loader *l, const Chronos__Internal__V1__StateMeta *m
     f->next_seq = m->next_job_seq;
     f->last_now_ms = m->last_now_ms;
     f->clock_steps_ms = m->clock_steps_ms;
+    f->set_back_index = m->set_back_index;
     f->digest = ((fsm_u128) m->digest_high << 64) | m->digest_low;
     for (size_t i = 0; i < JOB_STATE_COUNT; i++)
         l->expected[i] = m->jobs_by_state[i];

@@ -214,8 +214,9 @@ struct fsm {
     uint64_t applied_term;
     uint64_t next_seq;
     int64_t last_now_ms;
-    int64_t clock_steps_ms; /* sum of all clock steps */
-    fsm_u128 digest;        /* sum over all records; see store.c */
+    int64_t clock_steps_ms;  /* sum of all clock steps */
+    uint64_t set_back_index; /* of the last step backwards, or 0 */
+    fsm_u128 digest;         /* sum over all records; see store.c */
     uint64_t counts[JOB_STATE_COUNT];
     struct buf config; /* encoded RaftConfig; empty until the first is applied */
     uint64_t config_index;

@@ -304,6 +304,7 @@ static int store_encode_meta(struct fsm *f, struct buf *b) {
     m.next_job_seq = f->next_seq;
     m.last_now_ms = f->last_now_ms;
     m.clock_steps_ms = f->clock_steps_ms;
+    m.set_back_index = f->set_back_index;
     m.audit_removed = f->audit.removed;
     m.audit_last = f->audit.last;
     m.session_audit_removed = f->session_audit.removed;

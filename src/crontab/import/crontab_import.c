@@ -372,7 +372,8 @@ static const Chronos__V1__WorkerStatus *rejecting_worker(const struct import *m,
 
         if (job->host[0] && strcmp(job->host, w->id) != 0)
             continue;
-        if (allows(w, job->user))
+        /* A worker that describes neither its host nor its users may allow any user. */
+        if (allows(w, job->user) || (!w->host[0] && w->n_users == 0))
             return NULL;
         found = w;
     }

@@ -89,8 +89,11 @@ static void blame_disks(struct verdict *v, const Chronos__V1__GetClusterStatusRe
 }
 
 void verdict_attach(struct verdict *v, Chronos__V1__GetClusterStatusResponse *s) {
-    const bool has_workers = s->scaling || (s->worker_counts && s->worker_counts->alive > 0);
+    bool has_workers = s->scaling || (s->worker_counts && s->worker_counts->alive > 0);
 
+    /* During the alarm "upgrade", no worker can connect, so their absence is no further cause. */
+    for (size_t i = 0; i < s->n_active_alarms; i++)
+        has_workers |= strcmp(s->active_alarms[i]->name, alarm_kind_name(ALARM_UPGRADE_WAITS)) == 0;
     verdict_init(v, s->leader_id != 0, s->work_paused ? s->work_pause_reason : NULL, has_workers);
     if (s->leader_id == 0)
         blame_disks(v, s);

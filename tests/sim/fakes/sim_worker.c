@@ -101,7 +101,9 @@ void sim_worker_send_goodbye(struct sim_worker *wk) {
     sim_trace(wk->world, "worker %s: sends a goodbye", wk->id);
     m.body_case = CHRONOS__V1__WORKER_MESSAGE__BODY_GOODBYE;
     m.goodbye = &goodbye;
-    send_to_node(wk, &m);
+    /* The nodes of a world at a lower level stand for a release that ignores this message. */
+    if (wk->world->checker.model->jobs->level >= JM_HOSTS_LEVEL)
+        send_to_node(wk, &m);
     wk->said_goodbye = wk->stopping;
 }
 

@@ -313,6 +313,8 @@ struct model_period {
     int64_t seen_s;      /* with is_seen: that tick, as a node has it */
     bool is_full;        /* if the run completes, it has processed its whole period */
     bool is_certain;     /* the state machine must then count it */
+    bool has_hole;       /* one of its jobs has completed without processing the period */
+    bool forgets_hole;   /* the clock was set back at a level that then loses track of that */
     bool is_listed, is_seen;
     bool is_set; /* this is no run, but a SetCompletedTick, which cancels the later ticks before it
                   */

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #define LEVEL 8
+#define SET_BACK_LEVEL 10
 #define EXACT_TICKS 32 /* the newest, which are never forgotten */
 /* The keys of list elements that are no jobs: this plus the index of a SetCompletedTick, ... */
 #define SET_KEY (UINT64_C(1) << 62)
@@ -130,9 +131,10 @@ void model_period_job_completed(struct schedule_model *m, const struct jm_job *j
     if (!s || w->polls ||
         (!skipped && words_have(w->abilities, ' ', "last_tick", strlen("last_tick"))))
         return;
-    if (run->period.is_full)
+    if (run->period.is_full && !run->period.has_hole)
         sim_count(m->world, SIM_STAT_PERIODS_UNKNOWN);
-    run->period.is_full = false;
+    run->period.has_hole = true;
+    run->period.is_certain = false;
     s->doubtful_s = MAX(s->doubtful_s, run->tick_s);
 }
 
@@ -156,7 +158,7 @@ void model_period_completed(struct schedule_model *m, struct model_schedule *s,
     struct model_job *run = origin_of(m, j);
     struct model_period *p = &run->period;
 
-    if (!p->is_full || (p->is_listed && s->set_index == 0))
+    if (!p->is_full || (p->has_hole && !p->forgets_hole) || (p->is_listed && s->set_index == 0))
         return;
     if (s->set_index != 0 && p->is_seen && p->seen_s > 0 && !reaches(m, s, p->seen_s)) {
         sim_count(m->world, SIM_STAT_PERIODS_CUT_OFF);
@@ -203,6 +205,7 @@ void model_periods_step(struct schedule_model *m, int64_t by_ms) {
         struct model_job *run = slot->value;
 
         run->period.is_certain = run->period.is_certain && by_ms >= 0;
+        run->period.forgets_hole |= by_ms < 0 && m->level < SET_BACK_LEVEL;
         if (by_ms > 0)
             run->period.void_index = 0;
         else if (run->tick_s * 1000 > m->job_model->now_ms && run->period.void_index == 0)

@@ -390,7 +390,7 @@ async def perform_on_batch(client, op, fields):
 
 
 def synchronize(name, schedules):
-    other = sdk.App(name, namespaced=False)
+    other = sdk.App(name=name, namespaced=False)
     for item in schedules:
         other.schedule(item["name"], item["cron"], request(item["job"]))
     return vars(other.sync_schedules())

@@ -133,7 +133,7 @@ def test_django(c):
             ({}, '"NAMESPACED": False'), ({"NAME": "blog"}, '{"NAMESPACE": "blog"}'), ({"EDITION": 2}, "has no name"),
             ({"NAME": "shop", "EDITION": 1}, 'removed; delete CHRONOS["EDITION"]'), ({"NAMESPACE": ""}, "has no name"),
             ({"NAMESPACE": "shop", "EDITION": 3}, "unknown edition 3"), ({"NAMESPACED": "shop"}, "True or False"),
-            ({"NAMESPACE": "shop", "NAME": "blog"}, "replaces NAME"),
+            ({"NAMESPACE": "shop", "NAME": "blog"}, "cannot be combined with NAME"),
             ({"NAMESPACE": "shop", "TRACK_LEFTOVERS": True}, "unknown key")):
         error = configured(**setting).splitlines()[-1]
         c.check(f"the setting {setting} is rejected", "ImproperlyConfigured" in error and remedy in error, error)

@@ -300,7 +300,7 @@ def test_approvals(c: checks.Checks) -> None:
     """The conformance suite covers the decisions."""
     for name, options, queue in (("gate1", {}, "gate1"), ("gate2", {"namespaced": False}, "default"),
                                  ("gate3", {"defaults": {"queue": "team", "retry": 3}}, "team")):
-        owner = App(name, **options)
+        owner = App(name=name, **{"namespaced": True, **options})
         owner.schedule(f"{name}-flow", "@manual", [Step("own", JobRequest.approval()),
                                                    Step("other", JobRequest.approval(queue="legal"))])
         owner.sync_schedules()

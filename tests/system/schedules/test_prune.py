@@ -212,8 +212,19 @@ def test_omitted_file(c: checks.Checks, w: World) -> None:
     deploy_directory()
     w.write("d/größe.yaml", document("g", **SHOP))
     w.apply("d")
-    c.equal("so is a subdirectory whose neighbors still define their schedules", report(w, "d/sub", "--prune"),
+    c.equal("so is a subdirectory whose neighbors were not passed", report(w, "d/sub", "--prune"),
             (2, True, [(name, WHOLE, False) for name in "acgx"], []))
+    for edit, text in (("reordered", document("zxma", **SHOP)), ("replaced", document("n", **SHOP)),
+                       ("invalid", document("ax", **SHOP) + "\n  - {oops")):
+        w.write("d/a.yaml", text)
+        c.equal(f"also if their file is {edit}", report(w, "d/sub", "--prune")[2],
+                [(name, WHOLE, False) for name in "acgx"])
+    for text in document("x", source="blog"), "size: 3":
+        deploy_directory()
+        w.write("c.yaml", text)
+        w.write("e/a.yaml", document("a", **SHOP))
+        c.equal("an unrelated file with such a name is no obstacle",
+                [name for name, *_ in report(w, "e", "--prune")[2]], [])
 
 
 def test_label(c: checks.Checks, w: World) -> None:

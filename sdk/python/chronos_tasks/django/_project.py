@@ -27,7 +27,9 @@ def _apply_namespace(values: dict[str, Any], has_edition: bool) -> None:
     """Replaces the key NAMESPACE with the arguments of App for which it stands. See _common/naming.py."""
     if (namespace := values.pop("NAMESPACE")) is not None:
         if values["NAME"] or values["NAMESPACED"] is not None:
-            raise ImproperlyConfigured('CHRONOS["NAMESPACE"] replaces NAME and NAMESPACED; remove these keys')
+            raise ImproperlyConfigured(
+                'CHRONOS["NAMESPACE"] cannot be combined with NAME or NAMESPACED; if the project has had "NAMESPACED": '
+                "False, remove NAMESPACE, which would rename its tasks, and otherwise remove the other keys")
         values["NAME"], values["NAMESPACED"] = namespace, True
     elif values["NAMESPACED"] is None:
         if not has_edition:

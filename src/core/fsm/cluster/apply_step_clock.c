@@ -48,6 +48,8 @@ int apply_step_clock(struct fsm *f, struct apply *a, const void *item, struct fs
         llabs(f->clock_steps_ms + s->by_ms) > STEP_MS_MAX)
         return refuse(res, "by_ms: is out of range");
     f->clock_steps_ms += s->by_ms;
+    if (s->by_ms < 0 && f->feature_level >= FSM_SET_BACK_LEVEL)
+        f->set_back_index = a->index;
     due_step(f, s->by_ms);
     for (size_t pos = 0; (slot = bytesmap_next(&f->queues, &pos));)
         if (((struct fsm_queue *) slot->value)->kept)

@@ -291,8 +291,12 @@ int completed_ticks_begin(struct fsm *f, const struct apply *a, const struct out
 /* ---- the end of a run ------------------------------------------------------------------------ */
 
 uint32_t completed_ticks_coverage(const struct fsm *f, const struct record_job *rec) {
-    /* If the clock has been set back, the run may have started before its tick. */
-    return f->clock_steps_ms < rec->created_steps_ms ? COVERS_NOTHING : rec->covers;
+    /* If the clock has been set back, the run may have started before its tick. A later step
+     * forward must not make it count again, because its incomplete jobs have gone unrecorded
+     * meanwhile. */
+    return f->clock_steps_ms < rec->created_steps_ms || rec->created_index < f->set_back_index
+               ? COVERS_NOTHING
+               : rec->covers;
 }
 
 int completed_ticks_check_job(struct fsm *f, struct apply *a, const struct record_job *rec,

@@ -109,7 +109,8 @@ static void put_alarms(const struct api *a, struct metrics_text *t) {
         alive = alive->next;
     fsm_work_pause(replica_fsm(a->replica), &work);
     verdict_init(&c.verdict, /* has_leader= */ true, work.paused ? work.reason : NULL,
-                 alive || queue_health_all_scaling(a->replica));
+                 alive || queue_health_all_scaling(a->replica) ||
+                     replica_upgrade_alarm(a->replica, &(struct alarm){0}));
     replica_alarms(a->replica, &(struct alarm_sink){.take = count_alarm, .arg = &c});
     metrics_begin(t, "chronos_alarm");
     for (enum alarm_kind kind = ALARM_DEAD; kind < ALARM_KINDS; kind++)

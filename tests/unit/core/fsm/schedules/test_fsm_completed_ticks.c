@@ -124,6 +124,29 @@ static void test_clock_set_back(void **state) {
     assert_int_equal(run(1006, SUCCESS), 1005);
 }
 
+/* Returns the value after a run that was open while the clock went back and then forward. */
+static int64_t after_corrected_clock(int64_t tick_s) {
+    const uint64_t open = start(tick_s);
+
+    x.now_ms -= 5000;
+    (void) fixture_do(&x, cmd_step_clock(-5000, x.now_ms));
+    x.now_ms += 6000;
+    (void) fixture_do(&x, cmd_step_clock(6000, x.now_ms));
+    fixture_restart(&x);
+    (void) finish(open, SUCCESS);
+    return run(tick_s + 1, SUCCESS);
+}
+
+/* Goal: such a run does not count, except at the earlier levels. */
+static void test_clock_corrected(void **state) {
+    (void) state;
+    fixture_set_level(&x, FSM_SET_BACK_LEVEL - 1);
+    assert_int_equal(after_corrected_clock(800), 800);
+    fixture_set_level(&x, FSM_SET_BACK_LEVEL);
+    assert_int_equal(after_corrected_clock(900), 801);
+    assert_int_equal(run(902, SUCCESS), 901);
+}
+
 /* Goal: a job that has not received the value, or has skipped its command, does not advance it. */
 static void test_older_worker(void **state) {
     (void) state;
@@ -143,6 +166,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(test_random_order, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_long_backfill, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_clock_set_back, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_clock_corrected, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_older_worker, set_up, tear_down),
     };
 
