@@ -20,6 +20,7 @@ MUTANTS = [
      options("test_topics", "is one word")),
     ("celery-beat-skips-tasks-in-an-outage", CHANNEL, "(is_in_task or _outage.is_beat_calling())", "is_in_task",
      options("test_sends_of_beat", "it has skipped no task")),
-    ("celery-accepts-a-low-feature-level", BROKER, 'status["feature_level"] < LEVEL', 'status["feature_level"] < 8',
+    ("celery-accepts-a-low-feature-level", BROKER,
+     'status["feature_level"] < LEVEL_MIN', 'status["feature_level"] < 8',
      system_test("celery/test_celery.py", "test_old_cluster", says="a send raises with the remedy")),
 ]

@@ -796,8 +796,8 @@ SAME_NAME(first_worker, struct fsm, workers_first, id)
 #define SHAPE_TYPE struct fsm
 SHAPE(fsm_shape,
     SAME(applied_index), SAME(applied_term), SAME(next_seq), SAME(last_now_ms),
-    SAME(clock_steps_ms), SAME(set_back_index), SAME(digest), SAME(counts), BUF(config), SAME(config_index),
-    SAME(feature_level),
+    SAME(clock_steps_ms), SAME(set_back_index), SAME(digest), SAME(counts), BUF(config),
+    SAME(config_index), SAME(feature_level),
     SAME(last_schedule_seq), SAME(begun_index), SAME(installed_index), SAME(installed_term),
     SAME(earlier_cluster),
     STRUCT(schedules_pause, schedules_pause_shape), STRUCT(work_pause, work_pause_shape),

@@ -25,6 +25,7 @@ void faults_process_draw(struct world *w) {
     if (w->o.seed % 8 == 0)
         w->first_level =
             OLDEST_LEVEL + (uint32_t) (w->o.seed / 8 % (FEATURE_LEVEL_MIN - OLDEST_LEVEL));
+    w->rolling |= w->first_level == OLDEST_LEVEL; /* its rules differ most, and few seeds have it */
 }
 
 /* ---- crashes --------------------------------------------------------------------------------- */

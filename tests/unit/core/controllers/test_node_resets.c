@@ -194,6 +194,27 @@ static void test_follower(_unused_ void **state) {
     scene_end(&s);
 }
 
+/* A follower that has lost its leader, and finds it again in the same term, forwards a repeatable
+ * proposal again. No new term would show that the first try was lost. */
+static void test_same_leader_again(_unused_ void **state) {
+    struct answer a;
+    struct scene s;
+    unsigned follower;
+
+    scene_begin(&s);
+    follower = (s.slot + 1) % NODES;
+    node_world_cut_off(&s.w, follower, true);
+    assert_int_equal(node_world_submit(&s.w, follower, "key", REPLICA_RETRY_SAFE, MONO_NEVER, &a),
+                     0);
+    node_world_run(&s.w, 1000);
+    node_world_cut_off(&s.w, follower, false);
+    node_world_run(&s.w, 1000);
+    assert_int_equal(node_world_lead(&s.w), s.slot);
+    assert_int_equal(a.count, 1);
+    assert_int_equal(a.status, REPLICA_OK);
+    scene_end(&s);
+}
+
 /* The reports of a worker's process do not apply to its successor. */
 static void test_new_worker_process(void **state) {
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
@@ -222,9 +243,9 @@ static void test_new_worker_process(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_alarms_and_timers),  cmocka_unit_test(test_late_failure),
-        cmocka_unit_test(test_lost_proposals),     cmocka_unit_test(test_follower),
-        cmocka_unit_test(test_new_worker_process),
+        cmocka_unit_test(test_alarms_and_timers), cmocka_unit_test(test_late_failure),
+        cmocka_unit_test(test_lost_proposals),    cmocka_unit_test(test_follower),
+        cmocka_unit_test(test_same_leader_again), cmocka_unit_test(test_new_worker_process),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
