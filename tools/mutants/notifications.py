@@ -16,6 +16,9 @@ def unit(test: str) -> dict[str, object]:
 
 
 MUTANTS = [
+    ("notify-replacement-gets-the-output", QUEUE,
+     "    return f->feature_level < NOTICES_FALLBACK_LEVEL;", "    return f->feature_level > 0;",
+     unit("test_fsm_notice_queue")),
     ("notify-rollup-does-not-count", ROLLUP,
      "        next.more++;\n", "",
      unit("test_fsm_notice_queue")),

@@ -284,8 +284,9 @@ static const struct arg_command cmd_notify_delete = {
     .summary = "delete notifiers",
     .positional = "NAME...",
     .details =
-        "Undelivered notifications are discarded. If all notifiers that a rule names have\n"
-        "been deleted, the remaining notifiers are used instead.",
+        "Undelivered notifications are discarded. If a rule names only this notifier, and\n"
+        "others would get its notifications, change the rule first. That is not necessary\n"
+        "for a notifier that is failing or disabled.",
     .examples = "  chronos notify delete ops",
     CLI_ONLY_COMMON_OPTIONS,
     .rest_max = 100,

@@ -5,6 +5,8 @@
 #include "cli/specfile/task_input.h"
 #include "lib/cron/cron.h"
 #include "lib/job/job_payload.h"
+#include "lib/secrets/credentials.h"
+#include "lib/secrets/masked.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -156,9 +158,23 @@ static const char *note_key(struct comparison *c, const char *prefix, const char
     return must_have(arena_printf(c->arena, "%s%s", prefix, key));
 }
 
+/* Returns the value @text of @key without its passwords. @text may be NULL. */
+static const char *shown_value(const char *key, const char *text, struct arena *arena) {
+    const char *name = strrchr(key, '.');
+
+    if (text && (strstr(key, "job.env.") || strstr(key, "job.headers.")) &&
+        credentials_find_in_setting(slice_of_text(name + 1), slice_of_text(text), NULL, NULL) > 0)
+        return MASKED_VALUE;
+    if (!text || strstr(key, "job.shell") || strstr(key, "job.command"))
+        return text; /* payload_text() has masked it */
+    return must_have((void *) (uintptr_t) masked_text(text, arena));
+}
+
 static void note_change(struct comparison *c, const char *key, const char *before,
                         const char *after) {
-    const struct schedule_change change = {.key = key, .before = before, .after = after};
+    const struct schedule_change change = {.key = key,
+                                           .before = shown_value(key, before, c->arena),
+                                           .after = shown_value(key, after, c->arena)};
 
     *c->last = must_have(arena_memdup(c->arena, &change, sizeof(change)));
     c->last = &(*c->last)->next;
@@ -211,10 +227,10 @@ static const char *payload_text(const Chronos__V1__JobSpec *j, struct arena *are
     if (count == 0 || is_in_table(j))
         return NULL;
     if (j->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND)
-        return words[0];
+        return must_have(masked_word(words, 0, arena));
     must_print(&b, "[");
     for (size_t i = 0; i < count; i++)
-        must_print(&b, "%s%s", i > 0 ? ", " : "", words[i]);
+        must_print(&b, "%s%s", i > 0 ? ", " : "", (char *) must_have(masked_word(words, i, arena)));
     must_print(&b, "]");
     return keep_text(&b, arena);
 }

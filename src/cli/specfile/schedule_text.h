@@ -171,7 +171,8 @@ struct schedule_change {
     struct schedule_change *next;
 };
 
-/* The same differences with their values, in @arena. NULL = there is none. */
+/* The same differences with their values, in @arena. NULL = there is none. Passwords are masked,
+ * because plans go to the logs of CI. */
 struct schedule_change *schedule_spec_changes(const Chronos__V1__ScheduleSpec *a,
                                               const Chronos__V1__ScheduleSpec *b,
                                               struct arena *arena);

@@ -1,13 +1,16 @@
 #include "lib/secrets/masked.h"
 
+#include "lib/codec/json_valid.h"
 #include "lib/job/job_payload.h"
+#include "lib/secrets/credentials.h"
 #include "lib/secrets/passwords.h"
 
 #include <errno.h>
-#include <stdlib.h>
 #include <string.h>
 
-/* A variable, or a header of an HTTP job. */
+#define ARENA_BYTES ((size_t) 8 * 1024 * 1024)
+
+/* A variable, a header of an HTTP job, or a text without a name. */
 struct maskable {
     const char *field, *name;
     char **value;
@@ -36,6 +39,23 @@ static size_t command_words(const Chronos__V1__JobSpec *job, char ***ret) {
     return is_command ? job_payload_words(job, (char *const **) (uintptr_t) ret) : 0;
 }
 
+/* Gets text @i of @job, which may be NULL. Only the passwords in these texts are masked. Returns
+ * false if there are no more. */
+static bool text_at(const Chronos__V1__JobSpec *job, size_t i, struct maskable *ret) {
+    const bool is_task = job && job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK;
+
+    if (is_task && i == 0)
+        *ret = (struct maskable){"task.input", "", &job->task->input};
+    else if (is_task && i == 1 && job->resubmission)
+        *ret = (struct maskable){"resubmission.error", "", &job->resubmission->error};
+    else if (job && job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP && i < 2)
+        *ret = (struct maskable){i == 0 ? "http.url" : "http.body", "",
+                                 i == 0 ? &job->http->url : &job->http->body};
+    else
+        return false;
+    return true;
+}
+
 struct copy {
     const char *text;
     char *out;
@@ -45,27 +65,56 @@ struct copy {
 static void copy_and_mask(void *arg, size_t start, size_t end) {
     struct copy *c = arg;
 
-    if (c->out)
-        (void) stpcpy(mempcpy(c->out + c->len, c->text + c->at, start - c->at), MASKED_VALUE);
+    (void) stpcpy(mempcpy(c->out + c->len, c->text + c->at, start - c->at), MASKED_VALUE);
     c->len += start - c->at + strlen(MASKED_VALUE);
     c->at = end;
 }
 
-/* Writes word @i with its passwords masked to @out, unless that is NULL. Returns the length. */
-static size_t hide_passwords(char *const *words, size_t i, char *out) {
-    const struct passwords_word w = passwords_word_of(words, i);
-    struct copy c = {.text = words[i], .out = out};
+/* Returns @text with its passwords masked, which is @text if it has none, or NULL if out of memory.
+ */
+static char *hide_credentials(char *text, enum credentials_forms forms, struct arena *arena) {
+    const struct slice all = slice_of_text(text);
+    const size_t count = credentials_find(all, forms, 1, NULL, NULL);
+    struct copy c = {.text = text};
 
-    (void) passwords_find(&w, PASSWORDS_AND_EXPORTS, copy_and_mask, &c);
-    if (out)
-        (void) stpcpy(out + c.len, words[i] + c.at);
-    return c.len + w.text.len - c.at;
+    if (count == 0)
+        return text;
+    c.out = arena_alloc(arena, all.len + count * strlen(MASKED_VALUE) + 1);
+    if (c.out) {
+        (void) credentials_find(all, forms, 1, copy_and_mask, &c);
+        (void) stpcpy(c.out + c.len, text + c.at);
+    }
+    return c.out;
+}
+
+const char *masked_text(const char *text, struct arena *arena) {
+    const char *hidden = hide_credentials((char *) (uintptr_t) text, CREDENTIALS_ALL, arena);
+
+    return hidden && hidden != text && json_is_valid(slice_of_text(text), NULL) &&
+                   !json_is_valid(slice_of_text(hidden), NULL)
+               ? MASKED_JSON
+               : hidden;
+}
+
+char *masked_word(char *const *words, size_t i, struct arena *arena) {
+    const struct passwords_word w = passwords_word_of(words, i);
+    const size_t count = passwords_find(&w, PASSWORDS_AND_EXPORTS, NULL, NULL);
+    struct copy c = {.text = words[i],
+                     .out = arena_alloc(arena, w.text.len + count * strlen(MASKED_VALUE) + 1)};
+
+    if (!c.out)
+        return NULL;
+    if (count > 0)
+        (void) passwords_find(&w, PASSWORDS_AND_EXPORTS, copy_and_mask, &c);
+    (void) stpcpy(c.out + c.len, words[i] + c.at);
+    return hide_credentials(c.out, CREDENTIALS_IN_COMMAND, arena);
 }
 
 static bool has_password(char *const *words, size_t i, enum passwords_scope scope) {
     const struct passwords_word w = passwords_word_of(words, i);
 
-    return passwords_find(&w, scope, NULL, NULL) > 0;
+    return passwords_find(&w, scope, NULL, NULL) > 0 ||
+           credentials_find(w.text, CREDENTIALS_IN_COMMAND, 1, NULL, NULL) > 0;
 }
 
 static bool has_masked_password(char *const *words, size_t i) {
@@ -74,9 +123,29 @@ static bool has_masked_password(char *const *words, size_t i) {
 
 /* Returns true if masking the passwords of word @i of @real gives @text. */
 static bool is_masked_form(const char *text, char *const *real, size_t i) {
-    _cleanup_(freep) char *hidden = malloc(hide_passwords(real, i, NULL) + 1);
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
+    const char *hidden = masked_word(real, i, &arena);
 
-    return hidden && hide_passwords(real, i, hidden) == strlen(text) && strcmp(hidden, text) == 0;
+    return hidden && strcmp(hidden, text) == 0;
+}
+
+struct search {
+    const char *text;
+    bool is_found;
+};
+
+static void find_placeholder(void *arg, size_t start, size_t end) {
+    struct search *s = arg;
+
+    s->is_found = s->is_found || slice_is(slice_of(s->text + start, end - start), MASKED_VALUE);
+}
+
+static bool is_masked_text(const char *text) {
+    struct search s = {.text = text, .is_found = strcmp(text, MASKED_JSON) == 0};
+
+    if (strstr(text, MASKED_VALUE))
+        (void) credentials_find(slice_of_text(text), CREDENTIALS_ALL, 1, find_placeholder, &s);
+    return s.is_found;
 }
 
 bool masked_hides_password(const Chronos__V1__JobSpec *job) {
@@ -90,11 +159,8 @@ bool masked_hides_password(const Chronos__V1__JobSpec *job) {
 
 char *masked_command_line(const char *line, struct arena *arena) {
     char *const word = (char *) (uintptr_t) line;
-    char *out = arena_alloc(arena, hide_passwords(&word, 0, NULL) + 1);
 
-    if (out)
-        (void) hide_passwords(&word, 0, out);
-    return out;
+    return masked_word(&word, 0, arena);
 }
 
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
@@ -103,17 +169,12 @@ int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
 
     for (size_t i = 0; value_at(job, i, &x); i++)
         *x.value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
-    for (size_t i = command_words(job, &words); i-- > 0;) {
-        char *hidden;
-
-        if (!has_password(words, i, PASSWORDS_AND_EXPORTS))
-            continue;
-        hidden = arena_alloc(arena, hide_passwords(words, i, NULL) + 1);
-        if (!hidden)
+    for (size_t i = 0; text_at(job, i, &x); i++)
+        if (!(*x.value = (char *) (uintptr_t) masked_text(*x.value, arena)))
             return -ENOMEM;
-        (void) hide_passwords(words, i, hidden);
-        words[i] = hidden;
-    }
+    for (size_t i = command_words(job, &words); i-- > 0;)
+        if (!(words[i] = masked_word(words, i, arena)))
+            return -ENOMEM;
     return 0;
 }
 
@@ -138,12 +199,40 @@ static int restore_command(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec
                         "is new or has changed; give the real password, or use a secret");
 }
 
+/* A changed request or input gets no stored password, because it could go to another host. */
+static int restore_texts(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored,
+                         struct errtext *reterr) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
+    struct maskable x, real;
+    bool is_same = true;
+
+    for (size_t i = 0; text_at(job, i, &x); i++) {
+        const bool exists = text_at(stored, i, &real) && strcmp(real.field, x.field) == 0;
+        const char *hidden = exists ? masked_text(*real.value, &arena) : NULL;
+
+        is_same = is_same && hidden &&
+                  (strcmp(hidden, *x.value) == 0 || strcmp(*real.value, *x.value) == 0);
+        if (is_masked_text(*x.value) && !is_same)
+            return errtext_fail(reterr, 1,
+                                "%s: " MASKED_VALUE
+                                " is a placeholder for a masked password, and the request or "
+                                "input is new or has changed; give the real password",
+                                x.field);
+        if (is_masked_text(*x.value))
+            *x.value = *real.value;
+    }
+    return 0;
+}
+
 bool masked_any(const Chronos__V1__JobSpec *job) {
     struct maskable x;
     char **words;
 
     for (size_t i = command_words(job, &words); i-- > 0;)
         if (has_masked_password(words, i))
+            return true;
+    for (size_t i = 0; text_at(job, i, &x); i++)
+        if (is_masked_text(*x.value))
             return true;
     for (size_t i = 0; value_at(job, i, &x); i++)
         if (strcmp(*x.value, MASKED_VALUE) == 0)
@@ -180,7 +269,7 @@ int masked_restore(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored
                 x.field, x.name);
         *x.value = value;
     }
-    return restore_command(job, stored, reterr);
+    return restore_texts(job, stored, reterr) != 0 ? 1 : restore_command(job, stored, reterr);
 }
 
 bool masked_any_in_schedule(const Chronos__V1__ScheduleSpec *spec) {

@@ -1,4 +1,4 @@
-/* Masked values of environment variables, headers of HTTP jobs, and passwords in commands.
+/* Masked values of variables and headers, and passwords in commands, HTTP requests and inputs.
  *
  * A caller who may not see the values receives MASKED_VALUE instead. A definition that was read in
  * this way can come back later, from a file or a program, and must not replace the real values.
@@ -11,12 +11,18 @@
 #include "chronos/v1/schedule.pb-c.h"
 
 #define MASKED_VALUE "(hidden)"
+#define MASKED_JSON "\"" MASKED_VALUE "\""
 
 /* Returns true if the command of @job seems to contain a password. */
 bool masked_hides_password(const Chronos__V1__JobSpec *job);
 /* Returns a copy of @line with its passwords masked, or NULL if out of memory. @line is a shell
  * line, or arguments that are quoted as a shell needs them. */
 char *masked_command_line(const char *line, struct arena *arena);
+/* Like masked_command_line(), for word @i of a command. */
+char *masked_word(char *const *words, size_t i, struct arena *arena);
+/* Returns @text with the passwords that credentials_find() recognizes masked, or NULL if out of
+ * memory. If @text is JSON, so is the result. */
+const char *masked_text(const char *text, struct arena *arena);
 /* Masks the values of @job, which may be NULL. Returns 0 or -ENOMEM. */
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) _must_check_;
 /* Returns true if @job has a masked value. @job may be NULL. */
@@ -24,8 +30,8 @@ bool masked_any(const Chronos__V1__JobSpec *job);
 
 /* Replaces each masked value in @job with the value of the same variable in @stored. The values are
  * borrowed from @stored. Either argument may be NULL.
- * Returns 0, or 1 if @stored lacks such a variable; *reterr then starts with "env[NAME]: ",
- * "http.headers[NAME]: " or "command: ". */
+ * Returns 0, or 1 if @stored lacks such a variable; *reterr then starts with the field, such as
+ * "env[NAME]: " or "command: ". */
 int masked_restore(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored,
                    struct errtext *reterr) _must_check_;
 

@@ -57,7 +57,7 @@ static bool has_at(struct slice s, size_t at, const char *word) {
     return strlen(word) <= s.len - at && memcmp(s.data + at, word, strlen(word)) == 0;
 }
 
-static bool names_password(struct slice name) {
+bool passwords_is_name(struct slice name) {
     static const char *const ends[] = {"password",   "passwd", "_pass",      "-pass",
                                        "_pwd",       "secret", "token",      "api_key",
                                        "api-key",    "apikey", "secret_key", "access_key",
@@ -89,7 +89,7 @@ static enum key key_of_option(const struct scan *s, struct slice w) {
         (slice_is(w, "Bearer") && ends_with(text_of(&s->words.previous), ":")))
         return KEY_SHORT_OPTION;
     return has_at(w, 0, "-") && !has_at(w, 0, "--no-") && !slice_contains(w, "=") &&
-                   names_password(w)
+                   passwords_is_name(w)
                ? KEY_LONG_OPTION
                : KEY_NONE;
 }
@@ -114,7 +114,7 @@ static enum key key_in_word(const struct scan *s, struct slice w, uint8_t c) {
          (s->has_exports && slice_is(previous, "export") &&
           s->lexer.levels[0].quote == SHELL_UNQUOTED)))
         return KEY_VARIABLE;
-    if (c == '=' && names_password(w))
+    if (c == '=' && passwords_is_name(w))
         return slice_contains(w, "?") ? KEY_QUERY : KEY_NAME;
     if (c == 'p' && slice_is(w, "-") && (s->programs & MYSQL))
         return KEY_ATTACHED;
@@ -348,27 +348,4 @@ size_t passwords_find(const struct passwords_word *w, enum passwords_scope scope
             v->key = KEY_ATTACHED;
     }
     return count;
-}
-
-struct search {
-    struct slice text;
-    const char *wanted;
-    size_t at;
-    bool is_found;
-};
-
-static void search_before(void *arg, size_t start, size_t end) {
-    struct search *s = arg;
-
-    s->is_found =
-        s->is_found || slice_contains(slice_of(s->text.data + s->at, start - s->at), s->wanted);
-    s->at = end;
-}
-
-bool passwords_search_around(const struct passwords_word *w, const char *wanted) {
-    struct search s = {.text = w->text, .wanted = wanted};
-
-    (void) passwords_find(w, PASSWORDS_AND_EXPORTS, search_before, &s);
-    search_before(&s, w->text.len, w->text.len);
-    return s.is_found;
 }

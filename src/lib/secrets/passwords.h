@@ -25,5 +25,5 @@ typedef void passwords_fn(void *arg, size_t start, size_t end);
  * $NAME or $(cat FILE) refers to a password and is not one. The time is linear. */
 size_t passwords_find(const struct passwords_word *w, enum passwords_scope scope, passwords_fn *fn,
                       void *arg);
-/* Returns true if w->text contains @wanted outside its passwords. */
-bool passwords_search_around(const struct passwords_word *w, const char *wanted);
+/* Returns true if @name ends like the name of a password. */
+bool passwords_is_name(struct slice name);

@@ -6,6 +6,9 @@
 
 #include "chronos/v1/job.pb-c.h"
 
+/* A worker does not mask a shorter secret, because it would match unrelated output. */
+#define SECRET_MASKED_BYTES_MIN 8
+
 /* An iterator over an encoded JobSpec, which it borrows. */
 struct secret_uses {
     struct wire_reader spec, http;

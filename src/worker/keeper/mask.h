@@ -9,8 +9,9 @@
 #pragma once
 
 #include "base/bytes.h"
+#include "lib/secrets/secret_uses.h"
 
-#define MASK_BYTES_MIN 8
+#define MASK_BYTES_MIN SECRET_MASKED_BYTES_MIN
 
 struct mask;
 

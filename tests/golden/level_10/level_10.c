@@ -4,10 +4,31 @@
  * applied. */
 #include "golden/state_steps.h"
 
+/* NOTIFIER replaces the notifier that the rule of QUEUE names, and gets no command. */
+static void write_replaced_notifier(struct writer *w) {
+    Chronos__Internal__V1__SetNotifier set = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    uint64_t seq;
+
+    set.action = FSM_NOTIFIER_RULE;
+    set.queue = pb_text(QUEUE "*");
+    set.rule = pb_binary("\x0a\x04gone");
+    put_ok(w, "set_pattern", COMMAND(SET_NOTIFIER, set, w->now_ms));
+    write_deliveries(w);
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+    spec.shell = pb_text("salaries");
+    seq = put_spec(w, "submit_for_replaced_notifier", spec);
+    write_attempt(w, seq, NULL);
+    assert_string_equal(failure_notice(w, seq)->command, "");
+    set.rule = pb_binary("");
+    put_ok(w, "delete_pattern", COMMAND(SET_NOTIFIER, set, w->now_ms));
+}
+
 void write_level_10(struct writer *w) {
     put_ok(w, "set_node_knows_10", cmd_set_node(1, 0xd1, "", "", 10, w->now_ms));
     put_ok(w, "set_other_node_knows_10", cmd_set_node(3, 0xd3, "", "", 10, w->now_ms));
     put_ok(w, "set_feature_level_10", cmd_set_feature_level(10, w->now_ms));
     w->now_ms -= 1000;
     put_ok(w, "step_clock_back_at_10", cmd_step_clock(-1000, w->now_ms));
+    write_replaced_notifier(w);
 }

@@ -174,22 +174,9 @@ def test_pending_results(c: Checks, w: World) -> None:
     w.must("workflow", "cancel", run)
 
 
-def test_password(c: Checks, w: World) -> None:
-    for env, queue, rule, warns in (({"DB_PASSWORD": "hunter2"}, "db", "all_done", True),
-                                    ({"DB_PASSWORD": "hunter2"}, "db", "any_failed", True),
-                                    ({"DB_PASSWORD": "hunter2"}, "db", "all_success", False),
-                                    ({"DB_PASSWORD": "hunter2"}, "finance", "all_done", False),
-                                    ({"LANG": "C"}, "db", "all_done", False)):
-        steps = ({"name": "dump", "job": {"shell": "true", "queue": queue, "env": env}}, BUILD | {"after": "dump"},
-                 gate() | {"when": rule}, PUBLISH)
-        code, _, err = w.attempt("schedule", "apply", "-", stdin=file_of("login", *steps))
-        c.check(f"{env} in {queue} before {rule} warns: {warns}",
-                code == 0 and ("DB_PASSWORD is not masked" in err) == warns and "hunter2" not in err, err)
-
-
 def main() -> None:
     checks.run(*checks.bind(World(1), test_workflow, test_runs, test_notification, test_pause, test_apply,
-                            test_pending_results, test_password))
+                            test_pending_results))
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@
  * test, while its cluster is still running, would send false notifications. Thread: the loop. */
 #include "core/controllers/controllers.h"
 #include "core/controllers/notify/notice_text.h"
+#include "core/controllers/secrets/job_mask.h"
 #include "core/controllers/secrets/sealing.h"
 
 #include "core/fsm/command.h"
@@ -115,6 +116,8 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     }
     if (rc == 0)
         rc = fsm_read_notice(f, n->number, position, &a, &x);
+    if (rc == 0)
+        rc = job_mask_notice(f, x, &a);
     if (rc == 0)
         rc = notice_write(&origin, to, x, now_ms, fsm_clock_steps_ms(f), &a, &m);
     if (rc == 0) {

@@ -16,8 +16,7 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#define ERRORS_NAMED_MAX 3   /* in the message of a failed batch */
-#define ERRORS_READ_MAX 100U /* bounds the work of apply */
+#define ERRORS_NAMED_MAX 3 /* in the message of a failed batch */
 #define SLOTS_KEY_BYTES 17
 #define STATE_SHIFT 56
 #define REASON(x) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x
@@ -282,7 +281,7 @@ static int add_member_errors(struct fsm *f, struct apply *a, struct batch *b, co
     int r = 0;
 
     for (uint32_t i = 0; r == 0 && *why && i < b->state.total && count < ERRORS_NAMED_MAX &&
-                         failed < MIN(b->state.failed, ERRORS_READ_MAX);
+                         failed < MIN(b->state.failed, FSM_BATCH_ERRORS_READ_MAX);
          i++) {
         char id[JOB_ID_BYTES_MAX];
         struct fsm_slot slot;

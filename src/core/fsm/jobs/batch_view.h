@@ -10,6 +10,8 @@ struct fsm;
 #define FSM_BATCH_SLOTS 128 /* in one record */
 #define FSM_BATCH_ITEMS_MAX 1000
 #define FSM_BATCH_DEPENDENTS_MAX 100
+#define FSM_BATCH_ERRORS_READ_MAX                                                                  \
+    100U /* the failed members that the message of a batch can quote */
 /* BatchRecord.rights has these bits, and bit N for each chronos.v1.JobKind N. */
 enum { FSM_BATCH_SHELL = 1 << 16, FSM_BATCH_USER = 1 << 17 };
 

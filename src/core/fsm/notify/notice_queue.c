@@ -364,8 +364,17 @@ static int add_displacing(struct fsm *f, struct record_notifier *rec,
     return r < 0 ? r : append(f, rec, x);
 }
 
+/* Removes the text of the job from @x. */
+static void omit_text(struct record_notice *x) {
+    x->output = x->command = x->params = x->warnings = (struct slice){0};
+    x->output_bytes = 0;
+    if (x->job_seq > 0)
+        x->message =
+            slice_of_text("the details are sent only to the notifiers that the rule names");
+}
+
 /* Adds the notice in f->notify.notice to the queue of @n. */
-static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
+static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n, bool with_text) {
     const struct buf *encoded = &f->notify.notice;
     int64_t now_ms = a->now_ms - f->clock_steps_ms;
     struct record_notifier rec;
@@ -375,6 +384,8 @@ static int add_to(struct fsm *f, struct apply *a, struct fsm_notifier *n) {
 
     if (r == 0)
         r = record_decode(&record_shape_notice, slice_of(encoded->data, encoded->len), &x, NULL);
+    if (r == 0 && !with_text)
+        omit_text(&x);
     if (r == 0)
         r = f->feature_level >= FSM_NOTICE_GROUPS_LEVEL ? add_grouped(f, a, &rec, &x)
                                                         : add_displacing(f, &rec, &x);
@@ -410,7 +421,7 @@ static int encode(struct fsm *f, struct apply *a, struct record_notice x) {
 int notices_queue(struct fsm *f, struct apply *a, struct fsm_notifier *n, struct record_notice *x) {
     int r = encode(f, a, *x);
 
-    return r < 0 ? r : add_to(f, a, n);
+    return r < 0 ? r : add_to(f, a, n, /* with_text= */ true);
 }
 
 static bool is_recipient(const struct fsm *f, const struct notify_rule *const *rules, size_t count,
@@ -453,6 +464,21 @@ static bool gets_details(const struct fsm *f, const struct notify_rule *owner,
     return !owner || (!notify_rule_names(owner, "none") && notify_rule_selects(f, owner, n));
 }
 
+/* Returns false if @n only replaces the deleted or disabled notifiers that the @rules name. It may
+ * then belong to another team. */
+static bool gets_text(const struct fsm *f, const struct notify_rule *const *rules, size_t count,
+                      int32_t event, const struct fsm_notifier *n) {
+    for (size_t i = 0; i < count; i++) {
+        if (notify_rule_names(rules[i], n->name) || (rules[i]->to_count == 0 && !n->only_named))
+            return true;
+        for (size_t k = 0; event == (int32_t) FSM_NOTICE_OUTPUT && k < rules[i]->output_to_count;
+             k++)
+            if (slice_is(rules[i]->output_to[k], n->name))
+                return true;
+    }
+    return f->feature_level < NOTICES_FALLBACK_LEVEL;
+}
+
 int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_rule *const *rules,
                            size_t count, const struct notify_rule *owner, struct record_notice *x) {
     int r = encode(f, a, *x);
@@ -463,7 +489,8 @@ int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_r
             continue;
         any = true;
         if (gets_details(f, owner, n))
-            r = add_to(f, a, n);
+            r = add_to(f, a, n,
+                       gets_text(f, owner ? &owner : rules, owner ? 1 : count, x->event, n));
         else
             any_other = true;
     }
@@ -471,6 +498,6 @@ int notices_queue_by_rules(struct fsm *f, struct apply *a, const struct notify_r
         r = encode(f, a, without_job(x));
     for (struct fsm_notifier *n = f->notify.first; r == 0 && any_other && n; n = n->following)
         if (is_recipient(f, rules, count, x->event, n) && !gets_details(f, owner, n))
-            r = add_to(f, a, n);
+            r = add_to(f, a, n, /* with_text= */ true);
     return r < 0 ? r : any;
 }

@@ -4,7 +4,8 @@
 
 #include "core/fsm/notify/notify_shared.h"
 
-#define NOTIFIERS_KEY 'o' /* first byte of a notifier record's key */
+#define NOTICES_FALLBACK_LEVEL 10 /* a notifier that replaces a named one gets no output */
+#define NOTIFIERS_KEY 'o'         /* first byte of a notifier record's key */
 #define QUEUE_RULES_KEY "o**"
 #define NOTICES_KEY 'x'
 #define NOTICE_SUBJECTS_KEY 'y'

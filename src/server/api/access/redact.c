@@ -2,8 +2,10 @@
 
 #include "base/patterns.h"
 #include "core/controllers/credential_expiry.h"
+#include "core/controllers/secrets/job_mask.h"
 #include "core/fsm/calendars/calendars.h"
 #include "core/fsm/record.h"
+#include "core/fsm/schedules/schedule_health.h"
 #include "core/fsm/schedules/schedules.h"
 #include "lib/codec/wire.h"
 #include "lib/diagnosis/alarm.h"
@@ -22,6 +24,7 @@
 /* The characters of job ids and of the names of schedules. */
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 #define SCHEDULE_ARENA_BYTES (8UL * 1024 * 1024)
+#define JOB_ARENA_BYTES (32UL * 1024 * 1024)
 /* These bound the work of one status call. Beyond them, an alarm is shown in case of doubt. */
 #define USAGE_SCHEDULES_MAX 5000
 #define USAGE_QUEUES_BYTES 8192
@@ -156,8 +159,66 @@ static int redact_dependents(struct api_call *call, struct record_job *rec, stru
     return 0;
 }
 
-int redact_job(struct api_call *call, struct record_job *rec, struct arena *arena) {
-    int r = access_hide_values(access_token(call), &rec->spec, arena);
+static int mask_values(struct api_call *call, uint64_t seq, struct record_job *rec,
+                       struct arena *arena) {
+    const struct fsm_token *t = access_token(call);
+    const int r = access_sees_values(t)
+                      ? 0
+                      : job_mask_record(replica_fsm(call->api->replica), seq, rec, arena);
+
+    return r == 0 ? access_hide_values(t, &rec->spec, arena) : r;
+}
+
+int redact_read_job_flat(struct api_call *call, uint64_t seq, struct arena *arena,
+                         struct record_job *ret) {
+    struct fsm *f = replica_fsm(call->api->replica);
+    const int r = fsm_read_job_flat(f, seq, arena, ret);
+
+    return r != 0 || access_sees_values(access_token(call)) ? r
+                                                            : job_mask_record(f, seq, ret, arena);
+}
+
+int redact_read_job(struct api_call *call, uint64_t seq, struct arena *arena,
+                    Chronos__Internal__V1__JobRecord **ret) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = JOB_ARENA_BYTES};
+    _cleanup_(buf_done) struct buf encoded = {.max = JOB_ARENA_BYTES};
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct record_job rec;
+    int r;
+
+    if (access_sees_values(access_token(call)))
+        return fsm_read_job(f, seq, arena, ret);
+    r = fsm_read_job_flat(f, seq, &own, &rec);
+    if (r == 0)
+        r = mask_values(call, seq, &rec, &own);
+    if (r == 0)
+        r = record_encode(&record_shape_job, &rec, &encoded);
+    if (r != 0)
+        return r;
+    *ret = chronos__internal__v1__job_record__unpack(arena_pb(arena), encoded.len, encoded.data);
+    return *ret ? 0 : -ENOMEM;
+}
+
+int redact_last_line(struct api_call *call, uint64_t seq, struct slice *line, struct arena *arena) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = JOB_ARENA_BYTES};
+    struct record_job rec;
+    struct slice masked;
+    int r;
+
+    if (line->len == 0 || access_sees_values(access_token(call)))
+        return 0;
+    *line = (struct slice){0};
+    r = redact_read_job_flat(call, seq, &own, &rec);
+    if (r != 0)
+        return MIN(r, 0);
+    masked = fsm_run_line(rec.failure_reason, rec.failure_message, rec.output_tail);
+    if (masked.len > 0)
+        *line = slice_of(arena_memdup(arena, masked.data, masked.len), masked.len);
+    return masked.len == 0 || line->data ? 0 : -ENOMEM;
+}
+
+int redact_job(struct api_call *call, uint64_t seq, struct record_job *rec, struct arena *arena) {
+    int r = mask_values(call, seq, rec, arena);
 
     if (record_job_run(rec) > 0 &&
         !access_sees_number(call->api, access_token(call), record_job_run(rec)))

@@ -2,8 +2,9 @@
  *
  * An object inside the token's scope can refer to one outside it: an admin may make one team's job
  * or schedule depend on another team's. Such a reference is shown as "(hidden)". So is a reference
- * to an object that no longer exists or cannot be read, because its scope is then unknown. For a
- * caller without a scope, these functions change nothing. Thread: the loop. */
+ * to an object that no longer exists or cannot be read, because its scope is then unknown.
+ *
+ * For a caller who may not see values, they also mask passwords. Thread: the loop. */
 #pragma once
 
 #include "base/arena.h"
@@ -14,10 +15,22 @@
 
 struct record_job;
 
-/* Hides the upstream jobs and the run of @rec. Also hides the values of its environment variables
- * if the caller may not see them. The replaced parts are in @arena. Returns 0, ERR_CORRUPT or
- * -ENOMEM. */
-int redact_job(struct api_call *call, struct record_job *rec, struct arena *arena) _must_check_;
+/* Hides the upstream jobs and the run of the job @seq. If the caller may not see values, it also
+ * masks them in the spec, the output and the errors. The replaced parts are in @arena. Returns 0 or
+ * a negative error. */
+int redact_job(struct api_call *call, uint64_t seq, struct record_job *rec,
+               struct arena *arena) _must_check_;
+
+/* These are fsm_read_job_flat() and fsm_read_job() for a job whose output, error or result goes
+ * into a response. They mask these fields if the caller may not see values. */
+int redact_read_job_flat(struct api_call *call, uint64_t seq, struct arena *arena,
+                         struct record_job *ret) _must_check_;
+int redact_read_job(struct api_call *call, uint64_t seq, struct arena *arena,
+                    Chronos__Internal__V1__JobRecord **ret) _must_check_;
+/* Replaces *@line, the last line of the job @seq as its schedule stores it, with the form that the
+ * caller may see. That is empty if the job has been removed. Returns 0 or a negative error. */
+int redact_last_line(struct api_call *call, uint64_t seq, struct slice *line,
+                     struct arena *arena) _must_check_;
 
 /* Hides the upstream schedules of @spec. */
 void redact_upstreams(struct api_call *call, Chronos__V1__ScheduleSpec *spec);

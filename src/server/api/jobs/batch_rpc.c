@@ -1,6 +1,7 @@
 /* CloseBatch and ListMembers. Thread: the event loop. */
 #include "server/api/api_impl.h"
 
+#include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/message_check.h"
 
@@ -49,6 +50,7 @@ void handle_close_batch(struct api_call *call, void *request) {
 /* ---- ListMembers ----------------------------------------------------------------------------- */
 
 struct page {
+    struct api_call *call;
     struct fsm *fsm;
     struct arena *arena;
     struct arena record; /* one job at a time */
@@ -70,7 +72,7 @@ static int describe(struct page *p, uint64_t seq, Chronos__V1__Member *m) {
     int r;
 
     arena_clear(&p->record);
-    r = fsm_read_job_flat(p->fsm, seq, &p->record, &rec);
+    r = redact_read_job_flat(p->call, seq, &p->record, &rec);
     if (r != 0) /* retention keeps the members of a batch */
         return r < 0 ? r : ERR_CORRUPT;
     if (m->state == STATE(COMPLETED))
@@ -144,8 +146,10 @@ static bool parse_token(const char *token, uint32_t *ret) {
 static void list(struct api_call *call, void *request) {
     const Chronos__V1__ListMembersRequest *req = request;
     Chronos__V1__ListMembersResponse resp = CHRONOS__V1__LIST_MEMBERS_RESPONSE__INIT;
-    struct page p = {
-        .fsm = replica_fsm(call->api->replica), .arena = &call->api->scratch, .batch = call->seq};
+    struct page p = {.call = call,
+                     .fsm = replica_fsm(call->api->replica),
+                     .arena = &call->api->scratch,
+                     .batch = call->seq};
     struct record_job rec;
     char token[16] = "";
     uint32_t at;

@@ -1,5 +1,6 @@
 #include "server/api/jobs/convert.h"
 
+#include "core/controllers/secrets/job_mask.h"
 #include "lib/codec/pack.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
@@ -322,8 +323,11 @@ void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t i
     if (r == 0)
         r = fsm_read_checkpoint(replica_fsm(a->replica), call->seq, rec, &a->scratch,
                                 &facts.checkpoint);
+    if (r == 0 && !access_sees_values(access_token(call)))
+        r = job_mask_checkpoint(replica_fsm(a->replica), call->seq, rec, &facts.checkpoint,
+                                &a->scratch);
     if (r == 0)
-        r = redact_job(call, rec, &a->scratch);
+        r = redact_job(call, call->seq, rec, &a->scratch);
     if (r == 0)
         r = convert_job(call->seq, rec, facts, &a->scratch, &job);
     if (r == 0)

@@ -3,6 +3,7 @@
 
 #include "lib/job/job_id.h"
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 
 #include <inttypes.h>
 
@@ -53,7 +54,7 @@ static void add_first_unfinished(struct explanation *x, uint64_t seq,
     const struct fsm_job *j = first > 0 ? fsm_job_find(explain_fsm(x), first) : NULL;
     Chronos__Internal__V1__JobRecord *rec;
 
-    if (!j || fsm_read_job(explain_fsm(x), first, &x->call->api->scratch, &rec) != 0)
+    if (!j || redact_read_job(x->call, first, &x->call->api->scratch, &rec) != 0)
         return;
     explain_detail(x, "The first unfinished %s, %s, %s", member_noun(b), explain_id(x, first),
                    explain_is_running(j) ? "is running" : explain_delay(x, j, rec));

@@ -10,6 +10,7 @@
 #include "lib/job/job_payload.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/schema/labels.h"
+#include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/validate/validate_job.h"
 
@@ -390,7 +391,7 @@ bool explain_job(struct explanation *x, uint64_t seq) {
     struct fsm *f = replica_fsm(a->replica);
     const struct fsm_job *j = fsm_job_find(f, seq); /* only unfinished jobs are in memory */
     Chronos__Internal__V1__JobRecord *rec;
-    int r = fsm_read_job(f, seq, &a->scratch, &rec);
+    int r = redact_read_job(x->call, seq, &a->scratch, &rec);
 
     if (r != 0) {
         convert_fail_read(x->call, seq, r);

@@ -2,6 +2,7 @@
  * cause. If the cause applies, the function adds it to the explanation and returns true. See
  * explain.h. */
 #include "server/api/jobs/explain.h"
+#include "server/api/access/redact.h"
 #include "server/api/jobs/placement_warning.h"
 
 #include "core/controllers/queues/queue_health.h"
@@ -100,8 +101,8 @@ static void state_unique_key(const struct waiting *w) {
 
     explain_state(w->x, SITUATION(AWAITING_UNIQUE_KEY),
                   "is waiting for job %s, which has the same unique key, to finish", holder);
-    if (!w->x->headline_only && fsm_read_job(replica_fsm(w->x->call->api->replica), j->seq,
-                                             &w->x->call->api->scratch, &rec) == 0)
+    if (!w->x->headline_only &&
+        redact_read_job(w->x->call, j->seq, &w->x->call->api->scratch, &rec) == 0)
         explain_detail(w->x, "Job %s %s", holder,
                        explain_is_running(j) ? "is running" : explain_delay(w->x, j, rec));
     explain_suggest(w->x, "To check that job", ACTION(EXPLAIN_JOB), holder);

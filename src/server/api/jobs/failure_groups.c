@@ -8,6 +8,7 @@
 #include "core/fsm/index/failures.h"
 #include "lib/job/job_id.h"
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/jobs/job_listing.h"
 #include "server/api/message_check.h"
 
@@ -193,7 +194,7 @@ static int describe(struct grouping *x, struct group *g) {
     int r;
 
     arena_clear(&a->scratch);
-    r = fsm_read_job_flat(replica_fsm(a->replica), g->example, &a->scratch, &rec);
+    r = redact_read_job_flat(x->jobs.base.call, g->example, &a->scratch, &rec);
     o->cause = arena_printf(&x->arena, "%016" PRIx64, g->cause);
     if (r != 0 || !access_sees_job(access_token(x->jobs.base.call), &rec) ||
         fsm_error_facts(&rec).reason == 0)

@@ -5,7 +5,6 @@
 #include "base/hex.h"
 #include "core/fsm/index/failures.h"
 #include "lib/job/input_search.h"
-#include "lib/secrets/passwords.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"
@@ -201,20 +200,13 @@ uint64_t job_filter_hash(const struct job_filter *f) {
 
 STATIC_ASSERT(FIELD_HTTP_URL == FIELD_COMMAND_ARGV, "argv_contains() also searches the URL");
 
-static bool word_contains(const struct passwords_word *w, const char *text, bool skips_passwords) {
-    return skips_passwords ? passwords_search_around(w, text) : slice_contains(w->text, text);
-}
-
-static bool argv_contains(struct slice command, const char *text, bool skips_passwords) {
+static bool argv_contains(struct slice command, const char *text) {
     struct wire_reader r = wire_reader_of(command);
-    struct passwords_word w = {0};
     struct slice word;
 
-    while (wire_next_bytes(&r, FIELD_COMMAND_ARGV, &word) == 0) {
-        w = (struct passwords_word){word, w.program.data ? w.program : word, w.text};
-        if (word_contains(&w, text, skips_passwords))
+    while (wire_next_bytes(&r, FIELD_COMMAND_ARGV, &word) == 0)
+        if (slice_contains(word, text))
             return true;
-    }
     return false;
 }
 
@@ -222,7 +214,6 @@ static bool argv_contains(struct slice command, const char *text, bool skips_pas
  * the filter's text. A search of the raw bytes rules out most jobs before any field is parsed. */
 static bool spec_contains(struct slice spec, const struct job_filter *filter) {
     const char *text = filter->command_contains;
-    const bool skips_passwords = filter->skips_passwords;
     struct wire_reader r = wire_reader_of(spec);
     struct wire_field f;
 
@@ -232,10 +223,10 @@ static bool spec_contains(struct slice spec, const struct job_filter *filter) {
         if (f.type != WIRE_LEN)
             continue;
         if ((f.number == FIELD_JOB_SPEC_SHELL || f.number == FIELD_JOB_SPEC_NAME) &&
-            word_contains(&(struct passwords_word){.text = f.bytes}, text, skips_passwords))
+            slice_contains(f.bytes, text))
             return true;
         if ((f.number == FIELD_JOB_SPEC_COMMAND || f.number == FIELD_JOB_SPEC_HTTP) &&
-            argv_contains(f.bytes, text, skips_passwords))
+            argv_contains(f.bytes, text))
             return true;
     }
     return slice_contains(record_task_name(spec), text);
@@ -245,7 +236,7 @@ STATIC_ASSERT(SCHEMA_LIST_JOBS_REQUEST_COMMAND_CONTAINS_BYTES_MAX <= INPUT_SEARC
                   SCHEMA_LIST_JOBS_REQUEST_INPUT_MATCHES_BYTES_MAX <= INPUT_SEARCH_BYTES_MAX,
               "validation bounds the texts");
 
-/* Returns the input of a task or the body of an HTTP job. No part of either is ever masked. */
+/* Returns the input of a task or the body of an HTTP job. */
 static struct slice input_of(struct slice spec) {
     struct wire_reader r = wire_reader_of(spec);
     struct record_task task;

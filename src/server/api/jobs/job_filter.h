@@ -33,8 +33,7 @@ struct job_filter {
     int64_t created_after_ms;  /* inclusive */
     int64_t created_before_ms; /* exclusive; INT64_MAX = no bound */
     bool ascending;
-    bool search_inputs;   /* command_contains also searches the input and the parameters */
-    bool skips_passwords; /* command_contains must not reveal the passwords that are masked */
+    bool search_inputs; /* command_contains also searches the input and the parameters */
 };
 
 enum { JOB_FILTER_BAD = 1 };

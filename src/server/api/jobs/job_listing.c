@@ -3,6 +3,7 @@
 #include "core/fsm/index/find.h"
 #include "core/fsm/jobs/batch_view.h"
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/page_token.h"
 
 #include <errno.h>
@@ -31,6 +32,25 @@ void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_B
                           ret);
 }
 
+/* Returns 1 if the job @seq, which the filter has selected, also matches in the form that the
+ * caller sees. Otherwise a search could confirm the guess of a password. Returns 0 if it does not
+ * match, or a negative error. */
+static int matches_masked(const struct job_listing *l, uint64_t seq, struct record_job rec,
+                          bool is_item) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ITEM_ARENA_BYTES_MAX};
+    struct job_filter f = l->filter;
+    int r;
+
+    if (access_sees_values(l->token) ||
+        (!f.command_contains && !f.error_contains && !f.input_matches))
+        return 1;
+    f.cause = 0; /* masking can change the cause */
+    r = redact_job(l->base.call, seq, &rec, &own);
+    if (r < 0)
+        return r;
+    return is_item ? job_filter_finds(&f, &rec) : job_filter_apply(&f, &rec) == JOB_FILTER_TAKE;
+}
+
 /* Returns 1 if a failed item of the step @seq matches, 0 if none does, or a negative error. */
 static int search_items(const struct job_listing *l, uint64_t seq, const struct record_job *step) {
     struct fsm *f = replica_fsm(l->base.api->replica);
@@ -47,7 +67,8 @@ static int search_items(const struct job_listing *l, uint64_t seq, const struct 
         r = fsm_batch_slot(f, &slots, i, &slot);
         if (r == 0 && slot.state == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED &&
             (r = fsm_read_job_flat(f, slot.seq, &own, &item)) == 0 &&
-            job_filter_finds(&l->filter, &item))
+            job_filter_finds(&l->filter, &item) &&
+            (r = matches_masked(l, slot.seq, item, /* is_item= */ true)) > 0)
             return 1;
     }
     return MIN(r, 0);
@@ -72,7 +93,8 @@ static int on_record(void *arg, uint64_t seq, const struct record_job *rec) {
         return 1;
     if (verdict != JOB_FILTER_SKIP && access_sees_job(l->token, rec) &&
         !is_of_former_holder(l, rec))
-        r = verdict == JOB_FILTER_ITEMS ? search_items(l, seq, rec) : 1;
+        r = verdict == JOB_FILTER_ITEMS ? search_items(l, seq, rec)
+                                        : matches_masked(l, seq, *rec, /* is_item= */ false);
     if (r > 0)
         r = l->add(l, seq, rec);
     if (r > 0) /* the first job of the next page */
@@ -171,7 +193,6 @@ static int take_request(struct job_listing *l, const Chronos__V1__ListJobsReques
     struct page_token token;
     int r = job_filter_init(&l->filter, req, reterr);
 
-    l->filter.skips_passwords = !access_sees_values(access_token(l->base.call));
     if (r != 0)
         return r;
     if (l->filter.error_contains || l->filter.input_matches || l->filter.search_inputs ||

@@ -39,9 +39,10 @@ static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_j
     struct record_job shown = *rec;
     struct convert_facts facts = convert_facts_of(a->replica, seq);
     struct slice job;
-    int r = redact_job(jobs->base.call, &shown, &a->scratch);
+    int r = redact_job(jobs->base.call, seq, &shown, &a->scratch);
+    const struct record_job whole = shown;
 
-    facts.with_output = rec;
+    facts.with_output = &whole;
     if (r == 0 && !l->with_output)
         r = omit_output(&shown, &a->scratch);
     if (r < 0)

@@ -12,12 +12,15 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "core/controllers/secrets/job_mask.h"
 #include "lib/codec/pack.h"
+#include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
 #include "base/chain.h"
 #include "core/controllers/workers/live_output.h"
 #include "core/controllers/workers/logs.h"
 #include "lib/job/job_id.h"
+#include "server/api/jobs/log_mask.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -60,6 +63,8 @@ struct api_logs {
     char worker_id[FSM_WORKER_NAME_BYTES_MAX + 1];
     uint64_t fencing_token;
     struct logs_stream *fetch; /* owned; NULL when none is open */
+    bool is_masked;            /* the caller may not see the values of the job */
+    struct log_mask mask;
     struct api_logs *prev, *next;
 };
 
@@ -84,6 +89,7 @@ static void logs_free(struct api_logs *l) {
 
     if (l->fetch)
         logs_close(l->fetch);
+    log_mask_done(&l->mask);
     CHAIN_REMOVE(a->logs, l);
     ASSERT(a->logs_count > 0);
     a->logs_count--;
@@ -104,16 +110,19 @@ static bool is_worker_gone(const struct api_logs *l) {
 /* One message. 0, 1 = the queue is full now; negative: the call was failed and is ENDED. */
 static int send_message(struct api_logs *l, struct slice data, bool end, bool tail_only) {
     Chronos__V1__GetJobLogsResponse resp = CHRONOS__V1__GET_JOB_LOGS_RESPONSE__INIT;
+    struct slice shown = data;
     int r;
 
     resp.offset = l->offset;
-    resp.data = pack_binary(data);
+    r = l->is_masked ? log_mask_next(&l->mask, &shown, &resp.offset, end) : 0;
+    resp.data = pack_binary(shown);
     resp.end = end;
     resp.tail_only = tail_only;
     resp.worker_gone = tail_only && is_worker_gone(l);
     resp.attempt = l->attempt;
     resp.index = l->index;
-    r = api_write(l->call, &resp.base);
+    if (r == 0 && (end || shown.len > 0 || data.len == 0))
+        r = api_write(l->call, &resp.base);
     if (r < 0) {
         logs_set_state(l, LOGS_ENDED);
         api_fail_memory(l->call);
@@ -468,13 +477,28 @@ static void fetch_newest(struct api_logs *l, const Chronos__Internal__V1__JobRec
     fetch_from(l, rec->worker_id, rec->fencing_token);
 }
 
+/* Finds the passwords of the job. Returns false if the call has failed. */
+static bool load_mask(struct api_logs *l) {
+    struct fsm *f = replica_fsm(l->api->replica);
+    struct record_job rec;
+    int r = fsm_read_job_flat(f, l->seq, &l->api->scratch, &rec);
+
+    if (r == 0)
+        r = job_mask_load(f, l->seq, &rec, &l->mask.mask);
+    if (r != 0) {
+        logs_set_state(l, LOGS_ENDED);
+        convert_fail_read(l->call, l->seq, r);
+    }
+    return r == 0;
+}
+
 /* Look at the record and do what it allows: fetch, wait, or end. */
 static void resolve(struct api_logs *l) {
     const Chronos__Internal__V1__JobRecord *rec = read_record(l);
     const Chronos__V1__EarlierAttempt *earlier;
     uint32_t wanted = l->attempt;
 
-    if (!rec)
+    if (!rec || (l->is_masked && !load_mask(l)))
         return;
     l->is_task = record_task_name(slice_of(rec->spec.data, rec->spec.len)).len > 0;
     if (wanted == 0) {
@@ -587,7 +611,8 @@ void handle_get_job_logs(struct api_call *call, void *request) {
     l->seq = seq;
     l->attempt = req->attempt;
     l->latest = req->attempt == 0;
-    l->offset = req->offset;
+    l->is_masked = !access_sees_values(access_token(call));
+    l->offset = l->is_masked ? log_mask_start(&l->mask, req->offset) : req->offset;
     l->follow = req->follow;
     r = replica_read(a->replica, call->deadline, on_barrier, api_wait(call));
     if (r == 0)

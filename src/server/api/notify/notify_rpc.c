@@ -11,6 +11,7 @@
 
 #include "base/patterns.h"
 #include "server/api/access/access.h"
+#include "server/api/notify/notifier_uses.h"
 #include "server/api/notify/notify_rule.h"
 #include "server/api/secrets/secret_key.h"
 #include "base/url.h"
@@ -268,13 +269,30 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
     api_answer(call, &resp.base);
 }
 
-void handle_delete_notifier(struct api_call *call, void *request) {
+static void delete_notifier(struct api_call *call, void *request) {
     const Chronos__V1__DeleteNotifierRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
+    struct fsm *f = replica_fsm(call->api->replica);
+    const struct fsm_notifier *n = fsm_notifier_find(f, req->name);
+    struct errtext rule;
+    /* To repair a notifier that cannot deliver, it must be deleted and created again. */
+    const int r = n && !n->off && !n->failing ? notifier_uses_find(f, n, &rule) : 0;
 
     body.name = req->name;
     body.action = FSM_NOTIFIER_DELETE;
-    propose(call, &body, on_deleted);
+    if (r < 0)
+        api_fail_read(call, "a notification rule", r);
+    else if (r > 0)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "name: other notifiers would receive the notifications of this one; first change "
+                 "the recipients of %s",
+                 rule.s);
+    else
+        propose(call, &body, on_deleted);
+}
+
+void handle_delete_notifier(struct api_call *call, void *request) {
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, delete_notifier);
 }
 
 static void on_tested(struct api_call *call, const struct replica_proposed *res) {

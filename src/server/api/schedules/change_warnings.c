@@ -98,7 +98,6 @@ static size_t add_doubts(struct api *a, const Chronos__V1__ScheduleSpec *spec, c
     for (size_t i = 0; i < count; i++)
         n = add(ret, n, arena_strdup(&a->scratch, doubts[i].s));
     n = add(ret, n, approval_warnings_unused(a, spec));
-    n = add(ret, n, approval_warnings_password(a, spec));
     return add(ret, n, approval_warnings_hidden(a, spec));
 }
 

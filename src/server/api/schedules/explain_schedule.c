@@ -251,7 +251,7 @@ static void add_open_runs(struct explanation *x, const Chronos__Internal__V1__Sc
 
     if (rec->n_open_runs == 0)
         return;
-    if (fsm_read_job(replica_fsm(a->replica), rec->open_runs[0], &a->scratch, &job) == 0)
+    if (redact_read_job(x->call, rec->open_runs[0], &a->scratch, &job) == 0)
         explain_detail(x, "Run %s was created at %s and is still %s",
                        explain_id(x, rec->open_runs[0]), explain_time(x, job->created_at_ms),
                        job->state != CHRONOS__V1__JOB_STATE__JOB_STATE_RUNNING ? "pending"
@@ -344,7 +344,7 @@ static bool add_skipped_runs(struct explanation *x,
     size_t i = n;
 
     for (; i > 0 && runs[i - 1].jobs == 1 && schedule_rpc_sees_run(x->call, rec, &runs[i - 1]) &&
-           fsm_read_job(replica_fsm(a->replica), runs[i - 1].job_seq, &a->scratch, &job) == 0 &&
+           redact_read_job(x->call, runs[i - 1].job_seq, &a->scratch, &job) == 0 &&
            convert_skip_reason(job)[0];
          i--)
         if (i == n)
@@ -367,9 +367,7 @@ static void add_run(struct explanation *x, const Chronos__Internal__V1__Schedule
     struct record_job job = {0};
     char *line;
 
-    if (visible &&
-        fsm_read_job_flat(replica_fsm(x->call->api->replica), run->job_seq, &x->call->api->scratch,
-                          &job) == 0 &&
+    if (visible && redact_read_job_flat(x->call, run->job_seq, &x->call->api->scratch, &job) == 0 &&
         job.run_first > 0) {
         id = explain_id(x, job.run_first);
         if (run->state != CHRONOS__V1__JOB_STATE__JOB_STATE_COMPLETED) {
@@ -400,6 +398,8 @@ static void add_run(struct explanation *x, const Chronos__Internal__V1__Schedule
         explain_detail(x, "This token cannot see the job of that run");
         return;
     }
+    if (redact_last_line(x->call, run->job_seq, &last_line, &x->call->api->scratch) < 0)
+        x->out_of_memory = true;
     line = message_text(run->reason == CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START ||
                                 job.member_error.len > 0
                             ? job.failure_message

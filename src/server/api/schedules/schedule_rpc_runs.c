@@ -6,6 +6,7 @@
 #include "core/fsm/record.h"
 #include "lib/schema/labels.h"
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/message_check.h"
 
@@ -114,13 +115,13 @@ static int set_place(const Chronos__Internal__V1__JobRecord *job, bool on_each, 
 }
 
 /* Completes @o from the record of the job @seq, unless that job has been removed. */
-static int read_details(struct api *a, uint64_t seq, bool on_each, struct arena *arena,
+static int read_details(struct api_call *call, uint64_t seq, bool on_each, struct arena *arena,
                         Chronos__V1__RunOutcome *o) {
     Chronos__Internal__V1__JobRecord *job;
     struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
     int r;
 
-    r = fsm_read_job(replica_fsm(a->replica), seq, &own, &job);
+    r = redact_read_job(call, seq, &own, &job);
     if (r == 0 && o->failure_reason == FAILURE(START))
         o->last_line = message_text(line_of(job), arena);
     if (r == 0)
@@ -178,6 +179,7 @@ int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__S
     size_t n = fsm_schedule_runs(rec, runs);
     const bool visible = n > 0 && schedule_rpc_sees_run(call, rec, &runs[n - 1]);
     struct api *a = call->api;
+    int r;
 
     out->open_failures = rec->open_failures;
     out->consecutive_failures = rec->consecutive_failures + rec->open_failures;
@@ -191,6 +193,8 @@ int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__S
         return -ENOMEM;
     if (n == 0)
         return 0;
+    if (visible && (r = redact_last_line(call, runs[n - 1].job_seq, &last, arena)) < 0)
+        return r;
     out->last_run = of_run(&runs[n - 1], visible ? last : none, arena);
     out->recent_runs = arena_alloc(arena, n * sizeof(*out->recent_runs));
     if (!out->last_run || !out->recent_runs)
@@ -208,7 +212,7 @@ int schedule_rpc_view_runs(struct api_call *call, const Chronos__Internal__V1__S
         out->last_run->failure_reason == FAILURE(START) ||
         (out->spec->job && out->spec->job->like_cron && out->last_run->state != STATE(FAILED)) ||
         (rec->workflow && out->last_run->state != STATE(COMPLETED)))
-        return read_details(a, runs[n - 1].job_seq, rec->on_each, arena, out->last_run);
+        return read_details(call, runs[n - 1].job_seq, rec->on_each, arena, out->last_run);
     return 0;
 }
 
@@ -265,8 +269,7 @@ int schedule_rpc_failure_text(struct api_call *call,
     uint64_t seq;
     int r = schedule_rpc_newest_failure(call, rec, &seq);
 
-    if (r < 0 || seq == 0 ||
-        (r = fsm_read_job(replica_fsm(call->api->replica), seq, &own, &job)) != 0)
+    if (r < 0 || seq == 0 || (r = redact_read_job(call, seq, &own, &job)) != 0)
         return MIN(r, 0);
     id = schedule_rpc_job_id(job->run_first > 0 ? job->run_first : seq, &own);
     line = message_text(line_of(job), &own);
@@ -384,7 +387,7 @@ int schedule_rpc_view_run(struct api_call *call, const Chronos__Internal__V1__Sc
     while (i < n && runs[i].first_job != tick->job_seq)
         i++;
     job_seq = i < n ? runs[i].job_seq : schedule_rpc_job_of_run(replica_fsm(a->replica), rec, tick);
-    r = fsm_read_job(replica_fsm(a->replica), job_seq, &own, &job);
+    r = redact_read_job(call, job_seq, &own, &job);
     if (r >= 0 && i < n)
         *ret = of_run(&runs[i], r == 0 ? line_of(job) : (struct slice){0}, arena);
     else if (r == 0)

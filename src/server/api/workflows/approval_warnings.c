@@ -7,7 +7,6 @@
 #include "lib/job/job_id.h"
 #include "lib/job/job_payload.h"
 #include "lib/schedule/step_graph.h"
-#include "lib/secrets/passwords.h"
 #include "server/api/access/access.h"
 #include "server/api/schedules/schedule_rpc.h"
 
@@ -104,53 +103,6 @@ char *approval_warnings_hidden(struct api *a, const Chronos__V1__ScheduleSpec *s
                         "from a token or login rule that covers all its jobs; give the step one of "
                         "that team's queues, and add it to the scope of the approvers",
                         queue_of(step), step->name);
-}
-
-/* Returns the name of a variable of @job that seems to contain a password, or NULL. */
-static const char *password_variable(const Chronos__V1__JobSpec *job) {
-    for (size_t i = 0; job && i < job->n_env; i++) {
-        struct errtext line;
-
-        errtext_set(&line, "%s=%s", job->env[i]->key, job->env[i]->value);
-        if (passwords_find(&(struct passwords_word){.text = slice_of_text(line.s)}, PASSWORDS_ONLY,
-                           NULL, NULL) > 0)
-            return job->env[i]->key;
-    }
-    return NULL;
-}
-
-char *approval_warnings_password(struct api *a, const Chronos__V1__ScheduleSpec *spec) {
-    uint8_t order[STEP_GRAPH_MAX];
-    struct step_graph g = {0};
-    size_t faulty, count;
-
-    if (spec->n_steps == 0 ||
-        step_graph_read(spec->steps, spec->n_steps, &g, &faulty, &(struct errtext){0}) != 0)
-        return NULL;
-    count = step_graph_sort(&g, order);
-    for (size_t n = 0; n < count; n++) {
-        const Chronos__V1__Step *gate = spec->steps[order[n]];
-        bool above[STEP_GRAPH_MAX];
-
-        /* Under all_success, the step does not open after a failure. */
-        if (!is_approval(gate) || gate->when == RULE(ALL_SUCCESS))
-            continue;
-        memcpy(above, g.after[order[n]], sizeof(above));
-        for (size_t i = n; i-- > 0;) {
-            const Chronos__V1__Step *s = spec->steps[order[i]];
-            const char *name = above[order[i]] ? password_variable(s->job) : NULL;
-
-            if (name && strcmp(queue_of(s), queue_of(gate)) != 0)
-                return arena_printf(&a->scratch,
-                                    "if step %s fails, the approvers of step %s see its last line "
-                                    "of output, in which the variable %s is not masked; store "
-                                    "that value as a secret",
-                                    s->name, gate->name, name);
-            for (size_t k = 0; above[order[i]] && k < count; k++)
-                above[k] = above[k] || g.after[order[i]][k];
-        }
-    }
-    return NULL;
 }
 
 /* Marks the steps of the valid definition @spec that complete only if a second person approves, and

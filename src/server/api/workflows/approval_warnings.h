@@ -11,9 +11,6 @@
 char *approval_warnings_unused(struct api *a, const Chronos__V1__ScheduleSpec *spec);
 /* Returns a warning if a token or login rule covers all steps of @spec except approval steps. */
 char *approval_warnings_hidden(struct api *a, const Chronos__V1__ScheduleSpec *spec);
-/* Returns a warning if the review of an approval step can show the output of a step in another
- * queue whose variables seem to contain a password. */
-char *approval_warnings_password(struct api *a, const Chronos__V1__ScheduleSpec *spec);
 /* Returns a warning if @spec, as the successor of @old, lets a step do without a second person.
  * @old may be NULL. */
 char *approval_warnings_weakened(struct api *a, const Chronos__V1__ScheduleSpec *old,

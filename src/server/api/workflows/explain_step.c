@@ -6,6 +6,7 @@
 #include "core/fsm/workflows/approval.h"
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/workflows/run_view.h"
 #include "server/api/schedules/schedule_rpc.h"
 
@@ -42,7 +43,7 @@ static void add_failed_step(struct explanation *x, const struct run_record *run,
 
     for (size_t i = 0; failed == 0 && i < run->count; i++) {
         arena_clear(&own);
-        if (succeeded(x, fsm_read_job_flat(explain_fsm(x), run->steps[i]->job_seq, &own, &job)) &&
+        if (succeeded(x, redact_read_job_flat(x->call, run->steps[i]->job_seq, &own, &job)) &&
             job.state == STATE(FAILED))
             failed = run->steps[i]->job_seq;
     }
@@ -100,7 +101,7 @@ void explain_held_by(struct explanation *x, uint64_t seq) {
     struct run_record run;
 
     if (!j || !is_visible(x, seq) ||
-        !succeeded(x, fsm_read_job(explain_fsm(x), seq, &x->call->api->scratch, &rec)))
+        !succeeded(x, redact_read_job(x->call, seq, &x->call->api->scratch, &rec)))
         return;
     own.subject = explain_id(x, seq);
     explain_unfinished(&own, j, rec);

@@ -4,6 +4,7 @@
 #include "lib/secrets/masked.h"
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
+#include "server/api/access/redact.h"
 #include "server/api/jobs/convert.h"
 #include "server/api/jobs/explain.h"
 #include "server/api/message_check.h"
@@ -132,7 +133,7 @@ static int waiting_message(struct building *b, const struct fsm_job *j, const ch
         *ret = upstream_message(b, j->seq);
         return 0;
     }
-    r = fsm_read_job(b->fsm, j->seq, &b->job_arena, &rec);
+    r = redact_read_job(b->x.call, j->seq, &b->job_arena, &rec);
     if (r != 0)
         return r < 0 ? r : ERR_CORRUPT;
     *ret = explain_delay(&b->x, j, rec);
@@ -202,7 +203,7 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
     int r;
 
     arena_clear(&b->job_arena);
-    r = fsm_read_job_flat(b->fsm, step->job_seq, &b->job_arena, &job);
+    r = redact_read_job_flat(b->x.call, step->job_seq, &b->job_arena, &job);
     if (r != 0) /* retention keeps all jobs of a run, including the reused ones */
         return r < 0 ? r : ERR_CORRUPT;
     if (!access_sees_job(access_token(b->x.call), &job))

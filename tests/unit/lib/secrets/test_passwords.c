@@ -69,10 +69,6 @@ static void test_forms(void **state) {
         assert_string_equal(job.shell, cases[i][cases[i][1] != NULL]);
         assert_int_equal(masked_any(&job), cases[i][1] != NULL);
     }
-    assert_true(passwords_search_around(
-        &(struct passwords_word){.text = slice_of_text(cases[0][0])}, "shop"));
-    assert_false(passwords_search_around(
-        &(struct passwords_word){.text = slice_of_text(cases[0][0])}, "-ps"));
 }
 
 /* Goal: an argument is recognized by the program and the preceding option. */

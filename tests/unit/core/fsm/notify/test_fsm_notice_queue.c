@@ -91,6 +91,31 @@ static notice *deliver(struct fixture *x) {
     return settle(x, ops(x)->first, FSM_NOTICE_DELIVERED);
 }
 
+/* From level 10 on, a notifier that replaces the one that a rule names gets no command. */
+static void test_replacement_gets_no_text(void **state) {
+    Chronos__V1__NotifyRule rule = CHRONOS__V1__NOTIFY_RULE__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    char *name;
+
+    (void) state;
+    spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+    spec.shell = pb_text("salaries");
+    rule.to = &name;
+    rule.n_to = 1;
+    for (uint32_t level = 9; level <= 10; level++) {
+        struct fixture x;
+
+        begin_at(&x, level);
+        for (int is_named = 0; is_named <= 1; is_named++) {
+            name = pb_text(is_named ? "ops" : "deleted");
+            set(&x, FSM_NOTIFIER_RULE, &rule);
+            (void) fail_spec(&x, &spec);
+            assert_string_equal(deliver(&x)->command, is_named || level == 9 ? "salaries" : "");
+        }
+        end(&x);
+    }
+}
+
 static void test_storm_is_grouped(void **state) {
     const struct put_args p = {.name = "backup"};
     unsigned failures = 0, of_schedule = 0;
@@ -564,6 +589,7 @@ static void test_policy_for_alarms_of_queues(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_replacement_gets_no_text),
         cmocka_unit_test(test_storm_is_grouped),
         cmocka_unit_test(test_full_queue_keeps_state_changes),
         cmocka_unit_test(test_groups_keep_the_order_of_a_subject),

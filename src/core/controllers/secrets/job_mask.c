@@ -1,0 +1,261 @@
+#include "core/controllers/secrets/job_mask.h"
+
+#include "base/env.h"
+#include "core/fsm/jobs/batch_view.h"
+#include "core/fsm/secrets/secrets.h"
+#include "lib/codec/pack.h"
+#include "lib/job/job_id.h"
+#include "lib/secrets/masked.h"
+#include "lib/secrets/secret_uses.h"
+
+#include <errno.h>
+#include <string.h>
+
+#define ARENA_BYTES ((size_t) 32 * 1024 * 1024)
+#define FAILURE(x) ((int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_##x)
+#define FAILED ((int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED)
+
+/* ---- finding the passwords ------------------------------------------------------------------- */
+
+/* The worker masks secrets, except short ones. The length of a deleted secret is unknown. */
+static int check_secrets(struct fsm *f, struct slice spec, struct text_mask *m,
+                         struct arena *arena) {
+    struct secret_uses uses = secret_uses_of(spec);
+    struct slice name;
+
+    while (!m->withholds && secret_uses_next(&uses, &name)) {
+        const struct fsm_secret *s = fsm_secret_find(f, name);
+        struct slice sealed = {0};
+        const int r = s ? fsm_read_secret(f, s, arena, &sealed) : 0;
+
+        if (r < 0)
+            return r;
+        m->withholds = sealed.len < FSM_SEALED_ID_BYTES + ENV_SEAL_BYTES + SECRET_MASKED_BYTES_MIN;
+    }
+    return 0;
+}
+
+static int add_own(struct fsm *f, const struct record_job *rec, struct text_mask *m) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
+    const Chronos__V1__JobSpec *spec =
+        chronos__v1__job_spec__unpack(arena_pb(&own), rec->spec.len, rec->spec.data);
+    struct wire_reader params = wire_reader_of(rec->params);
+    struct slice entry, name, value;
+
+    if (!spec)
+        return ERR_CORRUPT;
+    text_mask_add_job(m, spec);
+    while (record_next_param(&params, &entry)) {
+        record_map_entry(entry, &name, &value);
+        text_mask_add_setting(m, name, value);
+    }
+    return check_secrets(f, rec->spec, m, &own);
+}
+
+/* Adds the passwords of the members whose errors the message of the batch @seq can quote. */
+static int add_members(struct fsm *f, uint64_t seq, const struct record_job *rec,
+                       struct text_mask *m) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
+    const struct record_batch b = fsm_batch_of(rec);
+    struct fsm_slots slots = {.batch = seq};
+    uint32_t left = MIN(b.failed, FSM_BATCH_ERRORS_READ_MAX);
+    int r = 0;
+
+    for (uint32_t i = 0; r >= 0 && left > 0 && i < b.total; i++) {
+        struct record_job member;
+        struct fsm_slot slot;
+
+        r = fsm_batch_slot(f, &slots, i, &slot);
+        if (r != 0 || slot.state != FAILED || slot.seq == 0)
+            continue;
+        left--;
+        arena_clear(&own);
+        r = fsm_read_job_flat(f, slot.seq, &own, &member);
+        if (r == 0 && slice_equal(member.queue, rec->queue))
+            r = add_own(f, &member, m);
+    }
+    return MIN(r, 0);
+}
+
+static int add_job(struct fsm *f, uint64_t seq, const struct record_job *rec, struct text_mask *m) {
+    const int r = add_own(f, rec, m);
+
+    return r == 0 && rec->failure_reason == FAILURE(MEMBERS) ? add_members(f, seq, rec, m) : r;
+}
+
+/* A job that runs after a failure receives the last line of each failed upstream job. */
+static int add_upstreams(struct fsm *f, const struct record_job *rec, struct text_mask *m) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
+    struct wire_reader ids = wire_reader_of(rec->after);
+    struct slice id;
+    int r = 0;
+
+    while (r >= 0 && wire_next_bytes(&ids, FIELD_FOLLOWED_JOBS_IDS, &id) == 0) {
+        char text[JOB_ID_BYTES_MAX] = "";
+        struct record_job upstream;
+        uint64_t seq;
+
+        memcpy(text, id.data, MIN(id.len, sizeof(text) - 1));
+        if (job_id_parse(text, &seq) != 0)
+            return ERR_CORRUPT;
+        arena_clear(&own);
+        r = fsm_read_job_flat(f, seq, &own, &upstream);
+        if (r == 0 && upstream.state == FAILED)
+            r = add_job(f, seq, &upstream, m);
+    }
+    return MIN(r, 0);
+}
+
+int job_mask_load(struct fsm *f, uint64_t seq, const struct record_job *rec, struct text_mask *m) {
+    const int r = add_job(f, seq, rec, m);
+
+    return r == 0 && rec->after_when != 0 ? add_upstreams(f, rec, m) : r;
+}
+
+/* ---- masking --------------------------------------------------------------------------------- */
+
+struct masking {
+    struct text_mask mask;
+    struct arena *arena;
+    bool out_of_memory;
+};
+
+static void masking_done(struct masking *x) {
+    text_mask_done(&x->mask);
+}
+
+/* Returns a masked copy of @text, which a NUL follows. */
+static struct slice copy_of(struct masking *x, struct slice text) {
+    uint8_t *out = text.len > 0 ? arena_alloc(x->arena, text.len + 1) : NULL;
+
+    if (!out) {
+        x->out_of_memory = x->out_of_memory || text.len > 0;
+        return slice_of_text("");
+    }
+    (void) text_mask_apply(&x->mask, text, out);
+    out[text.len] = '\0';
+    return slice_of(out, text.len);
+}
+
+/* Masks the end of an output of *@total bytes. */
+static struct slice output_of(struct masking *x, struct slice tail, uint64_t *total) {
+    if (!x->mask.withholds || tail.len == 0)
+        return copy_of(x, tail);
+    *total = strlen(JOB_MASK_WITHHELD);
+    return slice_of_text(JOB_MASK_WITHHELD);
+}
+
+/* Only the messages of these reasons can quote output. */
+static struct slice message_of(struct masking *x, struct slice message, int32_t reason) {
+    return x->mask.withholds && message.len > 0 &&
+                   (reason == FAILURE(ERROR) || reason == FAILURE(MEMBERS))
+               ? slice_of_text(MASKED_VALUE)
+               : copy_of(x, message);
+}
+
+static struct slice json_of(struct masking *x, struct slice json) {
+    return json.len > 0 && (x->mask.withholds || !slice_equal(copy_of(x, json), json))
+               ? slice_of_text(MASKED_JSON)
+               : json;
+}
+
+/* @s must be followed by a NUL. Packing only reads the string. */
+static char *string_of(struct slice s) {
+    return (char *) (uintptr_t) s.data;
+}
+
+static void mask_attempt(struct masking *x, Chronos__V1__EarlierAttempt *a) {
+    a->message = string_of(message_of(x, slice_of_text(a->message), (int32_t) a->failure_reason));
+    a->output_tail = pack_binary(
+        output_of(x, slice_of(a->output_tail.data, a->output_tail.len), &a->output_bytes));
+}
+
+/* Encodes @m, which is NULL if it could not be decoded. */
+static struct slice encode(struct masking *x, const void *m) {
+    const struct slice packed = m ? pack_slice(m, x->arena) : (struct slice){0};
+
+    x->out_of_memory = x->out_of_memory || !packed.data;
+    return packed;
+}
+
+static void mask_attempts(struct masking *x, struct record_job *rec) {
+    if (rec->earlier.len > 0) {
+        Chronos__Internal__V1__EarlierAttempts *all =
+            chronos__internal__v1__earlier_attempts__unpack(arena_pb(x->arena), rec->earlier.len,
+                                                            rec->earlier.data);
+
+        for (size_t i = 0; all && i < all->n_items; i++)
+            mask_attempt(x, all->items[i]);
+        rec->earlier = encode(x, all);
+    }
+    if (rec->member_error.len > 0) {
+        Chronos__V1__EarlierAttempt *a = chronos__v1__earlier_attempt__unpack(
+            arena_pb(x->arena), rec->member_error.len, rec->member_error.data);
+
+        if (a)
+            mask_attempt(x, a);
+        rec->member_error = encode(x, a);
+    }
+}
+
+int job_mask_record(struct fsm *f, uint64_t seq, struct record_job *rec, struct arena *arena) {
+    _cleanup_(masking_done) struct masking x = {.arena = arena};
+    int r;
+
+    if (rec->output_tail.len + rec->failure_message.len + rec->earlier.len + rec->result.len +
+            rec->member_error.len + rec->item.len ==
+        0)
+        return 0;
+    r = job_mask_load(f, seq, rec, &x.mask);
+    if (r < 0)
+        return r;
+    rec->output_tail = output_of(&x, rec->output_tail, &rec->output_bytes);
+    rec->failure_message = message_of(&x, rec->failure_message, rec->failure_reason);
+    if (!record_job_needs_no_worker(rec)) /* otherwise the cluster has written the result */
+        rec->result = json_of(&x, rec->result);
+    mask_attempts(&x, rec);
+    x.mask.withholds = false; /* the job has not produced its item */
+    rec->item = json_of(&x, rec->item);
+    return x.out_of_memory ? -ENOMEM : 0;
+}
+
+int job_mask_checkpoint(struct fsm *f, uint64_t seq, const struct record_job *rec,
+                        struct slice *checkpoint, struct arena *arena) {
+    _cleanup_(masking_done) struct masking x = {.arena = arena};
+    Chronos__V1__Checkpoint *c;
+    int r;
+
+    if (checkpoint->len == 0)
+        return 0;
+    c = chronos__v1__checkpoint__unpack(arena_pb(arena), checkpoint->len, checkpoint->data);
+    r = c ? job_mask_load(f, seq, rec, &x.mask) : -ENOMEM;
+    if (r < 0 || !c)
+        return r;
+    c->value = string_of(json_of(&x, slice_of_text(c->value)));
+    for (size_t i = 0; i < c->n_stages; i++)
+        c->stages[i]->result = string_of(json_of(&x, slice_of_text(c->stages[i]->result)));
+    *checkpoint = encode(&x, c);
+    return x.out_of_memory ? -ENOMEM : 0;
+}
+
+int job_mask_notice(struct fsm *f, Chronos__Internal__V1__NoticeRecord *n, struct arena *arena) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
+    _cleanup_(masking_done) struct masking x = {.arena = arena};
+    struct record_job rec;
+    int r;
+
+    if (n->job_seq == 0 || (n->output.len == 0 && n->failure_reason == 0))
+        return 0;
+    r = fsm_read_job_flat(f, n->job_seq, &own, &rec);
+    if (r == 0)
+        r = job_mask_load(f, n->job_seq, &rec, &x.mask);
+    /* An unreadable record must not block the notifier's queue. */
+    if (r == -ENOMEM)
+        return r;
+    if (r != 0 && !slice_starts_with(slice_of_text(n->command), "task "))
+        x.mask.withholds = true;
+    n->output =
+        pack_binary(output_of(&x, slice_of(n->output.data, n->output.len), &n->output_bytes));
+    n->message = string_of(message_of(&x, slice_of_text(n->message), n->failure_reason));
+    return x.out_of_memory ? -ENOMEM : 0;
+}

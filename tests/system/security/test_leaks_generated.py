@@ -1,0 +1,350 @@
+#!/usr/bin/env tools/python
+"""A secret or password that a token may not read stays hidden from it everywhere, and an operator gets exact output.
+
+Method: the test plants a random password in each text field of JobSpec that is not listed as public. The seed selects how a
+job prints it. Each such job runs as a submitted job, a run of a schedule, a step before an approval, a member of a batch and
+a job that waits for its retry. Each kind of token then calls every route of /openapi.json with every object and option. No
+response, page, plan, notification, log or metric may contain 8 consecutive bytes of a password. Set CHRONOS_SEED for other forms.
+"""
+import base64
+import binascii
+import collections
+import http.client
+import http.server
+import itertools
+import json
+import random
+import re
+import shlex
+import string
+import threading
+import urllib.parse
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from tests.system.lib import checks, rpc
+from tests.system.lib.checks import Checks, wait_for
+from tests.system.lib.fixture import Fixture
+from tests.system.lib.receiver import MailServer, Receiver
+from tests.system.lib.task_worker import TaskWorker
+
+Json = dict[str, Any]
+QUEUE = "shop"
+# Names, paths and selectors, which every token that sees the job may read. Any other text field gets a password.
+PUBLIC = set("""name env_file user working_dir mail_to queue limit_key labels require prefer host after after_run in_batch
+    unique.key task.name http.method http.sign_with approval.prompt approval.notify_to container.image container.mounts""".split())
+TOKENS = {"viewer": "--role viewer", "runner": "--role viewer --allow run", "approver": "--role viewer --allow approve",
+          "team-viewer": f"--role viewer --queue {QUEUE}", "other-team": "--role operator --queue other", "worker": "--role worker"}
+# Each of these prints "$1" and fails.
+PRINTERS = ('echo "cannot log in with $1"', 'printf "no %.5s" "$1"; sleep 0.1; echo "${1#?????}"', 'printf %s "$1" >&2',
+            'printf "%0148d %s\\n" 0 "$1"', 'set -x; : "$1"; exit 1', 'echo "$1"; seq 2000; echo "{\\"error\\": \\"$1\\"}"')
+
+
+def text_fields(message: Any, prefix: str = "") -> Iterator[str]:
+    for field in message.fields:
+        if field.type == field.TYPE_STRING or (field.message_type and field.message_type.GetOptions().map_entry):
+            yield prefix + field.name
+        elif field.message_type:
+            yield from text_fields(field.message_type, f"{prefix}{field.name}.")
+
+
+def readable(value: Any) -> str:
+    """Returns all strings of a JSON value, and the decoded form of those that are base64."""
+    if isinstance(value, (dict, list)):
+        return "\n".join(map(readable, value.values() if isinstance(value, dict) else value))
+    try:
+        return f"{value}\n{base64.b64decode(str(value), validate=True).decode('latin-1')}"
+    except (binascii.Error, ValueError):
+        return str(value)
+
+
+class Echo(http.server.BaseHTTPRequestHandler):
+    """Rejects each request, and quotes its values without their names."""
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
+        values = [self.path.partition("=")[2], *re.findall(r'[:=] ?"?(\w+)', body), self.headers.get("X-Api-Key", "")]
+        text = ("rejected " + " ".join(values)).encode()
+        self.send_response(503)
+        self.send_header("Content-Length", str(len(text)))
+        self.end_headers()
+        self.wfile.write(text)
+
+    do_GET = do_POST
+
+    def log_message(self, *_: Any) -> None:
+        pass
+
+
+class World(Fixture):
+    def __init__(self) -> None:
+        self.rng = random.Random(checks.SEED)
+        self.hooks, self.mail = Receiver(), MailServer()
+        echo = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Echo)
+        threading.Thread(target=echo.serve_forever, daemon=True).start()
+        self.echo = f"http://127.0.0.1:{echo.server_address[1]}"
+        super().__init__(1, flags=["--notify.allow_addresses", "127.0.0.1", "--worker.http_allow", "127.0.0.1", "--notify.task_delay",
+                                   "1s", "--notify.smtp", self.mail.url, "--notify.mail_from", "chronos@example.com"])
+        self.cluster.token = self.cli("auth", "enable").strip()
+        self.tokens = {name: self.cli("token", "create", name, *options.split()).strip() for name, options in TOKENS.items()}
+        self.operator = self.cli("token", "create", "operator", "--role", "operator").strip()
+        self.passwords: dict[str, str] = {}  # The value is the field.
+        self.parts: dict[str, str] = {}  # The parts of the first `parts_of` passwords, with their fields.
+        self.parts_of = 0
+        self.harmless: set[str] = set()
+        self.leaks: dict[str, set[str]] = collections.defaultdict(set)
+        self.exact: dict[str, str] = {}  # The password that an operator must find in the output of each job.
+        self.schedules: list[Json] = []
+        self.connection = http.client.HTTPConnection(self.node.address, timeout=60)
+
+    def request(self, verb: str, path: str, body: Any = None, token: str = "") -> tuple[int, bytes]:
+        self.connection.request(verb, path, None if body is None else json.dumps(body),
+                                {"Authorization": f"Bearer {token or self.cluster.token}", "Content-Type": "application/json"})
+        response = self.connection.getresponse()
+        return response.status, response.read()
+
+    def call(self, verb: str, path: str, body: Any = None, token: str = "") -> Any:
+        status, text = self.request(verb, "/v1/" + path, body, token)
+        if status >= 300:
+            raise checks.Abort(f"{verb} {path} {body}: {text!r}")
+        return json.loads(text)
+
+    def password(self, field: str, length: int = 16) -> str:
+        value = self.rng.choice(string.ascii_letters) + "7" + "".join(self.rng.choices(string.ascii_letters + string.digits, k=length - 2))
+        self.passwords[value] = field
+        return value
+
+    def secret(self, field: str, length: int) -> str:
+        name = f"secret-{len(self.passwords)}"
+        self.cli("secret", "set", name, "--queue", QUEUE, stdin=self.password(f"{field} of {length} bytes", length).encode())
+        return name
+
+    def printer(self) -> str:
+        return self.rng.choice(PRINTERS) + "; exit 1"
+
+    def carriers(self, field: str) -> list[Json]:
+        """Returns jobs that have a password in this field, and print it."""
+        def new() -> str:
+            return self.password(field)
+
+        def shell(word: str) -> Json:
+            return {"shell": f"set -- {word}; {self.printer()}"}
+
+        def task(value: Json) -> Json:
+            return {"task": {"name": "login", "input": value}}
+
+        known: dict[str, Callable[[], list[Json]]] = {
+            "env": lambda: [shell('"$DB_PASSWORD"') | {"env": {"DB_PASSWORD": new()}},
+                            shell('"$PGPASSWORD"') | {"env": {"PGPASSWORD": self.password("env of 6 bytes", 6)}},
+                            shell('"${DB#*app:}"') | {"env": {"DB": f"postgres://app:{new()}@db/shop"}}],
+            "shell": lambda: [{"shell": f'API_TOKEN={new()}; set -- "$API_TOKEN"; {self.printer()}'},
+                              shell(shlex.quote(json.dumps({"password": new()})))],
+            "command.argv": lambda: [{"command": {"argv": ["sh", "-c", f"shift; {self.printer()}", "sh", "--password", new()]}}],
+            "secrets": lambda: [shell('"$S"') | {"secrets": {"S": self.secret(field, n)}} for n in (7, 16)],
+            "secret_files": lambda: [shell('"$(cat "$S")"') | {"secret_files": {"S": self.secret(field, n)}} for n in (7, 16)],
+            "http.url": lambda: [{"http": {"url": f"{self.echo}/hook?token={new()}"}}],
+            "http.body": lambda: [{"http": {"url": self.echo, "body": body}}
+                                  for body in (json.dumps({"password": new()}), f"user=ann&client_secret={new()}")],
+            "http.headers": lambda: [{"http": {"url": self.echo, "headers": {"X-Api-Key": new()}}}],
+            "http.secret_headers": lambda: [{"http": {"url": self.echo, "secret_headers": {"X-Api-Key": self.secret(field, n)}}}
+                                            for n in (7, 16)],
+            "task.input": lambda: [task({"password": new()}),
+                                   task({"args": "(<hidden>)", "message": json.dumps({"body": self.password("a Celery message")})})],
+            "resubmission.error": lambda: [task({}) | {"delay_ms": 3600000, "resubmission": {
+                "failures": 1, "as_retry": True, "error": f"401 for https://api.example/?api_key={new()}"}}]}
+        if field in known:
+            return known[field]()
+        # A new field gets a plain assignment. If that is not valid there, add the field to PUBLIC or to the table above.
+        value: Any = f"password={new()}"
+        for name in reversed(field.split(".")):
+            value = {name: value}
+        return [{"shell": "exit 1"} | value]
+
+    def define(self, spec: Json) -> None:
+        self.schedules.append(spec)
+        self.call("POST", "schedules", {"spec": spec})
+        self.call("POST", f"schedules/{spec['name']}/trigger", {})
+
+    def start(self, job: Json) -> None:
+        """Runs the job in each way."""
+        def submit(spec: Json) -> str:
+            return str(self.call("POST", "jobs", {"spec": spec})["job_id"])
+
+        first = submit(job)
+        if "resubmission" in job:
+            return
+        if "DB_PASSWORD" in job.get("env", {}):
+            self.exact[first] = job["env"]["DB_PASSWORD"]
+        submit(job | {"retry": {"times": 1, "delay_ms": 3600000}})
+        batch = submit({"batch": {}, "queue": QUEUE})
+        submit(job | {"in_batch": batch})
+        self.call("POST", f"jobs/{batch}/close", {})
+        self.define({"name": f"s{len(self.schedules)}", "cron": ["@manual"], "job": job})
+        self.define({"name": f"s{len(self.schedules)}", "cron": ["@manual"], "steps": [
+            {"name": "work", "job": job},
+            {"name": "report", "after": ["work"], "when": "DEPENDENCY_RULE_ANY_FAILED",
+             "job": {"queue": QUEUE, "shell": 'cat "$CHRONOS_UPSTREAM_FAILURES"'}},
+            {"name": "ok", "after": ["work"], "when": "DEPENDENCY_RULE_ALL_DONE", "job": {"queue": QUEUE, "approval": {}}}]})
+
+    def jobs(self) -> list[Json]:
+        return list(self.call("GET", "jobs?page_size=1000")["jobs"])
+
+    def work(self, worker: TaskWorker) -> bool:
+        """Fails the assigned tasks. Returns true if only approvals and delayed jobs are left."""
+        worker.poll(no_wait=True)
+        while worker.received:
+            assignment = worker.received.pop()
+            password = assignment["input"].get("password", "")
+            log = f"GET https://api.example/?key={self.password('a URL in a log')} 401\nwrong login {password}\n".encode()
+            worker.report([assignment], "FAILED", reason="FAILURE_REASON_ERROR", message=f"LoginError {password}",
+                          output_tail=base64.b64encode(log).decode(), output_bytes=len(log))
+        return all(j.get("finished_at_ms") or j.get("starts_at_ms") or "approval" in j["spec"] for j in self.jobs())
+
+    def search(self, place: str, text: bytes | str) -> None:
+        text = text.decode("latin-1") if isinstance(text, bytes) else text
+        for line in text.splitlines():
+            if line.lstrip().startswith("{") and line.endswith("}"):
+                try:
+                    text += readable(json.loads(line))
+                except ValueError:
+                    pass
+        if self.parts_of != len(self.passwords):
+            self.parts = {p[i:i + 8]: field for p, field in self.passwords.items() for i in range(max(len(p) - 7, 1))}
+            self.parts_of, self.harmless = len(self.passwords), set()
+        for word in set(re.findall(r"[A-Za-z0-9]{6,}", text)) - self.harmless:
+            found = {self.parts.get(word[i:i + n]) for n in (6, 7, 8) for i in range(len(word))} - {None}
+            if found:
+                self.leaks[place].update(map(str, found))
+            else:
+                self.harmless.add(word)
+
+    def verdict(self, c: Checks, name: str) -> None:
+        c.check(name, not self.leaks, "".join(f"\n        {place}: {', '.join(sorted(fields))}" for place, fields in self.leaks.items()))
+        self.leaks.clear()
+
+
+def test_plant(c: Checks, w: World) -> None:
+    w.cli("notify", "create", "hook", "--webhook", f"{w.hooks.url}/{w.password('the URL of a notifier')}")
+    w.cli("notify", "create", "chat", "--slack", f"{w.hooks.url}/chat")
+    w.cli("notify", "create", "mail", "--email", "ops@example.com")
+    w.cli("notify", "rule", "--when", "failed", "--when", "output")
+    fields = set(text_fields(rpc.job_pb.JobSpec.DESCRIPTOR))
+    c.equal("all public fields exist", PUBLIC - fields, set())
+    with TaskWorker(w.node.address, ["login"], w.tokens["worker"], queues=[QUEUE], slots=20) as worker:
+        for field in sorted(fields - PUBLIC):
+            for job in w.carriers(field):
+                w.start(job | {"queue": QUEUE})
+                w.work(worker)
+        w.call("POST", "jobs", {"spec": {"queue": QUEUE, "env": {"DB_PASSWORD": w.password("a result")},
+                                         "shell": 'echo "[\\"$DB_PASSWORD\\"]" > "$CHRONOS_RESULT"'}})
+        wait_for(lambda: w.work(worker), 60, 0.2)
+
+
+def test_exact(c: Checks, w: World) -> None:
+    for job, password in w.exact.items():
+        c.check("an operator gets the exact output", password.encode() in w.request("GET", f"/v1/jobs/{job}/logs", token=w.operator)[1] or
+                password in w.cli("job", "logs", job, env={"CHRONOS_TOKEN": w.operator}))
+    results = [j["result"] for j in w.call("GET", "jobs?page_size=1000", token=w.operator)["jobs"] if isinstance(j.get("result"), list)]
+    c.equal("an operator gets the exact result", [w.passwords.get(r[0]) for r in results], ["a result"])
+    text = "Unexpected token: identifier\nsorted by key=created_at\nhttps://example.com:8443/a@b?page_token=0123456789\nno newline"
+    job = w.call("POST", "jobs", {"spec": {"queue": QUEUE, "env": {"STAGE": "production"}, "shell": f'printf %s "$STAGE {text}"'}})
+    c.equal("a viewer gets ordinary output unchanged",
+            w.cli("job", "logs", "--follow", job["job_id"], env={"CHRONOS_TOKEN": w.tokens["viewer"]}).rstrip("\n"), f"production {text}")
+
+
+def variants(operation: Json) -> list[str]:
+    """Returns query strings that turn on each option of a route."""
+    names = {p["name"]: p.get("schema", {}).get("type") for p in operation.get("parameters", []) if p.get("in") == "query"}
+    size = "page_size=1000&" if "page_size" in names else ""
+    return [size, *(f"{size}{name}=true" for name, kind in names.items() if kind == "boolean" and name != "follow"),
+            *(["offset=3", "offset=22", "attempt=1"] if "offset" in names else [])]
+
+
+def test_routes(c: Checks, w: World) -> None:
+    jobs = w.jobs()
+    schedules = [s["name"] for s in w.schedules]
+    objects = {"jobs": [j["id"] for j in jobs], "runs": sorted({j["run_id"] for j in jobs if j.get("run_id")}), "steps": ["ok"],
+               "schedules": schedules, "queues": [QUEUE], "notifiers": ["hook", "chat", "mail"]}
+    succeeded = set()
+    for route, verbs in json.loads(w.request("GET", "/openapi.json")[1])["paths"].items():
+        # The events never end, and are read below. A path parameter is named by the segment before it.
+        choices = [objects.get(kind, ["none"]) for kind in re.findall(r"([^/]+)/\{", route)]
+        for verb, values in itertools.product([] if route.endswith("/events") else verbs, itertools.product(*choices)):
+            path = re.sub(r"\{[^}]+\}", "{}", route).format(*values)
+            is_read = verb == "get"
+            # The viewer asks for every object. The other tokens differ only in their checks, and ask for a sample.
+            tokens = [t for t in TOKENS if (t == "viewer" and is_read) or not choices or w.rng.random() < 0.05]
+            for token, query in itertools.product(tokens, variants(verbs[verb]) if is_read else [""]):
+                if is_read or (token == "viewer" and "/caller" not in route and "/log" not in route):
+                    status, text = w.request(verb.upper(), f"{path}?{query}", None if is_read else {}, w.tokens[token])
+                    w.search(f"{verb.upper()} {route}", text)
+                    succeeded |= {route} if status == 200 else set()
+    c.check("the viewer has read at least 25 routes", len(succeeded) >= 25, succeeded)
+    viewer = rpc.Client(w.node.address, token=w.tokens["viewer"])
+    w.search("gRPC", str(viewer.list()) + str(list(itertools.islice(viewer.watch(after_index=1), 5))))
+    for page in ("/", "/metrics", "/healthz", "/readyz"):
+        w.search(page, w.request("GET", page, token=w.tokens["viewer"])[1])
+    w.verdict(c, "no response contains a password")
+
+
+def test_searches(c: Checks, w: World) -> None:
+    """A search must not confirm a guess."""
+    operation = json.loads(w.request("GET", "/openapi.json")[1])["paths"]["/v1/jobs"]["get"]
+    names = [p["name"] for p in operation["parameters"] if p.get("schema", {}).get("type") == "string"]
+    for name, (password, field), more in itertools.product(names, w.passwords.items(), ("", "&group_by_error=true")):
+        if "contains" in name or "matches" in name:
+            query = urllib.parse.urlencode({name: json.dumps({"password": password}) if "matches" in name else password})
+            page = w.call("GET", f"jobs?{query}{more}{'&search_inputs=true' * (name == 'command_contains')}", token=w.tokens["viewer"])
+            if page.get("jobs") or page.get("groups"):
+                w.leaks[name].add(field)
+    w.verdict(c, "no search finds a password")
+
+
+def test_plans(c: Checks, w: World) -> None:
+    """Plans go to the logs of CI, whichever token makes them."""
+    exported = w.cli("schedule", "export")
+    changed = exported
+    for password in list(w.passwords):
+        changed = changed.replace(password, w.password("a new value in a file", len(password))) if password in changed else changed
+    for options in (["--check"], ["--dry-run", "-o", "json"], []):
+        _, out, err = w.cluster.cli("schedule", "apply", "--source=test", "--take-over", "-f", "-", *options, stdin=changed.encode(),
+                                    env={"CHRONOS_TOKEN": w.cluster.token})
+        c.check(f"the plan {options} names the changed variable", "job.env.DB_PASSWORD" in out, out + err)
+        w.search(f"schedule apply {' '.join(options)}", out + err)
+    w.verdict(c, "no plan contains a password")
+    real = w.cli("schedule", "export")
+    w.cli("schedule", "apply", "--source=test", "-f", "-",
+          stdin=w.cli("schedule", "export", env={"CHRONOS_TOKEN": w.tokens["viewer"]}).encode())
+    c.check("applying a viewer's export keeps every password", w.cli("schedule", "export") == real)
+
+
+def test_notifications(c: Checks, w: World) -> None:
+    wait_for(lambda: not any(n.get("waiting") for n in w.call("GET", "notifiers")["notifiers"]) and
+             any(b"wrong login" in r.body for r in w.hooks.requests), 60, 0.2)
+    for request in w.hooks.requests:
+        w.search("chat" if request.path == "/chat" else "webhook", request.body)
+    for _, _, text in w.mail.mails:
+        w.search("email", text.replace(b"=\r\n", b""))
+    c.check("emails were sent", w.mail.mails)
+    w.search("the node's log", w.node.log())
+    w.verdict(c, "no notification or log contains a password")
+
+
+def test_other_team(c: Checks, w: World) -> None:
+    """The output of a queue does not reach another team when the queue's notifier is gone."""
+    w.hooks.answer("/hr", 410)
+    w.cli("notify", "create", "hr", "--webhook", f"{w.hooks.url}/hr", "--only-named")
+    w.cli("queue", "set", "hr", "--notify-to", "hr")
+    code, _, err = w.cluster.cli("notify", "delete", "hr", env={"CHRONOS_TOKEN": w.cluster.token})
+    c.check("the notifier of a rule cannot be deleted", code != 0 and "queue hr" in err, err)
+    w.cluster.cli("notify", "test", "hr", env={"CHRONOS_TOKEN": w.cluster.token})  # The status 410 disables it.
+    w.call("POST", "jobs", {"spec": {"queue": "hr", "name": "salaries", "shell": f"echo {w.password('the output of hr')}; exit 1"}})
+    wait_for(lambda: any(b"salaries" in r.body and b"job.broken" in r.body for r in w.hooks.requests), 20)
+    for request in w.hooks.requests:
+        w.search("another team's notifier", request.body if b"salaries" in request.body else "")
+    w.verdict(c, "the other notifiers get the event without the command and the output")
+
+
+if __name__ == "__main__":
+    checks.run(*checks.bind(World(), test_plant, test_exact, test_routes, test_searches, test_notifications, test_plans,
+                            test_other_team))
