@@ -28,6 +28,7 @@ MUTANTS = [
      script("disk_stall_slow_majority")),
     ("lasting-votes-of-others-are-not-awaited", ELECTION,
      " || !mono_reached(r->now, r->voting_until);", ";", script("slow_candidate")),
+    ("lasting-winner-awaits-more-votes", ELECTION, "    r->voting_until = r->now;", "", script("slow_winner")),
     ("lasting-leader-holds-up-a-follower", DISK_STALL,
      "if (holds_up_a_voter(r))", "if (false)", script("disk_stall_catch_up")),
     ("lasting-outage-counts-as-pace", "src/core/raft/replication.c",

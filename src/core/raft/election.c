@@ -87,6 +87,7 @@ static void become_leader(struct raft *r) {
 
     r->role = RAFT_LEADER;
     r->leader = r->options.id;
+    r->voting_until = r->now;
     r->peers_count = 0;
     r->read_round = 0;
     r->lease_floor = 0;
