@@ -162,7 +162,7 @@ static const char *note_key(struct comparison *c, const char *prefix, const char
 static const char *shown_value(const char *key, const char *text, struct arena *arena) {
     const char *name = strrchr(key, '.');
 
-    if (text && (strstr(key, "job.env.") || strstr(key, "job.headers.")) &&
+    if (text && (strstr(key, "job.env.") || strstr(key, "job.http_headers.")) &&
         credentials_find_in_setting(slice_of_text(name + 1), slice_of_text(text), NULL, NULL) > 0)
         return MASKED_VALUE;
     if (!text || strstr(key, "job.shell") || strstr(key, "job.command"))

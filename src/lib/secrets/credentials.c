@@ -1,5 +1,6 @@
 #include "lib/secrets/credentials.h"
 
+#include "lib/secrets/masked.h"
 #include "lib/secrets/shell_lexer.h"
 
 #include <ctype.h>
@@ -132,7 +133,8 @@ static struct range url_password(struct slice text, size_t at) {
 /* Celery's transport stores a message, with the arguments that argsrepr hides, in this form. */
 static bool is_celery_message(struct slice text, struct slice name, size_t separator) {
     return slice_is(name, "message_zlib") ||
-           (slice_is(name, "message") && has_at(text, separator, ":\"{\\\"body\\\""));
+           (slice_is(name, "message") && (has_at(text, separator, ":\"{\\\"body\\\"") ||
+                                          has_at(text, separator, ":" MASKED_JSON)));
 }
 
 static struct range password_at(struct slice text, size_t at, enum credentials_forms forms) {

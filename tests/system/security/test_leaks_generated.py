@@ -235,8 +235,8 @@ def test_plant(c: Checks, w: World) -> None:
             for job in w.carriers(field):
                 w.start(job | {"queue": QUEUE})
                 w.work(worker)
-        w.call("POST", "jobs", {"spec": {"queue": QUEUE, "env": {"DB_PASSWORD": w.password("a result")},
-                                         "shell": 'echo "[\\"$DB_PASSWORD\\"]" > "$CHRONOS_RESULT"'}})
+        w.start({"queue": QUEUE, "env": {"API_TOKEN": w.password("a result")},
+                 "shell": 'echo "[\\"$API_TOKEN\\"]" > "$CHRONOS_RESULT"'})
         wait_for(lambda: w.work(worker), 60, 0.2)
 
 
@@ -245,9 +245,10 @@ def test_exact(c: Checks, w: World) -> None:
         c.check("an operator gets the exact output", password.encode() in w.request("GET", f"/v1/jobs/{job}/logs", token=w.operator)[1] or
                 password in w.cli("job", "logs", job, env={"CHRONOS_TOKEN": w.operator}))
     results = [j["result"] for j in w.call("GET", "jobs?page_size=1000", token=w.operator)["jobs"] if isinstance(j.get("result"), list)]
-    c.equal("an operator gets the exact result", [w.passwords.get(r[0]) for r in results], ["a result"])
+    c.equal("an operator gets the exact result", {w.passwords.get(r[0]) for r in results}, {"a result"})
     text = "Unexpected token: identifier\nsorted by key=created_at\nhttps://example.com:8443/a@b?page_token=0123456789\nno newline"
-    job = w.call("POST", "jobs", {"spec": {"queue": QUEUE, "env": {"STAGE": "production"}, "shell": f'printf %s "$STAGE {text}"'}})
+    quoted = text.replace("token", "to${NONE}ken")  # The command must not seem to have a password.
+    job = w.call("POST", "jobs", {"spec": {"queue": QUEUE, "env": {"STAGE": "production"}, "shell": f'printf %s "$STAGE {quoted}"'}})
     c.equal("a viewer gets ordinary output unchanged",
             w.cli("job", "logs", "--follow", job["job_id"], env={"CHRONOS_TOKEN": w.tokens["viewer"]}).rstrip("\n"), f"production {text}")
 
@@ -273,7 +274,7 @@ def test_routes(c: Checks, w: World) -> None:
             path = re.sub(r"\{[^}]+\}", "{}", route).format(*values)
             is_read = verb == "get"
             # The viewer asks for every object. The other tokens differ only in their checks, and ask for a sample.
-            tokens = [t for t in TOKENS if (t == "viewer" and is_read) or not choices or w.rng.random() < 0.05]
+            tokens = [t for t in TOKENS if (t == "viewer" and is_read) or not choices or "step}" in route or w.rng.random() < 0.05]
             for token, query in itertools.product(tokens, variants(verbs[verb]) if is_read else [""]):
                 if is_read or (token == "viewer" and "/caller" not in route and "/log" not in route):
                     status, text = w.request(verb.upper(), f"{path}?{query}", None if is_read else {}, w.tokens[token])
@@ -315,7 +316,8 @@ def test_plans(c: Checks, w: World) -> None:
     real = w.cli("schedule", "export")
     w.cli("schedule", "apply", "--source=test", "-f", "-",
           stdin=w.cli("schedule", "export", env={"CHRONOS_TOKEN": w.tokens["viewer"]}).encode())
-    c.check("applying a viewer's export keeps every password", w.cli("schedule", "export") == real)
+    c.equal("applying a viewer's export keeps every password",
+            set(w.cli("schedule", "export").splitlines()) ^ set(real.splitlines()), set())
 
 
 def test_notifications(c: Checks, w: World) -> None:

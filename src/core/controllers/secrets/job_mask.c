@@ -83,25 +83,49 @@ static int add_job(struct fsm *f, uint64_t seq, const struct record_job *rec, st
     return r == 0 && rec->failure_reason == FAILURE(MEMBERS) ? add_members(f, seq, rec, m) : r;
 }
 
-/* A job that runs after a failure receives the last line of each failed upstream job. */
-static int add_upstreams(struct fsm *f, const struct record_job *rec, struct text_mask *m) {
-    _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
+struct upstreams {
+    uint64_t seqs[2 * FSM_AFTER_MAX]; /* the steps of a run, or the dependencies of a job */
+    size_t count;
+};
+
+static int list_upstreams(const struct record_job *rec, struct upstreams *all) {
     struct wire_reader ids = wire_reader_of(rec->after);
     struct slice id;
-    int r = 0;
 
-    while (r >= 0 && wire_next_bytes(&ids, FIELD_FOLLOWED_JOBS_IDS, &id) == 0) {
+    while (wire_next_bytes(&ids, FIELD_FOLLOWED_JOBS_IDS, &id) == 0) {
         char text[JOB_ID_BYTES_MAX] = "";
-        struct record_job upstream;
+        size_t i = 0;
         uint64_t seq;
 
         memcpy(text, id.data, MIN(id.len, sizeof(text) - 1));
         if (job_id_parse(text, &seq) != 0)
             return ERR_CORRUPT;
+        while (i < all->count && all->seqs[i] != seq)
+            i++;
+        if (i == ARRAY_LEN(all->seqs))
+            return ERR_CORRUPT;
+        all->seqs[i] = seq;
+        all->count += i == all->count;
+    }
+    return 0;
+}
+
+/* A job that runs after a failure receives the last line of each failed upstream job. In a
+ * workflow, that includes the indirect ones. */
+static int add_upstreams(struct fsm *f, const struct record_job *rec, struct text_mask *m) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
+    struct upstreams all = {.count = 0};
+    int r = list_upstreams(rec, &all);
+
+    for (size_t i = 0; r >= 0 && i < all.count; i++) {
+        struct record_job upstream;
+
         arena_clear(&own);
-        r = fsm_read_job_flat(f, seq, &own, &upstream);
+        r = fsm_read_job_flat(f, all.seqs[i], &own, &upstream);
+        if (r == 0 && rec->run_first > 0 && upstream.run_first == rec->run_first)
+            r = list_upstreams(&upstream, &all);
         if (r == 0 && upstream.state == FAILED)
-            r = add_job(f, seq, &upstream, m);
+            r = add_job(f, all.seqs[i], &upstream, m);
     }
     return MIN(r, 0);
 }
@@ -109,7 +133,7 @@ static int add_upstreams(struct fsm *f, const struct record_job *rec, struct tex
 int job_mask_load(struct fsm *f, uint64_t seq, const struct record_job *rec, struct text_mask *m) {
     const int r = add_job(f, seq, rec, m);
 
-    return r == 0 && rec->after_when != 0 ? add_upstreams(f, rec, m) : r;
+    return r == 0 && rec->after_when != 0 && rec->attempt > 0 ? add_upstreams(f, rec, m) : r;
 }
 
 /* ---- masking --------------------------------------------------------------------------------- */
@@ -217,6 +241,18 @@ int job_mask_record(struct fsm *f, uint64_t seq, struct record_job *rec, struct 
     x.mask.withholds = false; /* the job has not produced its item */
     rec->item = json_of(&x, rec->item);
     return x.out_of_memory ? -ENOMEM : 0;
+}
+
+int job_mask_result(struct fsm *f, uint64_t seq, const struct record_job *rec, struct arena *arena,
+                    struct slice *ret, struct errtext *ret_why) {
+    _cleanup_(masking_done) struct masking x = {.arena = arena};
+    int r = fsm_job_result(rec, arena, ret, ret_why);
+
+    if (r != 0 || record_job_needs_no_worker(rec) || slice_is(*ret, "null"))
+        return r;
+    r = job_mask_load(f, seq, rec, &x.mask);
+    *ret = json_of(&x, *ret);
+    return x.out_of_memory ? -ENOMEM : r;
 }
 
 int job_mask_checkpoint(struct fsm *f, uint64_t seq, const struct record_job *rec,

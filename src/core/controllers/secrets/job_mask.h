@@ -23,6 +23,9 @@ int job_mask_load(struct fsm *f, uint64_t seq, const struct record_job *rec,
  * changed in part: if it contains a password, the string "(hidden)" replaces it. */
 int job_mask_record(struct fsm *f, uint64_t seq, struct record_job *rec,
                     struct arena *arena) _must_check_;
+/* Like fsm_job_result(), but masks the result. */
+int job_mask_result(struct fsm *f, uint64_t seq, const struct record_job *rec, struct arena *arena,
+                    struct slice *ret, struct errtext *ret_why) _must_check_;
 /* Masks the encoded Checkpoint of the job @seq. */
 int job_mask_checkpoint(struct fsm *f, uint64_t seq, const struct record_job *rec,
                         struct slice *checkpoint, struct arena *arena) _must_check_;

@@ -1,5 +1,6 @@
 #include "core/controllers/workers/inputs.h"
 
+#include "core/controllers/secrets/job_mask.h"
 #include "core/fsm/workflows/level_6_workflows.h"
 #include "lib/codec/json_write.h"
 #include "lib/job/http_job.h"
@@ -28,6 +29,7 @@ struct builder {
     const struct upstream *largest;
     struct omitted_inputs *omitted; /* NULL unless results that do not fit are left out */
     bool truncated;                 /* results_bytes omits some items */
+    bool masks;
     struct errtext unusable; /* why the response of an upstream HTTP job cannot be passed on */
     struct arena copies;     /* the names, and the results up to INPUTS_BYTES_MAX */
     struct arena record;     /* one record at a time, because each may exceed 1 MiB */
@@ -81,7 +83,8 @@ static int take_result(struct builder *b, uint64_t seq, const struct record_job 
                        struct slice *ret) {
     char id[JOB_ID_BYTES_MAX];
     struct errtext why;
-    const int r = fsm_job_result(rec, &b->record, ret, &why);
+    const int r = b->masks ? job_mask_result(b->fsm, seq, rec, &b->record, ret, &why)
+                           : fsm_job_result(rec, &b->record, ret, &why);
     const int optional = r == FSM_RESULT_UNUSABLE ? is_optional(b->fsm, rec) : 0;
 
     if (optional < 0)
@@ -208,9 +211,10 @@ static int write_object(struct builder *b) {
     return r != 0 ? r : buf_append(&b->json, "}", 2);
 }
 
-static int build(struct fsm *f, const struct record_job *rec, struct arena *arena,
+static int build(struct fsm *f, const struct record_job *rec, bool masks, struct arena *arena,
                  struct inputs *ret) {
-    _cleanup_(builder_done) struct builder b = {.fsm = f, .source = fsm_batch_of(rec).for_each};
+    _cleanup_(builder_done) struct builder b = {
+        .fsm = f, .source = fsm_batch_of(rec).for_each, .masks = masks};
     struct wire_reader ids = wire_reader_of(rec->after);
     const bool needs_all =
         rec->after_when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
@@ -268,7 +272,7 @@ static int build_for_item(struct fsm *f, const struct record_job *rec, struct ar
     }
     r = fsm_read_job_flat(f, rec->member_of, &own, &step);
     step.fencing_token = rec->fencing_token;
-    if (r != 0 || (r = build(f, &step, arena, ret)) != 0)
+    if (r != 0 || (r = build(f, &step, /* masks= */ false, arena, ret)) != 0)
         return r < 0 ? r : ERR_CORRUPT;
     text = strdup(ret->error[0] ? ret->error : ret->json);
     if (!text)
@@ -279,8 +283,8 @@ static int build_for_item(struct fsm *f, const struct record_job *rec, struct ar
     return 0;
 }
 
-int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
-                 struct inputs *ret) {
+static int build_all(struct fsm *f, const struct record_job *rec, bool masks, struct arena *arena,
+                     struct inputs *ret) {
     int r;
 
     ret->json = ret->failures = ret->error = (char *) (uintptr_t) protobuf_c_empty_string;
@@ -289,10 +293,20 @@ int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *aren
         return build_for_item(f, rec, arena, ret);
     if (rec->after.len == 0)
         return 0;
-    r = build(f, rec, arena, ret);
+    r = build(f, rec, masks, arena, ret);
     return r == 0 && rec->after_when != CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS
-               ? upstream_failures_build(f, rec, &ret->omitted, arena, &ret->failures)
+               ? upstream_failures_build(f, rec, &ret->omitted, masks, arena, &ret->failures)
                : r;
+}
+
+int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                 struct inputs *ret) {
+    return build_all(f, rec, /* masks= */ false, arena, ret);
+}
+
+int inputs_build_masked(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                        struct inputs *ret) {
+    return build_all(f, rec, /* masks= */ true, arena, ret);
 }
 
 int inputs_find_omitted(struct fsm *f, const struct record_job *rec, struct omitted_inputs *ret) {
@@ -305,7 +319,7 @@ int inputs_find_omitted(struct fsm *f, const struct record_job *rec, struct omit
         rec->attempt > 0 &&
         rec->failure_reason != CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_START &&
         takes_results(rec))
-        r = build(f, rec, &arena, &x);
+        r = build(f, rec, /* masks= */ false, &arena, &x);
     *ret = x.omitted;
     return r;
 }

@@ -23,6 +23,9 @@ struct inputs {
  * negative error. */
 int inputs_build(struct fsm *f, const struct record_job *rec, struct arena *arena,
                  struct inputs *ret) _must_check_;
+/* Like inputs_build(), for the review of an approval by a caller who may not see values. */
+int inputs_build_masked(struct fsm *f, const struct record_job *rec, struct arena *arena,
+                        struct inputs *ret) _must_check_;
 /* Finds the results that the last attempt of @rec did not receive. Returns 0 or a negative error.
  */
 int inputs_find_omitted(struct fsm *f, const struct record_job *rec,

@@ -1,6 +1,7 @@
 #include "core/controllers/workers/upstream_failures.h"
 
 #include "base/utf8.h"
+#include "core/controllers/secrets/job_mask.h"
 #include "lib/codec/json_write.h"
 #include "lib/job/job_id.h"
 
@@ -17,6 +18,7 @@ struct search {
     uint64_t seqs[FSM_AFTER_MAX]; /* the upstream jobs, each once; the nearest come first */
     size_t count;
     const struct omitted_inputs *omitted;
+    bool masks;
     struct arena record; /* one record at a time */
     struct buf json;
 };
@@ -101,12 +103,15 @@ static int visit(struct search *s, struct fsm *f, const struct record_job *job, 
     else if (rec.updated_index > job->fencing_token || rec.skipped ||
              (rec.state != STATE(FAILED) && rec.state != STATE(CANCELLED)))
         return r;
+    if (r == 0 && s->masks)
+        r = job_mask_record(f, seq, &rec, &s->record);
     return r < 0 ? r : write_failure(s, seq, &rec);
 }
 
 int upstream_failures_build(struct fsm *f, const struct record_job *rec,
-                            const struct omitted_inputs *omitted, struct arena *arena, char **ret) {
-    _cleanup_(search_done) struct search s = {.omitted = omitted};
+                            const struct omitted_inputs *omitted, bool masks, struct arena *arena,
+                            char **ret) {
+    _cleanup_(search_done) struct search s = {.omitted = omitted, .masks = masks};
     int r = add_upstream(&s, rec);
 
     arena_init(&s.record, RECORD_ARENA_BYTES_MAX);

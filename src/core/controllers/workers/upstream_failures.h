@@ -13,7 +13,7 @@ struct omitted_inputs {
 };
 
 /* Builds Assignment.upstream_failures for the current attempt of the running job @rec in @arena.
- * Returns 0 or a negative error. */
+ * If @masks is true, passwords are masked. Returns 0 or a negative error. */
 int upstream_failures_build(struct fsm *f, const struct record_job *rec,
-                            const struct omitted_inputs *omitted, struct arena *arena,
+                            const struct omitted_inputs *omitted, bool masks, struct arena *arena,
                             char **ret) _must_check_;
