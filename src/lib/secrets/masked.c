@@ -99,13 +99,14 @@ const char *masked_text(const char *text, struct arena *arena) {
 char *masked_word(char *const *words, size_t i, struct arena *arena) {
     const struct passwords_word w = passwords_word_of(words, i);
     const size_t count = passwords_find(&w, PASSWORDS_AND_EXPORTS, NULL, NULL);
-    struct copy c = {.text = words[i],
-                     .out = arena_alloc(arena, w.text.len + count * strlen(MASKED_VALUE) + 1)};
+    struct copy c = {.text = words[i]};
 
+    if (count == 0)
+        return hide_credentials(words[i], CREDENTIALS_IN_COMMAND, arena);
+    c.out = arena_alloc(arena, w.text.len + count * strlen(MASKED_VALUE) + 1);
     if (!c.out)
         return NULL;
-    if (count > 0)
-        (void) passwords_find(&w, PASSWORDS_AND_EXPORTS, copy_and_mask, &c);
+    (void) passwords_find(&w, PASSWORDS_AND_EXPORTS, copy_and_mask, &c);
     (void) stpcpy(c.out + c.len, words[i] + c.at);
     return hide_credentials(c.out, CREDENTIALS_IN_COMMAND, arena);
 }
@@ -158,9 +159,9 @@ bool masked_hides_password(const Chronos__V1__JobSpec *job) {
 }
 
 char *masked_command_line(const char *line, struct arena *arena) {
-    char *const word = (char *) (uintptr_t) line;
+    char *const copy = arena_strdup(arena, line);
 
-    return masked_word(&word, 0, arena);
+    return copy ? masked_word(&copy, 0, arena) : NULL;
 }
 
 int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {

@@ -18,7 +18,7 @@ bool masked_hides_password(const Chronos__V1__JobSpec *job);
 /* Returns a copy of @line with its passwords masked, or NULL if out of memory. @line is a shell
  * line, or arguments that are quoted as a shell needs them. */
 char *masked_command_line(const char *line, struct arena *arena);
-/* Like masked_command_line(), for word @i of a command. */
+/* Like masked_command_line(), for word @i of a command. Returns the word if it has no password. */
 char *masked_word(char *const *words, size_t i, struct arena *arena);
 /* Returns @text with the passwords that credentials_find() recognizes masked, or NULL if out of
  * memory. If @text is JSON, so is the result. */
