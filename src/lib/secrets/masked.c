@@ -213,14 +213,15 @@ static int restore_texts(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *
 
         is_same = is_same && hidden &&
                   (strcmp(hidden, *x.value) == 0 || strcmp(*real.value, *x.value) == 0);
-        if (is_masked_text(*x.value) && !is_same)
+        if (!is_masked_text(*x.value))
+            continue;
+        if (!is_same)
             return errtext_fail(reterr, 1,
                                 "%s: " MASKED_VALUE
                                 " is a placeholder for a masked password, and the request or "
                                 "input is new or has changed; give the real password",
                                 x.field);
-        if (is_masked_text(*x.value))
-            *x.value = *real.value;
+        *x.value = *real.value;
     }
     return 0;
 }

@@ -118,6 +118,7 @@ def test_schedule(c, w):
             "schedule nightly is failing: exit code 4" in json.loads(told[0].body)["text"],
             w.receiver)
     c.equal("to whom it says, and nobody else", len(w.receiver.of("/ops")), 2)
+    w.cli("schedule", "update", "nightly", "--notify-to", "none")
     w.cli("notify", "delete", "team")
 
 
