@@ -345,6 +345,8 @@ static uint64_t match_replaced(const struct jm_notifier *expected, const struct 
  * has failed. A former leader may send a lost message late. */
 static void check_order(struct world *w, unsigned to, uint64_t since, uint64_t excused, bool all) {
     const struct sim_receiver *r = &w->receivers[to];
+    const bool alarm_failed =
+        r->has_failed_alarm || w->checker.model->jobs->notifiers[to].was_undecryptable;
     uint64_t newest = 0;
 
     for (const struct sim_received *x = r->messages; x < r->messages + r->count; x++)
@@ -355,7 +357,7 @@ static void check_order(struct world *w, unsigned to, uint64_t since, uint64_t e
 
         if (!x->member && x->id < newest && m->index > since) {
             sim_count(w, SIM_STAT_NOTICES_OVERTAKING);
-            if (all && !r->has_rejected && !(is_alarm && r->has_failed_alarm))
+            if (all && !r->has_rejected && !(is_alarm && alarm_failed))
                 fail_message(w, to, m, "came after a later one");
         }
         newest = x->member ? newest : MAX(newest, x->id);

@@ -449,6 +449,7 @@ void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleN
         for (struct jm_notifier *n = m->notifiers; n < m->notifiers + JM_NOTIFIERS; n++) {
             if (n->created_index != x->items[i]->notifier)
                 continue;
+            n->was_undecryptable |= strstr(x->items[i]->why, "cannot decrypt") != NULL;
             if (x->items[i]->outcome == FSM_NOTICE_GONE ||
                 m->now_ms - m->steps_ms - n->created_ms >= FSM_NOTICE_KEEP_MS)
                 n->excused_index = m->index;
