@@ -12,7 +12,7 @@ from tests.system.lib.checks import Abort, poll_for
 
 LIBRARIES = sorted(pathlib.Path("/usr/lib").glob("*/faketime/libfaketime.so.1"))
 FLAGS = ("--wal.segment_bytes", "4MiB", "--worker.drain_timeout", "3s", "--worker.lease", "2s",
-         "--worker.heartbeat_interval", "300ms", "--worker.slots", "8",
+         "--worker.lost_after", "2s", "--worker.heartbeat_interval", "300ms", "--worker.slots", "8",
          "--security.insecure_bind=true", "--cluster.raft.snapshot_interval", "3s",
          "--cluster.raft.snapshot_threshold", "500", "--cluster.raft.log_bytes_kept", "1MiB")
 BOOT_ID = "/proc/sys/kernel/random/boot_id"

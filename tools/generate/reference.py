@@ -277,7 +277,7 @@ def spec_row(x: SpecField) -> list[object]:
     option = ", ".join(code(name) for name in options if name)
     option += f" (schedules: {code(x.field.tag('schedule_option'))})" if "schedule_option" in x.field.tags else ""
     limits = [", ".join(map(code, x.enum.short_names()))] if x.enum else x.limits.phrases(short=True)
-    has_key = not (x.submit_only or "not_in_files" in (x.parent or x.field).tags)
+    has_key = not (x.submit_only or "not_in_files" in {*(x.parent or x.field).tags, *x.field.tags})
     return [code(x.api_name), code(x.key) if has_key else "", option, code(x.default) if x.enum
             else default_cell(x.limits),
             "; ".join(limits), x.gate, prose(x.field.text)]

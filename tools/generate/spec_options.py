@@ -107,11 +107,13 @@ def spec_fields(schema: Schema, spec_name: str, with_api_only: bool = False) -> 
         for field in nested.fields if nested else [outer]:
             if spec_name == "ScheduleSpec" and "not_in_schedules" in field.tags:
                 continue
+            if "not_in_files" in field.tags and not with_api_only:
+                continue
             x = SpecField(nested or spec, field, outer if nested else None, Limits(schema, nested or spec, field),
                           schema.enums.get(field.type_name))
             if match := re.fullmatch(r"(?:-(\w) )?--([a-z-]+)(?: (\S+))?: (.+)", field.tag("option")):
                 x.letter, x.option, x.value_name, x.help = (group or "" for group in match.groups())
-            elif "option" in field.tags or not ("yaml" in field.tags or "not_in_files" in outer.tags):
+            elif "option" in field.tags or not ("yaml" in field.tags or "not_in_files" in {*outer.tags, *field.tags}):
                 field.fail("expected `@option [-x] --name [VALUE]: help`, or @yaml for a field without an option")
             found.append(x)
     return found

@@ -3,6 +3,7 @@
 
 #include "cli/apply/owner_edits.h"
 #include "cli/call/job_level.h"
+#include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "lib/schedule/covered.h"
 #include "lib/secrets/masked.h"
@@ -192,12 +193,16 @@ static void warn_of_approval(struct plan *p, const Chronos__V1__Schedule *stored
 static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *stored) {
     const Chronos__V1__ScheduleSpec *visible = as_visible(p, s->spec, stored->spec);
     _cleanup_(buf_done) struct buf b = {.max = DIFFERENCES_BYTES_MAX};
+    const Chronos__V1__ScheduleSpec *before = stored->spec;
+    struct client_error e;
     int r;
 
-    schedule_spec_differences(stored->spec, visible, p->arena, &b);
+    if (job_level_comparable(p->client, &before, &visible, p->arena, &e) != 0)
+        return cli_fail(s->spec->name, &e);
+    schedule_spec_differences(before, visible, p->arena, &b);
     s->redefined = b.len > 0;
     if (s->redefined)
-        s->changes = schedule_spec_changes(stored->spec, visible, p->arena);
+        s->changes = schedule_spec_changes(before, visible, p->arena);
     compare_pause(p, s, stored, &b);
     if (p->o->dry_run && s->pause == SCHEDULE_PAUSE_ON) /* otherwise, the pause itself warns */
         warn_of_approval(p, stored, "pause");

@@ -1,7 +1,10 @@
 #include "cli/call/job_level.h"
 
 #include "cli/call/common.h"
+#include "cli/specfile/schedule_text.h"
+#include "core/fsm/fsm_limits.h"
 #include "lib/codec/release.h"
+#include "lib/job/command_defaults.h"
 #include "lib/schema/field_rules.h"
 
 #include <stdio.h>
@@ -89,4 +92,20 @@ int job_level_check(struct client *c, const Chronos__V1__JobSpec *spec,
 int job_level_check_schedule(struct client *c, const Chronos__V1__ScheduleSpec *spec,
                              struct client_error *reterr) {
     return check(c, spec, spec->job, reterr);
+}
+
+int job_level_comparable(struct client *c, const Chronos__V1__ScheduleSpec **io_stored,
+                         const Chronos__V1__ScheduleSpec **io_wanted, struct arena *arena,
+                         struct client_error *reterr) {
+    Chronos__V1__ScheduleSpec *stored, *wanted;
+    uint32_t level = 0;
+    int r = client_feature_level(c, &level, reterr);
+
+    if (r != 0 || level >= FSM_UNLIMITED_LEVEL)
+        return r;
+    *io_stored = stored = schedule_spec_copy(*io_stored, arena);
+    *io_wanted = wanted = schedule_spec_copy(*io_wanted, arena);
+    command_defaults_revert_schedule(stored);
+    command_defaults_revert_schedule(wanted);
+    return 0;
 }

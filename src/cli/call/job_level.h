@@ -5,6 +5,7 @@
  * Thread: the caller's. */
 #pragma once
 
+#include "base/arena.h"
 #include "common/client/client.h"
 
 #include "chronos/v1/schedule.pb-c.h"
@@ -21,3 +22,10 @@ int job_level_check(struct client *c, const Chronos__V1__JobSpec *spec,
 /* Like job_level_check, for a schedule and its job. */
 int job_level_check_schedule(struct client *c, const Chronos__V1__ScheduleSpec *spec,
                              struct client_error *reterr) _must_check_;
+
+/* Prepares the comparison of two definitions. If the cluster is held below the level of the current
+ * defaults, it replaces both with copies in @arena that have the defaults of that cluster. Returns
+ * 0 or the error of the call. */
+int job_level_comparable(struct client *c, const Chronos__V1__ScheduleSpec **io_stored,
+                         const Chronos__V1__ScheduleSpec **io_wanted, struct arena *arena,
+                         struct client_error *reterr) _must_check_;

@@ -66,12 +66,15 @@ static bool is_updated(struct client *c, const Chronos__V1__ScheduleSpec *spec, 
     struct client_error ignored;
     _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
     struct buf differences = {.max = 64 * 1024};
+    const Chronos__V1__ScheduleSpec *stored;
     bool same;
 
     if (schedule_try_get(c, spec->name, ret, &ignored) != 0)
         return false;
-    schedule_spec_differences((*ret)->schedule->spec, spec, &arena, &differences);
-    same = (*ret)->schedule->version == version + 1 && differences.len == 0;
+    stored = (*ret)->schedule->spec;
+    same = job_level_comparable(c, &stored, &spec, &arena, &ignored) == 0;
+    schedule_spec_differences(stored, spec, &arena, &differences);
+    same = same && (*ret)->schedule->version == version + 1 && differences.len == 0;
     buf_done(&differences);
     if (same)
         return true;

@@ -6,6 +6,7 @@
 #include "cli/cluster/drain_jobs.h"
 #include "cli/must.h"
 #include "common/config/config.h"
+#include "core/fsm/fsm_limits.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
@@ -19,11 +20,12 @@
 #define UNDRAINED_MS 2000 /* a new leader can take this long to show a drain */
 #define LAST_WORD_MS 5000 /* before the attempts are ended; half of a shorter drain */
 #define REPORT_MS 30000   /* for the last reports of a worker, after its jobs have exited */
+#define STUCK_MS 60000    /* without a timeout: for a drain that waits for no reachable job */
 
 struct drain_values {
     struct cli_common common;
     const char *worker;
-    uint64_t drain_ms;
+    uint64_t drain_ms;      /* 0 if the drain has no timeout */
     const char *wait_extra; /* NULL if it was not given */
     bool wait, ignore_daemons;
 };
@@ -90,16 +92,30 @@ static void check_hosts(struct client *c, const Chronos__V1__SetDrainRequest *re
     }
 }
 
+/* Sends @req. A node of release 0.9.0 would give a drain without a timeout 30 seconds, so until the
+ * cluster is upgraded, such a drain gets the longest timeout. Returns 0 or the exit code. */
+static int send_drain(struct client *c, Chronos__V1__SetDrainRequest req,
+                      Chronos__V1__SetDrainResponse **ret) {
+    uint32_t level = FSM_UNLIMITED_LEVEL;
+    struct client_error e;
+    char id[32];
+
+    if (req.on && req.timeout_ms == 0 && client_feature_level(c, &level, &e) != 0)
+        return cli_fail(target_text(&req, id), &e);
+    if (level < FSM_UNLIMITED_LEVEL)
+        req.timeout_ms = FSM_DRAIN_TIMEOUT_MS_MAX;
+    return cli_call(c, target_text(&req, id), &req.base, ret);
+}
+
 /* Starts or ends a drain without waiting for it. */
 static int set_drain(const struct drain_values *v, const Chronos__V1__SetDrainRequest *req) {
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
     _cleanup_(client_freep) struct client *c = NULL;
-    char id[32];
     struct arg_list hosts = {0};
     int r = cli_connect(&v->common, &c);
 
     if (r == 0)
-        r = cli_call(c, target_text(req, id), &req->base, &res);
+        r = send_drain(c, *req, &res);
     if (r != 0)
         return r;
     if (v->common.output == CLI_TABLE) {
@@ -175,17 +191,21 @@ static int last_word(struct drain_jobs *jobs, const Chronos__V1__SetDrainRequest
     return r;
 }
 
-/* Returns the default of --wait-extra. It includes the longest possible cleanup only if a worker of
- * the drain is alive and still has attempts. */
+/* Returns true if a worker of the drain is alive and still has attempts. */
+static bool has_live_attempts(const Chronos__V1__SetDrainRequest *req,
+                              const Chronos__V1__GetClusterStatusResponse *s) {
+    for (size_t i = 0; i < s->n_workers; i++)
+        if (s->workers[i]->is_alive && s->workers[i]->running > 0 &&
+            drain_covers(req, s, s->workers[i]))
+            return true;
+    return false;
+}
+
+/* Returns the default of --wait-extra after a timeout, which includes the longest possible cleanup
+ * only if an attempt may need it. */
 static int64_t default_extra_ms(const Chronos__V1__SetDrainRequest *req,
                                 const Chronos__V1__GetClusterStatusResponse *s) {
-    for (size_t i = 0; i < s->n_workers; i++) {
-        const Chronos__V1__WorkerStatus *w = s->workers[i];
-
-        if (w->is_alive && w->running > 0 && drain_covers(req, s, w))
-            return CONFIG_DRAIN_GRACE_MS_MAX + REPORT_MS;
-    }
-    return REPORT_MS;
+    return has_live_attempts(req, s) ? CONFIG_DRAIN_GRACE_MS_MAX + REPORT_MS : REPORT_MS;
 }
 
 /* Returns true if a worker of the drain accepts jobs, as it does after `undrain`. A cleanup can
@@ -204,6 +224,7 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
     /* An election hides the workers for a moment, so only an undrain reduces this value. */
     int64_t default_ms = 0;
     int64_t undrained_since_ms = INT64_MAX;
+    int64_t from_ms = jobs->started_ms + req->timeout_ms; /* the start of the extra time */
     const struct timespec pause = {.tv_nsec = WAIT_POLL_MS * 1000000L};
     bool warned = false;
 
@@ -236,9 +257,14 @@ static int wait_drained(const Chronos__V1__SetDrainRequest *req, struct drain_jo
             return r;
         if (is_undrained(req, s))
             default_ms = REPORT_MS;
+        else if (req->timeout_ms == 0)
+            default_ms = STUCK_MS;
         else
             default_ms = MAX(default_ms, default_extra_ms(req, s));
-        if (cli_now_ms() >= jobs->until_ms + (extra_ms >= 0 ? extra_ms : default_ms)) {
+        if (req->timeout_ms == 0 && extra_ms < 0 && has_live_attempts(req, s) &&
+            !is_undrained(req, s))
+            from_ms = cli_now_ms();
+        if (cli_now_ms() >= from_ms + (extra_ms >= 0 ? extra_ms : default_ms)) {
             fprintf(stderr, "chronos: drain: %s\n", lasts);
             return EXIT_CODE_UNAVAILABLE;
         }
@@ -276,15 +302,15 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     _cleanup_(cli_reply_freep) Chronos__V1__SetDrainResponse *res = NULL;
     struct drain_jobs jobs = {.ignores_daemons = v->ignore_daemons};
     bool alone = true;
-    char id[32];
     int r = cli_connect(&v->common, &c);
 
     jobs.client = c;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
     if (r == EXIT_CODE_OK)
-        r = cli_call(c, target_text(req, id), &req->base, &res);
-    jobs.until_ms = cli_now_ms() + req->timeout_ms;
+        r = send_drain(c, *req, &res);
+    jobs.started_ms = cli_now_ms();
+    jobs.until_ms = req->timeout_ms > 0 ? jobs.started_ms + req->timeout_ms : DRAIN_JOBS_NEVER;
     jobs.has_started = true;
     if (r == EXIT_CODE_OK)
         r = drain_jobs_look(&jobs, req);
@@ -297,7 +323,7 @@ static int drain_and_wait(const struct drain_values *v, const Chronos__V1__SetDr
     if (r == EXIT_CODE_OK)
         r = drain_jobs_settle(&jobs, &alone);
     if (r == EXIT_CODE_OK) {
-        check_hosts(c, req, jobs.until_ms - req->timeout_ms);
+        check_hosts(c, req, jobs.started_ms);
         print_drained(v, req, res, &jobs, alone);
     }
     drain_jobs_done(&jobs);
@@ -353,28 +379,29 @@ static int run_worker_undrain(void *values, char **rest, _unused_ size_t rest_co
 static const char *const selectors[] = {"worker", NULL};
 
 /* The time limit of the call is called otherwise: here --timeout is the drain's. At least 1 ms: 0
- * asks the cluster for its default. */
+ * means that there is none. */
 static const struct arg_option drain_options[] = {
     WORKER_OPTION,
     {"timeout", 0, ARG_DURATION, "TIME",
-     "how long running attempts may continue before they are stopped", "30s", NULL,
+     "stop the attempts that still run after this time (default: let them finish)", NULL, NULL,
      offsetof(struct drain_values, drain_ms), 1, 24ULL * 3600 * 1000},
     FLAG_OPTION("wait", 0, offsetof(struct drain_values, wait), "wait until the drain is complete"),
     FLAG_OPTION(
         "ignore-daemons", 0, offsetof(struct drain_values, ignore_daemons),
-        "do not wait for the @reboot entries of mirrored crontabs; --timeout still stops them"),
-    STRING_OPTION(
-        "wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
-        "how long --wait continues after --timeout (default: 1h30s for jobs that clean up)"),
+        "do not wait for the @reboot entries of mirrored crontabs; the drain still stops them"),
+    STRING_OPTION("wait-extra", 0, "TIME", offsetof(struct drain_values, wait_extra),
+                  "how long --wait continues after --timeout, or in total without it (default: "
+                  "while jobs run)"),
     CLI_COMMON_OPTIONS_TIMEOUT("call-timeout"),
 };
 
 #define DRAIN_DETAILS                                                                              \
-    "Attempts that do not finish within --timeout are stopped and requeued; this does not\n"       \
-    "count against --max-attempts. A job with --max-attempts 1 fails instead. The drain\n"         \
-    "lasts until undrain, even across restarts.\n\n"                                               \
-    "With --wait, the command lists the jobs that may outlast the drain and then reports\n"        \
-    "the outcome of each. It exits with code 1 if the drain had to stop a job."
+    "Running jobs may finish. The @reboot entries of mirrored crontabs are stopped after\n"        \
+    "the other jobs. The drain lasts until undrain, even across restarts.\n\n"                     \
+    "With --timeout, attempts that do not finish in time are stopped and requeued; this does\n"    \
+    "not count against --max-attempts. A job with --max-attempts 1 fails instead.\n\n"             \
+    "With --wait, the command lists the running jobs and then reports the outcome of each.\n"      \
+    "It exits with code 1 if the drain had to stop a job."
 
 const struct arg_command cmd_cluster_drain = {
     .name = "drain",

@@ -250,6 +250,12 @@ static void warn_of_tasks(struct drain_jobs *d, bool has_expired) {
                 n, n == 1 ? "" : "s");
 }
 
+static void list_awaited(const struct drain_jobs *d) {
+    for (const struct drain_job *j = d->first; j; j = j->next)
+        if (j->running && !j->ignored)
+            fprintf(stderr, "Waiting for %s on %s: %s\n", j->id, j->worker, j->command);
+}
+
 void drain_jobs_warn(struct drain_jobs *d, bool last) {
     static const struct table_column columns[] = {{"JOB", TABLE_LEFT, false},
                                                   {"WORKER", TABLE_LEFT, true},
@@ -259,6 +265,10 @@ void drain_jobs_warn(struct drain_jobs *d, bool last) {
     _cleanup_(table_done) struct table t = TABLE_OF(columns, /* spare= */ NULL);
     size_t n = 0;
 
+    if (d->until_ms == DRAIN_JOBS_NEVER) {
+        list_awaited(d);
+        return;
+    }
     if (d->is_polling) {
         warn_of_tasks(d, last);
         return;
@@ -367,10 +377,11 @@ void drain_jobs_print(const struct drain_jobs *d) {
             printf("%s %s%s\n", j->id, j->ignored ? "(@reboot entry) " : "", j->outcome);
     }
     if (awaited > 0)
-        printf("%zu of %zu jobs finished before the drain timeout.\n", in_time, awaited);
+        printf("%zu of %zu jobs finished%s.\n", in_time, awaited,
+               d->until_ms == DRAIN_JOBS_NEVER ? "" : " before the drain timeout");
     if (has_daemons)
         puts(
-            "The drain timeout or a shutdown stops the @reboot entries. They then start again "
+            "The drain or a shutdown stops the @reboot entries. They then start again "
             "after undrain.");
 }
 

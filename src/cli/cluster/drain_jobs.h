@@ -6,12 +6,15 @@
 
 #include "chronos/v1/cluster_service.pb-c.h"
 
+#define DRAIN_JOBS_NEVER INT64_MAX
+
 struct drain_job;
 
 struct drain_jobs {
     struct client *client; /* borrowed */
     struct drain_job *first;
-    int64_t until_ms;     /* when the remaining attempts are stopped */
+    int64_t started_ms;
+    int64_t until_ms;     /* when the remaining attempts are stopped, or DRAIN_JOBS_NEVER */
     bool has_started;     /* the cluster has accepted the drain */
     bool has_expired;     /* drain_jobs_note_timeout() has seen the timeout pass */
     bool ignores_daemons; /* --ignore-daemons: the runs of mirrored @reboot entries are not awaited
@@ -41,7 +44,7 @@ int drain_jobs_note_timeout(struct drain_jobs *d,
 /* Lists on standard error the running jobs that the drain may have to stop, because their own time
  * limit does not expire before the drain timeout. If @last is true, the message is worded as a
  * final warning. For a polling worker, it explains that its tasks continue, and @last means that
- * the timeout has expired. */
+ * the timeout has expired. Without a timeout, it lists the jobs that the drain waits for. */
 void drain_jobs_warn(struct drain_jobs *d, bool last);
 /* Fetches the outcome of each job. Sets *ret_alone to true if all awaited jobs finished without
  * being stopped by the drain. Returns 0 or the exit code. */

@@ -4,6 +4,7 @@
 #include "cli/specfile/schedule_text.h"
 #include "cli/specfile/task_input.h"
 #include "lib/cron/cron.h"
+#include "lib/job/container_rules.h"
 #include "lib/job/job_payload.h"
 
 #include <stdlib.h>
@@ -21,11 +22,25 @@ Chronos__V1__ScheduleSpec *schedule_spec_copy(const Chronos__V1__ScheduleSpec *s
     return must_have(chronos__v1__schedule_spec__unpack(arena_pb(arena), n, bytes));
 }
 
+/* Returns a description of the default of @f in @m if it depends on the job, or else NULL. */
+static const char *varying_default(const struct schedule_field *f, const ProtobufCMessage *m) {
+    const Chronos__V1__JobSpec *job = (const void *) m;
+
+    if (m->descriptor != &chronos__v1__job_spec__descriptor)
+        return NULL;
+    if (!f->part && f->offset == offsetof(Chronos__V1__JobSpec, run_timeout_ms))
+        return job_payload_is_process(job) ? "no limit" : NULL;
+    return job->container && strcmp(f->key, "pull") == 0 &&
+                   container_image_is_latest(job->container->image)
+               ? "for each job"
+               : NULL;
+}
+
 bool schedule_field_is_default(const struct schedule_field *f, const ProtobufCMessage *m) {
     _cleanup_(buf_done) struct buf text = {.max = VALUE_BYTES_MAX};
     bool same;
 
-    if (!f->def || schedule_field_count(f, m) == 0)
+    if (!f->def || schedule_field_count(f, m) == 0 || varying_default(f, m))
         return schedule_field_count(f, m) == 0;
     schedule_field_print(f, m, 0, NULL, &text);
     same = text.len == strlen(f->def) && memcmp(text.data, f->def, text.len) == 0;
@@ -66,6 +81,12 @@ static void strip_job(const Chronos__V1__ScheduleSpec *spec, Chronos__V1__JobSpe
     size_t kept = 0;
 
     strip_defaults(schedule_job_fields, schedule_job_fields_count, &job->base);
+    /* The node sets these marks itself. Only the tag latest has another default than "missing". */
+    job->is_script = false;
+    if (job->container) {
+        job->container->pulls_latest = false;
+        job->container->pull_is_explicit &= container_image_is_latest(job->container->image);
+    }
     if (job_payload_approval(job))
         strip_defaults(schedule_approval_table.rows, schedule_approval_table.count,
                        &job->approval->base);
@@ -137,10 +158,12 @@ static const struct value *values_of(const struct schedule_field *f, const Proto
 }
 
 /* All values in one text, or the default that stands for none. */
-static const char *field_text(const struct schedule_field *f, const struct value *values,
-                              struct arena *arena) {
+static const char *field_text(const struct schedule_field *f, const ProtobufCMessage *m,
+                              const struct value *values, struct arena *arena) {
     struct buf b = {.max = JOINED_BYTES_MAX};
 
+    if (!values->key && varying_default(f, m))
+        return varying_default(f, m);
     if (!values->key && f->kind == SCHEDULE_BOOL)
         return "false";
     if (!values->key)
@@ -191,7 +214,7 @@ static void compare_field(struct comparison *c, const char *prefix, const struct
     if (f->kind == SCHEDULE_MAP)
         compare_maps(c, key, va, vb);
     else
-        note_change(c, key, field_text(f, va, c->arena), field_text(f, vb, c->arena));
+        note_change(c, key, field_text(f, a, va, c->arena), field_text(f, b, vb, c->arena));
 }
 
 /* The table of fields covers the whole payload of an HTTP job. */

@@ -153,6 +153,16 @@ static void drop_empty_part(const struct schedule_field *f, ProtobufCMessage *m)
         *payload_of(m) = CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET;
 }
 
+/* Returns Container.pull_is_explicit if @f is the field pull of the part @holder, or else NULL. Its
+ * first choice is 0, and could otherwise not be told from the default. */
+static protobuf_c_boolean *explicit_mark(const struct schedule_field *f,
+                                         const ProtobufCMessage *holder) {
+    if (f->part != &chronos__v1__container__descriptor ||
+        f->offset != offsetof(Chronos__V1__Container, pull))
+        return NULL;
+    return &((Chronos__V1__Container *) (uintptr_t) holder)->pull_is_explicit;
+}
+
 static size_t kind_bytes(enum schedule_kind k) {
     switch (k) {
     case SCHEDULE_CHOICE:
@@ -370,6 +380,8 @@ int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, cons
         append(f, holder, value, arena);
     else
         memcpy(at_offset(holder, f->offset), value, kind_bytes(f->kind));
+    if (explicit_mark(f, holder))
+        *explicit_mark(f, holder) = bits == 0;
     drop_empty_part(f, m);
     return 0;
 }
@@ -420,6 +432,8 @@ void schedule_field_clear(const struct schedule_field *f, ProtobufCMessage *m) {
     else
         memset(at_offset(holder, f->offset), 0,
                schedule_field_is_list(f) ? sizeof(void *) : kind_bytes(f->kind));
+    if (explicit_mark(f, holder))
+        *explicit_mark(f, holder) = false;
     drop_empty_part(f, m);
 }
 
@@ -433,6 +447,8 @@ size_t schedule_field_count(const struct schedule_field *f, const ProtobufCMessa
         return *(size_t *) at_offset(holder, f->count_offset);
     if (f->kind == SCHEDULE_TEXT)
         return **(char **) at_offset(holder, f->offset) != '\0';
+    if (explicit_mark(f, holder) && *explicit_mark(f, holder))
+        return 1;
     return memcmp(at_offset(holder, f->offset), zero, kind_bytes(f->kind)) != 0;
 }
 

@@ -408,7 +408,7 @@ int cli_job_print(const Chronos__V1__Job *j, const char *waiting, uint32_t outpu
         text_field("Name", j->spec->name);
         cli_job_print_spec(j->spec, "name env http http_method queue run_timeout in_batch");
         text_field("Queue", j->spec->queue);
-        if (j->spec->run_timeout_ms != 0 &&
+        if ((j->spec->run_timeout_ms != 0 || job_payload_is_process(j->spec)) &&
             j->spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_BATCH &&
             !job_payload_approval(j->spec))
             text_field("Time limit",

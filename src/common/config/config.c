@@ -157,10 +157,10 @@ const struct arg_option config_options[] = {
      AT(worker.lease_ms), 200, HOUR},
     {"worker.lost_after", 0, ARG_DURATION, "TIME",
      "requeue jobs that have attempts left if their worker is unreachable this long (default: 2m, "
-     "or worker.lease if set)",
+     "or worker.lease if that is longer)",
      NULL, NULL, AT(worker.lost_after_ms), 200, 365 * DAY},
     {"worker.drain_timeout", 0, ARG_DURATION, "TIME",
-     "how long running attempts may continue when this node drains or stops", "30s", NULL,
+     "how long running attempts may continue when this node stops", "30s", NULL,
      AT(worker.drain_timeout_ms), 0, DAY},
     {"worker.drain_grace", 0, ARG_DURATION, "TIME",
      "upper limit for the kill_grace of a job that a drain or shutdown stops",

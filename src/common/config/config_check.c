@@ -47,7 +47,6 @@ void config_drop_empty(const char **text) {
         *text = NULL;
 }
 
-/* An explicit worker.lease is also the default of worker.lost_after. */
 static void fill_timing(struct config *c) {
     bool wan = c->cluster.profile == CONFIG_PROFILE_WAN;
 
@@ -56,8 +55,7 @@ static void fill_timing(struct config *c) {
     if (c->cluster.election_timeout_ms == 0)
         c->cluster.election_timeout_ms = wan ? 1000 : 150;
     if (c->worker.lost_after_ms == 0)
-        c->worker.lost_after_ms =
-            config_is_given(c, "worker.lease") ? c->worker.lease_ms : LOST_AFTER_MS_DEFAULT;
+        c->worker.lost_after_ms = MAX(c->worker.lease_ms, (uint64_t) LOST_AFTER_MS_DEFAULT);
 }
 
 static int check_timing(const struct config *c, struct errtext *reterr) {

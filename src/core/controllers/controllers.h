@@ -44,5 +44,6 @@ extern const struct controller notices_lost_controller;
 extern const struct controller mail_server_controller;
 extern const struct controller settings_controller;
 extern const struct controller lost_log_controller;
+extern const struct controller long_waits_controller;
 extern const struct controller reseal_controller;
 extern const struct controller alarms_controller;

@@ -4,8 +4,6 @@
  * independently. If the leader's own node is drained, it transfers leadership to a voter that is
  * not. Each node notifies its connected workers (session_drain.c), and the scheduler stops
  * assigning jobs to drained workers. Thread: the loop. */
-#include "core/controllers/drain.h"
-
 #include "core/controllers/controllers.h"
 
 #define DRAIN_RETRY_MS 500
@@ -18,10 +16,6 @@ struct drain {
 
 static struct drain *drain_of(const struct replica *r) {
     return controller_state(r, &drain_controller);
-}
-
-int64_t drain_timeout_ms(const struct replica *r) {
-    return (int64_t) (replica_settings(r)->drain_timeout_ns / NS_PER_MS);
 }
 
 static int drain_init(struct replica *r) {

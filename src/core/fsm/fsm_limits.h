@@ -59,6 +59,7 @@
 #define FSM_ANY_SCOPE_LEVEL 9   /* an unscoped submit can ask to match a scoped key */
 #define FSM_TICK_TOOLS_LEVEL 9  /* SetCompletedTick, AcknowledgeFailure and REPLACE_WAITING */
 #define FSM_SET_BACK_LEVEL 10   /* the state records when the clock was last set back */
+#define FSM_UNLIMITED_LEVEL 10  /* commands and drains have no time limit unless one is set */
 #define FSM_LATE_REPORT_MS 1000 /* a report is late if its attempt ended at least this long ago */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
@@ -100,6 +101,7 @@
 #define FSM_PINNED_MAX 1000        /* jobs that one command fails because their worker is gone */
 #define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
 #define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
+#define FSM_DRAIN_FOREVER INT64_MAX /* the end of a drain that has no timeout */
 #define FSM_OVERLAY_BYTES_MAX (8UL * 1024 * 1024)
 
 /* Memory, an upper bound; a test measures it:

@@ -55,7 +55,7 @@ struct replica_options {
     size_t snapshot_chunk_bytes;   /* 256 KiB: of a state in transit; 1..SNAPSHOT_CHUNK_BYTES */
     uint64_t disk_reserve_bytes;   /* 256 MiB: with less free, writes of clients are refused */
     uint64_t scrub_interval_ns;    /* 24 h: a whole round of verifying; 0 = off */
-    uint64_t drain_timeout_ns;     /* 30 s: of a drain that names none */
+    uint64_t drain_timeout_ns;     /* 30 s: for the daemons of a drain that has no timeout */
     /* Allows the node to be idle. The host must then call replica_on_clock_changed(). */
     bool may_idle;
     /* Called by the leader every minute; borrowed for life. NULL (the default): nobody is. */

@@ -204,6 +204,13 @@ static const struct alarm_type {
     [ALARM_WORKER_TOO_OLD] =
         {"worker_locked_out", "node", "worker", .per_object = true,
          .advice = {MANUAL("Upgrade it now, because its jobs run again once it counts as lost")}},
+    [ALARM_LONG_JOB] = {"long_job", "queue",
+                        .advice = {MANUAL("If it hangs, run \"chronos job cancel ID\""),
+                                   MANUAL("If such runs are normal, give the job a longer "
+                                          "--timeout, or --timeout none")}},
+    [ALARM_LONG_DRAIN] = {"long_drain", "worker",
+                          .advice = {MANUAL("Wait for the jobs, or stop them with \"chronos worker "
+                                            "drain {} --timeout 1s\"")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */

@@ -57,6 +57,12 @@ static bool has_tag(struct slice image) {
     return end > 0 && image.data[end - 1] == ':';
 }
 
+bool container_image_is_latest(const char *image) {
+    struct slice name = slice_of_text(image);
+
+    return !strchr(image, '@') && (!has_tag(name) || strip(&name, ":latest"));
+}
+
 static bool matches(struct slice pattern, const char *image) {
     bool is_prefix = strip(&pattern, "*");
     const char *rest;

@@ -6,6 +6,8 @@
 
 /* Returns the problem with the name of an image, or NULL. */
 const char *container_image_problem(struct slice image);
+/* Returns true if @image has no digest, and either the tag "latest" or no tag. */
+bool container_image_is_latest(const char *image);
 /* Returns the problem with one entry of worker.container_images, or NULL. */
 const char *container_pattern_problem(struct slice pattern);
 /* Returns true if an entry of the comma-separated @patterns matches @image. An entry is a prefix

@@ -17,6 +17,12 @@ size_t job_payload_words(const Chronos__V1__JobSpec *spec, char *const **ret);
 const char *job_payload_env(const Chronos__V1__JobSpec *spec, const char *name,
                             const char *fallback);
 
+/* Returns true if @spec runs a command, a shell line or a container. */
+static inline bool job_payload_is_process(const Chronos__V1__JobSpec *spec) {
+    return spec->container || spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ||
+           spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+}
+
 /* Returns the approval of @spec, or NULL if @spec is NULL or has another payload. */
 static inline Chronos__V1__Approval *job_payload_approval(const Chronos__V1__JobSpec *spec) {
     return spec && spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL ? spec->approval

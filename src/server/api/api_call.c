@@ -168,6 +168,12 @@ bool api_await_level(struct api_call *call) {
     return true;
 }
 
+bool api_is_unversioned_cli(const struct api_call *call) {
+    const char *agent = call->web ? NULL : rpc_call_metadata(call->rpc, "user-agent");
+
+    return agent && strcmp(agent, RELEASE_USER_AGENT "2") == 0;
+}
+
 /* Rejects the CLI and the worker of release 0.4.0 and earlier. That CLI would drop the fields that
  * it does not know, and prune the schedules of every owner. A later CLI cannot be told from that
  * of release 0.9.0; see RELEASE_USER_AGENT. */

@@ -220,3 +220,6 @@ bool api_reject_unless_small(struct api_call *call, struct slice request) _must_
 void *api_unpack(struct api_call *call, const ProtobufCMessageDescriptor *d, struct slice message);
 /* Parses a job id. Returns 0, or 1 if the call has failed. */
 int api_job_id(struct api_call *call, const char *id, uint64_t *ret_seq) _must_check_;
+
+/* Returns true if the caller is the CLI of release 0.9.0; see RELEASE_USER_AGENT. */
+bool api_is_unversioned_cli(const struct api_call *call);

@@ -370,7 +370,8 @@ static int set_container(const struct containers *c, const struct ref *ref,
         .image = arena_strdup(&l->arena, spec->container->image),
         .user = l->as.changes ? l->as.name : "",
         .podman_env = podman_env(&l->as, c->host->home, &l->arena),
-        .pull = spec->container->pull,
+        .pull =
+            spec->container->pulls_latest ? KEEPER_PULL_LATEST : (uint32_t) spec->container->pull,
         .limits_optional = spec->limits_optional};
     return l->container.name && l->container.image && l->container.podman_env ? 0 : -ENOMEM;
 }

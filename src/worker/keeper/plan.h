@@ -18,7 +18,7 @@
 /* This variable lists the declared parameters, separated by spaces. */
 #define KEEPER_ENV_PARAMS "CHRONOS_PARAMS"
 
-enum keeper_pull { KEEPER_PULL_MISSING, KEEPER_PULL_ALWAYS, KEEPER_PULL_NEVER };
+enum keeper_pull { KEEPER_PULL_MISSING, KEEPER_PULL_ALWAYS, KEEPER_PULL_NEVER, KEEPER_PULL_LATEST };
 
 /* See podman.h. The plan's `argv` then holds arguments for `podman create`, and its `env` and
  * `limits` apply to the container. */

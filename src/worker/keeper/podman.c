@@ -141,6 +141,7 @@ static int fail(struct keeper *k, const char *action, const char *why) {
 
 /* ---- the image and the limits ---------------------------------------------------------------- */
 
+#define LOCAL_REGISTRY "localhost/"
 #define DOCKER_HUB "docker.io/" /* Podman stores docker.io/NAME as docker.io/library/NAME */
 
 /* Returns true if @names, the RepoDigests of an image with a space after each, include @image. A
@@ -165,6 +166,35 @@ static bool has_digest(const char *names, const char *image) {
     return false;
 }
 
+/* Returns true if @image is Podman's name for a local build, or is a short name for one. @names are
+ * the RepoDigests of the image that Podman has found. */
+static bool is_built_here(const char *image, const char *names) {
+    const size_t host = strcspn(image, "/");
+
+    if (image[host] == '/' && strcspn(image, ".:") < host)
+        return false;
+    return strncmp(image, LOCAL_REGISTRY, strlen(LOCAL_REGISTRY)) == 0 ||
+           strncmp(names, LOCAL_REGISTRY, strlen(LOCAL_REGISTRY)) == 0 ||
+           strstr(names, " " LOCAL_REGISTRY);
+}
+
+/* Pulls an image that the host already has. If that fails, the job uses the host's image, which may
+ * have been loaded or built under the name of a registry, and its output starts with a notice.
+ * Returns true if the image was pulled. */
+static bool refresh_image(struct keeper *k) {
+    struct command pull = COMMAND("pull", "--quiet", k->plan.container.image);
+    char notice[512];
+
+    if (run(k, &pull))
+        return true;
+    (void) snprintf(notice, sizeof(notice),
+                    "chronos: using this host's image, because the pull failed: %.400s\n",
+                    last_line(pull.text));
+    if (k->cause == KEEPER_CAUSE_NONE)
+        (void) output_append(&k->output, notice, strlen(notice));
+    return false;
+}
+
 /* Podman before 4.6 finds a local image by its digest alone, which would bypass the worker's list
  * of repositories. Such an image counts as missing, so its registry has to confirm the digest. */
 static int get_image(struct keeper *k) {
@@ -174,12 +204,16 @@ static int get_image(struct keeper *k) {
         "image", "inspect", "--format={{range .RepoDigests}}{{.}} {{end}}{{.Digest}}", plan->image);
     const bool found = plan->pull != KEEPER_PULL_ALWAYS && run(k, &inspect);
     const char *line = last_line(inspect.text);
+    /* An image that was built on this host must not be replaced by a registry's of the same name.
+     */
+    const bool is_refreshed = found && plan->pull == KEEPER_PULL_LATEST &&
+                              !is_built_here(plan->image, line) && refresh_image(k);
 
-    if (!found || (strchr(plan->image, '@') && !has_digest(line, plan->image))) {
+    if (is_refreshed || !found || (strchr(plan->image, '@') && !has_digest(line, plan->image))) {
         if (plan->pull == KEEPER_PULL_NEVER)
             return fail(k, "use --pull never with the image",
                         found ? "no local image of that repository has this digest" : line);
-        if (!run(k, &pull))
+        if (!is_refreshed && !run(k, &pull))
             return fail(k, "pull the image", last_line(pull.text));
         inspect.text[0] = '\0';
         if (!run(k, &inspect))

@@ -309,7 +309,7 @@ static int set_exchange(struct launch *l, const struct launch_base *base, const 
     ref_name(ref, name);
     if (a->spec->container)
         l->exchange = arena_printf(&l->arena, "%s/exchange", l->cwd);
-    else if (l->own_cwd && a->inputs[0] == '\0')
+    else if (l->own_cwd && a->inputs[0] == '\0' && !a->spec->is_script)
         l->exchange = l->cwd;
     else
         l->exchange =

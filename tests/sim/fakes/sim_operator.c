@@ -317,6 +317,8 @@ static void drain(struct world *w, struct sim_node *n, uint64_t node_id, const c
     body.worker_id = (char *) (uintptr_t) worker; /* packing reads only */
     body.on = on;
     body.timeout_ms = (int64_t) rng_range(&w->rng, 10, 3000);
+    if (body.timeout_ms % 4 == 0 && sim_level(n) >= FSM_UNLIMITED_LEVEL)
+        body.timeout_ms = -1;
     cmd.body_case = CHRONOS__INTERNAL__V1__LOG_COMMAND__BODY_DRAIN;
     cmd.drain = &body;
     if (command_encode(&cmd, &command) < 0) {

@@ -109,12 +109,15 @@ bool job_model_drains(const struct job_model *m, const struct jm_worker *w, int6
 static struct jm_result drain(struct job_model *m, const Chronos__Internal__V1__Drain *x) {
     struct jm_node *n = find_node(m, x->node_id);
     struct jm_worker *w = (struct jm_worker *) (uintptr_t) job_model_worker(m, x->worker_id);
+    const bool is_unlimited = x->timeout_ms == -1 && m->level >= 10;
     int64_t until_ms = 0;
 
     if ((x->node_id == 0) == (x->worker_id[0] == '\0') ||
-        (x->on && (x->timeout_ms < 0 || x->timeout_ms > DRAIN_MS_MAX)))
+        (x->on && !is_unlimited && (x->timeout_ms < 0 || x->timeout_ms > DRAIN_MS_MAX)))
         return (struct jm_result){.code = FSM_REFUSED};
-    if (x->on)
+    if (x->on && is_unlimited)
+        until_ms = INT64_MAX;
+    else if (x->on)
         until_ms = m->now_ms <= INT64_MAX - x->timeout_ms ? m->now_ms + x->timeout_ms : INT64_MAX;
     if (x->node_id != 0 ? !n : !w)
         return (struct jm_result){.code = FSM_NOT_FOUND};
@@ -193,10 +196,10 @@ static void step_clock(struct job_model *m, int64_t by_ms) {
     for (struct jm_key *k = m->keys_first; k; k = k->next)
         k->created_ms += by_ms;
     for (size_t i = 0; i < m->nodes_count; i++)
-        if (m->nodes[i].draining)
+        if (m->nodes[i].draining && m->nodes[i].drain_until_ms != INT64_MAX)
             m->nodes[i].drain_until_ms += by_ms;
     for (struct jm_worker *w = m->workers; w; w = w->next)
-        if (w->draining)
+        if (w->draining && w->drain_until_ms != INT64_MAX)
             w->drain_until_ms += by_ms;
     jm_time_step(m, by_ms);
     jm_batches_step(m, by_ms);

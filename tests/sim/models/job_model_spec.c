@@ -58,8 +58,12 @@ static uint64_t key_hash_of(const Chronos__V1__JobSpec *s) {
 }
 
 static struct jm_spec read_spec(const Chronos__V1__JobSpec *s) {
+    /* A node leaves the limit of a process unset only from level 10 on. */
+    const bool is_process = s->container ||
+                            s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ||
+                            s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
     struct jm_spec spec = {
-        .limits = {.run_ms = or_default(s->run_timeout_ms, 300000),
+        .limits = {.run_ms = or_default(s->run_timeout_ms, is_process ? -1 : 300000),
                    .grace_ms = or_default(s->kill_grace_ms, 10000),
                    .lost_after_ms = s->lost_after_ms},
         .times = {.queue_ms = s->queue_timeout_ms,

@@ -5,6 +5,8 @@
  * changing existing ones. */
 #include "sim/checkers/checker_model.h"
 
+#include "lib/job/command_defaults.h"
+#include "lib/job/job_payload.h"
 #include "server/api/validate/validate_job.h"
 
 #define UPSTREAM_MAX 3
@@ -30,7 +32,7 @@ static void draw_payload(struct draft *d) {
 
     if (rng_chance(d->rng, 500)) {
         d->spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
-        d->spec.shell = sim_text("make report");
+        d->spec.shell = sim_text(d->position % 2 ? "make report" : "cd /srv\nmake report");
         return;
     }
     command->argv = sim_alloc(d->world, 2 * sizeof(char *));
@@ -38,6 +40,11 @@ static void draw_payload(struct draft *d) {
     command->argv[command->n_argv++] = sim_text("--full");
     d->spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND;
     d->spec.command = command;
+}
+
+static void draw_unset_limit(struct draft *d) {
+    if (job_payload_is_process(&d->spec))
+        d->spec.run_timeout_ms = 0;
 }
 
 static void set_task(struct draft *d, const char *name) {
@@ -323,7 +330,7 @@ static void draw_http(struct draft *d) {
 static void draw_container(struct draft *d) {
     Chronos__V1__Container *c = sim_new(d->world, &chronos__v1__container__descriptor);
 
-    c->image = sim_text("registry.example.com/report:3");
+    c->image = sim_text(d->position % 2 ? "registry.example.com/report:3" : "example.com/report");
     c->pull = (Chronos__V1__ImagePull) between(d, 0, 2);
     c->no_network = rng_chance(d->rng, 500);
     c->mounts = sim_alloc(d->world, sizeof(char *));
@@ -421,12 +428,17 @@ static const struct {
     {SIM_SECRETS, SIM_JOB_IN_BATCH | SIM_JOB_OF_SCHEDULE, 120, draw_secret_file},
     {SIM_SECRETS, SIM_JOB_OF_STEP, 80, draw_secret_variable},
     {SIM_SECRETS, SIM_JOB_IN_BATCH, 200, draw_secret_request},
+    {SIM_OPAQUE_FIELDS, NOT_BULK, 200, draw_unset_limit},
 };
 
 /* Also fills in the defaults. */
 static bool is_valid(struct sim_node *n, Chronos__V1__JobSpec *spec) {
     size_t bytes;
 
+    if (sim_level(n) >= FSM_UNLIMITED_LEVEL)
+        command_defaults_apply(spec, /* stored= */ NULL, /* keeps_stored= */ false);
+    else
+        command_defaults_revert(spec);
     return validate_job(spec, &n->world->arena, &bytes, NULL) == 0 &&
            validate_job_level(spec, sim_level(n), NULL) == 0;
 }

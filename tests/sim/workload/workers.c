@@ -8,6 +8,8 @@ static void drain(struct sim_node *n, const char *worker, bool on) {
     body.worker_id = sim_text(worker);
     body.on = on;
     body.timeout_ms = (int64_t) rng_range(&n->world->rng, 10, 3000);
+    if (body.timeout_ms % 4 == 0) /* it is rejected below level 10 */
+        body.timeout_ms = on ? -1 : 0;
     command.body_case = SIM_BODY(DRAIN);
     command.drain = &body;
     sim_propose(n, &command, 0);
@@ -42,6 +44,16 @@ void sim_old_hosts_declare(struct sim_node *n) {
         k = k->next;
     if (k)
         sim_worker_declare(n->world, n);
+}
+
+/* Only an operator ends the last attempt of a command without a time limit on a lost worker. */
+void sim_unlimited_jobs_declare(struct sim_node *n) {
+    for (const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica)); k; k = k->next)
+        for (const struct fsm_job *j = k->lost ? k->first_job : NULL; j; j = j->worker_next)
+            if (j->lost_not_before_ms < 0) {
+                sim_worker_declare(n->world, n);
+                return;
+            }
 }
 
 void sim_workers_manage(struct sim_node *n) {

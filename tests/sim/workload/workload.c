@@ -74,6 +74,7 @@ static const struct {
     {SIM_MANUAL_RETRIES, 5, 1500, sim_jobs_dismiss, NULL},
     {SIM_CALENDARS, 5, 600, sim_calendar_change, NULL},
     {SIM_CRONTABS, 6, 3000, sim_old_hosts_declare, sim_old_hosts_declare},
+    {SIM_OPAQUE_FIELDS, 10, 3000, sim_unlimited_jobs_declare, sim_unlimited_jobs_declare},
     {SIM_TIMING, 6, 800, sim_jobs_run_now, NULL},
     {SIM_WORKFLOWS, 6, 1500, sim_trigger_with_values, NULL},
     {SIM_LABELS, 6, 400, sim_trigger_without_a_host, NULL},

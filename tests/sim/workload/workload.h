@@ -177,6 +177,7 @@ void sim_workflow_runs_manage(struct sim_node *n);   /* workflows.c */
 void sim_workers_manage(struct sim_node *n);         /* workers.c */
 void sim_workers_undrain(struct sim_node *n);        /* workers.c */
 void sim_old_hosts_declare(struct sim_node *n);      /* workers.c */
+void sim_unlimited_jobs_declare(struct sim_node *n); /* workers.c */
 
 /* Returns the job of an approval step in @queue (approvals.c). */
 Chronos__V1__JobSpec *sim_approval_draw(struct sim_node *n, char *queue);

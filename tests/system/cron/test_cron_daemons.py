@@ -7,6 +7,7 @@ cancels the job.
 import json
 import pathlib
 import shutil
+import time
 import uuid
 
 from tests.system.cron.test_cron_life_cycle import SITE, World
@@ -64,8 +65,22 @@ def test_another_cluster(c, w):
     c.check("the new cluster starts it again", checks.poll_for(lambda: alive() == started()[2:], 30), alive())
 
 
+def test_drain_without_timeout(c, w):
+    await_run(w, 3)
+    script = f"touch {OUT}/up; until test -e {OUT}/gate; do sleep .1; done"
+    job = w.cluster.must("job", "submit", "--shell", script).strip()
+    checks.wait_for((OUT / "up").exists, 30)
+    w.cluster.must("worker", "drain", "web1")
+    time.sleep(5)  # This exceeds worker.drain_timeout.
+    c.check("the daemon runs while another job does", alive())
+    (OUT / "gate").touch()
+    c.equal("the drain lets that job finish", w.cluster.cli("job", "wait", job)[0], 0)
+    c.check("and then stops the daemon", checks.poll_for(lambda: not alive(), 30), alive())
+    w.cluster.must("worker", "undrain", "web1")
+
+
 def test_restart_after_disable(c, w):
-    job = await_run(w, 3)
+    job = await_run(w, 4)
     w.disable("web1")
     w.cluster.cli("worker", "drain", "web1", "--timeout", "100ms")
     w.cluster.cli("job", "wait", job)
@@ -73,11 +88,11 @@ def test_restart_after_disable(c, w):
     w.cluster.must("worker", "undrain", "web1")
     start_worker(w)
     w.cluster.must("job", "wait", w.cluster.must("job", "submit", "--", "true").strip(), seconds=60)
-    c.equal("a daemon that was left to cron survives the next worker", alive(), started()[2:])
+    c.equal("a daemon that was left to cron survives the next worker", alive(), started()[3:])
 
 
 if __name__ == "__main__":
     cron_host.enter()
     WORLD = World()
-    checks.run(*checks.bind(WORLD, test_another_cluster, test_restart_after_disable),
+    checks.run(*checks.bind(WORLD, test_another_cluster, test_drain_without_timeout, test_restart_after_disable),
                on_failure=lambda: print(pathlib.Path(f"{WORLD.dir('web1')}.log").read_text()[-3000:]))

@@ -115,6 +115,13 @@ class World(generated_world.World):
     def status(self):
         return json.loads(self.command("status -o json --timeout 100s"))
 
+    def leap(self, seconds):
+        """Passes time in steps of five minutes, without scrapes. It needs a single node with a longer lease."""
+        for _ in range(seconds // 300):
+            self.first_ms += 300_000
+            self.clock.advance(300_000)
+            self.settle()
+
     def within(self, seconds, condition):
         """Returns the first true value of condition(), or its last value after so many virtual seconds."""
         end, step = self.now + seconds, 5

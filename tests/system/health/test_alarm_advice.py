@@ -505,6 +505,48 @@ def test_stalled(w):
     w.expect_health("queue_stalled")
 
 
+@follows("LONG_JOB")
+def test_long_job(w):
+    w.single("--worker.lease 1h --worker.lost_after 2h")
+    w.command("job submit --timeout none -- sleep 1000000")
+    job = w.command("job submit -- sleep 1000000").split()[-1]
+    w.leap(24 * 3600 - 900)
+    w.expect_health("within a day")
+    message = w.alarm("long_job", seconds=1200)
+    w.c.check("it names only the job whose limit is unset", job in message and " more " not in message, message)
+    w.follow(message, "job cancel", ID=job)
+    w.expect_health("long_job")
+
+
+@follows("LONG_DRAIN")
+def test_long_drain(w):
+    w.single()
+    job = w.command("job submit -- sleep 100000").split()[-1]
+    w.pass_time(10)
+    w.command("worker drain web1")
+    w.pass_time(14 * 60)
+    w.c.check("there is no alarm yet", "long_drain" not in w.try_command("check")[1])
+    message = w.alarm("long_drain")
+    w.c.check("it names the job", job in message, message)
+    w.follow(message, "worker drain")
+    w.pass_time(60)
+    w.c.check("the timeout has requeued the job", "Pending" in w.command(f"job get {job}"))
+    w.command("worker undrain web1")
+    w.expect_health("long_drain")
+
+
+@follows()
+def test_hanging_run(w):
+    w.single()
+    w.command("schedule create dump --cron '@every 20m' -- sleep 100000")
+    w.c.check("a run starts", w.within(1300, lambda: "Running" in w.command("job list")))
+    job = re.search(r"^(j\w+) +Running", w.command("job list"), re.M)[1]
+    w.pass_time(18 * 60)
+    w.c.equal("it is neither killed nor reported before it blocks a tick", w.try_command("check")[0], 0)
+    w.c.check("the first blocked tick reports it", w.within(240, lambda: w.try_command("check")[0] == 2))
+    w.c.check("it still runs", "Running" in w.command(f"job get {job}"))
+
+
 @follows("TASK_SHARED")
 def test_shared_task(w):
     def poll(app, queue, **more):

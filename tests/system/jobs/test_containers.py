@@ -75,7 +75,8 @@ class Registry(http.server.BaseHTTPRequestHandler):
         self.paths.append(self.path)
         if "/team/slow/" in self.path:
             threading.Event().wait()
-        body = {"/v2/": b"{}", "/v2/team/box/manifests/1": self.manifest}.get(
+        body = {"/v2/": b"{}", "/v2/team/box/manifests/1": self.manifest,
+                "/v2/team/box/manifests/latest": self.manifest}.get(
             self.path, self.blobs.get(self.path.rsplit("/", 1)[1]))
         self.send_response(200 if body else 404)
         body = body or b'{"errors": [{"code": "MANIFEST_UNKNOWN", "message": "manifest unknown"}]}'
@@ -265,6 +266,26 @@ def test_allow_lists(c, w):
             [BIN, "worker", "--node", w.cluster.addresses, "--data-dir", w.dir / "bad", flag, value])
         c.check(f"{flag} {value} is a usage error", code == 2 and flag in err and
                 value.split(",")[-1] in err, err)
+
+
+def test_latest(c, w):
+    latest, loaded = f"{w.registry}/team/box", f"{w.registry}/team/loaded"
+    for args, pulls in ((), True), ((), True), (("--pull", "missing"), False):
+        Registry.paths.clear()
+        job = w.run(*args, image=latest)
+        c.equal(f"the tag latest with {args}", (job.state, bool(Registry.paths)), (rpc.COMPLETED, pulls))
+    subprocess.run(["podman", "tag", latest, loaded], check=True)
+    job = w.run(image=loaded)
+    c.check("an image that the registry lacks still runs, with a notice",
+            job.state == rpc.COMPLETED and b"using this host's image" in job.output_tail, job)
+    subprocess.run(["podman", "tag", latest, "built"], check=True)
+    w.start_worker("builder", ("--container-images", "built"))
+    job = w.run("--host", "builder", image="built")
+    c.equal("a local build is not pulled", (job.state, job.output_tail), (rpc.COMPLETED, b"default command\n"))
+    w.stop_worker("builder")
+    subprocess.run(["podman", "rmi", latest, loaded, "built"], check=True, stdout=subprocess.DEVNULL)
+    job = w.run("--shell", "#!/bin/sh -e\necho a\nls /none 2>&-\necho b")
+    c.equal("a script runs in a container", (job.state, job.output_tail), (rpc.FAILED, b"a\n"))
 
 
 def test_pull_failures(c, w):
@@ -572,6 +593,7 @@ def main():
         checks.restart_in_namespaces("--mount", "--net")
     world = Containers()
     checks.run(*checks.bind(world, test_placement, test_results, test_variables, test_allow_lists, test_pull_failures,
+                            test_latest,
                             test_termination, test_limits, test_worker_restart, test_kills, test_rootless,
                             test_inputs_and_results, test_submounts, test_digests, test_leftover_files,
                             test_secrets, test_definitions, test_guide, test_forwarding),

@@ -192,7 +192,11 @@ class Node:
             for n in self.cluster.nodes:
                 if not n.join:
                     out += ["--member", f"{n.id}={n.peer_address},{n.address}"]
-        return out + self.cluster.flags + self.flags
+        flags = self.cluster.flags + self.flags
+        if "--worker.lease" in flags and "--worker.lost_after" not in flags:
+            # A test that shortens the lease does not want to wait two minutes for lost attempts.
+            flags += ["--worker.lost_after", flags[len(flags) - flags[::-1].index("--worker.lease")]]
+        return out + flags
 
     def move(self, port, host="127.0.0.1"):
         """Listen elsewhere from the next start on."""

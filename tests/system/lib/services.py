@@ -13,7 +13,8 @@ import socket
 from tests.system.lib import checks, hosts, processes
 from tests.system.lib.cluster import BIN, ROOT, temporary_directory
 
-SMALL = ["--wal.segment_bytes", "1MiB", "--worker.heartbeat_interval", "500ms", "--worker.lease", "4s"]
+SMALL = ["--wal.segment_bytes", "1MiB", "--worker.heartbeat_interval", "500ms", "--worker.lease", "4s",
+         "--worker.lost_after", "4s"]
 
 
 class Servers:

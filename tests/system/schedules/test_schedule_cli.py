@@ -627,7 +627,7 @@ def test_repository(c, world):
         c.check(f"a replacement with {fault} deletes nothing", code == 2 and not out and
                 get(world, "kept"), (code, out, err))
     _, out, _ = world.cli("schedule", "update", "kept", "--timeout", "1h")
-    c.check("update says what it changed", out.endswith("\n    job.run_timeout: 5m -> 1h\n"), out)
+    c.check("update says what it changed", out.endswith("\n    job.run_timeout: no limit -> 1h\n"), out)
     c.equal("delete -o json", json.loads(world.cli("schedule", "delete", "kept", "-o", "json")[1]),
             {"deleted": "kept"})
 

@@ -29,6 +29,7 @@ static const struct {
     {"Caller.object", "Only the API's membership calls set it, as a text for the audit trail."},
     {"LoseWorkerItem.unseen_seq",
      "It needs a response that is cut at 1 MiB; system.task_protocol has one."},
+    {"Container.pull_is_explicit", "The API stores it as pulls_latest."},
     {"LoginRuleRecord.index", "The state machine sets it."},
     {"SessionRecord.created_ms", "The state machine sets it."},
     {"SessionRecord.expires_ms", "The state machine sets it."},

@@ -30,7 +30,7 @@ function Drain(props: {
 }) {
   const { name, isDraining } = props;
   const who = 'node_id' in props.target ? 'The workers of its host receive' : 'It receives';
-  const text = `${who} no new jobs. Jobs that still run after the drain timeout are stopped and requeued.`;
+  const text = `${who} no new jobs. Running jobs may finish.`;
   const act = async (): Promise<void> => {
     if (!isDraining && !(await ask({ title: `Drain ${name}?`, text, label: 'Drain', isDanger: true }))) return;
     const { stop } = await call('SetDrain', { ...props.target, on: !isDraining });

@@ -392,6 +392,15 @@ function parse(f: Field, raw: string, timeZone: string): unknown {
 const valueAt = (message: object, path: string[]): unknown =>
   path.reduce<unknown>((m, key) => (m as Message | undefined)?.[key], message);
 
+const isPull = (f: Field): boolean => f.path.join('.') === 'job.container.pull';
+
+/* Returns the default of @f for the job in @texts, or '' if it depends on the image. */
+export function defaultOf(f: Field, texts: Texts): string {
+  const isUnlimited =
+    f.key === 'run_timeout' && !['task', 'http', 'noop', 'batch', 'approval'].includes(texts['job.payload'] ?? '');
+  return isUnlimited ? 'no limit' : isPull(f) ? '' : f.default;
+}
+
 /* Returns the texts of the fields that differ from their defaults. */
 export function textsOf(fields: Field[], message: object): Texts {
   const texts: Texts = {};
@@ -399,8 +408,9 @@ export function textsOf(fields: Field[], message: object): Texts {
     const value = valueAt(message, f.path);
     // A retry policy without a number retries twice, whereas an empty text means that there is no policy.
     const text = f.key === 'retry' && value === 0 ? '2' : format(f, value);
+    if (isPull(f) && text === f.default && !valueAt(message, ['job', 'container', 'pull_is_explicit'])) continue;
     // The node fills in the defaults of a job, but not those of its parts, so a default in a part was written by the user.
-    if (text && (text !== f.default || f.path.length > 2)) texts[idOf(f)] = text;
+    if (text && (text !== defaultOf(f, texts) || f.path.length > 2)) texts[idOf(f)] = text;
   }
   return texts;
 }
@@ -434,19 +444,25 @@ export function messageFrom(fields: Field[], texts: Texts, original: object = {}
     if (!(isKept || text.trim()) || !applies(f, texts)) continue;
     try {
       const value = isKept ? valueAt(original, f.path) : parse(f, text, timeZone);
-      if (value === 0 && f.default) throw new Error(`0 is not allowed. Leave the field empty for the default, ${f.default}.`);
+      if (value === 0 && f.default)
+        throw new Error(`0 is not allowed. Leave the field empty for the default, ${defaultOf(f, texts)}.`);
       // In a policy, 0 retries would select the default. The number precedes the policy's other fields.
       noRetry ||= f.key === 'retry' && value === 0 && !isKept;
       if ((!value && !isKept && f.kind !== 'JSON') || (noRetry && f.path.includes('retry'))) continue;
       const holder = f.path.slice(0, -1).reduce((m, key) => (m[key] ??= {}) as Message, message);
       holder[f.path.at(-1) ?? ''] = value;
+      if (isPull(f) && text === f.default) holder['pull_is_explicit'] = true;
     } catch (e) {
       errors[idOf(f)] = messageOf(e);
     }
   }
   // The choice of the job type stands for a field in each payload, so that only the chosen payload can remain.
   const pathsOf = (f: Field): string[][] =>
-    f.kind === 'PAYLOAD' ? Object.keys(payloads).map((p) => [...f.path, p, '']) : [f.path];
+    f.kind === 'PAYLOAD'
+      ? Object.keys(payloads).map((p) => [...f.path, p, ''])
+      : isPull(f) && texts[idOf(f)] !== before[idOf(f)]
+        ? [f.path, ['job', 'container', 'pull_is_explicit']]
+        : [f.path];
   const [paths, filled] = [fields.flatMap(pathsOf), fields.filter((f) => idOf(f) in before).flatMap(pathsOf)];
   return { message: addUnshown(message, original, paths, filled), errors };
 }
@@ -465,6 +481,6 @@ export function errorsOf(fields: Field[], e: unknown, rename = (path: string) =>
 
 /* Returns a field's value for display. */
 export function shownText(f: Field, texts: Texts): string {
-  const text = texts[idOf(f)] ?? f.default;
+  const text = texts[idOf(f)] ?? defaultOf(f, texts);
   return f.kind === 'TIME' && text ? timeText(Date.parse(text)) : text;
 }

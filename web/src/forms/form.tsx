@@ -7,6 +7,7 @@ import { allowsKind } from '../api/rights';
 import { Message } from '../ui/message';
 import {
   applies,
+  defaultOf,
   choicesOf,
   errorsOf,
   type Field,
@@ -93,7 +94,7 @@ function Input({ f, form }: { f: Field; form: FormState }) {
   const typed = {
     ...common,
     value: text,
-    placeholder: examples[name] ?? f.default,
+    placeholder: examples[name] ?? defaultOf(f, form.texts),
     spellcheck: false,
     autocapitalize: 'off' as const,
     onInput: (e: { currentTarget: { value: string } }) => {
@@ -146,7 +147,8 @@ function Input({ f, form }: { f: Field; form: FormState }) {
     <div class={isVerbatim(f) || f.key === f.payload || f.kind === 'PARAMS' ? 'field wide' : 'field'}>
       <label for={id}>{labelOf(f)}</label>
       {choices.length > 0 ? (
-        <select {...common} value={text || f.default} onChange={typed.onInput}>
+        <select {...common} value={text || defaultOf(f, form.texts)} onChange={typed.onInput}>
+          {defaultOf(f, form.texts) !== f.default && <option value="">default</option>}
           {choices.map((word) => (
             <option key={word} value={word}>
               {word.replaceAll('_', ' ')}

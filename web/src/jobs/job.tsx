@@ -175,7 +175,7 @@ function Details({ job }: { job: Job }) {
             .map(([k, v]) => `${k}=${v}`)
             .join(', '),
         ],
-        ['Time limit', (job.spec.batch ?? job.spec.approval) ? '' : limit > 0 ? elapsedText(limit) : limit < 0 ? 'none' : ''],
+        ['Time limit', (job.spec.batch ?? job.spec.approval) ? '' : limit > 0 ? elapsedText(limit) : 'none'],
         [
           'Labels',
           Object.entries(job.spec.labels)

@@ -65,6 +65,8 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
         "pull": {"type": "enum", "values": ["IMAGE_PULL_MISSING", "IMAGE_PULL_ALWAYS", "IMAGE_PULL_NEVER"], "expected": "must be one of IMAGE_PULL_MISSING, IMAGE_PULL_ALWAYS, IMAGE_PULL_NEVER"},
         "mounts": {"type": "string", "shape": "list", "maxBytes": 4095, "maxItems": 32, "expected": "must be at most 4,095 bytes", "patterns": [["[^\\x00-\\x1f\\x7f]*", "must not contain control characters"]]},
         "noNetwork": {"type": "bool"},
+        "pullIsExplicit": {"type": "bool"},
+        "pullsLatest": {"type": "bool"},
     },
     "Retry": {
         "times": {"type": "int", "range": [0, 1000], "expected": "must be at most 1,000"},
@@ -134,6 +136,7 @@ export const MESSAGES: Readonly<Record<string, Readonly<Record<string, FieldRule
         "keepMs": {"type": "int", "range": [1000, 31536000000], "expected": "must be 0 or 1,000 (1 second) to 31,536,000,000 (365 days)"},
         "resubmission": {"type": "message", "message": "Resubmission"},
         "quiet": {"type": "bool"},
+        "isScript": {"type": "bool"},
     },
     "SubmitJobRequest": {
         "spec": {"type": "message", "required": true, "message": "JobSpec"},
@@ -152,7 +155,7 @@ export const CONFLICTS: readonly { when: readonly Condition[]; error: string }[]
     {"when": [["set", "task"], ["set", "http", "batch", "approval"]], "error": "{}: cannot be combined with task"},
     {"when": [["set", "http"], ["set", "batch", "approval"]], "error": "{}: cannot be combined with http"},
     {"when": [["set", "batch"], ["set", "approval"]], "error": "{}: cannot be combined with batch"},
-    {"when": [["set", "batch"], ["set", "env", "secrets", "secretFiles", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "container", "limitKey", "headStartMs", "memoryBytes", "cpuMilli", "tasks", "limitsOptional", "lostAfterMs", "retry", "queueTimeoutMs", "totalTimeoutMs", "unique", "require", "prefer", "host", "runOn", "runAtMs", "delayMs", "maxDelayMs", "after", "afterRun", "when", "inBatch", "keepMs", "resubmission", "quiet"]], "error": "{}: cannot be set for a batch; set it on the members"},
+    {"when": [["set", "batch"], ["set", "env", "secrets", "secretFiles", "envFile", "user", "workingDir", "likeCron", "leaveRunning", "okExitCodes", "mailTo", "container", "limitKey", "headStartMs", "memoryBytes", "cpuMilli", "tasks", "limitsOptional", "lostAfterMs", "retry", "queueTimeoutMs", "totalTimeoutMs", "unique", "require", "prefer", "host", "runOn", "runAtMs", "delayMs", "maxDelayMs", "after", "afterRun", "when", "inBatch", "keepMs", "resubmission", "quiet", "isScript"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "runTimeoutMs", 300000], ["set", "runTimeoutMs"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "killGraceMs", 10000], ["set", "killGraceMs"]], "error": "{}: cannot be set for a batch; set it on the members"},
     {"when": [["set", "batch"], ["is_not", "outputLimitBytes", 1048576], ["set", "outputLimitBytes"]], "error": "{}: cannot be set for a batch; set it on the members"},

@@ -159,6 +159,10 @@ export interface Container {
   mounts: string[];
   /** If true, the container has only a loopback interface. By default, it uses Podman's default network. */
   noNetwork: boolean;
+  /** If true, IMAGE_PULL_MISSING was chosen explicitly, and therefore also applies to the tag "latest". The field is not stored. In a schedule that is read, it is derived from pullsLatest. */
+  pullIsExplicit?: boolean;
+  /** The node sets this field if the image has the tag "latest" or no tag, and the request selects no rule for pulling. The image is then pulled before each attempt, unless it was built on the worker's host. If the pull fails, an image that the host already has is used. A value in a request is ignored. It requires feature level 10. */
+  pullsLatest?: boolean;
 }
 
 /** Retry is the policy for running a failed job again. It applies to a nonzero exit code, a signal, an error of a task and runTimeoutMs. A job is not retried if it was cancelled, could not be started or ran out of memory. Attempts that are lost with their worker count against JobSpec.maxAttempts instead. Defaults are applied when the job fails, so GetJob returns 0 for the fields that were not set. */
@@ -199,7 +203,7 @@ export interface Resubmission {
 export interface JobSpec {
   /** The job runs a program with arguments. */
   command?: Command;
-  /** The job runs this command line with `/bin/sh -c`. Limits: at most 131,071 bytes. */
+  /** The job runs this command line with `/bin/sh -c`. For several lines, see isScript. Limits: at most 131,071 bytes. */
   shell?: string;
   /** The job does nothing and succeeds. */
   noop?: Noop;
@@ -243,7 +247,7 @@ export interface JobSpec {
   headStartMs: number;
   /** These labels can be used to filter jobs. Limits: at most 32 entries; at most 63 bytes per key; at most 255 bytes per value; no control characters. */
   labels: Record<string, string>;
-  /** An attempt is terminated after it has run for this many milliseconds. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days), or -1 (no limit). */
+  /** An attempt is terminated after it has run for this many milliseconds. The default does not apply to a command, shell line or container. For those, the field stays unset, and there is no limit, but the alarm longJob reports an attempt that runs for 24 hours. The default is 300,000 (5 minutes). Limits: 0 to 31,536,000,000 (365 days), or -1 (no limit). */
   runTimeoutMs: number;
   /** When an attempt is terminated, SIGKILL follows SIGTERM after this many milliseconds. The default is 10,000 (10 seconds). Limits: 0 to 3,600,000 (1 hour). */
   killGraceMs: number;
@@ -297,6 +301,8 @@ export interface JobSpec {
   resubmission?: Resubmission;
   /** If true, the job is a task that raises no alarm, however long it waits and however it ends. It is meant for a client's own bookkeeping. It cannot be set in the job of a schedule. */
   quiet?: boolean;
+  /** The node sets this field if `shell` has several lines and is no crontab entry. A first line that starts with "#!" then selects the interpreter. Without one, /bin/sh stops at the first command that fails, as with `set -e`. A value in a request is ignored. It requires feature level 10. */
+  isScript?: boolean;
 }
 
 /** EarlierAttempt is the record of an attempt that did not finish its job. */

@@ -4,12 +4,12 @@
  * the stream is full. Thread: the loop. */
 #include "core/controllers/workers/session_internal.h"
 
+#include "core/controllers/workers/assigned_spec.h"
 #include "core/controllers/workers/inputs.h"
 #include "core/controllers/workers/run_fields.h"
 #include "core/controllers/workers/webhook_id.h"
 #include "core/controllers/secrets/sealing.h"
 #include "lib/codec/pack.h"
-#include "lib/schema/field_rules.h"
 #include "lib/job/job_id.h"
 #include "core/fsm/record.h"
 #include "core/fsm/workflows/level_6_workflows.h"
@@ -86,17 +86,6 @@ static bool is_assigned_here(const struct worker_session *s, const struct fsm_jo
            strcmp(j->worker->id, s->worker_id) == 0;
 }
 
-/* A worker would run a job without the fields that its program does not know: as another user, or
- * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
- * and another worker has its turn. */
-static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice spec) {
-    static const uint8_t nothing[] = {FIELD_JOB_SPEC_NAME << 3 | WIRE_LEN, 1, '-'};
-
-    if (field_rules_encoded_job_is_newer(spec, s->level))
-        spec = slice_of(nothing, sizeof(nothing));
-    return pack_binary(spec);
-}
-
 /* Adds the fields that only the HTTP job @rec needs. Returns 0 or a negative error. */
 static int add_http(struct worker_session *s, const struct fsm_job *j, const struct record_job *rec,
                     Chronos__Internal__V1__AssignmentBytes *a) {
@@ -123,10 +112,12 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     struct record_job rec;
     struct run_fields run;
     struct inputs inputs;
+    struct slice spec;
     char *id = arena_alloc(&s->arena, JOB_ID_BYTES_MAX);
 
     if (!a || !ref || !id ||
-        fsm_read_job_flat(replica_fsm(s->replica), j->seq, &s->arena, &rec) != 0)
+        fsm_read_job_flat(replica_fsm(s->replica), j->seq, &s->arena, &rec) != 0 ||
+        assigned_spec(rec.spec, s->level, &s->arena, &spec) < 0)
         return NULL;
     chronos__internal__v1__assignment_bytes__init(a);
     chronos__internal__v1__assignment_bytes__ref__init(ref);
@@ -135,7 +126,7 @@ static Chronos__Internal__V1__AssignmentBytes *assignment_of(struct worker_sessi
     ref->attempt = j->attempt;
     ref->fencing_token = j->fencing_token;
     a->attempt = ref;
-    a->spec = spec_for(s, rec.spec);
+    a->spec = pack_binary(spec);
     if (rec.schedule.len > 0)
         a->schedule_id = arena_printf(&s->arena, "%.*s", (int) rec.schedule.len,
                                       (const char *) rec.schedule.data);

@@ -6,6 +6,7 @@
 
 #include "base/address.h"
 #include "base/words.h"
+#include "core/fsm/record.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,6 +16,10 @@
  * that returns later cannot reach another node, and stays. */
 #define MOVE_MS 2000
 #define CONNECT_MS 4000 /* the longest time that a worker spends on an address that is silent */
+#define NO_TIMEOUT_MS (3650LL * 24 * 3600 * 1000) /* see NodeDrain.timeout_ms */
+#define RECORD_ARENA_BYTES (8 * 1024 * 1024)
+/* The value of told_drain_until_ms while a drain without a timeout is stopping daemons. */
+#define UNTIL_DAEMONS_STOP (-1)
 
 void worker_session_set_host(struct worker_session *s, const char *name, bool is_local) {
     (void) snprintf(s->node_host, sizeof(s->node_host), "%s", name);
@@ -80,6 +85,29 @@ static bool should_move(const struct replica *r, const struct fsm_worker *w) {
     return has_target;
 }
 
+/* Returns true if @w has jobs, and all of them are runs of mirrored @reboot entries. */
+static bool has_only_daemons(struct replica *r, const struct fsm_worker *w) {
+    for (const struct fsm_job *j = w->first_job; j; j = j->worker_next) {
+        _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
+        const struct fsm_schedule *s =
+            j->schedule_seq ? fsm_schedule_by_seq(replica_fsm(r), j->schedule_seq) : NULL;
+        struct record_job rec;
+
+        if (!s || (s->boot_worker == 0 && !s->boot_retired) ||
+            fsm_read_job_flat(replica_fsm(r), j->seq, &arena, &rec) != 0 ||
+            !jobs_is_entry(rec.spec))
+            return false;
+    }
+    return w->first_job;
+}
+
+/* Returns NodeDrain.timeout_ms for a drain that ends at @until_ms. */
+static int64_t timeout_ms_of(struct replica *r, int64_t until_ms) {
+    if (until_ms == UNTIL_DAEMONS_STOP)
+        return (int64_t) (replica_settings(r)->drain_timeout_ns / NS_PER_MS);
+    return MIN(MAX(until_ms - replica_wall(r).ms, (int64_t) 0), NO_TIMEOUT_MS);
+}
+
 void session_drain_tell(struct worker_session *s) {
     struct replica *r = s->replica;
     const struct fsm_worker *w =
@@ -91,6 +119,9 @@ void session_drain_tell(struct worker_session *s) {
         return;
     drain.on = w->draining;
     until_ms = w->drain_until_ms;
+    /* Daemons never finish. They are stopped last, because the other jobs may need them. */
+    if (until_ms == FSM_DRAIN_FOREVER && has_only_daemons(r, w))
+        until_ms = UNTIL_DAEMONS_STOP;
     if (s->is_remote && !drain.on && should_move(r, w)) {
         worker_session_end(s, CODE_UNAVAILABLE, "this node is drained; connect to another node");
         return;
@@ -99,6 +130,6 @@ void session_drain_tell(struct worker_session *s) {
         return;
     s->told_drain = drain.on;
     s->told_drain_until_ms = until_ms;
-    drain.timeout_ms = drain.on ? MAX(until_ms - replica_wall(r).ms, (int64_t) 0) : 0;
+    drain.timeout_ms = drain.on ? timeout_ms_of(r, until_ms) : 0;
     worker_session_send(s, &NODE_MESSAGE(DRAIN, drain, &drain).base);
 }

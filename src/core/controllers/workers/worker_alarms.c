@@ -5,6 +5,7 @@
 #include "core/controllers/workers/deliveries.h"
 #include "core/controllers/workers/leases.h"
 #include "core/fsm/access/hosts.h"
+#include "core/fsm/record.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -13,6 +14,22 @@
  * notification. It was lost before there was a notifier. */
 #define LOST_NEWS_MS (24 * 3600 * 1000LL)
 #define REJECTED ", was rejected; it receives no jobs or pauses, but still runs any crontab entries"
+#define RECORD_ARENA_BYTES (8 * 1024 * 1024)
+
+/* Returns true if @w has an attempt that is never declared lost, because its time limit is unset.
+ */
+static bool holds_unlimited_job(struct replica *r, const struct fsm_worker *w) {
+    for (const struct fsm_job *j = w->first_job; j; j = j->worker_next) {
+        _cleanup_(arena_done) struct arena arena = {.max_bytes = RECORD_ARENA_BYTES};
+        struct record_job rec;
+
+        if (j->lost_not_before_ms < 0 &&
+            fsm_read_job_flat(replica_fsm(r), j->seq, &arena, &rec) == 0 &&
+            fsm_job_is_unlimited(&rec))
+            return true;
+    }
+    return false;
+}
 
 /* Returns true if the problems of @w are expected or old, and therefore cause no notification. */
 static bool is_quiet(struct replica *r, const struct fsm_worker *w, int64_t now_ms) {
@@ -21,7 +38,7 @@ static bool is_quiet(struct replica *r, const struct fsm_worker *w, int64_t now_
     /* Application workers come and go with each deployment, and tasks that no worker takes have
      * their own alarm. An ephemeral worker may disappear at any time. An operator drains a
      * worker in order to stop it. */
-    return w->apart || w->tasks ||
+    return (w->apart && !holds_unlimited_job(r, w)) || w->tasks ||
            (w->lost && (w->ephemeral || (w->draining && w->running == 0) ||
                         now_ms - w->silent_since_ms > LOST_NEWS_MS + delay_ms));
 }

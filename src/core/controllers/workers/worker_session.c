@@ -448,6 +448,8 @@ void worker_session_message(struct worker_session *s, struct slice message) {
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY_HEARTBEAT:
         on_heartbeat(s, m->heartbeat);
+        if (s->told_drain) /* its last job other than a daemon may have finished */
+            session_drain_tell(s);
         break;
     case CHRONOS__V1__WORKER_MESSAGE__BODY_REPORTS:
         worker_session_make_due(s);

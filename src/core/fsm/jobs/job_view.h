@@ -7,6 +7,7 @@
 
 struct fsm;
 struct record_job;
+struct record_job_spec;
 
 #define WAIT_REASON(x) CHRONOS__V1__WAIT_REASON__WAIT_REASON_##x
 
@@ -95,6 +96,12 @@ struct fsm_run_jobs {
 };
 /* Reads the run that created the job @seq. Returns 0, FSM_READ_NOT_FOUND or a negative error. */
 int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) _must_check_;
+/* Returns true if the encoded JobSpec @spec is that of a mirrored crontab entry. */
+bool jobs_is_entry(struct slice spec);
+/* These return true for a command, shell line or container whose time limit is unset. An explicit
+ * -1 does not count, because its user expects a long run. */
+bool fsm_spec_is_unlimited(const struct record_job_spec *spec);
+bool fsm_job_is_unlimited(const struct record_job *rec);
 /* Returns true if the job specification @spec has a unique key. */
 bool fsm_spec_is_unique(struct slice spec);
 /* Returns the oldest job in the queue of @j that holds the unique key of @j, which must have one.

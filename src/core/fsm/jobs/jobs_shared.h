@@ -19,8 +19,6 @@ int jobs_latest_retry(struct fsm *f, struct apply *a, uint64_t *seq,
 /* Cancels @j at once if it is pending, and otherwise asks it to stop. A repeated request changes
  * nothing, unless it adds @kill. */
 int jobs_cancel(struct fsm *f, struct apply *a, struct fsm_job *j, bool kill) _must_check_;
-/* Returns true if the encoded JobSpec @spec is that of a mirrored crontab entry. */
-bool jobs_is_entry(struct slice spec);
 /* Cancels the pending job @j on behalf of the system, and stores @why in its record. */
 int jobs_cancel_because(struct fsm *f, struct apply *a, struct fsm_job *j,
                         const char *why) _must_check_;

@@ -16,7 +16,9 @@
 #define GRACE_MS_MIN (30LL * 1000) /* outlasts a failover or the restart of a worker */
 #define GRACE_MS_MAX (15LL * 60 * 1000)
 #define DAEMON_CHECK_MS (60LL * 1000)
-#define TICKS_WITHOUT_PROGRESS 4 /* the expected tick and three later ones */
+#define TICKS_WITHOUT_PROGRESS 4               /* the expected tick and three later ones */
+#define TICKS_BLOCKED 2                        /* the same for a command that has no time limit */
+#define UNLIMITED_RUN_MS_MIN (5LL * 60 * 1000) /* no shorter run of such a command is unusual */
 #define FAILED_ATTEMPTS 3
 #define UNSHARED_ROUNDS 3
 #define BACKLOG_TICKS 4 /* buffered ticks from which a schedule is not keeping up */
@@ -401,6 +403,32 @@ static int64_t allowed_ms(const struct fsm *f, const struct check *c) {
                stall_normal_run_ms(&f->work->rec, /* is_working= */ true));
 }
 
+/* Sets *ret to NO_PROGRESS if a command without a time limit has run unusually long, and a later
+ * tick is due. No timeout would report that it hangs. */
+static int check_unlimited(struct fsm *f, const struct check *c, Chronos__V1__HealthReason *ret) {
+    const struct schedule_work *w = f->work;
+    int64_t limit_ms;
+    int r = 0;
+
+    if (f->feature_level < FSM_UNLIMITED_LEVEL || w->rec.expected_ticks < TICKS_BLOCKED)
+        return 0;
+    limit_ms = MAX(stall_normal_run_ms(&w->rec, /* is_working= */ true), UNLIMITED_RUN_MS_MIN);
+    if (c->now_ms - w->rec.expected_ms < limit_ms)
+        return 0;
+    for (size_t i = 0; r == 0 && *ret == HEALTH_REASON(NONE) && i < w->open_count; i++) {
+        const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
+        struct record_job rec;
+
+        if (!j || j->state != S_RUNNING)
+            continue;
+        r = read_job(f, j->seq, &rec);
+        if (r == 0 && fsm_job_is_unlimited(&rec) &&
+            c->now_ms + f->clock_steps_ms - rec.started_at_ms >= limit_ms)
+            *ret = HEALTH_REASON(NO_PROGRESS);
+    }
+    return r;
+}
+
 static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__HealthReason *ret) {
     const struct schedule_work *w = f->work;
     int r = 0;
@@ -422,6 +450,8 @@ static int check_own_runs(struct fsm *f, const struct check *c, Chronos__V1__Hea
         c->now_ms - w->rec.expected_ms >= allowed_ms(f, c) && !schedule_awaits_approval(f))
         *ret =
             count_backlog(w) >= BACKLOG_TICKS ? HEALTH_REASON(WAITING) : HEALTH_REASON(NO_PROGRESS);
+    if (r == 0 && *ret == HEALTH_REASON(NONE))
+        r = check_unlimited(f, c, ret);
     /* The end of that run would report the failure, but it can be 30 days away. */
     if (*ret == HEALTH_REASON(NONE) && each_failed_beside_approval(f))
         *ret = HEALTH_REASON(NO_PROGRESS);

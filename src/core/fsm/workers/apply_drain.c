@@ -1,8 +1,7 @@
 /* Drain.
  *
- * "No new leases; running attempts finish within drain_timeout, then are released without burning
- * an attempt". Here is only what all must agree on: who gets no new work, and until when what runs
- * there may run. A worker drains by itself or through its node; each is lifted by itself. */
+ * The state records only which workers get no new jobs, and until when their running attempts
+ * may continue. A worker's own drain and that of its node start and end independently. */
 #include "core/fsm/cluster/cluster_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 
@@ -53,6 +52,7 @@ static int drain_worker(struct fsm *f, struct apply *a, const struct item_drain 
 
 int apply_drain(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
     const struct item_drain *s = item;
+    const bool is_unlimited = s->timeout_ms == -1 && f->feature_level >= FSM_UNLIMITED_LEVEL;
     int64_t until_ms = 0;
 
     ASSERT(res->code == FSM_OK);
@@ -60,11 +60,13 @@ int apply_drain(struct fsm *f, struct apply *a, const void *item, struct fsm_res
         refuse(res, "node_id, worker_id: exactly one of them must be given");
         return 0;
     }
-    if (s->on && (s->timeout_ms < 0 || s->timeout_ms > FSM_DRAIN_TIMEOUT_MS_MAX)) {
+    if (s->on && !is_unlimited && (s->timeout_ms < 0 || s->timeout_ms > FSM_DRAIN_TIMEOUT_MS_MAX)) {
         refuse(res, "timeout_ms: must be from 0 to 604800000 (7 days)");
         return 0;
     }
-    if (s->on)
+    if (s->on && is_unlimited)
+        until_ms = FSM_DRAIN_FOREVER;
+    else if (s->on)
         until_ms = a->now_ms <= INT64_MAX - s->timeout_ms ? a->now_ms + s->timeout_ms : INT64_MAX;
     if (s->node_id > 0)
         return drain_node(f, a, s, until_ms, res);

@@ -7,7 +7,6 @@
 
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
-#include "core/controllers/drain.h"
 #include "base/hex.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -225,9 +224,12 @@ void handle_set_drain(struct api_call *call, void *request) {
     body.node_id = req->node_id;
     body.worker_id = req->worker_id;
     body.on = req->on;
-    if (req->on)
-        body.timeout_ms =
-            req->timeout_ms > 0 ? req->timeout_ms : drain_timeout_ms(call->api->replica);
+    if (req->on && req->timeout_ms > 0)
+        body.timeout_ms = req->timeout_ms;
+    else if (req->on)
+        body.timeout_ms = fsm_feature_level(replica_fsm(call->api->replica)) >= FSM_UNLIMITED_LEVEL
+                              ? -1
+                              : FSM_DRAIN_TIMEOUT_MS_MAX;
     /* Not proposed twice: the second would undo what was told to somebody else in between. */
     api_propose(call, &cmd, 0, on_drained);
 }

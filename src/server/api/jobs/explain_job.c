@@ -8,6 +8,7 @@
 #include "core/fsm/access/hosts.h"
 #include "lib/job/job_path.h"
 #include "lib/job/job_payload.h"
+#include "lib/job/script.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/schema/labels.h"
 #include "server/api/jobs/convert.h"
@@ -119,10 +120,15 @@ static void add_drain(struct explanation *x, const struct fsm_worker *w,
                        rec->max_attempts == 1
                            ? ""
                            : ", but a task with stages can be requeued before its next stage");
+    else if (has_timeout && w->drain_until_ms == FSM_DRAIN_FOREVER && !leases_draining(r, w))
+        explain_detail(x, "Its worker is draining. %s",
+                       is_boot_run(x, rec) ? "The job is stopped after the worker's other jobs "
+                                             "have finished, and its entry starts again later"
+                                           : "The drain waits for the job");
     else if (has_timeout && left_ms == 0)
         explain_detail(x, "Its worker is draining, and the drain timeout has expired. The job %s",
                        outcome);
-    else if (has_timeout)
+    else if (has_timeout && w->drain_until_ms != FSM_DRAIN_FOREVER)
         explain_detail(x, "Its worker is draining. If the job is still running in %s, it %s",
                        explain_duration(x, left_ms / 1000 * 1000), outcome);
     else if (leases_draining(r, w))
@@ -310,6 +316,9 @@ static void add_defaults(struct explanation *x, const Chronos__Internal__V1__Job
     if (!spec->container && (spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ||
                              spec->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL))
         add_environment(x, rec, spec);
+    if (spec->is_script && rec->failure_reason == REASON(EXIT_CODE) &&
+        !script_has_interpreter(spec->shell))
+        explain_detail(x, "Its script stops at the first command that fails, as with set -e");
     /* Only the Python SDK of release 0.4.0 reports this for an item. */
     if (rec->member_of != 0 && rec->step[0] != '\0' &&
         strstr(rec->failure_message, "must be a JSON object with its arguments"))

@@ -6,6 +6,7 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "lib/job/command_defaults.h"
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
 #include "server/api/error_details.h"
@@ -235,6 +236,10 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     const struct fsm_worker *host;
     int r;
 
+    if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_UNLIMITED_LEVEL)
+        command_defaults_apply(req->spec, /* stored= */ NULL, /* keeps_stored= */ false);
+    else
+        command_defaults_revert(req->spec);
     r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
     if (r != 0)
         return r;

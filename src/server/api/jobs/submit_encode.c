@@ -4,10 +4,12 @@
 #include "core/fsm/command.h"
 #include "lib/codec/sparse.h"
 #include "lib/codec/wire.h"
+#include "lib/job/command_defaults.h"
 
 #include "chronos/generated/field_numbers.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
 
@@ -63,6 +65,31 @@ static uint8_t *put_text(uint8_t *p, uint8_t number, const char *s) {
     return p + len;
 }
 
+/* Computes the request hash of @it, whose encoded specification is at @spec. Returns false if
+ * memory is exhausted. */
+static bool hash_item(const struct submit_item *it, const uint8_t *spec, XXH128_canonical_t *ret) {
+    _cleanup_(freep) uint8_t *packed = NULL;
+    Chronos__V1__Container container;
+    Chronos__V1__JobSpec hashed;
+    size_t len = it->spec_bytes;
+
+    if (command_defaults_are_used(it->spec)) {
+        hashed = *it->spec;
+        if (hashed.container) {
+            container = *hashed.container;
+            hashed.container = &container;
+        }
+        command_defaults_revert(&hashed);
+        spec = packed = malloc(sparse_size(&hashed.base));
+        if (!packed)
+            return false;
+        len = sparse_pack(&hashed.base, packed);
+    }
+    XXH128_canonicalFromHash(ret, XXH3_128bits(spec, len));
+    return true;
+}
+
+/* Returns the end of the item, or NULL if memory is exhausted. */
 static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
     const uint8_t *spec = NULL;
 
@@ -77,7 +104,8 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
     if (it->key[0] != '\0') {
         XXH128_canonical_t hash;
 
-        XXH128_canonicalFromHash(&hash, XXH3_128bits(spec, it->spec_bytes));
+        if (!hash_item(it, spec, &hash))
+            return NULL;
         STATIC_ASSERT(sizeof(hash.digest) == SUBMIT_HASH_BYTES, "XXH3-128");
         p = put_text(p, FIELD_SUBMIT_JOB_ITEM_IDEMPOTENCY_KEY, it->key);
         p = put_head(p, FIELD_SUBMIT_JOB_ITEM_REQUEST_HASH, SUBMIT_HASH_BYTES);
@@ -154,8 +182,12 @@ int submit_encode(const struct submit_item *items, size_t count, const char *sub
     *p++ = TAG(FIELD_LOG_COMMAND_VERSION, WIRE_VARINT);
     *p++ = COMMAND_VERSION_NOW;
     p = put_head(p, FIELD_LOG_COMMAND_SUBMIT_JOB, body);
-    for (size_t i = 0; i < count; i++)
+    for (size_t i = 0; p && i < count; i++)
         p = put_item(p, &items[i]);
+    if (!p) {
+        bytes_unref(b);
+        return -ENOMEM;
+    }
     p = put_caller(p, submitter, scoped);
     *p++ = STAMP_TAG_LOW;
     *p++ = STAMP_TAG_HIGH;

@@ -1,6 +1,7 @@
 /* ListRevisions. Thread: the loop. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/job/command_defaults.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 
@@ -17,6 +18,7 @@ static int view(struct api_call *call, const Chronos__Internal__V1__ScheduleReco
     if (!access_sees_schedule(access_token(call), rec))
         return 0;
     out->spec = validate_schedule_stored(rec, arena);
+    command_defaults_describe(out->spec);
     if (!out->spec)
         return ERR_CORRUPT;
     out->spec->source = (char *) (uintptr_t) ""; /* so that a rollback keeps the current owner */

@@ -9,6 +9,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/codec/pack.h"
+#include "lib/job/command_defaults.h"
 #include "server/api/access/access.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/access/redact.h"
@@ -136,8 +137,27 @@ schedule_rpc_result(struct api_call *call, const struct replica_proposed *res, c
 
 /* ---- create and update ----------------------------------------------------------------------- */
 
+/* Applies the defaults of the cluster's feature level to @spec, which may be NULL or invalid. It
+ * replaces the definition in @rec, unless that is NULL. Returns 0 or -ENOMEM. */
+static int apply_defaults(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
+                          const Chronos__Internal__V1__ScheduleRecord *rec) {
+    const Chronos__V1__ScheduleSpec *stored = NULL;
+
+    if (!spec)
+        return 0;
+    if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_UNLIMITED_LEVEL) {
+        command_defaults_revert_schedule(spec);
+        return 0;
+    }
+    if (rec && !(stored = validate_schedule_stored(rec, &call->api->scratch)))
+        return -ENOMEM;
+    command_defaults_apply_schedule(spec, stored, api_is_unversioned_cli(call));
+    return 0;
+}
+
 int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
-                           struct timetable **ret, struct schedule_packed *ret_packed) {
+                           const Chronos__Internal__V1__ScheduleRecord *rec, struct timetable **ret,
+                           struct schedule_packed *ret_packed) {
     struct api *a = call->api;
     const struct validate_schedule o = {
         .zones = ticks_zones(a->replica),
@@ -148,8 +168,10 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     };
     ProtobufCBinaryData rule; /* it is in the specification */
     struct errtext e = {0};
-    int r = validate_schedule(spec, &o, &a->scratch, ret, &e);
+    int r = apply_defaults(call, spec, rec);
 
+    if (r == 0)
+        r = validate_schedule(spec, &o, &a->scratch, ret, &e);
     if (r == 0 && is_new && schedule_rpc_is_dot_name(spec->name)) {
         errtext_set(&e, "spec.name: " DOT_NAME_ERROR);
         r = VALIDATE_BAD;
@@ -167,6 +189,8 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
         return 1;
     if (r == 0)
         r = validate_schedule_pack(spec, &a->scratch, ret_packed, &e);
+    if (r == 0) /* an update passes the same request twice */
+        command_defaults_describe(spec);
     if (r > 0)
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     else if (r < 0)
@@ -253,16 +277,20 @@ void handle_create_schedule(struct api_call *call, void *request) {
     struct schedule_packed packed;
     uint8_t hash[SCHEDULES_HASH_BYTES];
 
-    if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0 ||
+    if (schedule_rpc_take_spec(call, req->spec, true, NULL, &t, &packed) != 0 ||
         schedule_rpc_unmask(call, req->spec, NULL) != 0 || !cron_rpc_allows(call, req->spec, NULL))
         return;
     fill_put(&put, req->spec, &packed);
     put.create = true;
     put.paused = req->paused;
     if (req->idempotency_key[0] != '\0') {
-        const struct slice parts[] = {packed.spec, packed.job,
-                                      slice_of(req->paused ? "paused" : "", req->paused ? 6 : 0)};
+        struct slice parts[] = {packed.spec, packed.job,
+                                slice_of_text(req->paused ? "paused" : "")};
 
+        if (validate_schedule_hashed_form(&parts[0], &parts[1], &call->api->scratch) < 0) {
+            api_fail_memory(call);
+            return;
+        }
         schedule_rpc_hash(parts, ARRAY_LEN(parts), hash);
         put.idempotency_key = req->idempotency_key;
         put.request_hash = (ProtobufCBinaryData){.data = hash, .len = sizeof(hash)};
@@ -414,7 +442,7 @@ void schedule_rpc_put(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
     Chronos__Internal__V1__PutSchedule put;
     struct schedule_packed packed;
 
-    if (schedule_rpc_take_spec(call, spec, /* is_new= */ !rec, &t, &packed) != 0)
+    if (schedule_rpc_take_spec(call, spec, /* is_new= */ !rec, rec, &t, &packed) != 0)
         return;
     fill_put(&put, spec, &packed);
     put.create = !rec;
@@ -437,7 +465,7 @@ static void update(struct api_call *call, void *request) {
     if (schedule_rpc_find(call, req->spec->name, &s, &rec) != 0 ||
         !schedule_rpc_keeps_steps(call, req->spec, rec) ||
         schedule_rpc_unmask(call, req->spec, rec) != 0 || keep_source(call, req->spec, rec) != 0 ||
-        schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
+        schedule_rpc_take_spec(call, req->spec, false, rec, &t, &packed) != 0 ||
         !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req, rec))
         return;
     fill_put(&put, req->spec, &packed);
@@ -450,7 +478,7 @@ void handle_update_schedule(struct api_call *call, void *request) {
     struct schedule_packed packed;
 
     /* Checked before anything is waited for, so that what is wrong is said without a leader. */
-    if (schedule_rpc_take_spec(call, req->spec, false, &t, &packed) == 0)
+    if (schedule_rpc_take_spec(call, req->spec, false, NULL, &t, &packed) == 0)
         api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, update);
 }
 

@@ -184,10 +184,11 @@ static inline bool schedule_rpc_is_dot_name(const char *name) {
 bool calendar_rpc_check_spec(struct api_call *call, const Chronos__V1__ScheduleSpec *spec);
 
 /* Check a definition as a write does, complete and pack it into the scratch arena. @is_new: refuse
- * one that would never fire. *ret is owned by the caller. 0; 1: the call was failed, or begins
- * anew. */
+ * one that would never fire. @rec is the schedule that it replaces, or NULL. *ret is owned by the
+ * caller. 0; 1: the call was failed, or begins anew. */
 int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spec, bool is_new,
-                           struct timetable **ret, struct schedule_packed *ret_packed) _must_check_;
+                           const Chronos__Internal__V1__ScheduleRecord *rec, struct timetable **ret,
+                           struct schedule_packed *ret_packed) _must_check_;
 
 /* Replaces the masked values in @spec with the values stored in @rec, which is NULL for a new
  * schedule. Returns 0, or 1 if the call was failed. */

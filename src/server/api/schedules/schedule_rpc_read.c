@@ -343,7 +343,8 @@ static void preview_whole(struct api_call *call, const Chronos__V1__PreviewSched
         return;
     if (r < 0)
         schedule_rpc_fail_read(call, "the schedule", r);
-    else if (schedule_rpc_take_spec(call, req->spec, r == FSM_READ_NOT_FOUND, &t, &packed) == 0 &&
+    else if (schedule_rpc_take_spec(call, req->spec, r == FSM_READ_NOT_FOUND, rec, &t, &packed) ==
+                 0 &&
              (r != FSM_READ_NOT_FOUND || schedule_rpc_unmask(call, req->spec, NULL) == 0) &&
              cron_rpc_allows_plan(call, req->spec, rec))
         preview_answer(call, req, req->spec, t, rec, /* paused_until_ms= */ 0);

@@ -1,4 +1,5 @@
 #include "server/api/schedules/schedule_rpc.h"
+#include "lib/job/command_defaults.h"
 #include "server/api/schedules/tick_history.h"
 
 #include "server/api/access/access.h"
@@ -326,6 +327,7 @@ int schedule_rpc_view(struct api_call *call, const struct fsm_schedule *s,
         return -ENOMEM;
     chronos__v1__schedule__init(out);
     out->spec = validate_schedule_stored(rec, arena);
+    command_defaults_describe(out->spec);
     if (!out->spec)
         return ERR_CORRUPT;
     r = view_state(a, s, rec, arena, out);

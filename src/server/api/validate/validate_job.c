@@ -7,6 +7,7 @@
 #include "lib/job/job_id.h"
 #include "lib/job/job_payload.h"
 #include "lib/job/require.h"
+#include "lib/job/script.h"
 
 #include <errno.h>
 #include <string.h>
@@ -37,8 +38,13 @@ static int check_program(const char *program, struct errtext *reterr) {
     return 0;
 }
 
-static int check_shell(const char *line, struct errtext *reterr) {
-    return line[strspn(line, " \t\r\n")] == '\0' ? bad(reterr, "shell", "must not be empty") : 0;
+static int check_shell(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
+    if (s->shell[strspn(s->shell, " \t\r\n")] == '\0')
+        return bad(reterr, "shell", "must not be empty");
+    if (s->is_script && script_command_line(s->shell, NULL) > SCHEMA_COMMAND_ARGV_BYTES_MAX)
+        return bad(reterr, "shell",
+                   "is too long for a script; install it as a file on the workers, and run that");
+    return 0;
 }
 
 /* Rejects the settings of a process with the message @no_process. */
@@ -115,7 +121,7 @@ static int check_container(const Chronos__V1__JobSpec *s, struct errtext *reterr
     if (s->working_dir[0] == '~')
         return bad(reterr, "working_dir", "must be an absolute path in the container");
     if (s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL)
-        return check_shell(s->shell, reterr);
+        return check_shell(s, reterr);
     if (s->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND &&
         s->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD__NOT_SET)
         return bad(reterr, "container.image", "can be combined only with command or shell");
@@ -180,7 +186,7 @@ static int check_payload(const Chronos__V1__JobSpec *s, bool is_step, struct err
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND:
         return check_program(s->command->argv[0], reterr);
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL:
-        return check_shell(s->shell, reterr);
+        return check_shell(s, reterr);
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_NOOP:
         return 0;
     case CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK:
@@ -368,6 +374,7 @@ static int check_timing(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
 
 static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *arena,
                     size_t *ret_bytes, struct errtext *reterr) {
+    const bool is_unlimited = spec && job_payload_is_process(spec) && spec->run_timeout_ms == 0;
     size_t bytes;
 
     ASSERT(arena);
@@ -382,6 +389,10 @@ static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *aren
         check_timing(spec, reterr) != 0 || check_conflict_rule(spec, reterr) != 0 ||
         check_member(spec, reterr) != 0)
         return VALIDATE_BAD;
+    if (is_unlimited) /* the schema's default is that of other jobs */
+        spec->run_timeout_ms = 0;
+    if (spec->container) /* it is stored as pulls_latest */
+        spec->container->pull_is_explicit = false;
     if (field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0)
         return -ENOMEM;
     bytes = sparse_size(&spec->base);

@@ -1,5 +1,6 @@
 #include "server/api/validate/validate_schedule.h"
 
+#include "lib/job/command_defaults.h"
 #include "server/api/validate/validate_params.h"
 #include "core/fsm/fsm.h"
 #include "lib/job/job_payload.h"
@@ -550,6 +551,20 @@ int validate_schedule_pack(Chronos__V1__ScheduleSpec *spec, struct arena *arena,
         return VALIDATE_BAD;
     }
     return 0;
+}
+
+int validate_schedule_hashed_form(struct slice *io_spec, struct slice *io_job,
+                                  struct arena *arena) {
+    Chronos__V1__ScheduleSpec *s =
+        chronos__v1__schedule_spec__unpack(arena_pb(arena), io_spec->len, io_spec->data);
+    Chronos__V1__JobSpec *job =
+        chronos__v1__job_spec__unpack(arena_pb(arena), io_job->len, io_job->data);
+
+    if (!s || !job)
+        return -ENOMEM;
+    command_defaults_revert_schedule(s);
+    command_defaults_revert(job);
+    return pack(&s->base, arena, io_spec) < 0 ? -ENOMEM : pack(&job->base, arena, io_job);
 }
 
 Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct slice job,

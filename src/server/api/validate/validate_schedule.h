@@ -47,6 +47,11 @@ int validate_schedule_level(const Chronos__V1__ScheduleSpec *spec, uint32_t leve
 int validate_schedule_pack(Chronos__V1__ScheduleSpec *spec, struct arena *arena,
                            struct schedule_packed *ret, struct errtext *reterr) _must_check_;
 
+/* Replaces the two parts of a packed definition with those from which the hash of a keyed request
+ * is computed; see command_defaults_revert(). Returns 0 or -ENOMEM. */
+int validate_schedule_hashed_form(struct slice *io_spec, struct slice *io_job,
+                                  struct arena *arena) _must_check_;
+
 /* The other way, for showing a record: the definition with its job, in the one form, in @arena.
  * NULL: the bytes do not decode, or memory is out. */
 Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct slice job,

@@ -126,7 +126,8 @@ class Chronos(Broker):
                 [cluster.BIN, "server", "--bootstrap", "--node.id", "1", "--node.data_dir", self.directory / "node",
                  "--node.listen", f"127.0.0.1:{self.port}", "--node.peer_listen", f"127.0.0.1:{self.port + 2}",
                  "--worker.enabled=false", "--wal.segment_bytes", "4MiB", "--worker.heartbeat_interval", "2s",
-                 "--worker.lease", f"{LOST_AFTER_S}s"], stdout=log, stderr=log)
+                 "--worker.lease", f"{LOST_AFTER_S}s", "--worker.lost_after", f"{LOST_AFTER_S}s"],
+                stdout=log, stderr=log)
         checks.wait_for(self._responds, WAIT_S, 0.1)
 
     def _responds(self):

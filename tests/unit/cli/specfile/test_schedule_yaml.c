@@ -33,6 +33,10 @@ static void expect_rows(const ProtobufCMessageDescriptor *d, const ProtobufCMess
             d->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF ||
             strcmp(d->fields[i].name, "job") == 0 || strcmp(d->fields[i].name, "steps") == 0 ||
             strcmp(d->fields[i].name, "params") == 0 || strcmp(d->fields[i].name, "source") == 0 ||
+            /* These follow from the keys shell and pull. */
+            strcmp(d->fields[i].name, "is_script") == 0 ||
+            strcmp(d->fields[i].name, "pull_is_explicit") == 0 ||
+            strcmp(d->fields[i].name, "pulls_latest") == 0 ||
             /* The API rejects these in a schedule. */
             strcmp(d->fields[i].name, "queue_alarms") == 0 ||
             strcmp(d->fields[i].name, "resubmission") == 0 ||
@@ -610,7 +614,8 @@ static void test_differences(void **state) {
     expect_difference(BASE "}", BASE "}", "");
     expect_difference(BASE "}", "name: a, cron: '0 9 * * 1-5', job: {shell: ls}", "");
     expect_difference(BASE "}", BASE "}, time_zone: UTC, catchup_window: 60m, dst: once", "");
-    expect_difference(BASE "}", BASE ", queue: default, run_timeout: 300s, max_attempts: 3}", "");
+    expect_difference(BASE "}", BASE ", queue: default, kill_grace: 10s, max_attempts: 3}", "");
+    expect_difference(BASE "}", BASE ", run_timeout: 300s}", "job.run_timeout");
     expect_difference(BASE "}, labels: {k: v}", BASE ", labels: {k: v}}, labels: {k: v}", "");
     expect_difference(BASE ", env: {A: x, B: y}}", BASE ", env: {B: y, A: x}}", "");
     expect_difference(BASE "}", "name: a, cron: '0 8 * * mon-fri', job: {shell: ls}", "cron");

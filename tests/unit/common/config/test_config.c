@@ -395,7 +395,7 @@ static void test_flags(void **state) {
     assert_string_equal(c.cluster.members[1].client_address, "");
     assert_int_equal(c.worker.labels_count, 1);
     assert_string_equal(c.worker.labels[0].value, "b=c");
-    assert_int_equal(c.worker.lost_after_ms, 20000); /* as the lease, which was set */
+    assert_int_equal(c.worker.lost_after_ms, 120000); /* a lease does not shorten it */
     config_done(&c);
 
     /* Only who forms a cluster must be in it: elsewhere the members are where to look first. */
@@ -507,7 +507,7 @@ static void test_variables(void **state) {
     assert_int_equal(c.node.id, 2);
     assert_string_equal(c.cluster.name, "variable");
     assert_int_equal(c.worker.slots, 5);
-    assert_int_equal(c.worker.lost_after_ms, 20000);
+    assert_int_equal(c.worker.lost_after_ms, 120000);
     assert_int_equal(c.cluster.members_count, 2);
     assert_string_equal(c.node.listen, "127.0.0.1:7410");
     assert_int_equal(c.worker.labels_count, 2);

@@ -189,9 +189,7 @@ static void test_drain(void **state) {
     chronos__v1__set_drain_response__free_unpacked(resp, NULL);
     free(a.data);
     assert_true(fsm_node_find(replica_fsm(w->replica), 1)->draining);
-    assert_int_equal(fsm_node_find(replica_fsm(w->replica), 1)->drain_until_ms -
-                         fsm_last_now_ms(replica_fsm(w->replica)),
-                     30000);
+    assert_int_equal(fsm_node_find(replica_fsm(w->replica), 1)->drain_until_ms, FSM_DRAIN_FOREVER);
     world_free(w);
 }
 

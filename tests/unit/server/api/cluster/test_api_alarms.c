@@ -68,6 +68,8 @@ static const struct alarm_case {
     [ALARM_FORWARD_OUTPUT] = {"forward_output", .subject = "worker x"},
     [ALARM_TASK_FAILING] = {"task_failing", .subject = "task x in queue q", .queue = "q"},
     [ALARM_QUEUE_STALLED] = {"queue_stalled", .subject = "queue x", .queue = "x"},
+    [ALARM_LONG_JOB] = {"long_job", .subject = "queue x", .queue = "x"},
+    [ALARM_LONG_DRAIN] = {"long_drain", .subject = "worker x"},
     [ALARM_SETTINGS] = {"settings", .subject = "node 1"},
     [ALARM_TASK_SHARED] = {"task_shared", .subject = "task x in queue q", .queue = "q"},
     [ALARM_SECRET_KEY_FIPS] = {"secret_key", .subject = "node 1"},

@@ -63,9 +63,13 @@ static struct bytes *general(struct arena *arena, const struct submit_item *item
         raw[i].queue = items[i].spec->queue;
         raw[i].key_in_any_scope = items[i].key_in_any_scope;
         if (items[i].key[0] != '\0') {
+            Chronos__V1__JobSpec hashed = *items[i].spec;
+            uint8_t bytes[512];
             XXH128_canonical_t h;
 
-            XXH128_canonicalFromHash(&h, XXH3_128bits(raw[i].spec.data, raw[i].spec.len));
+            hashed.run_timeout_ms = 300000; /* the hash has the default of feature level 9 */
+            XXH128_canonicalFromHash(
+                &h, XXH3_128bits(bytes, chronos__v1__job_spec__pack(&hashed, bytes)));
             raw[i].request_hash.data = arena_memdup(arena, h.digest, 16);
             raw[i].request_hash.len = 16;
         }

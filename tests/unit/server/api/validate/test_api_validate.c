@@ -540,7 +540,7 @@ static void test_defaults(void **state) {
     (void) state;
     assert_int_equal(validate_job(&w->spec, &w->arena, &bytes, NULL), 0);
     assert_string_equal(w->spec.queue, "default");
-    assert_int_equal(w->spec.run_timeout_ms, 300000);
+    assert_int_equal(w->spec.run_timeout_ms, 0); /* a command has no default limit */
     assert_int_equal(w->spec.kill_grace_ms, 10000);
     assert_int_equal(w->spec.output_limit_bytes, 1048576);
     assert_int_equal(w->spec.max_attempts, 3);

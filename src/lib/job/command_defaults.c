@@ -1,0 +1,94 @@
+#include "lib/job/command_defaults.h"
+
+#include "lib/job/container_rules.h"
+#include "lib/job/job_payload.h"
+#include "lib/job/script.h"
+
+#include "chronos/generated/schema_limits.h"
+
+#include <string.h>
+
+/* Returns true if the default decides whether the image of @c is pulled again. */
+static bool has_moving_tag(const Chronos__V1__Container *c) {
+    return c->pull == CHRONOS__V1__IMAGE_PULL__IMAGE_PULL_MISSING &&
+           container_image_is_latest(c->image);
+}
+
+static bool is_shell(const Chronos__V1__JobSpec *job) {
+    return job && job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+}
+
+void command_defaults_apply(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored,
+                            bool keeps_stored) {
+    const Chronos__V1__JobSpec *kept = keeps_stored ? stored : NULL;
+    Chronos__V1__Container *c = job ? job->container : NULL;
+
+    if (!job)
+        return;
+    if (is_shell(job) && is_shell(stored) && strcmp(job->shell, stored->shell) == 0)
+        job->is_script = stored->is_script;
+    else
+        job->is_script = is_shell(job) && script_is_one(job->shell, job->like_cron);
+    if (kept && job_payload_is_process(job) && job->run_timeout_ms == 0 &&
+        kept->run_timeout_ms == SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT)
+        job->run_timeout_ms = kept->run_timeout_ms;
+    if (!c)
+        return;
+    c->pulls_latest = has_moving_tag(c) && !c->pull_is_explicit;
+    if (kept && kept->container && has_moving_tag(kept->container))
+        c->pulls_latest = c->pulls_latest && kept->container->pulls_latest;
+}
+
+void command_defaults_revert(Chronos__V1__JobSpec *job) {
+    if (!job)
+        return;
+    if (job_payload_is_process(job) && job->run_timeout_ms == 0)
+        job->run_timeout_ms = SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
+    job->is_script = false;
+    if (job->container)
+        job->container->pulls_latest = job->container->pull_is_explicit = false;
+}
+
+bool command_defaults_are_used(const Chronos__V1__JobSpec *job) {
+    return job_payload_is_process(job) && (job->run_timeout_ms == 0 || job->is_script ||
+                                           (job->container && job->container->pulls_latest));
+}
+
+/* ---- schedules ------------------------------------------------------------------------------- */
+
+static const Chronos__V1__JobSpec *job_of_step(const Chronos__V1__ScheduleSpec *s,
+                                               const char *name) {
+    for (size_t i = 0; s && i < s->n_steps; i++)
+        if (strcmp(s->steps[i]->name, name) == 0)
+            return s->steps[i]->job;
+    return NULL;
+}
+
+void command_defaults_apply_schedule(Chronos__V1__ScheduleSpec *spec,
+                                     const Chronos__V1__ScheduleSpec *stored, bool keeps_stored) {
+    command_defaults_apply(spec->job, stored ? stored->job : NULL, keeps_stored);
+    for (size_t i = 0; i < spec->n_steps; i++)
+        command_defaults_apply(spec->steps[i]->job, job_of_step(stored, spec->steps[i]->name),
+                               keeps_stored);
+}
+
+void command_defaults_revert_schedule(Chronos__V1__ScheduleSpec *spec) {
+    command_defaults_revert(spec->job);
+    for (size_t i = 0; i < spec->n_steps; i++)
+        command_defaults_revert(spec->steps[i]->job);
+}
+
+static void describe(Chronos__V1__JobSpec *job) {
+    Chronos__V1__Container *c = job ? job->container : NULL;
+
+    if (c)
+        c->pull_is_explicit = has_moving_tag(c) && !c->pulls_latest;
+}
+
+void command_defaults_describe(Chronos__V1__ScheduleSpec *spec) {
+    if (!spec)
+        return;
+    describe(spec->job);
+    for (size_t i = 0; i < spec->n_steps; i++)
+        describe(spec->steps[i]->job);
+}

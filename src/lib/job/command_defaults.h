@@ -1,0 +1,31 @@
+/* The defaults of commands, shell lines and containers that depend on the feature level (ADR-0145).
+ *
+ * From level 10 on, an unset time limit stays unset, and the node marks scripts and images with the
+ * tag "latest". A stored job without those marks keeps its meaning. Pure. Thread: any. */
+#pragma once
+
+#include "chronos/v1/schedule.pb-c.h"
+
+#include <stdbool.h>
+
+/* Sets the fields of the requested @job that belong to the node. @job may be NULL or invalid.
+ * @stored is the job that it replaces in a schedule, or NULL. An unchanged script keeps its
+ * meaning. If @keeps_stored is true, so do an unset time limit and an unchanged image, because the
+ * client cannot tell the stored defaults from the current ones. */
+void command_defaults_apply(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored,
+                            bool keeps_stored);
+/* Gives @job, which may be NULL or invalid, the defaults of feature level 9. The hash of a keyed
+ * request is computed from this form, so that it does not change when the level rises. */
+void command_defaults_revert(Chronos__V1__JobSpec *job);
+/* Returns true if command_defaults_revert() would change a @job to which the defaults are applied.
+ */
+bool command_defaults_are_used(const Chronos__V1__JobSpec *job);
+
+/* These do the same for all jobs of a schedule. Steps are matched by name. */
+void command_defaults_apply_schedule(Chronos__V1__ScheduleSpec *spec,
+                                     const Chronos__V1__ScheduleSpec *stored, bool keeps_stored);
+void command_defaults_revert_schedule(Chronos__V1__ScheduleSpec *spec);
+
+/* Sets Container.pull_is_explicit in the stored @spec, which may be NULL, so that a client that
+ * sends it back changes nothing. */
+void command_defaults_describe(Chronos__V1__ScheduleSpec *spec);
