@@ -118,7 +118,8 @@ class World(Fixture):
         return json.loads(text)
 
     def password(self, field: str, length: int = 16) -> str:
-        value = self.rng.choice(string.ascii_letters) + "7" + "".join(self.rng.choices(string.ascii_letters + string.digits, k=length - 2))
+        rest = self.rng.choices(string.ascii_letters + string.digits, k=length - 2)
+        value = self.rng.choice(string.ascii_letters) + "7" + "".join(rest)
         self.passwords[value] = field
         return value
 
@@ -209,7 +210,8 @@ class World(Fixture):
         while worker.received:
             assignment = worker.received.pop()
             password = assignment["input"].get("password", "")
-            log = f"GET https://api.example/?key={self.password('a URL in a log')} 401\nwrong login {password}\n".encode()
+            key = self.password("a URL in a log")
+            log = f"GET https://api.example/?key={key} 401\nwrong login {password}\n".encode()
             worker.report([assignment], "FAILED", reason="FAILURE_REASON_ERROR", message=f"LoginError {password}",
                           output_tail=base64.b64encode(log).decode(), output_bytes=len(log))
         return all(j.get("finished_at_ms") or j.get("starts_at_ms") or "approval" in j["spec"] for j in self.jobs())
@@ -262,7 +264,8 @@ def test_exact(c: Checks, w: World) -> None:
     results = [j["result"] for j in w.call("GET", "jobs?page_size=1000", token=w.operator)["jobs"]
                if isinstance(j.get("result"), list)]
     c.equal("an operator gets the exact result", {w.passwords.get(r[0]) for r in results}, {"a result"})
-    text = "Unexpected token: identifier\nsorted by key=created_at\nhttps://example.com:8443/a@b?page_token=0123456789\nno newline"
+    text = ("Unexpected token: identifier\nsorted by key=created_at\n"
+            "https://example.com:8443/a@b?page_token=0123456789\nno newline")
     quoted = text.replace("token", "to${NONE}ken")  # The command must not seem to have a password.
     job = w.call("POST", "jobs",
                  {"spec": {"queue": QUEUE, "env": {"STAGE": "production"}, "shell": f'printf %s "$STAGE {quoted}"'}})
