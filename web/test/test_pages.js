@@ -284,7 +284,7 @@ async function schedulePage() {
   await see(definition.getByText('/opt/books --all'));
   assert.match(
     await definition.innerText(),
-    /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+no limit[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/,
+    /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+1h[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/,
   );
   await button('Time zone').click();
   await see(definition.getByText(/:\d\d UTC by/));

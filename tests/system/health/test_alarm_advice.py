@@ -547,6 +547,22 @@ def test_hanging_run(w):
     w.c.check("it still runs", "Running" in w.command(f"job get {job}"))
 
 
+@follows()
+def test_hanging_item(w):
+    w.single()
+    write(OUT / "fan.yaml", """source: fan
+schedules:
+- name: fan
+  cron: '@every 20m'
+  steps:
+  - {name: list, job: {shell: 'echo [1] >$CHRONOS_RESULT'}}
+  - {name: each, for_each: list, job: {command: [sleep, '100000']}}
+""")
+    w.command(f"schedule apply {OUT}/fan.yaml")
+    w.c.check("an item starts", w.within(1300, lambda: "sleep" in w.command("job list --state running")))
+    w.c.check("the first blocked tick reports it", w.within(1320, lambda: w.try_command("check")[0] == 2))
+
+
 @follows("TASK_SHARED")
 def test_shared_task(w):
     def poll(app, queue, **more):

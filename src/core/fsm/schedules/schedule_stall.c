@@ -403,6 +403,21 @@ static int64_t allowed_ms(const struct fsm *f, const struct check *c) {
                stall_normal_run_ms(&f->work->rec, /* is_working= */ true));
 }
 
+/* Sets *ret to NO_PROGRESS if @j has no time limit, and has been running for @limit_ms. */
+static int check_unlimited_job(struct fsm *f, const struct check *c, const struct fsm_job *j,
+                               int64_t limit_ms, Chronos__V1__HealthReason *ret) {
+    struct record_job rec;
+    int r;
+
+    if (j->state != S_RUNNING)
+        return 0;
+    r = read_job(f, j->seq, &rec);
+    if (r == 0 && fsm_job_is_unlimited(&rec) &&
+        c->now_ms + f->clock_steps_ms - rec.started_at_ms >= limit_ms)
+        *ret = HEALTH_REASON(NO_PROGRESS);
+    return r;
+}
+
 /* Sets *ret to NO_PROGRESS if a command without a time limit has run unusually long, and a later
  * tick is due. No timeout would report that it hangs. */
 static int check_unlimited(struct fsm *f, const struct check *c, Chronos__V1__HealthReason *ret) {
@@ -417,14 +432,14 @@ static int check_unlimited(struct fsm *f, const struct check *c, Chronos__V1__He
         return 0;
     for (size_t i = 0; r == 0 && *ret == HEALTH_REASON(NONE) && i < w->open_count; i++) {
         const struct fsm_job *j = seqmap_get(&f->jobs, w->open[i]);
-        struct record_job rec;
+        struct fsm_items items;
 
-        if (!j || j->state != S_RUNNING)
-            continue;
-        r = read_job(f, j->seq, &rec);
-        if (r == 0 && fsm_job_is_unlimited(&rec) &&
-            c->now_ms + f->clock_steps_ms - rec.started_at_ms >= limit_ms)
-            *ret = HEALTH_REASON(NO_PROGRESS);
+        items.count = 0;
+        if (j)
+            r = j->holds == FSM_HOLD_BATCH ? fsm_step_items(f, j->seq, &items)
+                                           : check_unlimited_job(f, c, j, limit_ms, ret);
+        for (size_t k = 0; r == 0 && k < items.count; k++)
+            r = check_unlimited_job(f, c, items.jobs[k], limit_ms, ret);
     }
     return r;
 }
