@@ -138,7 +138,7 @@ static void describe_drain(const struct fsm_worker *w, struct alarm *ret) {
 
 static void look_at_drains(struct replica *r) {
     struct long_waits *x = long_waits_of(r);
-    struct open_drain found[DRAINS_MAX];
+    struct open_drain found[DRAINS_MAX] = {0};
     size_t count = 0;
 
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(r)); w && count < DRAINS_MAX;
