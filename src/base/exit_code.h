@@ -8,5 +8,5 @@ enum exit_code {
     EXIT_CODE_NOT_FOUND = 3,   /* the named thing does not exist */
     EXIT_CODE_UNAVAILABLE = 4, /* no node, no leader, no room or no time: nothing was done, and
                                   trying again may help */
-    EXIT_CODE_UNCLEAR = 5,     /* it may have been done: standard error says how to find out */
+    EXIT_CODE_UNCLEAR = 5,     /* it may have been done, or was done in part: see standard error */
 };

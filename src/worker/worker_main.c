@@ -538,6 +538,7 @@ const struct arg_command worker_command = {
     .abbreviates = true,
     .name = "worker",
     .env_prefix = "CHRONOS_WORKER_",
+    .last_value_wins = true,
     .summary = "run jobs for a cluster",
     .details =
         "Without a command, starts a worker, which runs the jobs that the cluster assigns to\n"

@@ -44,8 +44,8 @@ CASES = [
     (SERVICE, "@http POST /v1/jobs/batch", "@http POST /v1/jobs", "another method has this route"),
     (SERVICE, "@http POST /v1/jobs/batch", "@http GET /v1/jobs/batch", "a write cannot use GET"),
     (SERVICE, "/v1/jobs/{job_id}/cancel", "/v1/jobs/{id}/cancel", "CancelJobRequest has no field id"),
-    (SERVICE, "/v1/jobs/cancel @filter *", "/v1/jobs/cancel", "CancelJobs: a write with a page_token needs @filter"),
-    (SERVICE, "/v1/jobs/cancel @filter *", "/v1/jobs/cancel @filter colour", "CancelJobs: @filter must be one of"),
+    (SERVICE, "/v1/jobs/cancel @filter", "/v1/jobs/cancel", "CancelJobs: a write with a page_token needs @filter"),
+    (SERVICE, "/v1/jobs/cancel @filter", "/v1/jobs/cancel @filter @explicit colour", "@explicit must be one of"),
     (COMMAND, "@summary level={level}", "@summary level={lvl}", "no printable field lvl"),
 ]
 GENERATORS = OUTPUTS | {"job-spec.md": job_spec_page, "http-routes.md": routes_page, "schema.ts": types}

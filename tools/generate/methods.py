@@ -113,12 +113,17 @@ def method_table(schema: Schema) -> str:
                     c.array("const struct api_method api_methods[]", [method_row(method) for method in schema.methods]))
 
 
-def filter_field(schema: Schema, method: Method) -> str:
-    """Returns the value of @filter. A write with pages changes all objects that match, so it must have one."""
+def has_filter(schema: Schema, method: Method) -> bool:
+    """Returns true if the method has @filter. A write with pages changes all objects that match, so it needs that."""
     names = [field.name for message in schema.reachable([method.input]) for field in message.fields]
     if "write" in method.tags and "page_token" in names and "filter" not in method.tags:
         method.fail("a write with a page_token needs @filter")
-    return method.choice("filter", ["*", *names]) if "filter" in method.tags else ""
+    return "filter" in method.tags
+
+
+def explicit_field(method: Method) -> str:
+    """Returns the value of @explicit, or ""."""
+    return method.choice("explicit", [field.name for field in method.input.fields]) if "explicit" in method.tags else ""
 
 
 def route_table(schema: Schema) -> str:
@@ -127,7 +132,8 @@ def route_table(schema: Schema) -> str:
     rows = [c.initializer(verb=c.string(r.verb), path=c.string(r.path), service=service_descriptor(r.method),
                           method=c.string(r.method.name), content=c.string(r.method.tag("content")),
                           resume=c.string(r.method.tag("resume")), is_login=r.name == "Login",
-                          is_logout=r.name == "Logout", filter=c.string(filter_field(schema, r.method)),
+                          is_logout=r.name == "Logout", filter=has_filter(schema, r.method),
+                          explicit_field=c.string(explicit_field(r.method)),
                           get_by_name=r.method.server_streaming or r.method.package == HEALTH)
             for r in ordered]
     return c.header(c.includes({r.method.file for r in ordered}), c.array("const struct route routes[]", rows))

@@ -69,12 +69,16 @@ EXAMPLES: dict[str, Json] = {
     "CreateSchedule": {"spec": {"name": "nightly", "cron": ["0 3 * * *"], "job": {"shell": "echo backup"}}},
     "UpdateSchedule": {"spec": {"cron": ["0 4 * * *"], "job": {"shell": "echo backup"}}},
     "PauseSchedule": {"reason": "database migration"},
+    "PauseAllSchedules": {"all": True, "reason": "database migration"},
+    "ResumeAllSchedules": {"all": True},
+    "SetNotifyRule": {"all": True, "rule": {}},
+    "SetWorkPause": {"on": True, "reason": "database migration"},
     "SetLastCompletedTick": {"tick_ms": 1751328000000},
     "AcknowledgeFailure": {"reason": "the release was withdrawn"},
     "PreviewSchedule": {"spec": {"cron": ["*/15 9-17 * * 1-5"]}, "count": 3},
     "PauseTask": {"task": "send_invoice", "reason": "wrong template"},
     "ResumeTask": {"task": "send_invoice"},
-    "SetQueue": {"settings": {"max_running": 4}},
+    "SetQueue": {"settings": {"max_running": 4}, "fields": ["max_running"]},
     "CreateToken": {"name": "ci", "role": "ROLE_SUBMITTER"}}
 
 
@@ -147,7 +151,7 @@ def responses(route: Route) -> Json:
         found["200"] = {"description": "The job was submitted. With `wait`, the response is the finished job.",
                         "content": json_content({"oneOf": [output, reference("GetJobResponse")]})}
     if route.name in ("SubmitJob", "GetJob"):
-        found["202"] = {"description": "The job did not finish within `wait`.",
+        found["202"] = {"description": "The job had not finished when the wait ended.",
                         "content": json_content(reference("GetJobResponse"))}
     if any(field.type_name.endswith(".Schedule") and not field.repeated for field in method.output.fields):
         found["200"]["headers"] = {"ETag": {"description": "Use it in If-Match or If-None-Match.", "schema": STRING}}
@@ -211,8 +215,9 @@ class Document:
         fields = [field for field in message.fields if field.name not in in_path]
         size = f" The limit is {message.tag('max_bytes')}." if "max_bytes" in message.tags else ""
         # A field that its handler checks has no @required, but its comment states the requirement.
+        explicit = [method.tag("explicit") for method in self.schema.methods if method.input is message]
         required = [field.name for field in fields if message.name != "ScheduleSpec"
-                    and ("required" in field.tags or "It is required" in field.text)]
+                    and ("required" in field.tags or "It is required" in field.text or field.name in explicit)]
         properties = {field.name: self.field_schema(message, field, True) for field in fields}
         if message.name in SCHEDULE_SPEC_REQUIRED:
             spec = properties["spec"]

@@ -20,8 +20,8 @@ LEVEL_MIN = int(re.findall(r"#define FEATURE_LEVEL_MIN (\d+)",
 # The annotations that each kind of declaration accepts. Those after the bar take no value.
 ANNOTATIONS = {
     "service": "verify |",
-    "method": "write role scope level http resume content verify max_request label filter | "
-              "read barrier at_any_level or_run while_stopping without_quorum",
+    "method": "write role scope level http resume content verify max_request label explicit | "
+              "filter read barrier at_any_level or_run while_stopping without_quorum",
     "message": "max_bytes | checked_separately defaults_not_stored",
     "field": "default initial min max allow max_bytes max_key_bytes max_items chars like level option "
              "schedule_option option_type option_choices option_unset yaml label not_for cli_name stored_as | "

@@ -1,4 +1,5 @@
 """Bugs that answers, transitions and whole states tell of when they are compared with the model of jobs."""
+from mutants import system_test
 
 MUTANTS = [
     ("answer-cancel-answer", "src/core/fsm/jobs/apply_cancel_job.c",
@@ -60,4 +61,9 @@ MUTANTS = [
     ("answer-vote-forgotten", "src/core/raft/raft.c",
      "    r->vote = s->hard_state.vote;",
      "    r->vote = s->hard_state.vote == s->hard_state.term % 3 ? 0 : s->hard_state.vote;"),
+    ("answer-omitted-field-resumes", "src/server/api/http/web_request.c",
+     "if (!name || json_tree_get(r->fields, name))", "if (!name || r->fields)",
+     system_test("api/test_omitted_fields.py", "test_writes", says="no omitted field widens")),
+    ("answer-error-after-a-submit", "src/server/api/http/web_wait.c", "w->submitted = true;", "",
+     system_test("cli/test_truthful_results.py", "test_waited_submit", says="a submit that cannot wait")),
 ]

@@ -81,7 +81,7 @@ async function byToken() {
     [`jobs/${failed}`]: { 'Run again': ['RetryJobs', { job_ids: [twin] }], Copy: ['SubmitJob', { spec: job }] },
     [`jobs/${run}`]: { Copy: ['SubmitJob', { spec: spec.job }] },
     queues: {
-      'Edit: team': ['SetQueue', { name: 'team', settings: {} }],
+      'Edit: team': ['SetQueue', { name: 'team', settings: {}, fields: ['fair'] }],
       'Pause: task send of team': ['ResumeTask', { name: 'team', task: 'send' }],
     },
     calendars: Object.fromEntries(['team', 'other'].map((n) => [`Edit: ${n}`, ['SetCalendar', { name: n, weekdays: ['sun'] }]])),

@@ -132,7 +132,7 @@ async function lostTicksByCommand() {
 }
 
 async function warnings() {
-  await api('SetCalendar', { name: 'holidays', days: [{ date: '2099-12-25' }] });
+  await api('SetCalendar', { name: 'holidays', weekdays: [], days: [{ date: '2099-12-25' }] });
   await open('calendars');
   await button('Edit: holidays').click();
   await page.getByLabel('Dates').fill('2100-01-01');

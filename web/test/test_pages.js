@@ -222,7 +222,7 @@ async function copyLosesNothing() {
   );
   for (const name of ['books-db', 'books-key', 'report-token', 'report-key'])
     await api('SetSecret', { name, value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
-  await api('SetCalendar', { name: 'holidays', weekdays: ['sun'] });
+  await api('SetCalendar', { name: 'holidays', weekdays: ['sun'], days: [] });
   await chronos('schedule', 'apply', '-f', file);
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~', "it's", 'e=f'];
   const env = Object.fromEntries(values.map((value, i) => [`V${i}`, value]));

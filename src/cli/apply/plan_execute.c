@@ -115,16 +115,23 @@ static size_t take_level(struct plan *p, uint32_t depth, bool deletes) {
     for (size_t i = 0; i < p->count; i++) {
         struct step *s = &p->steps[i];
         struct client_error e;
-        int r =
-            s->depth == depth && (s->action == ACTION_DELETE) == deletes ? take_step(p, s, &e) : 0;
+        int r;
 
+        if (s->depth != depth || (s->action == ACTION_DELETE) != deletes)
+            continue;
+        if (p->worst == EXIT_CODE_UNAVAILABLE) { /* this code promises that nothing has changed */
+            s->failed = s->action != ACTION_NONE;
+            failed += s->failed;
+            continue;
+        }
+        r = take_step(p, s, &e);
         if (r == 0)
             continue;
         s->failed = true;
         failed++;
         p->has_conflict |= r == RPC_ABORTED || (r == RPC_NOT_FOUND && deletes);
         r = plan_fail(p, s, &e);
-        p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
+        p->worst = cli_combine(p->worst, r);
     }
     return failed;
 }
@@ -145,7 +152,7 @@ static void take_steps(struct plan *p) {
     }
     for (uint32_t depth = deepest + 1; depth > 0; depth--)
         failed += take_level(p, depth - 1, /* deletes= */ true);
-    if (failed == 0 || p->pruned.count == 0)
+    if (failed == 0 || (p->pruned.count == 0 && p->worst != EXIT_CODE_UNAVAILABLE))
         record_sources(p);
     if (failed > 0)
         fprintf(stderr, "chronos: %zu of the changes failed%s\n", failed,
@@ -194,7 +201,7 @@ static void detect_race(struct plan *p) {
         return;
     r = schedule_each_of(p->client, p->o->prune ? NULL : p->wanted, compare_outcome, &x);
     *p->o->ret_raced = r == 0 && (x.differs || x.missing > 0 || p->has_conflict);
-    p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
+    p->worst = cli_combine(p->worst, r);
 }
 
 void plan_execute(struct plan *p) {

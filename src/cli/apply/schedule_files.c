@@ -29,6 +29,7 @@ struct reading {
     const char *option; /* the value of --source, or NULL */
     struct schedule_files files;
     struct schedule_argument *argument; /* the one that is being read */
+    int invalid; /* the exit code, once a file has had errors; the other files are still read */
 };
 
 static bool is_schedule_file(const char *name) {
@@ -77,13 +78,18 @@ static int read_file(struct reading *r, const char *path, const char *relative) 
     const char *shown = strcmp(path, "-") == 0 ? "standard input" : path;
     _cleanup_(freep) char *text = NULL;
     struct schedule_list list = {0};
-    struct errtext why = {""};
+    struct schedule_errors errors;
     size_t len = 0;
     char *source;
     int code = schedule_read_file(path, SCHEDULE_YAML_BYTES_MAX, &text, &len);
 
-    if (code == 0 && schedule_yaml_read(shown, text, len, r->arena, &list, &why) != 0)
-        code = cli_usage("%s", why.s);
+    if (code == 0 && schedule_yaml_read_all(shown, text, len, r->arena, &list, &errors) != 0) {
+        for (size_t i = 0; i < errors.count; i++)
+            r->invalid = cli_usage("%s", errors.items[i]);
+        if (errors.has_more)
+            r->invalid = cli_usage("%s: has further errors", shown);
+        return 0;
+    }
     if (code == 0)
         code = take_name(r, shown, list.source);
     if (code != 0)
@@ -155,7 +161,7 @@ static int read_directory(struct reading *r, const char *path) {
         else if (S_ISREG(st.st_mode) && is_schedule_file(e->path))
             code = read_regular_file(r, e->path, relative, &st);
     }
-    if (code == 0 && !r->argument->name)
+    if (code == 0 && !r->argument->name && r->invalid == 0)
         return cli_usage(
             "%s: the directory has no .yaml, .yml or .json file; to define no schedules, add a "
             "file that contains \"schedules: []\" and the key \"source\"",
@@ -194,8 +200,10 @@ int schedule_files_read(const char *const *paths, size_t count, const char *opti
         code = read_argument(&r, &all[i]);
         if (code != 0)
             return code;
-        ASSERT(all[i].name);
+        ASSERT(all[i].name || r.invalid != 0);
     }
+    if (r.invalid != 0)
+        return r.invalid;
     if (schedule_list_check_names(&r.files.definitions, arena, &why) != 0)
         return cli_usage("%s", why.s);
     *ret = r.files;

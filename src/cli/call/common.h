@@ -69,6 +69,9 @@ int cli_fail_in_file(const char *what, const struct client_error *e) _must_check
 /* Like cli_fail for a call with an idempotency key: when its outcome is unknown the key is printed,
  * which makes another try safe. */
 int cli_fail_keyed(const char *what, const struct client_error *e, const char *key) _must_check_;
+/* Returns the exit code of a command that handles several objects, given the code so far and that
+ * of the next object. The command must stop at EXIT_CODE_UNAVAILABLE, which promises no change. */
+int cli_combine(int earlier, int code);
 /* Print a usage error; returns EXIT_CODE_USAGE. */
 int cli_usage(const char *fmt, ...) _must_check_ _printf_(1, 2);
 /* Prints an error; returns EXIT_CODE_FAILED. */

@@ -376,7 +376,19 @@ static int fail(const char *what, const struct client_error *e, bool in_file) {
         fprintf(stderr,
                 "The request may have taken effect, or may still do so. To check, run: %s\n",
                 e->look);
-    return client_exit_code(e);
+    if (!e->follows_change || client_exit_code(e) != EXIT_CODE_UNAVAILABLE)
+        return client_exit_code(e);
+    fputs(
+        "The earlier requests of this command have taken effect. Check them before you repeat "
+        "it.\n",
+        stderr);
+    return EXIT_CODE_UNCLEAR;
+}
+
+int cli_combine(int earlier, int code) {
+    if (earlier == EXIT_CODE_OK || code == EXIT_CODE_UNCLEAR)
+        return code;
+    return earlier;
 }
 
 int cli_fail(const char *what, const struct client_error *e) {

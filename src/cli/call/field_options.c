@@ -130,6 +130,7 @@ int field_options_pair(const char *option, const struct schedule_field *f, Proto
                        const char *text, struct arena *arena) {
     bool is_header = f->part == &chronos__v1__http__descriptor; /* may also be "NAME: VALUE" */
     const char *equals = strpbrk(text, is_header ? "=:" : "=");
+    const char *value, *earlier;
     char *key;
 
     if (!equals || equals == text)
@@ -137,8 +138,11 @@ int field_options_pair(const char *option, const struct schedule_field *f, Proto
                          is_header ? " or 'NAME: VALUE'" : "");
     key = must_have(arena_strdup(arena, text));
     key[equals - text] = '\0';
-    schedule_field_put(f, m, key, equals + 1 + (*equals == ':' ? strspn(equals + 1, " ") : 0),
-                       arena);
+    value = equals + 1 + (*equals == ':' ? strspn(equals + 1, " ") : 0);
+    earlier = schedule_field_put(f, m, key, value, arena);
+    if (earlier && strcmp(earlier, value) != 0)
+        return cli_usage("--%s %.64s: accepts only one value, but is given twice; remove one",
+                         option, key);
     return 0;
 }
 

@@ -350,8 +350,6 @@ static int run_worker_undrain(void *values, char **rest, _unused_ size_t rest_co
             offsetof(struct drain_values, worker), 0, 0                                            \
     }
 
-static const char *const selectors[] = {"worker", NULL};
-
 /* The time limit of the call is called otherwise: here --timeout is the drain's. At least 1 ms: 0
  * asks the cluster for its default. */
 static const struct arg_option drain_options[] = {
@@ -389,7 +387,6 @@ const struct arg_command cmd_cluster_drain = {
         "  chronos cluster drain 2 --timeout 5m\n"
         "  chronos cluster drain 2",
     ARG_OPTIONS(drain_options, struct drain_values),
-    .selectors = selectors,
     .run = run_drain,
 };
 
@@ -403,7 +400,6 @@ const struct arg_command cmd_cluster_undrain = {
         "  chronos cluster undrain 2\n"
         "  chronos cluster undrain 2 --json",
     ARG_OPTIONS(undrain_options, struct drain_values),
-    .selectors = selectors,
     .run = run_undrain,
 };
 

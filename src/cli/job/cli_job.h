@@ -43,12 +43,13 @@ int cli_job_wait(struct client *c, const char *id, uint32_t after_attempt, bool 
                  Chronos__V1__GetJobResponse **ret) _must_check_;
 
 /* Copy the output of an attempt to standard output. @attempt 0 = the latest; @follow = until its
- * end. Returns the exit code. */
+ * end. Returns the exit code, which is not 0 if the output is incomplete. */
 int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) _must_check_;
-/* Prints the output of each attempt until the job has finished. Returns 0 if the job completed, or
- * else the exit code. */
+/* Prints the output of each attempt until the job has finished. Returns 0 if the job completed
+ * and the output of its last attempt is complete, or else the exit code. */
 int cli_job_follow(struct client *c, const char *id) _must_check_;
-/* Waits until the job has finished, and prints it. Returns the same as cli_job_follow(). */
+/* Waits until the job has finished, and prints it. Returns 0 if it completed, or else the exit
+ * code. */
 int cli_job_wait_end(struct client *c, const char *id, uint32_t output) _must_check_;
 /* Retries @j and, if it is a batch, its cancelled dependents. Returns the exit code. */
 int cli_job_retry(struct client *c, const struct cli_common *common, const Chronos__V1__Job *j,

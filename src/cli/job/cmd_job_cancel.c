@@ -123,10 +123,11 @@ static int cancel_by_id(const struct cli_common *common, char **ids, size_t coun
         worst = cancel_together(c, (char **) sorted + i, MIN(count - i, CANCEL_LIST_MAX), &reached);
     if (worst != EXIT_CODE_OK)
         return worst;
-    for (size_t i = 0; i < count; i++) { /* a repeated cancellation only reports the job */
+    /* A repeated cancellation only reports the job. */
+    for (size_t i = 0; i < count && worst != EXIT_CODE_UNAVAILABLE; i++) {
         int r = cancel_one(c, ids[i], &reached, common->output);
 
-        worst = worst == EXIT_CODE_OK ? r : worst;
+        worst = cli_combine(worst, r);
     }
     return worst;
 }
@@ -135,7 +136,7 @@ static int cancel_by_id(const struct cli_common *common, char **ids, size_t coun
 
 struct tally {
     bool dry_run;
-    uint64_t pending, running;
+    uint64_t pending, running, skipped;
     bool is_lower_bound; /* a response was lost, so its jobs may not have been counted */
     bool line_open;      /* the progress line on the terminal has no newline yet */
     bool json;
@@ -198,6 +199,7 @@ static void add_page(struct tally *t, const Chronos__V1__CancelJobsResponse *pag
             "it with them, use \"chronos job cancel %s\"",
             id, id);
     }
+    t->skipped += page->n_skipped_batch_ids;
     t->pending += page->n_pending_job_ids;
     t->running += page->n_running_job_ids;
     after = t->pending + t->running;
@@ -276,7 +278,7 @@ static int cancel_matching(struct client *c, const struct cancel_values *v,
     buf_done(&t.job_ids);
     buf_done(&t.skipped_ids);
     if (r == 0)
-        return EXIT_CODE_OK;
+        return t.skipped > 0 && !t.dry_run ? EXIT_CODE_FAILED : EXIT_CODE_OK;
     r = cli_fail("cancel", &e);
     if (!t.dry_run && t.pending + t.running > 0)
         fputs("Run the command again to cancel the remaining jobs.\n", stderr);
@@ -363,7 +365,6 @@ const struct arg_command cmd_job_cancel = {
     .common = "state queue schedule label since until dry-run",
     ARG_OPTIONS(options, struct cancel_values),
     .groups = groups,
-    .selectors = job_filter_selectors,
     .rest_max = CANCEL_IDS_MAX,
     .run = run,
 };

@@ -100,7 +100,6 @@ const struct arg_command cmd_job_dismiss = {
     .common = "failed queue schedule label cause until dry-run",
     ARG_OPTIONS(options, struct dismiss_values),
     .groups = groups,
-    .selectors = job_filter_selectors,
     .rest_max = SCHEMA_DISMISS_JOBS_REQUEST_JOB_IDS_ITEMS_MAX,
     .run = run,
 };

@@ -27,7 +27,10 @@ struct copier {
     struct text_escape escape_state;
     bool moved;
     bool ended;
-    bool in_line; /* the text that was written does not end with a line break */
+    uint64_t limit; /* the offset at which the worker cuts the output, or UINT64_MAX */
+    bool is_cut;    /* the worker's notice of that cut has started */
+    bool has_gap;   /* some output is not available */
+    bool in_line;   /* the text that was written does not end with a line break */
 };
 
 static void write_all(const void *data, size_t len) {
@@ -49,7 +52,7 @@ static void write_out(struct copier *c, const uint8_t *data, size_t len) {
 }
 
 /* Where something is missing the reader is told, and why. */
-static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsResponse *m) {
+static void tell_gap(struct copier *c, const Chronos__V1__GetJobLogsResponse *m) {
     const char *worker = m->worker_gone ? "has left the cluster" : "is unreachable";
     char why[160] = "";
 
@@ -65,6 +68,9 @@ static void tell_gap(const struct copier *c, const Chronos__V1__GetJobLogsRespon
                 "chronos: no output is available: the worker %s, and none is stored "
                 "with the result\n",
                 worker);
+    else
+        return;
+    c->has_gap = true;
 }
 
 /* One line for the last @len bytes of @m. */
@@ -78,11 +84,22 @@ static void write_json(const Chronos__V1__GetJobLogsResponse *m, size_t len) {
     must_do(cli_print_message_line(&rest.base));
 }
 
+/* Returns how many of the @len bytes at the end of @m the job has written. The worker appends a
+ * notice to output that it cuts, and that notice must not end up in a file of the job's data. */
+static size_t own_bytes(struct copier *c, const Chronos__V1__GetJobLogsResponse *m, size_t len) {
+    const uint64_t end = m->offset + m->data.len;
+
+    if (m->tail_only || end <= c->limit || len == 0)
+        return len;
+    c->is_cut = true;
+    return len - (size_t) MIN((uint64_t) len, end - c->limit);
+}
+
 static int on_chunk(void *arg, const ProtobufCMessage *message) {
     const Chronos__V1__GetJobLogsResponse *m = (const void *) message;
     struct copier *c = arg;
     const uint8_t *data = m->data.data;
-    size_t len = m->data.len;
+    size_t len = m->data.len, own;
 
     c->moved = true;
     if (m->attempt > 0)
@@ -95,10 +112,11 @@ static int on_chunk(void *arg, const ProtobufCMessage *message) {
         data += skip;
         len -= skip;
     }
+    own = own_bytes(c, m, len);
     if (c->json && (len > 0 || m->end))
         write_json(m, len);
-    else if (len > 0)
-        write_out(c, data, len);
+    else if (own > 0)
+        write_out(c, data, own);
     c->offset = MAX(c->offset, m->offset + m->data.len);
     c->ended = m->end;
     return c->ended ? 1 : 0;
@@ -177,15 +195,28 @@ static bool shares_standard_error(void) {
            out.st_dev == err.st_dev && out.st_ino == err.st_ino;
 }
 
-/* If @end_line is true, an unfinished last line is terminated. Sets *ret_empty, if not NULL, to
- * whether the job has no output. Returns 0 or the exit code. */
+/* Returns the offset at which the worker of the job @j cuts its output, or UINT64_MAX. */
+static uint64_t limit_of(const Chronos__V1__Job *j) {
+    if (!j->spec || cli_job_is_task(j->spec) || j->spec->output_limit_bytes == 0)
+        return UINT64_MAX;
+    return j->spec->output_limit_bytes;
+}
+
+/* Copies the output of the job @id. If @end_line is true, an unfinished
+ * last line is terminated. Sets *ret_empty, if not NULL, to whether the job has no output. Returns
+ * 0, or the exit code, which is EXIT_CODE_FAILED for incomplete output. */
 static int copy_logs(struct client *client, const char *id, uint32_t attempt, bool follow,
                      bool json, uint64_t lines, bool end_line, bool *ret_empty) {
     struct copier c = {.id = id, .attempt = attempt, .escape = isatty(STDOUT_FILENO), .json = json};
-    int r = lines == ALL_LINES ? 0 : find_tail(client, &c, lines);
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *job = NULL;
+    int r = cli_job_fetch(client, id, &job);
 
-    if (r == 0)
-        r = read_logs(client, &c, follow, on_chunk);
+    if (r == 0 && lines != ALL_LINES)
+        r = find_tail(client, &c, lines);
+    if (r != 0)
+        return r;
+    c.limit = limit_of(job->job);
+    r = read_logs(client, &c, follow, on_chunk);
     if (r != 0)
         return r;
     if (c.escape_state.pending_len > 0) {
@@ -200,7 +231,12 @@ static int copy_logs(struct client *client, const char *id, uint32_t attempt, bo
         write_all("\n", 1);
     if (ret_empty)
         *ret_empty = c.offset == 0;
-    return EXIT_CODE_OK;
+    if (c.is_cut)
+        return cli_error("%s: the output was cut after %" PRIu64
+                         " bytes; to keep more, raise the "
+                         "job's --output-limit",
+                         id, c.limit);
+    return c.has_gap ? EXIT_CODE_FAILED : EXIT_CODE_OK;
 }
 
 int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool follow) {

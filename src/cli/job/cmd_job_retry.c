@@ -452,7 +452,6 @@ const struct arg_command cmd_job_retry = {
     .common = "failed queue schedule label cause since dry-run",
     ARG_OPTIONS(options, struct retry_values),
     .groups = groups,
-    .selectors = job_filter_selectors,
     .rest_max = IDS_MAX,
     .run = run,
 };

@@ -66,7 +66,7 @@ static int run(void *values, char **rest, size_t rest_count) {
     req.filter = rest_count > 0 ? NULL : job_filter_of_list(&filter, &texts);
     req.dry_run = v->dry_run;
     req.idempotency_key = (char *) (uintptr_t) cli_key(v->key, key);
-    for (size_t i = 0; i < MAX(rest_count, 1UL); i++) {
+    for (size_t i = 0; i < MAX(rest_count, 1UL) && r != EXIT_CODE_UNAVAILABLE; i++) {
         size_t first = 0;
         int code;
 
@@ -76,7 +76,7 @@ static int run(void *values, char **rest, size_t rest_count) {
             continue;
         req.job_id = rest_count > 0 ? rest[i] : req.job_id;
         code = run_pages(c, &req, json ? &ids : NULL, &count, &is_exact);
-        r = r == 0 ? code : r;
+        r = cli_combine(r, code);
     }
     if (json)
         cli_print_object(AS_BOOL("dry_run", req.dry_run), AS_BOOL("complete", r == 0),
@@ -114,7 +114,6 @@ const struct arg_command cmd_job_run_now = {
     .common = "waiting queue schedule label cause dry-run",
     ARG_OPTIONS(options, struct run_now_values),
     .groups = groups,
-    .selectors = job_filter_selectors,
     .rest_max = IDS_MAX,
     .run = run,
 };

@@ -60,9 +60,16 @@ static int print_task_end(const Chronos__V1__Job *j) {
     return EXIT_CODE_OK;
 }
 
+/* Returns true if the worker of @j has lost output that was within the limit. */
+static bool is_unwritten(const Chronos__V1__Job *j) {
+    return j->output_truncated && j->spec && !cli_job_is_task(j->spec) &&
+           j->output_bytes <= j->spec->output_limit_bytes;
+}
+
 int cli_job_follow(struct client *c, const char *id) {
     char newest[JOB_ID_BYTES_MAX];
     uint32_t seen = 0;
+    int copied = EXIT_CODE_OK;
 
     while (true) {
         _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
@@ -78,13 +85,17 @@ int cli_job_follow(struct client *c, const char *id) {
         if (ended && attempt <= seen) {
             tell_end(reply->job);
             print_result(reply->job);
-            return r;
+            if (r != EXIT_CODE_OK || copied != EXIT_CODE_OK)
+                return EXIT_CODE_FAILED;
+            return is_unwritten(reply->job)
+                       ? cli_error("%s: the worker could not store all output; check its disk",
+                                   reply->job->id)
+                       : EXIT_CODE_OK;
         }
         seen = attempt;
         (void) snprintf(newest, sizeof(newest), "%s", reply->job->id);
         id = newest;
-        /* A failure here was printed; the job itself still decides the exit code. */
-        (void) !cli_job_copy_logs(c, id, attempt, /* follow= */ true);
+        copied = cli_job_copy_logs(c, id, attempt, /* follow= */ true);
     }
 }
 
@@ -110,7 +121,7 @@ static int wait_all(struct client *c, const Chronos__V1__SubmitJobResponse *res,
     for (size_t i = 0; i < res->n_job_ids; i++) {
         int r = cli_job_wait_end(c, res->job_ids[i], output);
 
-        worst = r != EXIT_CODE_OK ? r : worst;
+        worst = cli_combine(worst, r);
         if (output != CLI_JSON && !is_task && i + 1 < res->n_job_ids)
             printf("\n");
     }

@@ -298,6 +298,7 @@ struct pause_values {
     struct cli_common common;
     struct pause_options end;
     const char *reason, *task;
+    bool force;
 };
 
 /* Sends @req for each of @names, which it stores in the request's field *name. Returns the exit
@@ -310,12 +311,12 @@ static int change_each(const struct pause_values *v, const ProtobufCMessage *req
 
     if (worst != EXIT_CODE_OK)
         return worst;
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = 0; i < count && worst != EXIT_CODE_UNAVAILABLE; i++) {
         int r;
 
         *name = names[i];
         r = change(c, names[i], req, &v->common, ends);
-        worst = worst == EXIT_CODE_OK ? r : worst;
+        worst = cli_combine(worst, r);
         has_changed = has_changed || r == 0;
     }
     if (has_changed && !v->task) /* no crontab entry is a task */
@@ -348,6 +349,7 @@ static int run_pause(void *values, char **rest, size_t rest_count) {
     task.task = (char *) (uintptr_t) v->task;
     task.until_ms = req.until_ms;
     task.if_longer = req.if_longer;
+    task.force = req.force = v->force;
     if (r == 0)
         r = v->task ? change_each(v, &task.base, &task.name, rest, rest_count, &ends)
                     : change_each(v, &req.base, &req.name, rest, rest_count, &ends);
@@ -370,8 +372,6 @@ static int run_resume(void *values, char **rest, size_t rest_count) {
                    : change_each(v, &req.base, &req.name, rest, rest_count, NULL);
 }
 
-static const char *const selectors[] = {"task", NULL};
-
 static const struct arg_option resume_options[] = {
     STRING_OPTION("task", 0, "NAME", offsetof(struct pause_values, task), "resume only this task"),
     CLI_COMMON_OPTIONS,
@@ -382,6 +382,8 @@ static const struct arg_option pause_options[] = {
     PAUSE_OPTIONS(offsetof(struct pause_values, end)),
     {"reason", 0, ARG_TEXT, "TEXT", "reason shown to other users", "", NULL,
      offsetof(struct pause_values, reason), 0, 0},
+    FLAG_OPTION("force", 0, offsetof(struct pause_values, force),
+                "accept an unknown name that resembles a known one"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -395,7 +397,6 @@ static const struct arg_command cmd_queue_pause = {
         "  chronos queue pause billing --task send_invoice\n"
         "  chronos queue pause mail billing",
     ARG_OPTIONS(pause_options, struct pause_values),
-    .selectors = selectors,
     .rest_max = NAMES_MAX,
     .run = run_pause,
 };
@@ -409,7 +410,6 @@ static const struct arg_command cmd_queue_resume = {
         "  chronos queue resume billing --task send_invoice\n"
         "  chronos queue resume mail billing",
     ARG_OPTIONS(resume_options, struct pause_values),
-    .selectors = selectors,
     .rest_max = NAMES_MAX,
     .run = run_resume,
 };

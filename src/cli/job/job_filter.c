@@ -55,9 +55,6 @@ const struct arg_group job_filter_run_now_options = {"Filters", option_at,
                                                      options + OPTIONS_NOT_FOR_RUN_NOW};
 const struct arg_group job_filter_all_options = {"Filters", option_at, options};
 const struct arg_group job_filter_options = {"Filters", option_at, options + OPTIONS_NOT_FOR_RETRY};
-const char *const job_filter_selectors[] = {"worker",   "queue", "task",  "schedule",
-                                            "contains", "since", "until", "error-contains",
-                                            "input",    "cause", NULL};
 
 bool job_filter_is_given(const struct job_filter *f) {
     return f->states.count > 0 || f->worker || f->labels.count > 0 || f->queue || f->task ||

@@ -26,7 +26,6 @@ struct job_filter {
 extern const struct arg_group job_filter_all_options;
 extern const struct arg_group job_filter_run_now_options; /* without --state and --worker */
 extern const struct arg_group job_filter_options;         /* also without --waiting */
-extern const char *const job_filter_selectors[];          /* options that must not be repeated */
 
 /* Returns true if at least one filter was given. */
 bool job_filter_is_given(const struct job_filter *f);

@@ -269,12 +269,12 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
     _cleanup_(client_freep) struct client *c = NULL;
     int worst = cli_connect(common, &c);
 
-    for (size_t i = 0; c && i < rest_count; i++) {
+    for (size_t i = 0; c && i < rest_count && worst != EXIT_CODE_UNAVAILABLE; i++) {
         int r;
 
         req.name = rest[i];
         r = cli_delete_one(c, rest[i], rest[i], &req.base, &done.base, common->output);
-        worst = worst == EXIT_CODE_OK ? r : worst;
+        worst = cli_combine(worst, r);
     }
     return worst;
 }

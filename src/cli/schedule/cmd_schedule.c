@@ -154,9 +154,11 @@ static void await_hosts(struct pausing *p, char **names, size_t count) {
 static void pause_named(struct pausing *p, const char *name) {
     int r;
 
+    if (p->worst == EXIT_CODE_UNAVAILABLE)
+        return;
     *p->name = (char *) (uintptr_t) name;
     r = send_pause(p, name);
-    p->worst = p->worst == EXIT_CODE_OK ? r : p->worst;
+    p->worst = cli_combine(p->worst, r);
     p->count++;
 }
 
@@ -401,8 +403,6 @@ static int run_trigger(void *values, char **rest, size_t rest_count) {
         r = field_options_pair("env", &trigger_env, &req.base, v->env.items[i], &arena);
     for (size_t i = 0; r == 0 && i < v->params.count; i++)
         r = field_options_pair("param", &trigger_params, &req.base, v->params.items[i], &arena);
-    if (r == 0 && req.n_params < v->params.count)
-        r = cli_usage("--param: a name is repeated; give each parameter once");
     if (r == 0)
         r = send_trigger(v, &req);
     return r;

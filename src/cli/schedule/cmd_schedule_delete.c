@@ -124,10 +124,10 @@ static int delete_matches(struct client *c, const struct delete_values *v, struc
             all->count--;
         }
     } while (all->count < before);
-    for (const struct match *m = all->first; m; m = m->next) {
+    for (const struct match *m = all->first; m && worst != EXIT_CODE_UNAVAILABLE; m = m->next) {
         int r = delete_one(c, v, m->name, m->version);
 
-        worst = worst == EXIT_CODE_OK ? r : worst;
+        worst = cli_combine(worst, r);
     }
     return worst;
 }
@@ -167,10 +167,10 @@ static int run_delete(void *values, char **rest, size_t rest_count) {
         return worst;
     if (rest_count == 0)
         return delete_by_label(c, v);
-    for (size_t i = 0; i < rest_count; i++) {
+    for (size_t i = 0; i < rest_count && worst != EXIT_CODE_UNAVAILABLE; i++) {
         int r = delete_one(c, v, rest[i], v->version);
 
-        worst = worst == EXIT_CODE_OK ? r : worst;
+        worst = cli_combine(worst, r);
     }
     return worst;
 }

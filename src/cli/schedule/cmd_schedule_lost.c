@@ -140,7 +140,7 @@ static int run_ticks(void *values, char **rest, size_t rest_count) {
         const Chronos__V1__LostTicks *x = &r.items[i]->ticks;
         const int code = x->first_tick_ms != 0 ? run_one(v, c, &r, x, &json) : 0;
 
-        worst = worst == EXIT_CODE_OK || code == EXIT_CODE_UNAVAILABLE ? code : worst;
+        worst = code == EXIT_CODE_UNAVAILABLE ? code : cli_combine(worst, code);
     }
     if (v->common.output == CLI_JSON)
         cli_print_object(AS_LIST("schedules", &json),

@@ -391,8 +391,8 @@ void schedule_field_add(const struct schedule_field *f, ProtobufCMessage *m, con
     append(f, make_holder(f, m, arena), &entry, arena);
 }
 
-void schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
-                        const char *value, struct arena *arena) {
+const char *schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
+                               const char *value, struct arena *arena) {
     ProtobufCMessage *holder = make_holder(f, m, arena);
     size_t count = *(size_t *) at_offset(holder, f->count_offset);
     void **items = *(void ***) at_offset(holder, f->offset);
@@ -400,11 +400,14 @@ void schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, con
     ASSERT(f->kind == SCHEDULE_MAP);
     for (size_t i = 0; i < count; i++) {
         if (strcmp(*entry_part(f, items[i], 0), key) == 0) {
+            const char *earlier = *entry_part(f, items[i], 1);
+
             *entry_part(f, items[i], 1) = must_have(arena_strdup(arena, value));
-            return;
+            return earlier;
         }
     }
     schedule_field_add(f, m, key, value, arena);
+    return NULL;
 }
 
 void schedule_field_clear(const struct schedule_field *f, ProtobufCMessage *m) {

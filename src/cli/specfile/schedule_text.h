@@ -116,9 +116,9 @@ bool schedule_field_conflicts(const struct schedule_field *f, const Chronos__V1_
  * would be right, without naming the field. */
 int schedule_field_set(const struct schedule_field *f, ProtobufCMessage *m, const char *text,
                        struct arena *arena, struct errtext *reterr) _must_check_;
-/* Put @key into a MAP, replacing its value when it is there. */
-void schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
-                        const char *value, struct arena *arena);
+/* Puts @key into a MAP. Returns the value that it has replaced, or NULL. */
+const char *schedule_field_put(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
+                               const char *value, struct arena *arena);
 /* The same without the search, for a key that is known to be new. */
 void schedule_field_add(const struct schedule_field *f, ProtobufCMessage *m, const char *key,
                         const char *value, struct arena *arena);

@@ -20,11 +20,32 @@
 struct reader {
     struct yaml_tree tree;
     struct arena *arena;
+    struct schedule_errors *errors;
 };
 
+/* Adds the message @text to @errors, unless it is there: the users of an anchor share its errors.
+ * Returns 1. */
+static int add_error(struct schedule_errors *errors, const char *text, struct arena *arena) {
+    for (size_t i = 0; i < errors->count; i++)
+        if (strcmp(errors->items[i], text) == 0)
+            return 1;
+    if (errors->count < ARRAY_LEN(errors->items))
+        errors->items[errors->count++] = must_have(arena_strdup(arena, text));
+    else
+        errors->has_more = true;
+    return 1;
+}
+
+/* Records the error in the tree's message if @rc is not 0. Returns @rc. */
+static int record(const struct reader *r, int rc) {
+    return rc == 0 ? 0 : add_error(r->errors, r->tree.reterr->s, r->arena);
+}
+
+/* Records an error, and returns 1. The caller continues with the next key or element, but omits the
+ * checks that need the invalid value. */
 static int refuse(const struct reader *r, const yaml_node_t *at, const char *what,
                   const char *why) {
-    return yaml_tree_refuse(&r->tree, at, what, why);
+    return record(r, yaml_tree_refuse(&r->tree, at, what, why));
 }
 
 static yaml_node_t *node(const struct reader *r, int id) {
@@ -63,37 +84,43 @@ static int read_texts(const struct reader *r, const struct schedule_field *f, Pr
     if (n->type != YAML_SEQUENCE_NODE)
         return refuse(r, n, f->key, "must be a single value or a list");
     for (const yaml_node_item_t *i = n->data.sequence.items.start;
-         rc == 0 && i < n->data.sequence.items.top; i++)
-        rc = read_text(r, f, m, node(r, *i));
+         !r->errors->has_more && i < n->data.sequence.items.top; i++)
+        rc |= read_text(r, f, m, node(r, *i));
     return rc;
+}
+
+static int read_entry(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
+                      const yaml_node_pair_t *p, struct bytesmap *seen) {
+    const yaml_node_t *key = node(r, p->key), *value = node(r, p->value);
+    struct slice name;
+
+    if (!yaml_tree_text(key) || !yaml_tree_text(value))
+        return refuse(r, key, f->key, "names and values must be strings");
+    if (yaml_tree_is_null(value))
+        return refuse(
+            r, value, yaml_tree_text(key),
+            "has no value; quote it to make it a string, or use \"\" for an empty string");
+    name = slice_of(key->data.scalar.value, key->data.scalar.length);
+    if (bytesmap_get(seen, name))
+        return refuse(r, key, yaml_tree_text(key), "duplicate key; remove one");
+    must_do(bytesmap_put(seen, name, m));
+    schedule_field_add(f, m, yaml_tree_text(key), yaml_tree_text(value), r->arena);
+    return 0;
 }
 
 static int read_map(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
                     const yaml_node_t *n) {
     _cleanup_(bytesmap_done) struct bytesmap seen = {0};
+    int rc = 0;
 
     if (n->type == YAML_SCALAR_NODE && n->data.scalar.length == 0)
         return 0; /* all its lines are comments */
     if (n->type != YAML_MAPPING_NODE)
         return refuse(r, n, f->key, "must be a mapping of names to values");
-    for (const yaml_node_pair_t *p = n->data.mapping.pairs.start; p < n->data.mapping.pairs.top;
-         p++) {
-        const yaml_node_t *key = node(r, p->key), *value = node(r, p->value);
-        struct slice name;
-
-        if (!yaml_tree_text(key) || !yaml_tree_text(value))
-            return refuse(r, key, f->key, "names and values must be strings");
-        if (yaml_tree_is_null(value))
-            return refuse(
-                r, value, yaml_tree_text(key),
-                "has no value; quote it to make it a string, or use \"\" for an empty string");
-        name = slice_of(key->data.scalar.value, key->data.scalar.length);
-        if (bytesmap_get(&seen, name))
-            return refuse(r, key, yaml_tree_text(key), "duplicate key; remove one");
-        must_do(bytesmap_put(&seen, name, m));
-        schedule_field_add(f, m, yaml_tree_text(key), yaml_tree_text(value), r->arena);
-    }
-    return 0;
+    for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
+         !r->errors->has_more && p < n->data.mapping.pairs.top; p++)
+        rc |= read_entry(r, f, m, p, &seen);
+    return rc;
 }
 
 static int read_field(const struct reader *r, const struct schedule_field *f, ProtobufCMessage *m,
@@ -183,7 +210,7 @@ static int read_input(const struct reader *r, Chronos__V1__JobSpec *job,
     if (job->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
         return refuse(r, at, key, "requires the key task");
     if (strcmp(key, "input") == 0)
-        return task_input_from_yaml(&r->tree, n, r->arena, &job->task->input);
+        return record(r, task_input_from_yaml(&r->tree, n, r->arena, &job->task->input));
     if (!text)
         return refuse(r, n, key,
                       "must be a string that contains JSON; for a YAML value, use input");
@@ -200,15 +227,12 @@ static const char *foreign_key_remedy(const char *owner, const char *key) {
         {"step", "needs depends depends_on dependencies upstream", "use after"},
         {"step", "trigger_rule if condition", "use when, as in when: all_done"},
         {"step", "run script", "put the command in the step's job, as in job: {shell: ./dump}"},
-        {"job", "timeout time_limit", "use run_timeout"},
+        {"job", "time_limit", "use run_timeout"},
         {"job", "retries", "use retry"},
         {"job", "approval", "use approval in a step, in place of its job"},
         {"job", "cwd workdir dir directory", "use working_dir"},
         {"job", "environment", "use env"},
         {"job", "run script cmd", "use shell for a command line, or command for a list"},
-        {"schedule", "timeout", "use run_timeout in the schedule's job"},
-        {"step", "timeout", "use run_timeout in the step's job"},
-        {"schedule", "tz", "use time_zone"},
         {"schedule", "schedule", "use cron"},
         {"schedule", "tasks jobs", "use steps"},
         {"schedule", "parameters inputs", "use params"},
@@ -221,6 +245,21 @@ static const char *foreign_key_remedy(const char *owner, const char *key) {
     return NULL;
 }
 
+/* Returns the one of @fields whose option of the CLI is called @key, or NULL. */
+static const struct schedule_field *field_of_option(const struct schedule_field *fields,
+                                                    size_t count, const char *key) {
+    char name[64];
+
+    (void) snprintf(name, sizeof(name), "%s", key);
+    for (char *c = name; (c = strchr(c, '_'));)
+        *c = '-';
+    for (const struct schedule_field *f = fields; f < fields + count; f++)
+        if (!f->submit_only && ((f->flag.name && strcmp(f->flag.name, name) == 0) ||
+                                (f->schedule_flag && strcmp(f->schedule_flag, name) == 0)))
+            return f;
+    return NULL;
+}
+
 /* Rejects an unknown key of an @owner, and suggests one of @fields or of the NULL-terminated
  * @others. */
 static int refuse_key(const struct reader *r, const yaml_node_t *at, const char *owner,
@@ -228,9 +267,21 @@ static int refuse_key(const struct reader *r, const yaml_node_t *at, const char 
                       const char *const *others) {
     const char *key = yaml_tree_text(at), *names[128], *near;
     const char *remedy = foreign_key_remedy(owner, key);
+    const struct schedule_field *own = field_of_option(fields, count, key);
+    const struct schedule_field *of_job =
+        words_have("schedule step", ' ', owner, strlen(owner))
+            ? field_of_option(schedule_job_fields, schedule_job_fields_count, key)
+            : NULL;
     struct errtext why;
     size_t n = 0;
 
+    if (own || of_job) {
+        if (own)
+            errtext_set(&why, "unknown %s key; use %s", owner, own->key);
+        else
+            errtext_set(&why, "unknown %s key; use %s in the %s's job", owner, of_job->key, owner);
+        return refuse(r, at, key, why.s);
+    }
     if (remedy) {
         errtext_set(&why, "unknown %s key; %s", owner, remedy);
         return refuse(r, at, key, why.s);
@@ -251,10 +302,49 @@ static bool is_job_key(const char *key) {
            schedule_field_find(schedule_job_fields, schedule_job_fields_count, key);
 }
 
+/* Reads the pair @p of the job @mapping. A pair with the task's input is only stored in *@input. */
+static int read_job_pair(const struct reader *r, Chronos__V1__JobSpec *job,
+                         const yaml_node_t *mapping, const yaml_node_pair_t *p, bool of_step,
+                         const yaml_node_pair_t **input) {
+    static const char *const others[] = {"command", "shell", "task", "input", "noop", NULL};
+    const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
+    const char *key = yaml_tree_text(at);
+    const struct schedule_field *f;
+
+    if (!key)
+        return refuse(r, at, "job", "a key must be a string");
+    if (is_extension(key))
+        return 0;
+    if (yaml_tree_is_repeated(&r->tree, mapping, p, key))
+        return refuse(r, at, key, "duplicate key; remove one");
+    f = schedule_field_find(schedule_job_fields, schedule_job_fields_count, key);
+    if (of_step && (strcmp(key, "after") == 0 || strcmp(key, "when") == 0))
+        return refuse(r, at, key, "is a key of the step; move it out of the step's job");
+    if (f && f->submit_only)
+        return refuse(r, at, key, "is valid only for a single job, not for the job of a schedule");
+    if (f && schedule_field_conflicts(f, job) && !yaml_tree_is_null(value))
+        return refuse(r, at, key, ONE_PAYLOAD);
+    if (f && read_field(r, f, &job->base, value) != 0)
+        return 1;
+    if (of_step && strcmp(key, "run_on") == 0 && job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        return refuse(r, at, key,
+                      "a step cannot run on each worker; define one step for each host, or "
+                      "use a separate schedule");
+    if (f)
+        return 0;
+    if (is_payload(key))
+        return read_payload(r, job, key, at, value);
+    if (!is_input(key))
+        return refuse_key(r, at, "job", schedule_job_fields, schedule_job_fields_count, others);
+    if (*input)
+        return refuse(r, at, key, "specify only one of input and input_json");
+    *input = p;
+    return 0;
+}
+
 /* Reads the job of a schedule or, if @of_step, of a step. */
 static int read_job(const struct reader *r, const yaml_node_t *n, bool of_step,
                     Chronos__V1__JobSpec **ret) {
-    static const char *const others[] = {"command", "shell", "task", "input", "noop", NULL};
     Chronos__V1__JobSpec *job = must_have(arena_zalloc(r->arena, sizeof(*job)));
     const yaml_node_pair_t *input = NULL;
     bool has_retry = false;
@@ -265,40 +355,11 @@ static int read_job(const struct reader *r, const yaml_node_t *n, bool of_step,
     if (n->type != YAML_MAPPING_NODE)
         return refuse(r, n, "job", "must be a mapping; indent its keys below it");
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
-         rc == 0 && p < n->data.mapping.pairs.top; p++) {
-        const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
-        const char *key = yaml_tree_text(at);
-        const struct schedule_field *f;
+         !r->errors->has_more && p < n->data.mapping.pairs.top; p++) {
+        const char *key = yaml_tree_text(node(r, p->key));
 
-        if (!key)
-            return refuse(r, at, "job", "a key must be a string");
-        if (is_extension(key))
-            continue;
-        if (yaml_tree_is_repeated(&r->tree, n, p, key))
-            return refuse(r, at, key, "duplicate key; remove one");
-        f = schedule_field_find(schedule_job_fields, schedule_job_fields_count, key);
-        if (of_step && (strcmp(key, "after") == 0 || strcmp(key, "when") == 0))
-            return refuse(r, at, key, "is a key of the step; move it out of the step's job");
-        if (f && f->submit_only)
-            return refuse(r, at, key,
-                          "is valid only for a single job, not for the job of a schedule");
-        if (f && schedule_field_conflicts(f, job) && !yaml_tree_is_null(value))
-            return refuse(r, at, key, ONE_PAYLOAD);
-        has_retry |= strcmp(key, "retry") == 0 && !yaml_tree_is_null(value);
-        if (f)
-            rc = read_field(r, f, &job->base, value);
-        else if (is_payload(key))
-            rc = read_payload(r, job, key, at, value);
-        else if (is_input(key) && input)
-            rc = refuse(r, at, key, "specify only one of input and input_json");
-        else if (is_input(key))
-            input = p;
-        else
-            rc = refuse_key(r, at, "job", schedule_job_fields, schedule_job_fields_count, others);
-        if (rc == 0 && of_step && job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
-            return refuse(r, at, key,
-                          "a step cannot run on each worker; define one step for each host, or "
-                          "use a separate schedule");
+        has_retry |= key && strcmp(key, "retry") == 0 && !yaml_tree_is_null(node(r, p->value));
+        rc |= read_job_pair(r, job, n, p, of_step, &input);
     }
     if (has_retry)
         schedule_retry_settle(job);
@@ -345,21 +406,21 @@ static int read_approval(const struct reader *r, const yaml_node_t *n, Chronos__
     if (n->type != YAML_MAPPING_NODE)
         return refuse(r, n, "approval", "must be a mapping, such as {timeout: 3d} or {}");
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
-         rc == 0 && p < n->data.mapping.pairs.top; p++) {
+         !r->errors->has_more && p < n->data.mapping.pairs.top; p++) {
         const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
         const char *key = yaml_tree_text(at);
         const struct schedule_field *f = key ? schedule_field_find(t->rows, t->count, key) : NULL;
 
         if (!key)
-            rc = refuse(r, at, "approval", "a key must be a string");
+            rc |= refuse(r, at, "approval", "a key must be a string");
         else if (yaml_tree_is_repeated(&r->tree, n, p, key))
-            rc = refuse(r, at, key, "duplicate key; remove one");
+            rc |= refuse(r, at, key, "duplicate key; remove one");
         else if (f)
-            rc = read_field(r, f, &job->approval->base, value);
+            rc |= read_field(r, f, &job->approval->base, value);
         else if (words_have("name queue labels", ' ', key, strlen(key)))
-            rc = read_field(r, schedule_field_of(key, /* job= */ true), &job->base, value);
+            rc |= read_field(r, schedule_field_of(key, /* job= */ true), &job->base, value);
         else if (!is_extension(key))
-            rc = refuse_key(r, at, "approval", t->rows, t->count, others);
+            rc |= refuse_key(r, at, "approval", t->rows, t->count, others);
     }
     for (char *c = job->approval->prompt; (c = strchr(c, '\n'));)
         *c = c[strspn(c, "\n")] ? ' ' : '\0'; /* a block of YAML becomes one line */
@@ -399,8 +460,8 @@ static int read_step(const struct reader *r, const yaml_node_t *n, Chronos__V1__
     if (n->type != YAML_MAPPING_NODE)
         return refuse(r, n, "steps", "each step must be a mapping, such as - name: dump");
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
-         rc == 0 && p < n->data.mapping.pairs.top; p++)
-        rc = read_step_pair(r, step, n, p);
+         !r->errors->has_more && p < n->data.mapping.pairs.top; p++)
+        rc |= read_step_pair(r, step, n, p);
     if (rc != 0)
         return rc;
     if (!step->name[0])
@@ -443,10 +504,10 @@ static int read_steps(const struct reader *r, Chronos__V1__ScheduleSpec *spec,
     spec->n_steps = (size_t) (n->data.sequence.items.top - n->data.sequence.items.start);
     spec->n_steps = MIN(spec->n_steps, (size_t) STEP_GRAPH_MAX + 1); /* enough to be rejected */
     spec->steps = must_have(arena_zalloc(r->arena, spec->n_steps * sizeof(*spec->steps)));
-    for (size_t i = 0; rc == 0 && i < spec->n_steps; i++) {
+    for (size_t i = 0; !r->errors->has_more && i < spec->n_steps; i++) {
         spec->steps[i] = must_have(arena_zalloc(r->arena, sizeof(*spec->steps[i])));
         chronos__v1__step__init(spec->steps[i]);
-        rc = read_step(r, node(r, n->data.sequence.items.start[i]), spec->steps[i]);
+        rc |= read_step(r, node(r, n->data.sequence.items.start[i]), spec->steps[i]);
     }
     return rc == 0 ? check_graph(r, spec, n) : rc;
 }
@@ -470,19 +531,19 @@ static int read_param(const struct reader *r, const yaml_node_t *n, Chronos__V1_
     if (n->type != YAML_MAPPING_NODE)
         return refuse(r, n, "params", "each parameter must be a mapping, such as - name: DAY");
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
-         rc == 0 && p < n->data.mapping.pairs.top; p++) {
+         !r->errors->has_more && p < n->data.mapping.pairs.top; p++) {
         const yaml_node_t *at = node(r, p->key);
         const char *key = yaml_tree_text(at);
         const struct schedule_field *f = key ? schedule_field_find(t->rows, t->count, key) : NULL;
 
         if (!key)
-            rc = refuse(r, at, "params", "a key must be a string");
+            rc |= refuse(r, at, "params", "a key must be a string");
         else if (yaml_tree_is_repeated(&r->tree, n, p, key))
-            rc = refuse(r, at, key, "duplicate key; remove one");
+            rc |= refuse(r, at, key, "duplicate key; remove one");
         else if (f)
-            rc = read_field(r, f, &param->base, node(r, p->value));
+            rc |= read_field(r, f, &param->base, node(r, p->value));
         else if (!is_extension(key))
-            rc = refuse_key(r, at, "parameter", t->rows, t->count, others);
+            rc |= refuse_key(r, at, "parameter", t->rows, t->count, others);
     }
     /* YAML also has True and TRUE. */
     if (param->type == CHRONOS__V1__PARAM_TYPE__PARAM_TYPE_BOOLEAN)
@@ -503,10 +564,10 @@ static int read_params(const struct reader *r, Chronos__V1__ScheduleSpec *spec,
     if (spec->n_params > SCHEMA_SCHEDULE_SPEC_PARAMS_ITEMS_MAX)
         return refuse(r, n, "params", "a schedule can declare at most 32 parameters");
     spec->params = must_have(arena_zalloc(r->arena, (spec->n_params + 1) * sizeof(*spec->params)));
-    for (size_t i = 0; rc == 0 && i < spec->n_params; i++) {
+    for (size_t i = 0; !r->errors->has_more && i < spec->n_params; i++) {
         spec->params[i] = must_have(arena_zalloc(r->arena, sizeof(*spec->params[i])));
         chronos__v1__param__init(spec->params[i]);
-        rc = read_param(r, node(r, n->data.sequence.items.start[i]), spec->params[i]);
+        rc |= read_param(r, node(r, n->data.sequence.items.start[i]), spec->params[i]);
     }
     return rc;
 }
@@ -581,18 +642,20 @@ static int read_schedule(const struct reader *r, const yaml_node_t *n, struct sc
                       "each schedule must be a mapping, such as - name: nightly");
     chronos__v1__schedule_spec__init(spec);
     for (const yaml_node_pair_t *p = n->data.mapping.pairs.start;
-         rc == 0 && p < n->data.mapping.pairs.top; p++)
-        rc = read_pair(r, spec, n, p, &pause);
+         !r->errors->has_more && p < n->data.mapping.pairs.top; p++)
+        rc |= read_pair(r, spec, n, p, &pause);
     if (rc != 0)
         return rc;
     if (!spec->name[0])
-        return refuse(r, n, "name", "is required");
+        rc |= refuse(r, n, "name", "is required");
     if (spec->n_cron == 0 && spec->n_after == 0)
-        return refuse(r, n, spec->name,
-                      "needs cron or after; use cron: \"@manual\" for a schedule that is only "
-                      "triggered manually");
+        rc |= refuse(r, n, spec->name[0] ? spec->name : "the schedule",
+                     "needs cron or after; use cron: \"@manual\" for a schedule that is only "
+                     "triggered manually");
     if (spec->n_steps == 0 && !runs_something(spec->job))
-        return refuse(r, n, spec->name, NOTHING_TO_RUN);
+        rc |= refuse(r, n, spec->name[0] ? spec->name : "the schedule", NOTHING_TO_RUN);
+    if (rc != 0)
+        return rc;
     if (schedule_days_settle(spec, text_of(r, n, "start"), text_of(r, n, "end"), &why) != 0)
         return refuse(r, n, spec->name, why.s);
     schedule_list_add(l, spec, place_of(r, n), pause, r->arena);
@@ -610,9 +673,9 @@ static int read_list(const struct reader *r, const yaml_node_t *n, struct schedu
     count = (size_t) (n->data.sequence.items.top - n->data.sequence.items.start);
     if (count > SCHEDULE_YAML_COUNT_MAX)
         return refuse(r, n, "schedules", "a file can contain at most 100,000 schedules");
-    for (size_t i = 0; rc == 0 && i < count; i++)
-        rc = read_schedule(r, node(r, n->data.sequence.items.start[i]), ret);
-    return rc == 0 ? schedule_list_check_names(ret, r->arena, r->tree.reterr) : rc;
+    for (size_t i = 0; !r->errors->has_more && i < count; i++)
+        rc |= read_schedule(r, node(r, n->data.sequence.items.start[i]), ret);
+    return rc | record(r, schedule_list_check_names(ret, r->arena, r->tree.reterr));
 }
 
 bool schedule_yaml_is_source_name(const char *text) {
@@ -639,60 +702,67 @@ static int read_edition(const struct reader *r, const yaml_node_t *n) {
 }
 
 static int read_document(struct reader *r, struct schedule_list *ret) {
-    const yaml_node_t *root = yaml_document_get_root_node(&r->tree.document);
-    const yaml_node_t *key, *list = NULL;
+    const yaml_node_t *root = yaml_document_get_root_node(&r->tree.document), *list = NULL;
+    int rc = 0;
 
-    if (!root || (root->type == YAML_SCALAR_NODE && root->data.scalar.length == 0)) {
-        errtext_set(r->tree.reterr, "%.128s: the file is empty; it must start with `schedules:`",
-                    r->tree.name);
-        return 1;
-    }
+    if (!root || (root->type == YAML_SCALAR_NODE && root->data.scalar.length == 0))
+        return record(r, errtext_fail(r->tree.reterr, 1,
+                                      "%.128s: the file is empty; it must start with `schedules:`",
+                                      r->tree.name));
     if (root->type != YAML_MAPPING_NODE)
         return refuse(r, root, "the file", "must be a mapping with the key schedules");
     for (const yaml_node_pair_t *p = root->data.mapping.pairs.start;
-         p < root->data.mapping.pairs.top; p++) {
-        key = node(r, p->key);
-        if (is_extension(yaml_tree_text(key)))
+         !r->errors->has_more && p < root->data.mapping.pairs.top; p++) {
+        const yaml_node_t *at = node(r, p->key), *value = node(r, p->value);
+        const char *key = yaml_tree_text(at) ? yaml_tree_text(at) : "a key";
+
+        if (is_extension(key))
             continue;
-        if (yaml_tree_text(key) && strcmp(yaml_tree_text(key), "source") == 0) {
-            if (read_source(r, node(r, p->value), ret) != 0)
-                return 1;
-            continue;
-        }
-        if (yaml_tree_text(key) && strcmp(yaml_tree_text(key), "edition") == 0) {
-            if (read_edition(r, node(r, p->value)) != 0)
-                return 1;
-            continue;
-        }
-        if (!yaml_tree_text(key) || strcmp(yaml_tree_text(key), "schedules") != 0)
-            return refuse(r, key, yaml_tree_text(key) ? yaml_tree_text(key) : "a key",
-                          "unknown key; the top level allows only schedules, source and custom "
-                          "keys that start with x-");
-        if (list)
-            return refuse(r, key, "schedules", "duplicate key; remove one");
-        list = node(r, p->value);
+        if (strcmp(key, "source") == 0)
+            rc |= read_source(r, value, ret);
+        else if (strcmp(key, "edition") == 0)
+            rc |= read_edition(r, value);
+        else if (strcmp(key, "schedules") != 0)
+            rc |= refuse(r, at, key,
+                         "unknown key; the top level allows only schedules, source and custom "
+                         "keys that start with x-");
+        else if (list)
+            rc |= refuse(r, at, key, "duplicate key; remove one");
+        else
+            list = value;
     }
-    return list ? read_list(r, list, ret) : refuse(r, root, "schedules", "is missing");
+    if (list)
+        return rc | read_list(r, list, ret);
+    return rc != 0 ? rc : refuse(r, root, "schedules", "is missing");
+}
+
+int schedule_yaml_read_all(const char *name, const char *text, size_t len, struct arena *arena,
+                           struct schedule_list *ret, struct schedule_errors *ret_errors) {
+    struct reader r = {.arena = arena, .errors = ret_errors};
+    struct schedule_list list = {0};
+    struct errtext why = {""};
+    int rc;
+
+    ASSERT(text && ret);
+    *ret_errors = (struct schedule_errors){0};
+    rc = len > SCHEDULE_YAML_BYTES_MAX
+             ? errtext_fail(&why, 1, "%.128s: the file is larger than 64MiB", name)
+             : yaml_tree_load(&r.tree, name, text, len, /* plain= */ false, &why);
+    must_do(rc);
+    if (rc != 0)
+        return add_error(ret_errors, why.s, arena);
+    rc = read_document(&r, &list);
+    yaml_tree_done(&r.tree);
+    ASSERT((rc == 0) == (ret_errors->count == 0));
+    if (rc == 0)
+        *ret = list;
+    return rc;
 }
 
 int schedule_yaml_read(const char *name, const char *text, size_t len, struct arena *arena,
                        struct schedule_list *ret, struct errtext *reterr) {
-    struct reader r = {.arena = arena};
-    struct schedule_list list = {0};
-    int rc;
+    struct schedule_errors errors;
+    const int rc = schedule_yaml_read_all(name, text, len, arena, ret, &errors);
 
-    ASSERT(text && ret);
-    if (len > SCHEDULE_YAML_BYTES_MAX) {
-        errtext_set(reterr, "%.128s: the file is larger than 64MiB", name);
-        return 1;
-    }
-    rc = yaml_tree_load(&r.tree, name, text, len, /* plain= */ false, reterr);
-    must_do(rc);
-    if (rc != 0)
-        return rc;
-    rc = read_document(&r, &list);
-    yaml_tree_done(&r.tree);
-    if (rc == 0)
-        *ret = list;
-    return rc;
+    return rc == 0 ? 0 : errtext_fail(reterr, rc, "%s", errors.items[0]);
 }

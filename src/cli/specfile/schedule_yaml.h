@@ -52,8 +52,19 @@ size_t schedule_list_find(const struct schedule_list *l, const char *name);
 int schedule_list_check_names(const struct schedule_list *l, struct arena *arena,
                               struct errtext *reterr) _must_check_;
 
-/* @name of the file, for messages. Names of schedules are unique in *ret.
- * 0; 1 = refused, *reterr says line and reason. */
+/* The errors of one file. Each has the form "FILE:LINE: KEY: PROBLEM", and is in the arena. */
+struct schedule_errors {
+    const char *items[100];
+    size_t count;
+    bool has_more; /* reading stopped because the list is full */
+};
+
+/* Reads the file @name. The names of the schedules in *ret are unique. Returns 0, or 1 with at
+ * least one error in *ret_errors. */
+int schedule_yaml_read_all(const char *name, const char *text, size_t len, struct arena *arena,
+                           struct schedule_list *ret,
+                           struct schedule_errors *ret_errors) _must_check_;
+/* Like schedule_yaml_read_all(), but reports only the first error. */
 int schedule_yaml_read(const char *name, const char *text, size_t len, struct arena *arena,
                        struct schedule_list *ret, struct errtext *reterr) _must_check_;
 

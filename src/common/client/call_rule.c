@@ -42,6 +42,12 @@ static bool names_target(const ProtobufCMessage *request) {
     return to && *to > 0;
 }
 
+bool call_rule_changes(const struct call_rule *rule, const ProtobufCMessage *request) {
+    ProtobufCMessage *const *inner = member(request, "request", PROTOBUF_C_TYPE_MESSAGE);
+
+    return rule->kind != CALL_READS && !is_dry_run(inner && *inner ? *inner : request);
+}
+
 bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *request) {
     switch (rule->kind) {
     case CALL_READS:

@@ -28,6 +28,8 @@ struct call_rule {
 
 /* Returns the retry rule of a method. @path must name a method that is defined in proto/. */
 const struct call_rule *call_rule_of(const char *path);
+/* Returns true if a successful @request may have changed something. */
+bool call_rule_changes(const struct call_rule *rule, const ProtobufCMessage *request);
 /* Returns true if it is safe to execute @request twice. */
 bool call_rule_repeatable(const struct call_rule *rule, const ProtobufCMessage *request);
 

@@ -62,6 +62,7 @@ struct client {
     bool stream_worked;          /* the last one was open for longer than the timeout */
     bool stream_has_moved;       /* the lookout has ended it, and has chosen the current node */
     bool maybe_done;             /* by a try of the call before its last */
+    bool has_changed;            /* a call that changes something has succeeded */
     bool shows_codes;
     bool follows_token;
     bool reports_absence;
@@ -630,9 +631,9 @@ static int judge_release(struct client *c, const ProtobufCMessage *m,
     return (int) reterr->code;
 }
 
-int client_call(struct client *c, const char *path, const ProtobufCMessage *request,
-                const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret_reply,
-                struct client_error *reterr) {
+static int checked_call(struct client *c, const char *path, const ProtobufCMessage *request,
+                        const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret_reply,
+                        struct client_error *reterr) {
     const bool is_status = reply == &chronos__v1__get_cluster_status_response__descriptor;
     ProtobufCMessage *status = NULL;
     int r;
@@ -655,6 +656,18 @@ int client_call(struct client *c, const char *path, const ProtobufCMessage *requ
      * the error and the audit trail should name the call itself. */
     if (!is_status && (r == 0 || r == RPC_PERMISSION_DENIED || r == RPC_UNAUTHENTICATED))
         return call(c, path, request, reply, ret_reply, reterr);
+    return r;
+}
+
+int client_call(struct client *c, const char *path, const ProtobufCMessage *request,
+                const ProtobufCMessageDescriptor *reply, ProtobufCMessage **ret_reply,
+                struct client_error *reterr) {
+    const int r = checked_call(c, path, request, reply, ret_reply, reterr);
+
+    if (r != 0)
+        reterr->follows_change = c->has_changed;
+    else if (call_rule_changes(call_rule_of(path), request))
+        c->has_changed = true;
     return r;
 }
 
@@ -812,6 +825,7 @@ int client_stream(struct client *c, const char *path, const ProtobufCMessage *re
         mono_reached(now_mono(), works_from) && !h->cannot_resume && was_served(c, reterr);
     reterr->request = request->descriptor;
     reterr->shows_code = c->shows_codes;
+    reterr->follows_change = c->has_changed;
     if (st.stopped)
         return 0;
     if (st.malformed)
@@ -824,6 +838,7 @@ bool client_stream_retry(struct client *c, struct client_error *e, bool progress
                          const struct client_stream_handler *h) {
     const struct outcome o = {.error = e};
 
+    e->follows_change = c->has_changed;
     if (progress || c->stream_worked || c->stream_has_moved) {
         client_stream_start(c);
         c->worker_moved_by = mono_add_ms(c->started, CLIENT_WORKER_MOVE_MS);

@@ -25,12 +25,13 @@ struct client_error {
     char message[1024];
     enum rpc_reason reason;
     char field[RPC_FIELD_BYTES_MAX + 1]; /* the path of the field that caused the error, or "" */
-    char missing[16]; /* the kind of object that does not exist, such as "job", or "" */
-    bool shows_code;  /* see client_show_codes() */
-    bool turned_away; /* as in rpc_result */
-    bool has_hint;    /* the node said how long to wait */
-    bool is_unclear;  /* the call changes something, and may have done so */
-    const char *look; /* is_unclear: the command that shows it; static */
+    char missing[16];    /* the kind of object that does not exist, such as "job", or "" */
+    bool shows_code;     /* see client_show_codes() */
+    bool turned_away;    /* as in rpc_result */
+    bool has_hint;       /* the node said how long to wait */
+    bool is_unclear;     /* the call changes something, and may have done so */
+    bool follows_change; /* an earlier call of the same client has changed something */
+    const char *look;    /* is_unclear: the command that shows it; static */
     const ProtobufCMessageDescriptor *request; /* the type of the request; may be NULL */
 };
 

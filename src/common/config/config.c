@@ -353,6 +353,7 @@ static const char *const topics[][2] = {{"Node", "node log"},
 const struct arg_command config_server_command = {
     .name = "server",
     .env_prefix = "CHRONOS_SERVER_",
+    .last_value_wins = true,
     .summary = "run a node",
     .details =
         "A node is a member of the Raft cluster. It serves clients and, by default, starts a\n"
@@ -558,6 +559,7 @@ static int load(struct config *c, int argc, char **argv, struct errtext *why) {
             return r;
     }
     args_env_warn_unknown(&config_server_command, "chronos server", stderr);
+    args_warn_overridden(&config_server_command, "chronos server", argc, argv, stderr);
     mark_flags(c, argc, argv);
     r = apply_list_flags(c, why);
     if (r == 0)

@@ -44,7 +44,8 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
     return 0;
 }
 
-static void write_out(const struct export_values *v, struct export *x) {
+/* Prints the export. Returns the exit code. */
+static int write_out(const struct export_values *v, struct export *x) {
     struct buf b = {.max = EXPORT_BYTES_MAX};
     size_t left_out = 0;
 
@@ -60,7 +61,7 @@ static void write_out(const struct export_values *v, struct export *x) {
             "cannot recreate them. For a complete export, use a token that may see values\n");
     if (v->common.output == CLI_JSON) {
         schedule_print_json(&x->list);
-        return;
+        return EXIT_CODE_OK;
     }
     if (v->crontab)
         left_out = crontab_write(&x->list, v->user_column, v->default_user, &x->arena, &b);
@@ -69,11 +70,12 @@ static void write_out(const struct export_values *v, struct export *x) {
     cli_print_buf(&b);
     if (v->crontab && left_out < x->list.count)
         fprintf(stderr, "chronos: " CRONTAB_ZONE_NOTE "\n");
-    if (left_out > 0)
-        text_warn(
-            "%zu of %zu schedules were omitted because a crontab cannot express them, so cron will "
-            "not run them; see the comments \"# left out\"",
-            left_out, x->list.count);
+    if (left_out == 0)
+        return EXIT_CODE_OK;
+    return cli_error(
+        "%zu of %zu schedules were omitted because a crontab cannot express them, so cron will "
+        "not run them; see the comments \"# left out\"",
+        left_out, x->list.count);
 }
 
 static int export_named(struct client *c, const char *name, struct export *x) {
@@ -125,7 +127,7 @@ static int run_export(void *values, char **rest, size_t rest_count) {
     if (r == 0 && rest_count == 0)
         r = schedule_each(c, &f, export_one, &x);
     if (r == 0)
-        write_out(v, &x);
+        r = write_out(v, &x);
     arena_done(&x.arena);
     return r;
 }

@@ -268,6 +268,11 @@ static bool suggest(const struct arg_command *root, const struct arg_command *cm
 
 /* ---- parsing ------------------------------------------------------------------------------- */
 
+struct given {
+    const char *name, *text;
+    size_t offset;
+};
+
 struct parse {
     const struct arg_command *root; /* may be NULL */
     const struct arg_command *cmd;
@@ -279,9 +284,11 @@ struct parse {
     size_t rest_count;
     bool options_ended;
     struct errtext *reterr;
-    size_t plain_count; /* of them, those before "--" */
-    int first_at;       /* the index of the first one in argv */
-    const char *inner;  /* the first option that follows a word of the command, or NULL */
+    size_t plain_count;  /* of them, those before "--" */
+    int first_at;        /* the index of the first one in argv */
+    const char *inner;   /* the first option that follows a word of the command, or NULL */
+    struct given *given; /* the options so far that take one value; at most argc */
+    size_t given_count;
 };
 
 enum { PARSE_OK = 0, PARSE_HELP = 1, PARSE_REFUSED = 2 };
@@ -324,18 +331,37 @@ bool args_is_path(const struct arg_option *opt) {
            (strcmp(opt->value_name, "DIR") == 0 || strcmp(opt->value_name, "FILE") == 0);
 }
 
-/* Returns true if @opt is a selector that already has a value other than @text. */
-static bool is_conflict(const struct parse *p, const struct arg_option *opt, const char *text) {
-    for (const char *const *name = p->cmd->selectors; name && *name; name++) {
-        const char *earlier;
+/* Returns the number of bytes in the field of @opt, or 0 if its values are compared as text. */
+static size_t value_bytes(const struct arg_option *opt) {
+    if (opt->kind == ARG_UINT || opt->kind == ARG_DURATION || opt->kind == ARG_SIZE)
+        return sizeof(uint64_t);
+    if (opt->kind == ARG_CHOICE || (args_takes_no_value(opt) && opt->max > 0))
+        return sizeof(uint32_t);
+    return opt->kind == ARG_FLAG ? sizeof(bool) : 0;
+}
 
-        if (strcmp(*name, opt->name) != 0)
-            continue;
-        ASSERT(opt->kind == ARG_STRING && !opt->def);
-        memcpy(&earlier, field_of(opt, p->values), sizeof(earlier));
-        return earlier && strcmp(earlier, text) != 0;
-    }
-    return false;
+/* Like args_set(), but also returns 1 if an earlier option has given the field another value. */
+static int set_once(struct parse *p, const struct arg_option *opt, const char *text,
+                    struct errtext *reterr) {
+    const size_t bytes = value_bytes(opt);
+    struct given *g = p->given;
+    uint64_t before = 0;
+    int r;
+
+    memcpy(&before, field_of(opt, p->values), bytes);
+    r = args_set(opt, text, p->values, reterr);
+    if (r != 0 || opt->kind == ARG_LIST || opt->kind == ARG_EDITION)
+        return r;
+    while (g < p->given + p->given_count && g->offset != opt->offset)
+        g++;
+    if (g == p->given + p->given_count)
+        p->given_count++;
+    else if (bytes > 0 ? memcmp(&before, field_of(opt, p->values), bytes) : strcmp(g->text, text))
+        r = strcmp(g->name, opt->name) == 0
+                ? errtext_fail(reterr, 1, "accepts only one value, but is given twice; remove one")
+                : errtext_fail(reterr, 1, "cannot be combined with --%s", g->name);
+    *g = (struct given){.name = opt->name, .text = text, .offset = opt->offset};
+    return r;
 }
 
 static int parse_value(struct parse *p, const struct arg_option *opt, const char *text) {
@@ -347,12 +373,8 @@ static int parse_value(struct parse *p, const struct arg_option *opt, const char
                     opt->name);
         return PARSE_REFUSED;
     }
-    if (is_conflict(p, opt, text)) {
-        errtext_set(p->reterr, "--%s: accepts only one value; run the command once for each value",
-                    opt->name);
-        return PARSE_REFUSED;
-    }
-    r = args_set(opt, text, p->values, &why);
+    r = p->cmd->last_value_wins ? args_set(opt, text, p->values, &why)
+                                : set_once(p, opt, text, &why);
     if (r == 0 && text[0] == '~' && args_is_path(opt)) { /* a shell leaves --dir=~/x as it is */
         errtext_set(&why, "~ is not expanded here; use the full path");
         r = 1;
@@ -528,15 +550,18 @@ static int parse_all(const struct arg_command *root, const struct arg_command *c
                      struct errtext *reterr) {
     struct parse p = {
         .root = root, .cmd = cmd, .argc = argc, .argv = argv, .values = values, .reterr = reterr};
+    _cleanup_(freep) struct given *given = NULL;
     _cleanup_(freep) char **rest = NULL;
     int r;
 
     ASSERT(argc >= 1);
     ASSERT(ret_rest);
     rest = calloc((size_t) argc, sizeof(*rest));
-    if (!rest)
+    given = calloc((size_t) argc, sizeof(*given));
+    if (!rest || !given)
         return -ENOMEM;
     p.rest = rest;
+    p.given = given;
     if (args_env_read_values(cmd, values, reterr) != 0)
         return PARSE_REFUSED;
     for (p.at = 1; p.at < argc; p.at++) {
@@ -557,6 +582,31 @@ static int parse_all(const struct arg_command *root, const struct arg_command *c
 int args_parse(const struct arg_command *cmd, int argc, char **argv, void *values, char ***ret_rest,
                size_t *ret_rest_count, struct errtext *reterr) {
     return parse_all(/* root= */ NULL, cmd, argc, argv, values, ret_rest, ret_rest_count, reterr);
+}
+
+/* Returns the value of the option at @argv[@at], which has @words words. */
+static const char *value_at(char **argv, int at, int words) {
+    const char *equals = strchr(argv[at], '=');
+
+    return words == 2 ? argv[at + 1] : equals ? equals + 1 : "true";
+}
+
+void args_warn_overridden(const struct arg_command *cmd, const char *path, int argc, char **argv,
+                          FILE *out) {
+    struct arg_option o, later;
+
+    for (int i = 1, n; cmd->last_value_wins && i < argc; i += MAX(n, 1)) {
+        n = args_option_words(cmd, argv[i], &o);
+        for (int k = i + n, m; n > 0 && o.kind != ARG_LIST && k < argc; k += MAX(m, 1)) {
+            m = args_option_words(cmd, argv[k], &later);
+            if (m == 0 || k + m > argc || strcmp(o.name, later.name) != 0)
+                continue;
+            if (strcmp(value_at(argv, i, n), value_at(argv, k, m)) != 0)
+                fprintf(out, "%s: warning: --%s is given twice, so only its last value applies\n",
+                        path, o.name);
+            break;
+        }
+    }
 }
 
 /* ---- dispatch ------------------------------------------------------------------------------ */
@@ -600,6 +650,7 @@ static int run_leaf(const struct arg_command *root, const struct arg_command *cm
     }
     if (r == PARSE_OK) {
         args_env_warn_unknown(cmd, path, stderr);
+        args_warn_overridden(cmd, path, argc, argv, stderr);
         r = cmd->run(values, rest, rest_count);
     } else if (r == PARSE_HELP) {
         args_help_as_asked(cmd, path, argc - 1, argv + 1, stdout);

@@ -97,10 +97,9 @@ struct arg_command {
     int usage_code;           /* what a wrong command line ends with; 0 = EXIT_CODE_USAGE */
     /* The beginning of a long option will do when no other begins so: it was released like that. */
     bool abbreviates;
-    /* The names of the ARG_STRING options that must not be repeated with another value, because
-     * they select the objects to change. NULL-terminated, or NULL. Otherwise the last value wins.
-     */
-    const char *const *selectors;
+    /* If true, a repeated option overrides its earlier value, so that an operator's options can
+     * follow those of a service file. Otherwise, two different values are an error. */
+    bool last_value_wins;
     const char *env_prefix; /* if set, options can also come from variables; see args_env.h */
     const struct arg_command *const *children; /* NULL-terminated, or NULL */
     const struct arg_alias *aliases; /* more children; ends with a NULL name, or is NULL */
@@ -133,6 +132,11 @@ const struct arg_command *args_child(const struct arg_command *cmd, const char *
  */
 int args_parse(const struct arg_command *cmd, int argc, char **argv, void *values, char ***ret_rest,
                size_t *ret_rest_count, struct errtext *reterr) _must_check_;
+
+/* Prints a warning for each option in @argv that a later one overrides; see last_value_wins. @path
+ * is the command's full name. */
+void args_warn_overridden(const struct arg_command *cmd, const char *path, int argc, char **argv,
+                          FILE *out);
 
 /* Option @i of the command: those of its groups, then its own. False = there are no more. */
 bool args_option(const struct arg_command *cmd, size_t i, struct arg_option *ret);

@@ -205,14 +205,3 @@ bool http_job_is_document(struct slice tail, uint64_t total_bytes) {
         first++;
     return text.data[first] != '{' && text.data[first] != '[' && text.data[first] != '"';
 }
-
-bool http_job_can_omit(struct slice tail, uint64_t total_bytes, bool can_omit_text) {
-    struct slice text = tail;
-
-    /* The end of a large body can start within a character. */
-    while (total_bytes > tail.len && text.len > 0 && tail.len - text.len < 3 &&
-           (text.data[0] & 0xc0) == 0x80)
-        text = slice_of(text.data + 1, text.len - 1);
-    return http_job_is_document(tail, total_bytes) &&
-           (can_omit_text || utf8_text_bytes(text) < text.len);
-}

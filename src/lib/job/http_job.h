@@ -34,7 +34,3 @@ enum http_body http_job_read_body(struct slice tail, uint64_t total_bytes, struc
 /* Returns true if the body, given as for http_job_read_body(), is clearly not meant as JSON, such
  * as a page or an image. Only the end of a large body is known. */
 bool http_job_is_document(struct slice tail, uint64_t total_bytes);
-/* Returns true if dependent jobs can start without the unusable body, because it is a document
- * that is not UTF-8 text. They would not receive such a body at any size. With @can_omit_text, a
- * document that is text can be omitted too. */
-bool http_job_can_omit(struct slice tail, uint64_t total_bytes, bool can_omit_text);

@@ -35,7 +35,6 @@ struct transfer {
     uint64_t id;
     CURL *easy;
     struct curl_slist *headers;
-    uint64_t body_bytes, body_bytes_max;
     size_t header_bytes;
     int32_t retry_after_s;
     const char *blocked; /* the kind of address that the guard blocked, or NULL */
@@ -95,9 +94,8 @@ static size_t on_header(char *data, size_t size, size_t n, void *arg) {
 static size_t on_body(char *data, size_t size, size_t n, void *arg) {
     struct transfer *t = arg;
 
-    t->body_bytes += size * n;
     t->all->o.on_body(t->all->o.arg, t->id, slice_of(data, size * n));
-    return t->body_bytes > t->body_bytes_max ? 0 : size * n;
+    return size * n;
 }
 
 static int on_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *socket_arg) {
@@ -158,8 +156,8 @@ static void finish_with(struct transfer *t, CURLcode rc) {
     } else if (result.status != 0 && rc == CURLE_OK && !t->headers_ended) {
         why = "the connection closed before the end of the response's headers";
         result.status = 0;
-    } else if (result.status != 0 && (rc == CURLE_OK || t->body_bytes > t->body_bytes_max)) {
-        result.end = rc == CURLE_OK ? REQUEST_ANSWERED : REQUEST_CUT;
+    } else if (result.status != 0 && rc == CURLE_OK) {
+        result.end = REQUEST_ANSWERED;
     } else if (rc == CURLE_OK) {
         why = "the response has no final status";
     } else if (t->blocked && !t->connected) {
@@ -243,11 +241,8 @@ void requests_start(struct requests *all, const struct request *r) {
         all->o.on_end(all->o.arg, r->id, &no_memory);
         return;
     }
-    *t = (struct transfer){.all = all,
-                           .id = r->id,
-                           .easy = all->curl.easy_init(),
-                           .retry_after_s = -1,
-                           .body_bytes_max = r->response_bytes_max};
+    *t = (struct transfer){
+        .all = all, .id = r->id, .easy = all->curl.easy_init(), .retry_after_s = -1};
     if (t->easy) {
         set_transport(t, r);
         set_message(t, r);

@@ -2,7 +2,8 @@
  *
  * API clients choose the URLs, so requests are restricted like notifications: sender_guard.h checks
  * the address of each connection, redirects are not followed, certificates are verified, and the
- * size of a response is limited. A request is never sent twice. Thread: one. */
+ * size of the headers is limited. A request is never sent twice. A body is read to its end, because
+ * a receiver may stop its work when the connection closes. Thread: one. */
 #pragma once
 
 #include "base/bytes.h"
@@ -14,7 +15,6 @@ struct request {
     /* Lines such as "Name: value", each followed by a NUL. An empty line ends the list. */
     const char *headers;
     struct slice body;
-    uint64_t response_bytes_max; /* reading stops after more than this much of the body */
     /* If true, the request may use an idle connection. It then fails if the receiver closes that
      * connection at the same moment, so the caller must be able to retry. */
     bool may_reuse;
@@ -22,7 +22,6 @@ struct request {
 
 enum request_end {
     REQUEST_ANSWERED, /* the response is complete */
-    REQUEST_CUT,      /* the body exceeds response_bytes_max */
     REQUEST_FAILED,   /* a network or protocol error; the status may have been received */
     REQUEST_BLOCKED,  /* the guard rejected every address, so nothing was sent */
     REQUEST_CANCELLED,

@@ -22,7 +22,6 @@ struct frame {
 /* It is followed by the method, the URL and the header lines, each with a NUL, then by another NUL
  * and the body. */
 struct frame_start {
-    uint64_t response_bytes_max;
     uint32_t body_bytes;
     uint32_t may_reuse;
 };

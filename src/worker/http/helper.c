@@ -117,7 +117,6 @@ static void start(struct helper *h, uint64_t id, struct slice payload) {
     r.url = r.method + strlen(r.method) + 1;
     r.headers = r.url + strlen(r.url) + 1;
     r.body = slice_of(payload.data + payload.len - s.body_bytes, s.body_bytes);
-    r.response_bytes_max = s.response_bytes_max;
     r.may_reuse = s.may_reuse;
     requests_start(h->requests, &r);
 }

@@ -64,7 +64,7 @@ struct http_attempt {
     char name[REF_NAME_BYTES_MAX];
     struct output output;
     uint64_t body_bytes; /* of the response, before masking */
-    bool no_result, result_needed, can_omit_text;
+    bool no_result, result_needed;
     bool is_strict; /* an unusable document is treated like unusable JSON */
     /* The report, and the memory that it points to. */
     Chronos__V1__AttemptReport report;
@@ -96,15 +96,12 @@ static struct slice take_output(struct http_attempt *a) {
 }
 
 /* Sets the result of a completed attempt from the @tail of its body. If the body is unusable and a
- * dependent job needs it, the job fails. It is not retried, because its work is done. A binary
- * document, such as an image, is normally not needed. */
+ * dependent job needs it, the job fails. It is not retried, because its work is done. */
 static void take_result(struct http_attempt *a, struct slice tail) {
     const bool masked = a->output.total != a->body_bytes; /* masking shortens the text */
     const bool too_large = a->body_bytes > REPORTS_RESULT_BYTES_MAX;
     const uint64_t total = too_large ? a->body_bytes : a->output.total;
     const bool is_document = !a->is_strict && http_job_is_document(tail, total);
-    const bool fails =
-        a->result_needed && (a->is_strict || !http_job_can_omit(tail, total, a->can_omit_text));
     struct errtext why = {""};
     struct slice text;
 
@@ -116,10 +113,11 @@ static void take_result(struct http_attempt *a, struct slice tail) {
     /* A document is never the job's result, so there is nothing to explain without a dependent. */
     if (why.s[0] == '\0' || (is_document && !a->result_needed && !masked))
         return;
-    (void) snprintf(
-        a->message, sizeof(a->message), "%.200s%s", why.s,
-        fails ? ", so it cannot be passed to the dependent jobs; " HTTP_JOB_RESULT_REMEDY : "");
-    if (fails) {
+    (void) snprintf(a->message, sizeof(a->message), "%.200s%s", why.s,
+                    a->result_needed
+                        ? ", so it cannot be passed to the dependent jobs; " HTTP_JOB_RESULT_REMEDY
+                        : "");
+    if (a->result_needed) {
         a->report.outcome = CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_FAILED;
         a->report.reason = CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_ERROR;
         a->report.final = true;
@@ -444,7 +442,6 @@ static int create(void *state, const struct ref *ref, const Chronos__V1__Assignm
                                .rules = http_rules_of(assignment->spec->http),
                                .no_result = assignment->spec->http->no_result,
                                .result_needed = assignment->result_needed,
-                               .can_omit_text = assignment->can_omit_text,
                                .is_strict = assignment->spec->http->require_result ||
                                             assignment->item[0] != '\0',
                                .limits = attempt_limits_of(assignment, h->env->lease_ms),

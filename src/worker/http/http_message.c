@@ -9,8 +9,6 @@
 #include "platform/crypto/sender_sign.h"
 #include "worker/executor.h"
 #include "worker/http/frame.h"
-#include "worker/keeper/output.h"
-#include "worker/reports.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -173,12 +171,8 @@ static int write_request(const Chronos__V1__Assignment *a, struct slice body, in
                          struct buf *out, struct errtext *reterr) {
     const Chronos__V1__JobSpec *spec = a->spec;
     struct writer w = {.a = a, .http = spec->http, .body = body, .out = out, .err = reterr};
-    uint64_t limit =
-        spec->output_limit_bytes ? spec->output_limit_bytes : OUTPUT_LIMIT_BYTES_DEFAULT;
-    const struct frame_start start = {
-        .response_bytes_max = MAX(MIN(limit, OUTPUT_LIMIT_BYTES_MAX), REPORTS_RESULT_BYTES_MAX),
-        .body_bytes = (uint32_t) body.len,
-        .may_reuse = spec->retry && a->attempt->attempt == 1};
+    const struct frame_start start = {.body_bytes = (uint32_t) body.len,
+                                      .may_reuse = spec->retry && a->attempt->attempt == 1};
     const char *method = http_job_method(w.http);
 
     /* The node has checked the request, but the worker is the one that must not send a bad one. */

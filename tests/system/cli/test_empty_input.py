@@ -33,7 +33,7 @@ COMMON_OPTIONS = {"--address", "--output", "--timeout", "--call-timeout"}
 # Commands that are complete without arguments and then run indefinitely or change something.
 COMPLETE_COMMANDS = {"server", "dev", "bench", "setup first", "job watch", "cluster pause",
                      "cluster resume", "auth enable"}
-# Methods for which a request without any field has a documented effect.
+# Methods for which a gRPC request without any field has a documented effect.
 COMPLETE_METHODS = {"PauseSchedule", "ResumeSchedule", "SetWorkPause", "SetNotifyRule",
                     "CloseCluster"}
 # Methods that stream until the client disconnects.
@@ -225,7 +225,7 @@ def test_methods(c, w):
         c.equal(f"an empty element of {field} does not make an unrestricted token", w.http(
             "POST", "/v1/tokens", {"name": field, "role": "ROLE_VIEWER", field: [""]})[0], 400)
     for path, body in (("/v1/queues/limited", {"settings": {}, "fields": [""]}),
-                       ("/v1/notifiers/rule", {"rule": {"to": [""]}})):
+                       ("/v1/notifiers/rule", {"all": True, "rule": {"to": [""]}})):
         c.equal(f"PUT {path} rejects an empty element", w.http("PUT", path, body)[0], 400)
 
 
@@ -237,9 +237,7 @@ def test_routes(c, w):
         for verb in verbs if "{" in pattern else ():
             for word in (*BLANKS, "%2e", "%2e%2e", "%20"):
                 path = re.sub(r"{.*?}", word, pattern)
-                # The released routes of the global pause. The manual warns about them.
-                for sent in {path, posixpath.normpath(path)} - {"/v1/schedules/pause",
-                                                                "/v1/schedules/resume"}:
+                for sent in {path, posixpath.normpath(path)}:
                     w.http(verb.upper(), sent)
                     count += 1
             harmful += [(verb, pattern, key) for key in w.changed()]
@@ -270,9 +268,8 @@ def test_repeated_filters(c, w):
                  "cluster drain --worker a --worker b", "cluster undrain --worker a --worker b"):
         code, _, err = w.cli(*line.split(), stdin=b"schedules: []\n")
         c.equal(f"{line} is a usage error", (code, "only one value" in err, w.changed()), (2, True, []))
-    for line in ("job list -q other -q limited -l team=b -l team=a",
-                 "job cancel --dry-run -q limited -q limited -l team=a -l team=a -o json -o table"):
-        c.check(f"{line} finds the job", "Pending" in w.must(*line.split()))
+    line = "job cancel --dry-run -q limited -q limited -l team=a -l team=a"
+    c.check(f"{line} finds the job", "Pending" in w.must(*line.split()))
     c.equal("a key may be a prefix of another", w.cli("job", "cancel", "-l", "ab=1", "-l", "a=2")[0], 0)
 
 
@@ -281,7 +278,7 @@ def test_explicit_all(c, w):
         return w.get("/v1/schedules/active")["schedule"]["paused"]
     for way, act in (
             ("--all", lambda verb: w.must("schedule", verb, "--all")),
-            ("HTTP without a name", lambda verb: w.http("POST", f"/v1/schedules/{verb}")),
+            ("HTTP with all", lambda verb: w.http("POST", f"/v1/schedules/{verb}?all")),
             ("gRPC without a name", lambda verb: w.node.client.schedule(
                 f"{verb.title()}Schedule", response="PauseScheduleResponse"))):
         act("pause")

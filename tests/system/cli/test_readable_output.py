@@ -148,7 +148,7 @@ def test_notes(c, w):
     backfill = "schedule backfill hourly --from 2020-01-01 --until 2020-01-01T05:00:00Z --dry-run"
     for command, text in (
             *((f"queue {verb} mial", "mial has no unfinished jobs and no settings.\nDid you mean mail?")
-              for verb in ("get", "pause", "resume")),
+              for verb in ("get", "pause --force", "resume")),
             (backfill, "up to 4 of them. To run all, use --ignore-overlap"),
             ("schedule update hourly", "hourly unchanged"),
             ("schedule pause hourly --until 03:44:52", "hourly paused"),
@@ -268,7 +268,11 @@ def example_error(words, limits, cwd):
     if not limit or words[0] not in CLIENT_COMMANDS or words[1:2] == ["import"]:
         code, _, err = cli(*words[:end], "--help")
         return err if code else ""
-    code, _, err = cli(*words[:end], "-a", silent_address(), limit, "1ms", *words[end:], stdin=b"sat", cwd=cwd)
+    options = words[:end]
+    for option, value in ("-a", silent_address()), (limit, "1ms"):  # These replace the example's own values.
+        at = options.index(option) if option in options else len(options)
+        options[at:at + 2] = option, value
+    code, _, err = cli(*options, *words[end:], stdin=b"sat", cwd=cwd)
     return err if code not in (0, 1, 4, 5) and "No such file" not in err else ""
 
 

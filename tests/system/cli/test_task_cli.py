@@ -301,7 +301,7 @@ def test_token_kinds(c, w):
                  ("schedule", "pause", "backup"), ("schedule", "resume", "backup"), ("schedule", "delete", "backup")):
         code, out, err = cli(w, *args, token=shop)
         c.check(f"{' '.join(args)} is denied", code != 0 and "--kind command" in out + err, out + err)
-    c.equal("all schedules cannot be resumed", post(address(w), "ResumeSchedule", {}, shop)[0], 403)
+    c.equal("all schedules cannot be resumed", post(address(w), "ResumeSchedule", {"all": True}, shop)[0], 403)
     results = post(address(w), "SubmitJobs", {
         "jobs": [{"spec": {"task": {"name": "mine"}}}, {"spec": {"noop": {}}}]}, shop)[1]["results"]
     c.equal("in a batch, only the command is denied", [(r["code"], bool(r["job_id"])) for r in results],

@@ -112,7 +112,7 @@ def test_environment(c: checks.Checks, w: Warnings) -> None:
     has(c, "a denied access names the user", w.why("--shell", "touch plain; ./plain"),
         f"as the user {pwd.getpwuid(os.geteuid()).pw_name}; --user")
     job = w.finish("--output-limit", "1K", "--", "seq", "1000")
-    has(c, "truncated output names its option", w.cli("job", "logs", job), "raise --output-limit]")
+    has(c, "truncated output names its option", w.cluster.cli("job", "logs", job)[2], "raise the job's --output-limit")
 
 
 def test_time_zone(c: checks.Checks, w: Warnings) -> None:

@@ -126,7 +126,7 @@ def test_files(c, w):
         code, _, err = apply(w, NIGHTLY.replace(old, new))
         c.check(f"{name} is reported with its line", code == 2 and words in err and "\x1b" not in err, err)
     c.check("a crontab export explains the omission",
-            "left out: nightly: it is a workflow" in w.must("schedule", "export", "--crontab"))
+            "left out: nightly: it is a workflow" in w.cli("schedule", "export", "--crontab")[1])
     for args in (("--queue", "x"), ("--no-timeout",), ("--env", "A=1"), ("--unset", "queue"), ("--", "true")):
         code, _, err = w.cli("schedule", "update", "mixed", *args)
         c.check(f"update {args[0]} is rejected", code == 2 and "chronos schedule export mixed" in err, err)

@@ -30,7 +30,7 @@ NEWER = [
     ("POST", "/v1/schedules", schedule("b", start_within_ms=60000)),
     ("POST", "/v1/schedules/old/trigger", {"env": {"A": "b"}}),
     ("PUT", "/v1/queues/q", {"settings": {"max_running": 1}}),
-    ("PUT", "/v1/notifiers/rule", {"rule": {"when": ["broken"]}}),
+    ("PUT", "/v1/notifiers/rule", {"all": True, "rule": {"when": ["broken"]}}),
     ("POST", "/v1/notifiers/nobody/test", {}),
     ("POST", "/v1/cluster/workers/nobody/lost", {}),
     ("POST", "/v1/tokens", {"name": "t", "role": "ROLE_VIEWER"}),
@@ -86,8 +86,8 @@ def naming(notifier):
     rule = {"to": [notifier]}
     return [("POST", "/v1/schedules", schedule(notifier, notify=rule)),
             ("PUT", "/v1/schedules/old", schedule("old", notify=rule)),
-            ("PUT", "/v1/queues/q", {"settings": {"notify": rule}}),
-            ("PUT", "/v1/notifiers/rule", {"rule": rule})]
+            ("PUT", "/v1/queues/q", {"settings": {"notify": rule}, "fields": ["notify"]}),
+            ("PUT", "/v1/notifiers/rule", {"all": True, "rule": rule})]
 
 
 def test_notifier(c, cluster):

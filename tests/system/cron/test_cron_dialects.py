@@ -165,7 +165,7 @@ def test_cronie(c: checks.Checks, w: World) -> None:
     c.check("from the expanded sender", mails["bad\n"]["x-options"].endswith("-f cron@example.test") and
             mails["bad\n"]["from"] == '"(Cron Daemon)" <cron@example.test>', str(mails["bad\n"]))
     c.check("an export omits the rules",
-            "cronie" not in w.cluster.must("schedule", "export", "--crontab", "--user-column"))
+            "cronie" not in w.cluster.cli("schedule", "export", "--crontab", "--user-column")[1])
 
 
 def test_upgrade(c: checks.Checks, w: World) -> None:

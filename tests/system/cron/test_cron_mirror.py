@@ -440,7 +440,7 @@ def test_reinstall(c, w):
     code, out, err = w.cron("enable", "--yes")
     c.check("a reinstalled host reports the earlier entries", code == 0 and "earlier installation" in out, (out, err))
     c.check("and they can be exported",
-            f"{R} later" in w.cluster.must("schedule", "export", "--crontab", "--user-column"))
+            f"{R} later" in w.cluster.cli("schedule", "export", "--crontab", "--user-column")[1])
     c.equal("only the files' entries run", w.minute(lambda r: r["chronos"]), {"chronos": ["root system"]})
 
 

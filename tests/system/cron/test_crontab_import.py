@@ -276,8 +276,9 @@ def test_export(c, w):
             {"b": "Asia/Tokyo", "c": "it's\\"})
     c.check("nothing runs without its directory", "ran" not in w.run("a")["output_text"])
     c.equal("no zone leaks", {s["time_zone"] for s in w.specs().values()}, {"UTC"})
+    code, out, _ = w.cluster.cli("schedule", "export", "--crontab", "--user-column")
     c.check("a job without a user does not become root's",
-            "left out: a: it names no user" in w.ok("schedule", "export", "--crontab", "--user-column") and
+            "left out: a: it names no user" in out and code == 1 and
             f"{NEVER} ann " in w.ok("schedule", "export", "--crontab", "--user-column", "--default-user", "ann"))
     w.clear()
 

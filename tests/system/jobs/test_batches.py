@@ -242,14 +242,17 @@ def test_cancel_by_filter(c: Checks, w: Batches) -> None:
     c.require("a member runs", checks.poll_for(lambda: w.client.get(running).state == RUNNING, 20))
     command = ("job", "cancel", "-q", "some", "--state", "pending")
     c.check("a skipped batch is named", f"chronos job cancel {mixed}" in w.cluster.cli(*command, "--dry-run")[2])
-    planned, result = w.json(*command, "--dry-run")["job_ids"], w.json(*command)
+    planned = w.json(*command, "--dry-run")["job_ids"]
+    code, out, _ = w.cluster.cli(*command, "--json")
+    c.equal("the command fails, because it has not cancelled all that matches", code, 1)
+    result = json.loads(out)
     cancelled = result["job_ids"]
     c.equal("also in JSON", result["skipped_batch_ids"], [mixed, busy])
     c.equal("the dry run selects the same jobs", sorted(planned), sorted(cancelled))
     c.equal("a batch is cancelled only if all its unfinished members match",
             [w.client.get(x).cancel_requested for x in (busy, running, mixed, other, idle, *waiting)],
             [False] * 4 + [True] * 3)
-    w.cli("job", "cancel", "-q", "some")
+    w.cluster.cli("job", "cancel", "-q", "some")
     c.equal("without the state, the running member and its batch match", w.wait(busy).state, CANCELLED)
 
 

@@ -18,8 +18,8 @@ import time
 
 import grpc
 
-from tests.system.lib import backups, certificates, checks, processes, rpc
-from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, silent_address, temporary_directory
+from tests.system.lib import certificates, checks, processes, rpc
+from tests.system.lib.cluster import BIN, Cluster, silent_address, temporary_directory
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import post
 
@@ -272,16 +272,14 @@ def test_dependents(c, w):
     c.equal("unless there is no result", json.loads(pair(page, no_result=True)[1].output_tail), {"up": None})
     for body in (b"\x89PNG\r\n", archive, "<p>Café</p>".encode("latin-1"), b"\x08\x96\x01"):
         first, second = pair(body)
-        c.equal(f"the document {body[:12]!r} is omitted, with a reason",
-                (first.state, bool(first.result_error), second.output_tail), (rpc.COMPLETED, True, b"{}\n"))
-        c.equal("unless the result is required", [j.state for j in pair(body, require_result=True)],
-                [rpc.FAILED, rpc.CANCELLED])
-    for body, strict, state in ((page, False, rpc.FAILED), (page, True, rpc.FAILED), (archive, False, rpc.COMPLETED),
-                                (archive, True, rpc.FAILED)):
+        c.check(f"the document {body[:12]!r} is not omitted",
+                (first.state, second.state) == (rpc.FAILED, rpc.CANCELLED) and "--no-result" in first.failure_message,
+                first)
+    for body, strict in ((page, False), (page, True), (archive, False), (archive, True)):
         alone = w.run("/alone", (200, body), http_fields={"require_result": strict})
         c.equal(f"{body[:6]!r} and its later dependent, with require_result {strict}",
-                (bool(alone.result_error), w.wait(w.node.client.submit(dependent(alone.id)).job_id).state),
-                (strict, state))
+                (alone.state, bool(alone.result_error), w.wait(w.node.client.submit(dependent(alone.id)).job_id).state),
+                (rpc.COMPLETED, strict, rpc.FAILED))
     c.check("job get says that there is no result",
             "no result" in w.cluster.cli("job", "get", w.run("/alone", (200, large)).id)[1])
     cleanup = dependent(w.run("/alone", (200, large)).id, when=PB.DEPENDENCY_RULE_ALL_DONE)
@@ -363,9 +361,11 @@ def test_limits(c, w):
     w.node.client.cancel(job_id)
     c.equal("a running request can be cancelled", w.wait(job_id).state, rpc.CANCELLED)
     c.check("both connections are closed", checks.poll_for(lambda: {"/slow", "/cancel"} <= set(w.server.closed), 5))
-    job = w.run("/endless", endless, output_limit_bytes=100_000)
-    c.check("an endless body is cut at the output limit",
-            job.state == rpc.COMPLETED and job.output_truncated and job.output_bytes < 200_000, job.output_bytes)
+    job = w.run("/long", (200, b"x" * 20_000_000), output_limit_bytes=100_000)
+    c.equal("a long body is read to its end", (job.state, job.output_truncated, job.output_bytes),
+            (rpc.COMPLETED, True, 20_000_000))
+    job = w.run("/endless", endless, run_timeout_ms=300)
+    c.equal("an endless body does not complete the job", job.failure_reason, PB.FAILURE_REASON_TIMEOUT)
     c.check("endless headers fail the job", w.run("/headers", endless_headers).state == rpc.FAILED)
     for rest in (b"Content-Le", b""):
         job = w.run("/cut", lambda h, rest=rest: h.wfile.write(b"HTTP/1.1 200 OK\r\nServer: x\r\n" + rest))
@@ -554,72 +554,8 @@ def test_lease(c):
     cluster.stop()
 
 
-def test_level_6_workflows(c):
-    """A workflow that was defined at level 6 omits a large page from its inputs, as in release 0.6.0.
-
-    A backup whose level is rewritten stands for the data of that release."""
-    server = serve()
-    server.scripts.update({"/page": [(200, b"<html>" + b"x" * 70_000 + b"</html>")],
-                           "/json": [(200, json.dumps(list(range(20000))).encode())]})
-    omitted, failed = [rpc.COMPLETED, b"{}\n"], [rpc.FAILED, b""]
-
-    def define(name, *flags, path="/page", description="", **options):
-        steps = [{"name": "get", "job": {"http": server.url + path, "queue": name, **options}},
-                 {"name": "use", "after": ["get"], "job": {"shell": 'cat "$CHRONOS_INPUTS"'}}]
-        schedule = {"name": name, "cron": "@manual", "description": description, "steps": steps}
-        code, _, err = w.cluster.cli("schedule", "apply", "--source=test", "-", *flags,
-                                     stdin=json.dumps({"schedules": [schedule]}).encode())
-        assert code == 0, err
-        return "ends the rule of release 0.6.0" in err
-
-    def trigger(name):
-        return w.json("schedule", "trigger", name)["outcome"]["job_id"]
-
-    def outcome(run):
-        first, second = (w.wait(step["job_id"]) for step in w.json("workflow", "get", run)["steps"])
-        return [first.state, second.output_tail]
-
-    def restore_at(level):
-        backup = w.dir / "state.backup"
-        w.cli("backup", "create", str(backup))
-        backup.write_bytes(backups.with_level(backup.read_bytes(), FEATURE_LEVEL, level))
-        w.node.lose_disk()
-        w.cli("restore", str(backup), "--data-dir", w.node.data_dir, "--node-id", "1", "--peer-address",
-              w.node.peer_address)
-        w.cluster.start()
-
-    for level, expected in ((7, failed), (6, omitted)):
-        # After a restore, open runs wait for worker.lost_after.
-        w = Fixture(1, flags=("--worker.http_allow", "127.0.0.1", "--worker.heartbeat_interval", "1s",
-                              "--worker.lease", "4s", "--worker.lost_after", "4s"))
-        define("kept", description="first")
-        define("kept")
-        define("edited")
-        define("json", path="/json")
-        define("required", http_require_result=True)
-        w.cli("queue", "pause", "edited")
-        open_run = trigger("edited")
-        restore_at(level)
-        warned = [define("kept"), define("edited", "--dry-run", description="new"), define("edited", description="new"),
-                  define("edited", description="newer"), define("new")]
-        c.equal(f"level {level}: only the edit that ends the rule warns",
-                warned, [False, level == 6, level == 6, False, False])
-        w.cli("queue", "resume", "edited")
-        c.equal(f"level {level}: an unchanged definition and an open run keep their rule when the level rises",
-                [outcome(trigger("kept")), outcome(open_run)], [expected] * 2)
-        c.equal(f"level {level}: later definitions have the current rule",
-                [outcome(trigger(name)) for name in ("edited", "new")], [failed] * 2)
-        if level == 7:
-            w.cluster.stop()
-    c.equal("level 6: large JSON and a required result still fail the step",
-            [outcome(trigger(name)) for name in ("json", "required")], [failed] * 2)
-    jobs = w.client.submit_many([PB.JobSpec(http={"url": server.url + "/page"}), rpc.shell("true", after=["#0"])])
-    c.equal("level 6: so does a large page outside a workflow", w.wait(jobs.results[0].job_id).state, rpc.FAILED)
-    w.cluster.stop()
-
-
 if __name__ == "__main__":
     checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context,
                             test_dependents, test_webhook_id,
                             test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
-               test_guard, test_ids, test_lease, test_level_6_workflows)
+               test_guard, test_ids, test_lease)

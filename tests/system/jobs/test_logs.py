@@ -146,7 +146,7 @@ def test_full_disk(c, w):
     code, out, err = w.cluster.cli("job", "logs", large)
     text = w.cluster.cli("job", "get", large)[1]
     c.check("job get: it was the disk, not the limit", "could not write all of it to disk" in text, text[:600])
-    c.check("job logs names the gap", code == 0 and out.endswith("\n200000\n") and
+    c.check("job logs names the gap", code == 1 and out.endswith("\n200000\n") and
             out.startswith("1\n2\n") and "are not available" in err, (code, out[-50:], err))
     process.kill()
     process.wait()

@@ -45,7 +45,7 @@ def passes_over(c: Checks, w: Teams, app: TaskWorker, name: str) -> None:
 
 
 def test_names(c: Checks, w: Teams) -> None:
-    code, _, err = w.attempt("queue", "pause", "billing", "--task", "sned_invoice")
+    code, _, err = w.attempt("queue", "pause", "billing", "--task", "sned_invoice", "--force")
     c.check("an unknown task is paused with a warning", code == 0 and "no unfinished or recent jobs" in err, err)
     first, second = (w.attempt("queue", "resume", "billing", "--task", "sned_invoice")[2] for _ in range(2))
     c.check("only a needless resumption has a warning", "check both" not in first and "was not paused" in second)

@@ -102,7 +102,7 @@ def test_definitions(c: checks.Checks, w: World) -> None:
         w.create(name, "easter", *options)
     w.create("reopened", "edited", FRIDAYS, *MOVING)
     c.check("a crontab omits a schedule with a calendar",
-            "left out: reopened: it skips the days" in w.cli("schedule", "export", "--crontab"))
+            "left out: reopened: it skips the days" in w.cluster.cli("schedule", "export", "--crontab")[1])
     w.cli("schedule", "create", "report", "--after", "weekly", "--", "true")
     for options, words in ((("-c", "@daily", *MOVING), "requires"),
                            (("-c", "@manual", "--skip-days", "easter"), "@manual"),

@@ -32,7 +32,7 @@ class Target:
         return "POST", f"/v1/{self.path}", {"until_ms": (int(time.time()) + hours * 3600) * 1000, **self.body, **more}
 
 
-TARGETS = [Target("schedule {} report", "schedules/report/pause"), Target("schedule {} --all", "schedules/pause"),
+TARGETS = [Target("schedule {} report", "schedules/report/pause"), Target("schedule {} --all", "schedules/pause?all"),
            Target("queue {} mail", "queues/mail/pause"),
            Target("queue {} mail --task send", "queues/mail/pause-task", {"task": "send"})]
 

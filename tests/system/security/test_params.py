@@ -57,7 +57,7 @@ def test_values(c: checks.Checks, w: Params) -> None:
     c.check("also as text", "ACCOUNT=42" in w.must("job", "get", job))
     c.check("the schedule lists its parameters", "SCOPE: default metadata; choices metadata | full"
             in w.must("schedule", "get", "ops-repair"))
-    w.rejects(c, "is repeated", "schedule", "trigger", "ops-repair", "--param=ACCOUNT=1", "--param=ACCOUNT=2")
+    w.rejects(c, "is given twice", "schedule", "trigger", "ops-repair", "--param=ACCOUNT=1", "--param=ACCOUNT=2")
     w.rejects(c, "--param ACCOUNT: is required", "schedule", "trigger", "ops-repair")
     for value, text in (("ACCOUNT=0", "from 1 to 99"), ("ACCOUNT=010", "integer"), ("ACCOUNT=1;id", "integer"),
                         ("ACCOUNT=", "is required"), ("SCOPE=all", "one of: metadata, full"), ("SCOPE=", "is empty"),

@@ -77,7 +77,7 @@ const handlers: Partial<Record<ActionKind, Handler>> = {
     method: 'ResumeSchedule',
     isGlobal: true,
     effect: 'Schedules run again from their next tick, except those that were paused individually.',
-    act: () => call('ResumeSchedule', {}).then(reportStop),
+    act: () => call('ResumeSchedule', { all: true }).then(reportStop),
   },
   ACTION_KIND_RAISE_WORKER_LIMIT: { method: 'UpdateSchedule', href: ({ id }) => link('schedules', id, 'edit') },
   ACTION_KIND_RESUME_WORK: {

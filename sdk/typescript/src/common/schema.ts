@@ -123,9 +123,9 @@ export interface Http {
   pollMs: number;
   /** If true, the body is the JSON object {"inputs": ..., "params": ...} with the results of the job's dependencies and the parameters of its run. With the rule ALL_DONE or ANY_FAILED, it also has "upstreamFailures", and with Step.forEach, "item". It cannot be combined with `body`. */
   sendInputs: boolean;
-  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response is UTF-8 text or JSON and cannot be passed on, for example because it exceeds 64 KiB. */
+  /** If true, the job has no result, and its dependents receive null. Otherwise, a job with dependents fails if its response cannot be passed on, for example because it exceeds 64 KiB or is not UTF-8 text. */
   noResult: boolean;
-  /** If true, a job with dependents fails whenever its response cannot be passed to them. If false, it does not fail for a response that is not UTF-8 text, such as an image, and the inputs of the dependents omit that response. */
+  /** If true, Job.resultError also reports an unusable response that is not meant as JSON, such as an image, although the job has no dependents. */
   requireResult: boolean;
 }
 

@@ -1,6 +1,5 @@
 #include "core/controllers/workers/inputs.h"
 
-#include "core/fsm/workflows/level_6_workflows.h"
 #include "lib/codec/json_write.h"
 #include "lib/job/http_job.h"
 #include "lib/job/job_id.h"
@@ -60,21 +59,6 @@ static bool takes_results(const struct record_job *rec) {
            !read_http(&spec, &http) || http.send_inputs;
 }
 
-/* Returns 1 if dependents can start without the unusable response of the HTTP job @rec, 0 if they
- * cannot, or a negative error. An item cannot be omitted from the array of its step. */
-static int is_optional(struct fsm *f, const struct record_job *rec) {
-    const int can_omit_text = fsm_step_is_from_level_6(f, rec);
-    struct record_job_spec spec;
-    struct record_http http;
-
-    if (can_omit_text < 0)
-        return can_omit_text;
-    return rec->item_run == 0 &&
-           record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) == 0 &&
-           read_http(&spec, &http) && !http.require_result &&
-           http_job_can_omit(rec->output_tail, rec->output_bytes, can_omit_text);
-}
-
 /* Stores the result of the completed job @seq, with the record @rec, in *ret. Returns like
  * fsm_job_result(). */
 static int take_result(struct builder *b, uint64_t seq, const struct record_job *rec,
@@ -82,12 +66,9 @@ static int take_result(struct builder *b, uint64_t seq, const struct record_job 
     char id[JOB_ID_BYTES_MAX];
     struct errtext why;
     const int r = fsm_job_result(rec, &b->record, ret, &why);
-    const int optional = r == FSM_RESULT_UNUSABLE ? is_optional(b->fsm, rec) : 0;
 
-    if (optional < 0)
-        return optional;
     job_id_format(seq, id);
-    if (r == FSM_RESULT_UNUSABLE && !optional)
+    if (r == FSM_RESULT_UNUSABLE)
         errtext_set(&b->unusable, "the result of the dependency %s is unusable: %.200s; %s%s%.*s",
                     id, why.s, HTTP_JOB_RESULT_REMEDY,
                     rec->step.len > 0 ? ", and then rerun with --current --from " : "",

@@ -12,7 +12,6 @@
 #include "lib/schema/field_rules.h"
 #include "lib/job/job_id.h"
 #include "core/fsm/record.h"
-#include "core/fsm/workflows/level_6_workflows.h"
 #include "base/array.h"
 #include "base/patterns.h"
 
@@ -106,10 +105,6 @@ static int add_http(struct worker_session *s, const struct fsm_job *j, const str
     if (r < 0)
         return r;
     a->result_needed = r;
-    r = fsm_step_is_from_level_6(f, rec);
-    if (r < 0)
-        return r;
-    a->can_omit_text = r;
     if (rec->unique_id && (a->webhook_id = arena_alloc(&s->arena, JOB_WEBHOOK_ID_BYTES_MAX)))
         webhook_id_format(s->replica, j->seq, rec, a->webhook_id);
     return a->webhook_id ? 0 : -ENOMEM;

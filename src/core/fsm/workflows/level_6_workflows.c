@@ -36,20 +36,3 @@ int level_6_workflows_record(struct fsm *f, uint32_t level) {
             r = record_revision(f, s->seq);
     return r;
 }
-
-int fsm_step_is_from_level_6(struct fsm *f, const struct record_job *rec) {
-    uint8_t key[RECORD_SCHEDULE_KEY_BYTES];
-    struct slice value;
-    int r;
-
-    if (rec->step.len == 0)
-        return 0;
-    if (f->feature_level < RECORDS_LEVEL)
-        return f->feature_level == DEFINITION_LEVEL;
-    r = store_read(f, record_number_key(LEVEL_6_WORKFLOWS_KEY, rec->schedule_seq, key), &value);
-    if (r != 0)
-        return r == STORE_NOT_FOUND ? 0 : r;
-    if (value.len != REVISION_BYTES)
-        return ERR_CORRUPT;
-    return rec->schedule_revision <= get_be64(value.data);
-}

@@ -22,8 +22,9 @@ struct route {
     /* For streams: the request field that holds the position from which a client resumes, or NULL
      * if the stream cannot be resumed. */
     const char *resume;
-    const char *filter; /* the field that must not be null, "*" for all fields, or NULL */
-    bool is_login;      /* browser login: takes the token in the body and sets a cookie */
+    const char *explicit_field; /* the field that must be present, or NULL */
+    bool filter;                /* the fields are filters, which must not be null */
+    bool is_login;              /* browser login: takes the token in the body and sets a cookie */
     bool is_logout;
     bool get_by_name; /* /v1/METHOD takes GET instead of POST */
 };

@@ -19,6 +19,12 @@ struct page;
  * GetJob with or without a read barrier, or WatchJobs. See web_wait.c. */
 enum web_next { WEB_NOTHING, WEB_LOOK, WEB_LOOK_LOCALLY, WEB_WATCH };
 
+/* The fields that a request contains. Each bit is a position in the message's descriptor. */
+struct web_given {
+    uint64_t fields;
+    uint64_t settings; /* of SetQueueRequest.settings */
+};
+
 struct web_call {
     struct api *api;
     struct rpc_call *rpc;       /* NULL if the client disconnected while `page` was waiting */
@@ -31,13 +37,15 @@ struct web_call {
     int64_t session_end_ms;     /* when the caller's browser session expires, or 0 */
     size_t jobs_max;            /* a copy of limits.jobs_per_call for the background thread */
     struct item_errors invalid; /* jobs of a batch that `request` has as empty messages */
-    bool parsed;                /* the JSON body has been converted into `request` */
-    bool has_version;           /* the request has an If-Match version */
-    bool in_events;             /* a stream's messages become server-sent events */
-    bool began;                 /* the response headers have been sent */
-    struct mono said;           /* the time of the last write */
-    struct mono wait_end;       /* the deadline of "?wait=", or MONO_NEVER without it */
+    struct web_given given;
+    bool parsed;          /* the JSON body has been converted into `request` */
+    bool has_version;     /* the request has an If-Match version */
+    bool in_events;       /* a stream's messages become server-sent events */
+    bool began;           /* the response headers have been sent */
+    struct mono said;     /* the time of the last write */
+    struct mono wait_end; /* the deadline of "?wait=", or MONO_NEVER without it */
     enum web_next next;
+    bool submitted; /* the request has created the job for which it waits */
     bool watches;   /* the running call is the WatchJobs step of "?wait=" */
     uint64_t index; /* WatchJobs reports the events after this log index */
     char job_id[JOB_ID_BYTES_MAX];
@@ -60,10 +68,9 @@ void web_run(struct web_call *w, const ProtobufCServiceDescriptor *service, cons
  * false if the call has failed, or if the body is too large to parse on the loop. In that case
  * @later runs when the background thread has parsed it. Defined in web_parse.c. */
 bool web_parse(struct web_call *w, api_handler *later) _must_check_;
-/* Parses the HTTP request into the fields `request`, `has_version`, `in_events`, `wait_end` and
- * `invalid` of
- * @w. For a login, also sets `token`. Returns 0, or an HTTP error status with the message in @why.
- * Thread: any. */
+/* Parses the HTTP request into the fields `request`, `has_version`, `in_events`, `wait_end`,
+ * `given` and `invalid` of @w. For a login, also sets `token`. Returns 0, or an HTTP error status
+ * with the message in @why. Thread: any. */
 unsigned web_request_read(struct web_call *w, const struct http_request *q,
                           const struct route_match *m, struct slice body,
                           struct errtext *why) _must_check_;

@@ -220,7 +220,6 @@ void web_finish(struct web_call *w, enum rpc_code code, const char *message,
                 const struct rpc_metadata *md, size_t count) {
     _cleanup_(http_answer_done) struct http_answer a = {0};
     const char *reason = find(md, count, RPC_REASON_KEY);
-    /* The job exists even if the wait for it failed. */
     const struct problem p = {.status = status_of_code(w, code, reason),
                               .code = codes[code].name,
                               .reason = reason,

@@ -59,6 +59,7 @@ static void parse_done(struct background_task *task, struct api_call *call) {
     t->parsed.request = (struct buf){0};
     w->invalid = t->parsed.invalid;
     t->parsed.invalid = (struct item_errors){0};
+    w->given = t->parsed.given;
     w->has_version = t->parsed.has_version;
     w->in_events = t->parsed.in_events;
     w->wait_end = t->parsed.wait_end;

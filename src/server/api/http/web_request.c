@@ -11,6 +11,7 @@
 #include "net/rpc/rpc_wire.h"
 
 #include "chronos/v1/job_service.pb-c.h"
+#include "chronos/v1/queue_service.pb-c.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -371,13 +372,11 @@ static unsigned read_body(struct reading *r, const struct http_request *q, struc
     return status_of_error(r, e);
 }
 
-static const ProtobufCFieldDescriptor *null_filter(const struct json_node *object,
-                                                   const char *filter) {
+static const ProtobufCFieldDescriptor *null_filter(const struct json_node *object) {
     for (const struct json_node *n = object->first; n; n = n->next) {
         const ProtobufCFieldDescriptor *f = n->kind == JSON_KIND_NULL ? n->field : NULL;
 
-        if (f &&
-            (filter[0] == '*' ? strncmp(f->name, "page_", 5) != 0 : strcmp(f->name, filter) == 0))
+        if (f && strncmp(f->name, "page_", 5) != 0)
             return f;
     }
     return NULL;
@@ -386,17 +385,44 @@ static const ProtobufCFieldDescriptor *null_filter(const struct json_node *objec
 /* Rejects null where a missing field would select more objects for a change. Such a null usually
  * comes from an unset variable, like the empty string that these methods also reject. */
 static unsigned check_null_filters(struct reading *r) {
-    const char *filter = r->w->route->filter;
     const ProtobufCFieldDescriptor *f;
 
-    if (!filter)
+    if (!r->w->route->filter)
         return 0;
-    f = null_filter(r->fields, filter);
+    f = null_filter(r->fields);
     for (const struct json_node *n = r->fields->first; !f && n; n = n->next)
         if (n->kind == JSON_KIND_OBJECT) /* a nested message with further filters */
-            f = null_filter(n, filter);
+            f = null_filter(n);
     return f ? refuse(r, 400, f->name, "must not be null in this request; omit the field instead")
              : 0;
+}
+
+/* Rejects a request that omits a field whose default selects the opposite action. */
+static unsigned check_explicit_field(struct reading *r) {
+    const char *name = r->w->route->explicit_field;
+
+    if (!name || json_tree_get(r->fields, name))
+        return 0;
+    return refuse(r, 400, name,
+                  json_field(r->type, slice_of_text(name))->type == PROTOBUF_C_TYPE_BOOL
+                      ? "is required; send true or false"
+                      : "is required; to restore the defaults, send an empty object");
+}
+
+/* Returns the mask of the fields that @object, a message of the type @d, contains. */
+static uint64_t given_in(const struct json_node *object, const ProtobufCMessageDescriptor *d) {
+    uint64_t mask = 0;
+
+    for (size_t i = 0; i < MIN(d->n_fields, 64U); i++)
+        mask |= (uint64_t) (json_tree_get(object, d->fields[i].name) != NULL) << i;
+    return mask;
+}
+
+static void note_given(struct reading *r) {
+    r->w->given.fields = given_in(r->fields, r->type);
+    if (r->type == &chronos__v1__set_queue_request__descriptor)
+        r->w->given.settings = given_in(json_tree_get(r->fields, "settings"),
+                                        &chronos__v1__queue_settings__descriptor);
 }
 
 /* Reads the login body {"token": "chr_..."}. The token is then treated like one from the
@@ -501,6 +527,10 @@ unsigned web_request_read(struct web_call *w, const struct http_request *q,
         status = check_wait(&r);
     if (status == 0)
         status = status_of_error(&r, convert(&r));
+    if (status == 0)
+        status = check_explicit_field(&r);
+    if (status == 0)
+        note_given(&r);
     arena_done(&r.arena);
     return status;
 }

@@ -5,7 +5,9 @@
  *                           ^                           |
  *                           +---finished, or timeout----+
  *
- * If the job has been replaced, the wait continues with its replacement.
+ * If the job has been replaced, the wait continues with its replacement. Once the request has
+ * submitted a job, a failed step only ends the wait early, with status 202. A client would repeat
+ * the submit after an error.
  *
  * Each step is an ordinary API call, and the watch misses no event between the steps. A call can
  * start only after the previous one has finished, so the next step runs from the event loop, in
@@ -33,6 +35,7 @@ bool web_wait_takes_reply(struct web_call *w, const ProtobufCMessage *m) {
         const Chronos__V1__SubmitJobResponse *s = (const void *) m;
 
         (void) snprintf(w->job_id, sizeof(w->job_id), "%s", s->job_id);
+        w->submitted = true;
         go(w, WEB_LOOK_LOCALLY);
         return true;
     }
@@ -66,11 +69,31 @@ bool web_wait_takes_message(struct web_call *w, const ProtobufCMessage *m) {
     return true;
 }
 
+/* Responds with only the id of the submitted job, because the job cannot be read. */
+static void reply_with_id(struct web_call *w) {
+    Chronos__V1__GetJobResponse resp = CHRONOS__V1__GET_JOB_RESPONSE__INIT;
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Job job = CHRONOS__V1__JOB__INIT;
+
+    job.id = w->job_id;
+    job.spec = &spec;
+    resp.job = &job;
+    web_reply_directly(w, &resp.base);
+}
+
 bool web_wait_takes_end(struct web_call *w, enum rpc_code code) {
-    /* If the events have expired, read the job's current state instead. */
-    if (!w->watches || code != RPC_OUT_OF_RANGE)
+    if (w->watches && code == RPC_OUT_OF_RANGE) { /* the events have expired */
+        go(w, WEB_LOOK);
+        return true;
+    }
+    if (!w->submitted)
         return false;
-    go(w, WEB_LOOK);
+    if (w->watches) {
+        w->wait_end = replica_now(w->api->replica);
+        go(w, WEB_LOOK_LOCALLY);
+    } else {
+        reply_with_id(w);
+    }
     return true;
 }
 

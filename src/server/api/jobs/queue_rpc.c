@@ -1,5 +1,7 @@
 /* QueueService: the settings and job counts of queues. Thread: the event loop. */
 #include "server/api/api_impl.h"
+#include "server/api/jobs/queue_names.h"
+#include "server/api/omitted.h"
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "core/controllers/queues/queue_health.h"
@@ -225,6 +227,27 @@ static uint32_t bits_of(const Chronos__V1__SetQueueRequest *req) {
     return bits;
 }
 
+/* Checks that an HTTP request that replaces all settings of the queue @name resets none by omitting
+ * it. Returns false if the call has failed or will be restarted. */
+static bool check_replacement(struct api_call *call, const char *name) {
+    const char *omitted;
+    struct view v;
+    int r;
+
+    if (api_look_again(call))
+        return false;
+    r = view_of(call->api, name, /* circuits_max= */ 0, &v);
+    if (r < 0) {
+        api_fail_read(call, "a queue", r);
+        return false;
+    }
+    omitted = omitted_setting(call, &v.parts.settings);
+    return !omitted || api_fail(call, RPC_FAILED_PRECONDITION,
+                                "settings.%s: is omitted, so its stored value would be removed; "
+                                "repeat it, or list the settings to change in \"fields\"",
+                                omitted);
+}
+
 void handle_set_queue(struct api_call *call, void *request) {
     const Chronos__V1__SetQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
@@ -238,6 +261,8 @@ void handle_set_queue(struct api_call *call, void *request) {
     if ((body.fields & QUEUE_SET_NOTIFY) &&
         notify_rule_take(call, s->notify, "settings.notify", &body.notify) != 0)
         return;
+    if (call->web && req->n_fields == 0 && !check_replacement(call, req->name))
+        return;
     body.name = req->name;
     queue_settings_to_command(s, &body);
     propose(call, &body, NO_RULE);
@@ -247,6 +272,8 @@ void handle_pause_queue(struct api_call *call, void *request) {
     const Chronos__V1__PauseQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
+    if (!req->force && !queue_names_check(call, req->name, "", /* is_pause= */ true))
+        return;
     body.name = req->name;
     body.fields = QUEUE_SET_PAUSE;
     body.paused = true;
@@ -259,6 +286,8 @@ void handle_resume_queue(struct api_call *call, void *request) {
     const Chronos__V1__ResumeQueueRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
+    if (!queue_names_check(call, req->name, "", /* is_pause= */ false))
+        return;
     body.name = req->name;
     body.fields = QUEUE_SET_PAUSE;
     propose(call, &body, NO_RULE);
@@ -268,6 +297,8 @@ void handle_pause_task(struct api_call *call, void *request) {
     const Chronos__V1__PauseTaskRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
+    if (!req->force && !queue_names_check(call, req->name, req->task, /* is_pause= */ true))
+        return;
     body.name = req->name;
     body.task = req->task;
     body.paused = true;
@@ -280,6 +311,8 @@ void handle_resume_task(struct api_call *call, void *request) {
     const Chronos__V1__ResumeTaskRequest *req = request;
     Chronos__Internal__V1__SetQueue body = CHRONOS__INTERNAL__V1__SET_QUEUE__INIT;
 
+    if (!queue_names_check(call, req->name, req->task, /* is_pause= */ false))
+        return;
     body.name = req->name;
     body.task = req->task;
     propose(call, &body, NO_RULE);

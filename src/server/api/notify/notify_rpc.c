@@ -12,6 +12,7 @@
 #include "base/patterns.h"
 #include "server/api/access/access.h"
 #include "server/api/notify/notify_rule.h"
+#include "server/api/omitted.h"
 #include "server/api/secrets/secret_key.h"
 #include "base/url.h"
 #include "net/outbound/sender_guard.h"
@@ -310,7 +311,8 @@ void handle_set_notify_rule(struct api_call *call, void *request) {
     const Chronos__V1__SetNotifyRuleRequest *req = request;
     Chronos__Internal__V1__SetNotifier body = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
 
-    if (notify_rule_take(call, req->rule, req->queue[0] ? "queue rule" : "rule", &body.rule) != 0)
+    if (!omitted_check_target(call, "queue", req->queue, req->all) ||
+        notify_rule_take(call, req->rule, req->queue[0] ? "queue rule" : "rule", &body.rule) != 0)
         return;
     body.queue = req->queue;
     body.action = FSM_NOTIFIER_RULE;

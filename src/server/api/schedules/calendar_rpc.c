@@ -3,6 +3,7 @@
 
 #include "lib/cron/civil.h"
 #include "server/api/access/access.h"
+#include "server/api/omitted.h"
 
 #include "chronos/v1/calendar_service.pb-c.h"
 
@@ -390,7 +391,21 @@ static void on_set(struct api_call *call, const struct replica_proposed *res) {
 }
 
 static void set(struct api_call *call, void *request) {
-    store(call, request, /* weekdays= */ 0, on_set);
+    const Chronos__V1__SetCalendarRequest *req = request;
+    const struct calendar *old = find(call, req->name);
+    const char *erased = NULL;
+
+    if (old && old->weekdays != 0 && omitted_field(call, &req->base, "weekdays"))
+        erased = "weekdays";
+    else if (old && old->days_count > 0 && omitted_field(call, &req->base, "days"))
+        erased = "days";
+    if (erased)
+        api_fail(call, RPC_FAILED_PRECONDITION,
+                 "%s: is omitted, but the calendar has some; repeat them, or send an empty list to "
+                 "remove them",
+                 erased);
+    else
+        store(call, request, /* weekdays= */ 0, on_set);
 }
 
 static void on_added(struct api_call *call, const struct replica_proposed *res) {

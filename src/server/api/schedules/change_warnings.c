@@ -2,7 +2,6 @@
 #include "server/api/schedules/change_warnings.h"
 
 #include "core/fsm/record.h"
-#include "core/fsm/workflows/level_6_workflows.h"
 #include "lib/cron/civil.h"
 #include "lib/schedule/covered.h"
 #include "lib/schedule/cron_entry.h"
@@ -102,43 +101,6 @@ static size_t add_doubts(struct api *a, const Chronos__V1__ScheduleSpec *spec, c
     return add(ret, n, approval_warnings_hidden(a, spec));
 }
 
-static bool is_from_level_6(struct fsm *f, uint64_t seq, const char *step, uint64_t revision) {
-    const struct record_job job = {
-        .step = slice_of_text(step), .schedule_seq = seq, .schedule_revision = revision};
-
-    return fsm_step_is_from_level_6(f, &job) > 0;
-}
-
-static bool has_dependent(const Chronos__V1__ScheduleSpec *spec, const char *step) {
-    for (size_t i = 0; i < spec->n_steps; i++)
-        for (size_t k = 0; k < spec->steps[i]->n_after; k++)
-            if (strcmp(spec->steps[i]->after[k], step) == 0)
-                return true;
-    return false;
-}
-
-/* Returns a warning if @spec, as the successor of @revision, loses the rule for large pages. */
-static char *page_rule_warning(struct api *a, const Chronos__V1__ScheduleSpec *spec, uint64_t seq,
-                               uint64_t revision) {
-    struct fsm *f = replica_fsm(a->replica);
-
-    for (size_t i = 0; i < spec->n_steps; i++) {
-        const Chronos__V1__Step *s = spec->steps[i];
-
-        if (s->job && s->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP &&
-            !s->job->http->no_result && !s->job->http->require_result &&
-            is_from_level_6(f, seq, s->name, revision) &&
-            !is_from_level_6(f, seq, s->name, revision + 1) && has_dependent(spec, s->name))
-            return arena_printf(
-                &a->scratch,
-                "this change ends the rule of release 0.6.0 for HTTP steps such as %s: a page "
-                "above 64 KiB will fail the step, even after a rollback; if its dependents do not "
-                "read the response, set http_no_result on it",
-                s->name);
-    }
-    return NULL;
-}
-
 /* Returns a warning if the time zone of @old, which may be NULL, gave @s another next run. */
 static char *zone_warning(struct api *a, const Chronos__V1__ScheduleSpec *old,
                           const Chronos__V1__Schedule *s) {
@@ -222,7 +184,6 @@ size_t change_warnings_of_put(struct api_call *call, const struct replica_propos
     if (rec->earlier_revisions == 0 || rec->updated_at_ms != res->output->now_ms)
         return n; /* the command has made no new revision */
     n = add(ret, n, end_warning(a, s->spec, rec));
-    n = add(ret, n, page_rule_warning(a, s->spec, rec->seq, rec->earlier_revisions));
     if (fsm_read_revision(replica_fsm(a->replica), rec->seq, rec->earlier_revisions, &a->scratch,
                           &before) == 0)
         old = validate_schedule_stored(before, &a->scratch);
@@ -244,6 +205,5 @@ size_t change_warnings_of_plan(struct api_call *call, const Chronos__V1__Schedul
     n = add(ret, n, change_warnings_calendars(a, rec, spec));
     old = rec->workflow ? validate_schedule_stored(rec, &a->scratch) : NULL;
     n = add(ret, n, approval_warnings_tightened(call, rec->seq, old, spec));
-    n = add(ret, n, approval_warnings_weakened(a, old, spec));
-    return add(ret, n, page_rule_warning(a, spec, rec->seq, rec->earlier_revisions + 1));
+    return add(ret, n, approval_warnings_weakened(a, old, spec));
 }

@@ -2,9 +2,9 @@
  * Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
-#include "lib/codec/wire.h"
 #include "lib/schedule/covered.h"
 #include "server/api/access/access.h"
+#include "server/api/omitted.h"
 #include "server/api/schedules/change_warnings.h"
 #include "server/api/schedules/lost_ticks.h"
 #include "server/api/stop.h"
@@ -14,8 +14,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-#define FIELD_NAME 1 /* of PauseScheduleRequest and ResumeScheduleRequest */
 
 /* ---- delete ---------------------------------------------------------------------------------- */
 
@@ -136,31 +134,13 @@ static void propose_pause(struct api_call *call, Chronos__Internal__V1__PauseSch
     api_propose(call, &cmd, 0, on_paused);
 }
 
-/* Checks the name of a pause or resume. A request without a name applies to all schedules. JSON
- * and URLs distinguish an empty name from a missing one, so over HTTP an empty name is an error.
- * Protobuf does not make that distinction. Returns 0, or 1 if the call was failed. */
-static int check_target(struct api_call *call, const char *name) {
-    struct wire_reader fields = wire_reader_of(call->request);
-    struct wire_field field;
-
-    if (name[0] != '\0')
-        return 0;
-    while (call->web && wire_next(&fields, &field) == 0) {
-        if (field.number == FIELD_NAME) {
-            api_fail(call, RPC_INVALID_ARGUMENT,
-                     "name: is empty; name a schedule, or omit the field to select all schedules");
-            return 1;
-        }
-    }
-    return 0;
-}
-
 void handle_pause_schedule(struct api_call *call, void *request) {
     const Chronos__V1__PauseScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
     struct pause_request *p;
 
-    if (check_target(call, req->name) != 0 || !timed_pause_check(call, req->until_ms))
+    if (!omitted_check_target(call, "name", req->name, req->all) ||
+        !timed_pause_check(call, req->until_ms))
         return;
     if (req->drop_buffered && req->name[0] == '\0') {
         api_fail(call, RPC_INVALID_ARGUMENT, "drop_buffered: requires the name of a schedule");
@@ -187,7 +167,7 @@ void handle_resume_schedule(struct api_call *call, void *request) {
     const Chronos__V1__ResumeScheduleRequest *req = request;
     Chronos__Internal__V1__PauseSchedule body = CHRONOS__INTERNAL__V1__PAUSE_SCHEDULE__INIT;
 
-    if (check_target(call, req->name) != 0)
+    if (!omitted_check_target(call, "name", req->name, req->all))
         return;
     body.name = req->name;
     propose_pause(call, &body);

@@ -145,12 +145,13 @@ async function cluster() {
   await call("SetCalendar", 200, { path, body: { weekdays: ["sun"], days: [{ date: "2027-01-01", label: "New Year" }] } });
   await call("AddCalendarDays", 200, { path, body: { days: [{ date: "2028-01-01" }] } });
   for (const id of ["GetCalendar", "ListCalendars", "DeleteCalendar"]) await call(id, 200, { path });
-  await call("SetNotifyRule", 200, { body: { rule: {} } });
+  await call("SetNotifyRule", 200, { body: { all: true, rule: {} } });
   for (const id of ["GetNotifier", "ListNotifiers", "TestNotifier", "ChangeNotifierSecret", "DeleteNotifier", "GetClusterStatus",
-    "ListLogEntries", "ListAudit", "CreateBackup", "Check", "Watch", "SetWorkPause"]) await call(id, 200, { path });
+    "ListLogEntries", "ListAudit", "CreateBackup", "Check", "Watch"]) await call(id, 200, { path });
+  await call("SetWorkPause", 200, { body: { on: false } });
   await call("FinalizeUpgrade", 200);
   await call("SetRetention", 200, { body: { retention: {} } });
-  await call("SetDrain", 200, { body: { node_id: 1 } });
+  await call("SetDrain", 200, { body: { node_id: 1, on: false } });
   await call("PromoteNode", 200, { path: { id: 1 } });
   for (const id of ["RemoveNode", "DemoteNode", "DeclareWorkerLost", "ForgetWorker"]) await call(id, 404, { path });
   for (const id of ["AddNode", "ReplaceNode", "CreateJoinToken", "Join"]) await call(id, 400, { path });

@@ -22,7 +22,6 @@
 #include "core/fsm/overlay.h"
 #include "core/fsm/record.h"
 #include "core/fsm/secrets/secrets.h"
-#include "core/fsm/workflows/level_6_workflows.h"
 #include "unit/base/nth_memory.h"
 
 #define JOBS 30
@@ -322,15 +321,12 @@ static void test_reads(void **state) {
 }
 
 static int level_8_scenario(void *arg) {
-    const struct record_job step = {.step = slice_of("s", 1), .schedule_seq = 1};
     const struct stored_pause indefinite = {.paused = true, .reason = slice_of("incident", 8)};
     struct fsm *f = arg;
-    int rc = fsm_step_is_from_level_6(f, &step);
+    int rc;
 
-    assert_true(rc <= 0);
     arena_done(&f->arena); /* The copy of the reason must then allocate. */
-    if (rc == 0)
-        rc = longer_pause_decide(f, &(struct apply){.now_ms = 1000}, indefinite, 2000, true);
+    rc = longer_pause_decide(f, &(struct apply){.now_ms = 1000}, indefinite, 2000, true);
     assert_int_equal(f->output.longer_pause.kept, rc == 0);
     return rc;
 }

@@ -121,7 +121,7 @@ static void test_requests(void **state) {
         {"POST /v1/jobs", JSON "Idempotency-Key: \xfc\r\n", "{}", "400", "must be UTF-8"},
         {"GET /v1/jobs?pageSize=1", "", "", "200", "\"jobs\":[{"},
         {"POST /v1/jobs/j3999/cancel", JSON, "{\"jobId\": \"j3999\"}", "404", "NOT_FOUND"},
-        {"POST /v1/schedules/pause", JSON, "{\"name\": null}", "400", "must not be null"},
+        {"POST /v1/schedules/pause", JSON, "{\"name\": null}", "400", "name: is missing"},
         {"POST /v1/jobs/cancel", JSON, "{\"queue\": \"q\", \"workerId\": null}", "400",
          "must not be null"},
         {"DELETE /v1/schedules/a", "If-Match: \"5-x\"\r\n", "", "400", "If-Match"},
