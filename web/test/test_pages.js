@@ -222,7 +222,7 @@ async function copyLosesNothing() {
   );
   for (const name of ['books-db', 'books-key', 'report-token', 'report-key'])
     await api('SetSecret', { name, value: `whsec_${btoa('k'.repeat(32))}`, queues: ['*'] });
-  await api('SetCalendar', { name: 'holidays', weekdays: ['sun'] });
+  await api('SetCalendar', { name: 'holidays', weekdays: ['sun'], days: [] });
   await chronos('schedule', 'apply', '-f', file);
   const values = [...hostile, '', ' a ', '"b"', 'c\nd', 'null', '~', "it's", 'e=f'];
   const env = Object.fromEntries(values.map((value, i) => [`V${i}`, value]));
@@ -284,7 +284,7 @@ async function schedulePage() {
   await see(definition.getByText('/opt/books --all'));
   assert.match(
     await definition.innerText(),
-    /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+no limit[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/,
+    /Host[^]*User\s+backup[^]*Notify when[^]*Timeout\s+1h[^]*Created\s+[\d-]+ [\d:]+ UTC\+5:30/,
   );
   await button('Time zone').click();
   await see(definition.getByText(/:\d\d UTC by/));
