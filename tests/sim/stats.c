@@ -83,6 +83,7 @@ static const char *const names[] = {
     [SIM_STAT_REPLACE_DELAY_LIMITED] = "delays shortened by max_delay_ms",
     [SIM_STAT_REPLACE_REDIRECTED] = "assignments passed on to a replacement",
     [SIM_STAT_REPLACE_REJECTED] = "replacements rejected",
+    [SIM_STAT_UNIQUE_OTHER_WORK] = "unique keys held by another queue or task",
     [SIM_STAT_ORDER_AFTER_RETRIES] = "ordered jobs that waited for several attempts",
     [SIM_STAT_ORDER_AFTER_FAILURE] = "ordered jobs after one that did not complete",
     [SIM_STAT_ORDER_RETRIES_AWAIT] = "manual retries that wait for their key",

@@ -10,7 +10,7 @@ OWN_SYNTAX = {"--body", "--cpus", "--header", "--host", "--input", "--label", "-
 # List a paragraph only if the linked page has all its facts.
 HOMES = {
     "job retry": ("[Manual retries](job-rules.md#manual-retries) and [Reopening](batches.md#reopening)",
-                  "If the job was a run"),
+                  "The retry of a schedule"),
     "schedule create": ("[Cron syntax](cron-syntax.md)", "A cron expression has"),
     "schedule run-lost": ("[Running lost ticks](../guide/lost-ticks.md)", "Runs the ticks that"),
     "schedule apply": ("[Applying a directory](../guide/schedules-in-git.md#applying-a-directory)", "A PATH is"),

@@ -72,7 +72,8 @@ ITEM_NAMES = {
 UNION_NAMES = {"item_register": "reg", "record_retention": "set_retention"}
 # Members that are not stored.
 EXTRA_MEMBERS = {"record_job": ["size_t plain_bytes; /* this prefix of `spec` has no option; see record.h */",
-                                "uint64_t resumes; /* a new job inherits the checkpoint of this job, or 0 */"]}
+                                "uint64_t resumes; /* a new job inherits the checkpoint of this job, or 0 */",
+                                "uint64_t repeats; /* a new item of a step repeats this job, or 0 */"]}
 # Repeated numbers that may arrive packed or one by one. The caller reads them.
 UNDECODED = {("RunSchedule", "tick_s")}
 

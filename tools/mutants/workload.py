@@ -30,6 +30,8 @@ MUTANTS = [
     ("workload-retry-ignores-unique-key", ADMISSION,
      "x->run_of || is_unchecked(f, x) ? NULL", "x->run_of || x->job.retry_of > 0 ? NULL",
      workload(RESULT + "|" + JOBS)),
+    ("workload-unique-key-matches-other-work", ADMISSION,
+     "!refuse && unique_is_other_work(f, &x->job, holder, res)", "false", workload(RESULT)),
     ("workload-retry-ignores-max-pending", ADMISSION,
      "!x->run_of && !is_unchecked(f, x) &&", "!x->run_of && x->job.retry_of == 0 &&",
      workload(RESULT + "|" + JOBS)),

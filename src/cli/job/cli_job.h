@@ -50,6 +50,6 @@ int cli_job_copy_logs(struct client *c, const char *id, uint32_t attempt, bool f
 int cli_job_follow(struct client *c, const char *id) _must_check_;
 /* Waits until the job has finished, and prints it. Returns the same as cli_job_follow(). */
 int cli_job_wait_end(struct client *c, const char *id, uint32_t output) _must_check_;
-/* Retries @j and, if it is a batch, its cancelled dependents. Returns the exit code. */
+/* Retries @j and its cancelled dependents. Returns the exit code. */
 int cli_job_retry(struct client *c, const struct cli_common *common, const Chronos__V1__Job *j,
                   bool from_start) _must_check_;

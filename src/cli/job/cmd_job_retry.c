@@ -7,9 +7,6 @@
 #include "cli/must.h"
 #include "lib/job/job_id.h"
 #include "base/array.h"
-#include "base/map.h"
-
-#include "chronos/generated/schema_limits.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -19,14 +16,13 @@
 #define PAGE_SIZE 1000
 #define DEFINITIONS_MAX 10 /* this many retried jobs are compared with their schedules */
 #define TEXTS_BYTES_MAX (1UL << 20)
-#define DEPENDENTS_MAX 100 /* in BatchProgress.cancelled_dependents */
-#define NOTED_MAX 100      /* ids that note_dependents() examines */
-#define IDS_MAX 100000     /* maximum number of ids on the command line */
+#define IDS_MAX 100000 /* maximum number of ids on the command line */
 
 struct retry_values {
     struct job_filter filter;
     bool failed;
     bool dry_run;
+    bool all_runs;
     bool ignore_overlap;
     bool skip_dependents;
     bool from_start;
@@ -40,67 +36,49 @@ struct known_batch {
     uint32_t matches; /* the members that the filters select */
 };
 
+struct selected {
+    char *id;   /* owned */
+    char *plan; /* owned; the description that a dry run prints, or NULL */
+};
+
 struct ids {
-    char **items; /* the array and its strings are owned */
+    struct selected *items; /* owned */
     size_t count, cap;
-    size_t steps;    /* matching jobs that were left out because they are steps of workflows */
-    size_t rejected; /* batches whose matching members cannot be retried */
+    size_t rejected; /* matching steps, and batches whose matching members cannot be retried */
     struct known_batch *batches; /* owned */
     size_t batches_count, batches_cap;
-    /* For each schedule, the earliest start of a period that a dry run has checked, or INT64_MIN
-     * after a warning. The keys and values are in names. */
-    struct bytesmap checked;
-    struct arena names;
 };
 
 static void ids_done(struct ids *l) {
-    for (size_t i = 0; i < l->count; i++)
-        free(l->items[i]);
+    for (size_t i = 0; i < l->count; i++) {
+        free(l->items[i].id);
+        free(l->items[i].plan);
+    }
     for (size_t i = 0; i < l->batches_count; i++)
         cli_reply_freep(&l->batches[i].failed);
     free(l->items);
     free(l->batches);
-    bytesmap_done(&l->checked);
-    arena_done(&l->names);
 }
 
 static void ids_add(struct ids *l, const char *id) {
     must_do(ARRAY_RESERVE(l->items, l->cap, l->count + 1));
-    l->items[l->count++] = must_have(strdup(id));
-}
-
-/* Adds @j and, if it is a batch, the dependents that were cancelled because of it. */
-static void ids_add_job(struct ids *l, const Chronos__V1__Job *j) {
-    ids_add(l, j->id);
-    if (!j->batch)
-        return;
-    for (size_t i = 0; i < j->batch->n_cancelled_dependents; i++)
-        ids_add(l, j->batch->cancelled_dependents[i]);
-    if (j->batch->n_cancelled_dependents == DEPENDENTS_MAX)
-        fprintf(stderr,
-                "%s: only the first %d cancelled dependents are retried with the batch; retry any "
-                "others with \"chronos job retry ID\".\n",
-                j->id, DEPENDENTS_MAX);
+    l->items[l->count++] = (struct selected){.id = must_have(strdup(id))};
 }
 
 /* ---- selection ------------------------------------------------------------------------------ */
 
-static void tell_plan(const Chronos__V1__Job *j) {
-    char command[256], text[128];
+static char *plan_of(const Chronos__V1__Job *j) {
+    char command[256], text[128], *plan = NULL;
     _cleanup_(freep) char *result = text_line(cli_job_summary_text(j, text, sizeof(text)));
     _cleanup_(freep) char *line =
         text_line(cli_job_command_text(j->spec, command, sizeof(command)));
 
-    printf("%s  %s  %s\n", j->id, result, line);
+    return must_have(asprintf(&plan, "%s  %s", result, line) < 0 ? NULL : plan);
 }
 
 static void select_job(const struct retry_values *v, const Chronos__V1__Job *j, struct ids *ids) {
-    ids_add_job(ids, j);
-    if (!v->dry_run || v->filter.common.output != CLI_TABLE)
-        return;
-    tell_plan(j);
-    for (size_t i = 0; j->batch && i < j->batch->n_cancelled_dependents; i++)
-        printf("%s  cancelled because of %s\n", j->batch->cancelled_dependents[i], j->id);
+    ids_add(ids, j->id);
+    ids->items[ids->count - 1].plan = v->dry_run ? plan_of(j) : NULL;
 }
 
 /* Returns the entry for the batch @id. Reads the batch the first time, and reports if its members
@@ -163,23 +141,6 @@ static void select_batch(const struct retry_values *v, const struct known_batch 
                      b->id, incomplete - b->matches, b->id);
 }
 
-/* Prints the warning that the retry of @j would return, once for each schedule. */
-static void warn_of_repeat(struct client *c, const Chronos__V1__Job *j, struct ids *ids) {
-    int64_t *from_ms = bytesmap_get(&ids->checked, slice_of_text(j->schedule));
-
-    if (!j->schedule[0] || (from_ms && *from_ms <= j->last_completed_tick_ms))
-        return;
-    if (!from_ms) {
-        const char *name = must_have(arena_strdup(&ids->names, j->schedule));
-
-        from_ms = must_have(arena_alloc(&ids->names, sizeof(*from_ms)));
-        must_do(bytesmap_put(&ids->checked, slice_of_text(name), from_ms));
-    }
-    *from_ms = j->last_completed_tick_ms;
-    if (schedule_warn_of_repeat(j->schedule, schedule_last_completed_ms(c, j->schedule), *from_ms))
-        *from_ms = INT64_MIN;
-}
-
 static void add_page(struct client *c, const struct retry_values *v,
                      const Chronos__V1__ListJobsResponse *res, struct ids *ids) {
     for (size_t i = 0; i < res->n_jobs; i++) {
@@ -189,11 +150,13 @@ static void add_page(struct client *c, const struct retry_values *v,
         if (j->retried_as[0] || j->dismissed || j->rerun || (j->step[0] && j->member_of[0]))
             continue; /* not an open failure */
         if (j->step[0]) {
-            ids->steps++;
+            ids->rejected++;
+            (void) cli_error(
+                "%s: omitted, because it is a step of a workflow; dismiss the job, or use "
+                "\"chronos workflow rerun %s\"",
+                j->id, j->run_id);
             continue;
         }
-        if (v->dry_run)
-            warn_of_repeat(c, j, ids);
         b = j->batch || j->member_of[0] ? batch_of(c, j->batch ? j->id : j->member_of, ids) : NULL;
         if (!b || (b->takes_retries && !j->batch))
             select_job(v, j, ids);
@@ -232,16 +195,23 @@ static int find(struct client *c, const struct retry_values *v, struct ids *ids)
 /* ---- retrying ------------------------------------------------------------------------------- */
 
 struct outcome {
-    bool json;
+    bool json, dry_run;
     struct buf jobs; /* owned; only for JSON output */
+    size_t accepted;
     size_t failed;   /* jobs that could not be retried */
     size_t compared; /* jobs that warn_if_outdated() has read */
 };
 
-static void tell(struct outcome *o, const char *id, const Chronos__V1__SubmitJobResult *res) {
+static void tell(struct outcome *o, const char *id, const char *plan,
+                 const Chronos__V1__SubmitJobResult *res) {
     o->failed += res->code != RPC_OK || res->unique_key_held;
+    o->accepted += res->code == RPC_OK;
     if (res->code != RPC_OK) {
         (void) cli_error("%s: %s", id, res->message);
+    } else if (o->dry_run && o->json) {
+        cli_json_add(&o->jobs, AS_STRING("retry_of", id));
+    } else if (o->dry_run) {
+        printf("%s  %s\n", id, plan);
     } else if (o->json) {
         cli_json_add(&o->jobs, AS_STRING("retry_of", id), AS_STRING("job_id", res->job_id),
                      AS_BOOL("existing", res->existing),
@@ -274,78 +244,67 @@ static void warn_if_outdated(struct client *c, struct outcome *o, char *id) {
         id, res->job->schedule, res->job->schedule);
 }
 
-/* Retries up to CALL_IDS_MAX jobs from the start of @ids in one call. Sets *ret_done to the number
- * of jobs that got a final result. The ids that the node had no capacity for are moved to
- * ids[*ret_done] and after, so that the next call sends them again. Returns 0 or the exit code. */
-static int retry_some(struct client *c, const struct retry_values *v, char **ids, size_t count,
-                      struct outcome *o, size_t *ret_done) {
+/* Retries @count jobs, at most CALL_IDS_MAX, in one call. Returns 0 or the exit code. */
+static int retry_some(struct client *c, const struct retry_values *v, const struct selected *jobs,
+                      size_t count, struct outcome *o) {
     Chronos__V1__RetryJobsRequest req = CHRONOS__V1__RETRY_JOBS_REQUEST__INIT;
+    Chronos__V1__PreviewRetriesRequest preview = CHRONOS__V1__PREVIEW_RETRIES_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__RetryJobsResponse *res = NULL;
-    char *again[CALL_IDS_MAX];
+    char *ids[CALL_IDS_MAX];
     struct client_error e;
-    bool progress = false;
-    size_t left = 0;
 
-    req.job_ids = ids;
-    req.n_job_ids = MIN(count, (size_t) CALL_IDS_MAX);
+    for (size_t i = 0; i < count; i++)
+        ids[i] = jobs[i].id;
+    req.job_ids = preview.job_ids = ids;
+    req.n_job_ids = preview.n_job_ids = count;
+    req.skip_dependents = preview.skip_dependents = v->skip_dependents;
+    req.only_current_runs = preview.only_current_runs = v->failed && !v->all_runs;
     req.ignore_overlap = v->ignore_overlap;
-    req.skip_dependents = v->skip_dependents;
     req.from_start = v->from_start;
-    if (cli_try(c, &req.base, &res, &e) != 0)
+    if (cli_try(c, v->dry_run ? &preview.base : &req.base, &res, &e) != 0)
         return cli_fail("retry", &e);
-    if (res->n_results != req.n_job_ids) {
+    if (res->n_results != count) {
         e = (struct client_error){.code = RPC_INTERNAL,
                                   .message = "the response has the wrong number of results"};
         return cli_fail("retry", &e);
     }
-    /* RESOURCE_EXHAUSTED means that the call was too large or that the job's queue is full. If
-     * every job got that code, a queue is full, and sending the jobs again would not help. */
-    for (size_t i = 0; i < res->n_results; i++)
-        progress = progress || res->results[i]->code != RPC_RESOURCE_EXHAUSTED;
-    for (size_t i = 0; i < res->n_results; i++) {
-        if (progress && res->results[i]->code == RPC_RESOURCE_EXHAUSTED)
-            again[left++] = ids[i];
-        else
-            tell(o, ids[i], res->results[i]);
-        if (res->results[i]->code == RPC_OK && !res->results[i]->existing)
+    for (size_t i = 0; i < count; i++) {
+        tell(o, ids[i], jobs[i].plan, res->results[i]);
+        if (!v->dry_run && res->results[i]->code == RPC_OK && !res->results[i]->existing)
             warn_if_outdated(c, o, ids[i]);
     }
+    for (size_t i = 0; i < res->n_dependents; i++)
+        if (res->dependents[i]->result)
+            tell(o, res->dependents[i]->retry_of, "Cancelled because of a dependency",
+                 res->dependents[i]->result);
     (void) fflush(stdout);
     for (size_t i = 0; i < res->n_warnings; i++)
         text_warn("%s", res->warnings[i]);
-    *ret_done = req.n_job_ids - left;
-    memcpy(ids + *ret_done, again, left * sizeof(*ids));
     return 0;
 }
 
 static int by_id(const void *a, const void *b) {
-    return strcmp(*(char *const *) a, *(char *const *) b);
+    return strcmp(((const struct selected *) a)->id, ((const struct selected *) b)->id);
 }
 
-static int retry_all(struct client *c, const struct retry_values *v, char **ids, size_t count) {
-    struct outcome o = {.json = v->filter.common.output == CLI_JSON};
-    _cleanup_(freep) char **todo = must_have(calloc(count + 1, sizeof(*todo)));
-    size_t done = 0, some = 0;
+static int retry_all(struct client *c, const struct retry_values *v, struct ids *ids) {
+    struct outcome o = {.json = v->filter.common.output == CLI_JSON, .dry_run = v->dry_run};
     int r = 0;
 
-    for (size_t i = 0; i < count; i++)
-        todo[i] = ids[i];
     /* A node orders the jobs within one call. If several calls are needed, sort the ids here so
      * that the oldest jobs are retried first. */
-    if (count > CALL_IDS_MAX)
-        qsort(todo, count, sizeof(*todo), by_id);
-    for (; r == 0 && !v->dry_run && done < count; done += some)
-        r = retry_some(c, v, todo + done, count - done, &o, &some);
-    for (size_t i = 0; v->dry_run && o.json && i < count; i++)
-        cli_json_add(&o.jobs, AS_STRING("retry_of", ids[i]));
+    if (ids->count > CALL_IDS_MAX)
+        qsort(ids->items, ids->count, sizeof(*ids->items), by_id);
+    for (size_t done = 0; r == 0 && done < ids->count; done += CALL_IDS_MAX)
+        r = retry_some(c, v, ids->items + done, MIN(ids->count - done, (size_t) CALL_IDS_MAX), &o);
     if (o.json)
         cli_print_list(&o.jobs); /* even after a failure, report the retries that succeeded */
-    else if (v->dry_run)
-        fprintf(stderr, "%zu failed job%s\n%s", count, count == 1 ? " matches." : "s match.",
-                count > 0 ? "A dry run does not check unique keys, queue limits, dependencies or "
-                            "permissions, which can prevent a retry.\n"
-                          : "");
-    else if (count == 0)
+    else if (v->dry_run && r == 0)
+        fprintf(stderr, "%zu job%s would be retried.\n%s", o.accepted, o.accepted == 1 ? "" : "s",
+                o.accepted > 0 ? "A dry run does not check unique keys, queue limits or "
+                                 "permissions, which can prevent a retry.\n"
+                               : "");
+    else if (ids->count + ids->rejected == 0)
         fprintf(stderr, "No matching failed job is left to retry.\n");
     buf_done(&o.jobs);
     return r == 0 && o.failed > 0 ? EXIT_CODE_FAILED : r;
@@ -356,38 +315,14 @@ int cli_job_retry(struct client *c, const struct cli_common *common, const Chron
     const struct retry_values v = {.filter.common = *common, .from_start = from_start};
     _cleanup_(ids_done) struct ids ids = {0};
 
-    ids_add_job(&ids, j);
-    return retry_all(c, &v, ids.items, ids.count);
-}
-
-/* Reports the batches among @ids that were reopened without their cancelled dependents. */
-static void note_dependents(struct client *c, char **ids, size_t count) {
-    for (size_t i = 0; i < MIN(count, (size_t) NOTED_MAX); i++) {
-        Chronos__V1__GetJobRequest req = CHRONOS__V1__GET_JOB_REQUEST__INIT;
-        _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *res = NULL;
-        const Chronos__V1__BatchProgress *b;
-        struct client_error e;
-        size_t named = 0;
-
-        req.job_id = ids[i];
-        if (cli_try(c, &req.base, &res, &e) != 0)
-            return; /* the retries have succeeded nevertheless */
-        b = res->job ? res->job->batch : NULL;
-        for (size_t k = 0; b && k < b->n_cancelled_dependents; k++)
-            for (size_t n = 0; n < count; n++)
-                named += strcmp(ids[n], b->cancelled_dependents[k]) == 0;
-        if (b && named < b->n_cancelled_dependents)
-            fprintf(stderr,
-                    "%s: this command does not retry the batch's callbacks; to retry them too, use "
-                    "\"chronos job reopen %s\".\n",
-                    ids[i], ids[i]);
-    }
+    ids_add(&ids, j->id);
+    return retry_all(c, &v, &ids);
 }
 
 static int run(void *values, char **rest, size_t rest_count) {
     struct retry_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
-    struct ids found = {.names.max_bytes = SCHEDULE_ARENA_BYTES};
+    _cleanup_(ids_done) struct ids ids = {0};
     int r;
 
     v->failed = v->failed || (rest_count == 0 && (v->filter.cause || v->filter.error_contains));
@@ -396,24 +331,18 @@ static int run(void *values, char **rest, size_t rest_count) {
     if (!v->failed && (job_filter_is_given(&v->filter) || v->dry_run))
         return cli_usage(
             "filters and --dry-run require --failed and cannot be combined with job ids");
+    for (size_t i = 0; i < rest_count; i++)
+        ids_add(&ids, rest[i]);
     r = field_options_check_labels(&v->filter.labels);
     if (r == 0)
         r = cli_connect(&v->filter.common, &c);
     if (r == 0 && v->failed)
-        r = find(c, v, &found);
+        r = find(c, v, &ids);
     if (r == 0)
-        r = retry_all(c, v, v->failed ? found.items : rest, v->failed ? found.count : rest_count);
-    if (r == 0)
-        note_dependents(c, rest, rest_count);
-    if (r == 0 && found.count + found.steps + found.rejected == 0)
+        r = retry_all(c, v, &ids);
+    if (r == 0 && ids.count + ids.rejected == 0)
         job_filter_explain_empty(&v->filter);
-    if (found.steps > 0)
-        fprintf(stderr,
-                "%zu failed step%s of workflows cannot be retried individually; use \"chronos "
-                "workflow rerun RUN\".\n",
-                found.steps, found.steps == 1 ? "" : "s");
-    ids_done(&found);
-    return r == 0 && found.rejected > 0 ? EXIT_CODE_FAILED : r;
+    return r == 0 && ids.rejected > 0 ? EXIT_CODE_FAILED : r;
 }
 
 #define AT(field) offsetof(struct retry_values, field)
@@ -423,11 +352,13 @@ static const struct arg_group *const groups[] = {&job_filter_options, NULL};
 static const struct arg_option options[] = {
     FLAG_OPTION("failed", 'f', AT(failed), "retry all open failures that match the filters"),
     FLAG_OPTION("dry-run", 0, AT(dry_run), "list the matching jobs without retrying them"),
+    FLAG_OPTION("all-runs", 0, AT(all_runs),
+                "include the runs that --failed omits: deleted, paused or covered by a later run"),
     FLAG_OPTION("from-start", 0, AT(from_start), "do not resume tasks from their checkpoints"),
     FLAG_OPTION("ignore-overlap", 0, AT(ignore_overlap),
                 "do not wait for unfinished runs of the job's schedule"),
     FLAG_OPTION("skip-dependents", 0, AT(skip_dependents),
-                "do not run the dependent schedules that were skipped because of the failure"),
+                "do not run the jobs and schedules that the failure has cancelled or skipped"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -436,15 +367,14 @@ const struct arg_command cmd_job_retry = {
     .summary = "retry failed or cancelled jobs as new jobs",
     .positional = "[ID...]",
     .details =
-        "Each job is retried at most once, so the command is safe to repeat. The new job\n"
-        "obeys the same rules as a submitted one: unique key, dependencies and queue limits.\n"
-        "If a job cannot be retried, the others still are, and the exit code is 1. --dry-run\n"
-        "does not check these rules. A task resumes from its checkpoint, if it has the same "
-        "inputs.\n\n"
-        "If the job was a run of a schedule, its retry waits for the schedule's unfinished runs.\n"
-        "When the retry completes, dependent schedules that were skipped because of the failure\n"
-        "run too. For a step of a workflow, use \"chronos workflow rerun\" instead, and for a\n"
-        "batch with dependent jobs, \"chronos job reopen\".",
+        "Each job is retried at most once, so the command is safe to repeat. The dependent jobs\n"
+        "that its failure has cancelled are retried too. A new job obeys the same rules as a\n"
+        "submitted one: unique key, dependencies and queue limits. If a job is omitted or cannot\n"
+        "be retried, the others still are, and the exit code is 1. A task resumes from its\n"
+        "checkpoint, if it has the same inputs.\n\n"
+        "The retry of a schedule's run waits for the schedule's unfinished runs. When it\n"
+        "completes, the dependent schedules that were skipped run too. For a step of a\n"
+        "workflow, use \"chronos workflow rerun\" instead.",
     .examples =
         "  chronos job retry j21a j21b\n"
         "  chronos job retry --cause 5c1f0e9a7b3d2c48\n"

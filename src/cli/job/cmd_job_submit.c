@@ -167,8 +167,6 @@ static int submit(const struct submit_values *v, const Chronos__V1__SubmitJobReq
         return cli_fail_keyed("submit", &e, req->idempotency_key);
     for (size_t i = 0; i < reply->n_warnings; i++)
         text_warn("%s", reply->warnings[i]);
-    for (size_t i = 0; i < req->spec->n_after; i++)
-        workflow_warn_if_run(c, req->spec->after[i]);
     r = after_submit(c, v, reply);
     if (r == EXIT_CODE_FAILED && req->spec->max_attempts > 1)
         warn_if_not_retried(c, reply->job_id);
@@ -275,13 +273,33 @@ const struct arg_command cmd_job_submit = {
     .run = run,
 };
 
-static int run_wait(void *values, char **rest, _unused_ size_t rest_count) {
-    const struct cli_common *common = values;
-    _cleanup_(client_freep) struct client *c = NULL;
-    int r = cli_connect(common, &c);
+struct wait_values {
+    struct cli_common common;
+    bool first_step;
+};
 
-    return r != 0 ? r : cli_job_wait_end(c, rest[0], common->output);
+static int run_wait(void *values, char **rest, _unused_ size_t rest_count) {
+    const struct wait_values *v = values;
+    _cleanup_(client_freep) struct client *c = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *run = NULL;
+    int r = cli_connect(&v->common, &c);
+
+    if (r == 0 && !v->first_step)
+        r = cli_job_fetch(c, rest[0], &reply);
+    if (r == 0 && reply && strcmp(reply->job->id, reply->job->run_id) == 0)
+        r = workflow_fetch(c, reply->job->id, &run);
+    if (r != 0)
+        return r;
+    return run && run->run->n_steps > 1 ? workflow_follow(c, run->run->id, v->common.output)
+                                        : cli_job_wait_end(c, rest[0], v->common.output);
 }
+
+static const struct arg_option wait_options[] = {
+    FLAG_OPTION("first-step", 0, offsetof(struct wait_values, first_step),
+                "if ID names a run of a workflow, wait only for its first step"),
+    CLI_COMMON_OPTIONS,
+};
 
 const struct arg_command cmd_job_wait = {
     .name = "wait",
@@ -289,11 +307,12 @@ const struct arg_command cmd_job_wait = {
     .positional = "ID",
     .details =
         "Prints the same output as \"job submit --wait\", and exits with 0 only if the job\n"
-        "completed. If the job is replaced, the command waits for its replacement.",
+        "completed. If the job is replaced, the command waits for its replacement. If ID\n"
+        "names a run with several steps, the command works like \"workflow follow\".",
     .examples =
         "  chronos job wait j21a\n"
         "  chronos job wait j21a && deploy\n"
         "  chronos job wait j21a --json | jq .state",
-    CLI_ONLY_COMMON_OPTIONS,
+    ARG_OPTIONS(wait_options, struct wait_values),
     .run = run_wait,
 };

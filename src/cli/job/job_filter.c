@@ -34,10 +34,11 @@ static const struct arg_option options[] = {
     STRING_OPTION(
         "input", 0, "TEXT", AT(input),
         "only jobs with this text in their input; KEY=VALUE matches a whole JSON or form field"),
-    STRING_OPTION(
-        "since", 0, "TIME", AT(since),
-        "only jobs created at or after this time, such as 15m (ago), 03:00 or 2026-07-01"),
-    STRING_OPTION("until", 0, "TIME", AT(until), "only jobs created before this time"),
+    STRING_OPTION("since", 0, "TIME", AT(since),
+                  "only jobs created, or failures that occurred, from this time on, such as 15m "
+                  "(ago) or 03:00"),
+    STRING_OPTION("until", 0, "TIME", AT(until),
+                  "only jobs created, or failures that occurred, before this time"),
     STRING_OPTION("cause", 0, "ID", AT(cause),
                   "only jobs with this cause; \"job list --group-by error\" shows the ids"),
 };
@@ -113,6 +114,12 @@ Chronos__V1__FailureFilter *job_filter_of_list(const Chronos__V1__ListJobsReques
         arena_pb(arena), protobuf_c_message_pack(&list->base, packed), packed));
 }
 
+static bool selects_failures(const Chronos__V1__ListJobsRequest *req) {
+    return req->n_waiting == 0 &&
+           (req->open_failures || req->group_by_error || req->cause[0] ||
+            (req->n_states == 1 && req->states[0] == CHRONOS__V1__JOB_STATE__JOB_STATE_FAILED));
+}
+
 int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *req,
                     struct arena *arena) {
     if ((f->states.count > 0 && fill_states(&f->states, req, arena) != 0) ||
@@ -129,6 +136,7 @@ int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *re
     for (size_t i = 0; i < f->labels.count; i++)
         if (field_options_pair("label", &labels, &req->base, f->labels.items[i], arena) != 0)
             return EXIT_CODE_USAGE;
+    req->by_finish_time = (f->since || f->until) && selects_failures(req);
     if (f->since && cli_time("since", f->since, /* ahead= */ false, &req->created_after_ms) != 0)
         return EXIT_CODE_USAGE;
     if (!f->until)

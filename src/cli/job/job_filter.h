@@ -33,8 +33,10 @@ bool job_filter_is_given(const struct job_filter *f);
 /* Prints a hint for a command that found no job, if the cause in @f may be one of waiting jobs. */
 void job_filter_explain_empty(const struct job_filter *f);
 
-/* Copies the filters into @req, which then borrows from @f and @arena. Returns 0, or the exit code
- * after printing the error. */
+/* Copies the filters into @req, which then borrows from @f and @arena. If @req selects only failed
+ * jobs, the times are those of their failures. Returns 0, or the exit code after printing the
+ * error.
+ */
 int job_filter_fill(const struct job_filter *f, Chronos__V1__ListJobsRequest *req,
                     struct arena *arena) _must_check_;
 /* Returns the filters of @list as a FailureFilter in @arena. */

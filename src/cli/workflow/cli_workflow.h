@@ -16,10 +16,6 @@ int workflow_fetch(struct client *c, const char *name, Chronos__V1__RunResponse 
 int workflow_find_job(struct client *c, const char *name, const char *step,
                       char ret[JOB_ID_BYTES_MAX]) _must_check_;
 
-/* Prints a warning if @id, the dependency of a new job, is also the id of a run with several jobs.
- * The new job waits only for the first of them. */
-void workflow_warn_if_run(struct client *c, const char *id);
-
 /* Shows the run until it has finished. Returns EXIT_CODE_FAILED if it did not complete. */
 int workflow_follow(struct client *c, const char *name, uint32_t output) _must_check_;
 

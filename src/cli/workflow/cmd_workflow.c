@@ -78,29 +78,6 @@ int workflow_find_job(struct client *c, const char *name, const char *step,
     return 0;
 }
 
-void workflow_warn_if_run(struct client *c, const char *id) {
-    Chronos__V1__GetRunRequest req = CHRONOS__V1__GET_RUN_REQUEST__INIT;
-    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
-    const char *step = NULL;
-    struct client_error e;
-    size_t jobs = 0;
-
-    req.id = (char *) (uintptr_t) id;
-    /* The call fails for a job that is not a step, and on a node that predates workflows. */
-    if (try_call(c, &req.base, &res, &e) != 0 || !job_id_same(res->run->id, id))
-        return;
-    for (size_t i = 0; i < res->run->n_steps; i++) {
-        jobs += !res->run->steps[i]->reused;
-        if (job_id_same(res->run->steps[i]->job_id, id))
-            step = res->run->steps[i]->name;
-    }
-    if (step && jobs > 1)
-        cli_error(
-            "warning: --after %s waits only for the step %s, not for the whole run; "
-            "use --after-run %s for that",
-            id, step, id);
-}
-
 /* ---- get and follow -------------------------------------------------------------------------- */
 
 static int run_get(void *values, char **rest, _unused_ size_t rest_count) {

@@ -59,6 +59,7 @@
 #define FSM_ANY_SCOPE_LEVEL 9   /* an unscoped submit can ask to match a scoped key */
 #define FSM_TICK_TOOLS_LEVEL 9  /* SetCompletedTick, AcknowledgeFailure and REPLACE_WAITING */
 #define FSM_SET_BACK_LEVEL 10   /* the state records when the clock was last set back */
+#define FSM_SAME_WORK_LEVEL 10  /* a retry keeps its webhook-id, and a unique key its task */
 #define FSM_LATE_REPORT_MS 1000 /* a report is late if its attempt ended at least this long ago */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */

@@ -56,6 +56,14 @@ static inline bool record_job_is_rejected(const struct record_job *rec) {
            rec->failure_reason == (int32_t) CHRONOS__V1__FAILURE_REASON__FAILURE_REASON_REJECTED;
 }
 
+/* Returns true if the job was cancelled because an upstream job did not complete. A cancellation by
+ * a client leaves no message. */
+static inline bool record_job_lost_upstream(const struct record_job *rec) {
+    return rec->state == (int32_t) CHRONOS__V1__JOB_STATE__JOB_STATE_CANCELLED && !rec->after_met &&
+           rec->failure_message.len > 0 &&
+           rec->after_when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
+}
+
 /* Returns true if the job is a batch or an approval step, which are not work for their queue. */
 static inline bool record_job_needs_no_worker(const struct record_job *rec) {
     return rec->batch.len + rec->approval.len > 0;

@@ -233,10 +233,43 @@ static int string(struct reader *r, const ProtobufCFieldDescriptor *f, const str
     return fix_length(r->out, at);
 }
 
-static int nested(struct reader *r, const ProtobufCFieldDescriptor *f, const struct json_node *n) {
-    int e = put_head(r->out, f, WIRE_LEN, 0);
-    size_t at = r->out->len;
+/* Returns true if @n is null, 0 or an empty array. */
+static bool is_unset(const struct json_node *n) {
+    uint64_t zero;
 
+    return n->kind == JSON_KIND_NULL || (n->kind == JSON_KIND_ARRAY && !n->first) ||
+           integer_in(n, 0, 0, &zero);
+}
+
+/* Returns the member "times" of the retry policy @n if it is 0, or else NULL. */
+static const struct json_node *zero_retries(const struct json_node *n) {
+    uint64_t zero;
+
+    for (const struct json_node *member = n->first; member; member = member->next)
+        if (member->field && json_is_retry_times(member->field) && integer_in(member, 0, 0, &zero))
+            return member;
+    return NULL;
+}
+
+/* In protobuf, 0 retries would select the default, so the policy @n is omitted instead. */
+static int omit_policy(struct reader *r, const struct json_node *n, const struct json_node *times) {
+    for (const struct json_node *member = n->first; member; member = member->next)
+        if (!member->field || !is_unset(member))
+            return reject(r, times,
+                          "0 disables retries, so the policy can have no other field; remove "
+                          "those, or omit times to use its default");
+    return 0;
+}
+
+static int nested(struct reader *r, const ProtobufCFieldDescriptor *f, const struct json_node *n) {
+    const struct json_node *times = zero_retries(n);
+    size_t at;
+    int e;
+
+    if (times)
+        return omit_policy(r, n, times);
+    e = put_head(r->out, f, WIRE_LEN, 0);
+    at = r->out->len;
     if (e == 0)
         e = message(r, n, f->descriptor);
     return e == 0 ? fix_length(r->out, at) : e;

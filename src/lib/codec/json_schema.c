@@ -1,6 +1,8 @@
 #include "lib/codec/json_schema.h"
 
+#include "chronos/generated/field_numbers.h"
 #include "chronos/generated/json_fields.h"
+#include "chronos/v1/job.pb-c.h"
 
 #include <string.h>
 
@@ -46,4 +48,9 @@ bool json_is_embedded(const ProtobufCFieldDescriptor *f) {
             f == &json_fields[i].message->fields[json_fields[i].index])
             return true;
     return false;
+}
+
+bool json_is_retry_times(const ProtobufCFieldDescriptor *f) {
+    STATIC_ASSERT(FIELD_RETRY_TIMES == 1, "descriptors list their fields by number");
+    return f == chronos__v1__retry__descriptor.fields;
 }

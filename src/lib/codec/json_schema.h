@@ -14,3 +14,6 @@ bool json_is_map(const ProtobufCFieldDescriptor *f);
 
 /* Returns true if @f is annotated with @json: a string of JSON text that appears as its value. */
 bool json_is_embedded(const ProtobufCFieldDescriptor *f);
+
+/* Returns true if @f is Retry.times. Its 0 selects the default in protobuf, but means 0 in JSON. */
+bool json_is_retry_times(const ProtobufCFieldDescriptor *f);

@@ -5,6 +5,8 @@
 #include "lib/codec/json_schema.h"
 #include "lib/codec/json_valid.h"
 
+#include "chronos/generated/schema_limits.h"
+
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
@@ -290,6 +292,8 @@ static void put_message(struct writer *w, const ProtobufCMessage *m) {
         is_first = false;
         if (is_repeated)
             put_repeated(w, f, *(void *const *) at, *(const size_t *) quantifier);
+        else if (json_is_retry_times(f) && *(const uint32_t *) at == 0)
+            put_digits(w, SCHEMA_RETRY_TIMES_DEFAULT);
         else
             (void) put_value(w, f, at);
         if (f->type == PROTOBUF_C_TYPE_BYTES && strcmp(f->name, "output_tail") == 0 &&

@@ -23,10 +23,11 @@
 #include "chronos/v1/schedule.pb-c.h"
 
 #define JM_STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
-#define JM_ADMISSION_LEVEL 4 /* retries obey all admission rules, and keys can be scoped */
-#define JM_ISOLATION_LEVEL 4 /* overlap per worker, slot limits, and pinned jobs that fail */
-#define JM_KEYS_LEVEL 5      /* automatic keys have their own limit, and a batch has one key */
-#define JM_WORKFLOW_LEVEL 4  /* workflows, and upstream jobs stay until their dependents finish */
+#define JM_SAME_WORK_LEVEL 10 /* a unique key matches only a job of the same queue and task */
+#define JM_ADMISSION_LEVEL 4  /* retries obey all admission rules, and keys can be scoped */
+#define JM_ISOLATION_LEVEL 4  /* overlap per worker, slot limits, and pinned jobs that fail */
+#define JM_KEYS_LEVEL 5       /* automatic keys have their own limit, and a batch has one key */
+#define JM_WORKFLOW_LEVEL 4   /* workflows, and upstream jobs stay until their dependents finish */
 #define JM_WHOLE_RUN_LEVEL                                                                         \
     5 /* indirect upstream steps, after_run, and triggers as separate ticks */
 #define JM_HTTP_LEVEL                                                                              \
@@ -586,6 +587,8 @@ struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job);
  */
 struct jm_job *jm_newest_holder(const struct job_model *m, const struct jm_job *job,
                                 uint64_t before);
+/* Returns true if @holder belongs to another queue or task than @job, and that is an error. */
+bool jm_is_other_work(struct job_model *m, const struct jm_job *job, const struct jm_job *holder);
 /* Cancels the job that the new job @j replaces, if any. */
 void jm_replace_created(struct job_model *m, struct jm_job *j);
 /* Releases the job that has waited only for @ended, and decides which job has the last input. */

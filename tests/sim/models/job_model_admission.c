@@ -18,10 +18,14 @@ static struct jm_result result(int code, uint64_t seq) {
 
 /* ---- rules for submits and retries ----------------------------------------------------------- */
 
-/* Returns the oldest unfinished job that holds the unique key of @job, or NULL. */
+/* Returns the oldest unfinished job that holds the unique key of @job, or NULL. From
+ * JM_SAME_WORK_LEVEL on, the holders in its queue come first. */
 static const struct jm_job *holder_of(struct job_model *m, const struct jm_job *job) {
     if (job->spec.unique_hash == 0)
         return NULL;
+    for (const struct jm_job *j = m->live; j && m->level >= JM_SAME_WORK_LEVEL; j = j->live_next)
+        if (j->spec.unique_hash == job->spec.unique_hash && j->queue_hash == job->queue_hash)
+            return j;
     for (const struct jm_job *j = m->live; j; j = j->live_next) {
         if (j->spec.unique_hash != job->spec.unique_hash)
             continue;
@@ -71,10 +75,11 @@ static struct jm_result admit(struct job_model *m, const struct jm_job *job, uin
     }
     if (holder) {
         m->stats[job->retry_of ? SIM_STAT_RETRIES_KEY_HELD : SIM_STAT_UNIQUE_CONFLICTS]++;
-        return (struct jm_result){.code =
-                                      job->spec.unique_rejects ? FSM_UNIQUE_TAKEN : FSM_EXISTING,
-                                  .seq = holder->seq,
-                                  .unique_held = true};
+        return (struct jm_result){
+            .code = job->spec.unique_rejects || jm_is_other_work(m, job, holder) ? FSM_UNIQUE_TAKEN
+                                                                                 : FSM_EXISTING,
+            .seq = holder->seq,
+            .unique_held = true};
     }
     if (!jm_secrets_allow(m, job->spec.wants.secrets, job->queue_hash))
         return result(FSM_REFUSED, job->retry_of);

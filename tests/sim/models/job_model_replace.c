@@ -5,6 +5,8 @@
  * found by following the chain. */
 #include "sim/models/job_model.h"
 
+#include <string.h>
+
 static bool shares_key(const struct jm_job *a, const struct jm_job *b) {
     return a->spec.unique_hash != 0 && a->spec.unique_hash == b->spec.unique_hash &&
            a->queue_hash == b->queue_hash;
@@ -19,10 +21,22 @@ struct jm_job *jm_newest_holder(const struct job_model *m, const struct jm_job *
     return j;
 }
 
+bool jm_is_other_work(struct job_model *m, const struct jm_job *job, const struct jm_job *holder) {
+    const bool differs = m->level >= JM_SAME_WORK_LEVEL &&
+                         (job->queue_hash != holder->queue_hash ||
+                          strcmp(job->spec.wants.task, holder->spec.wants.task) != 0);
+
+    m->stats[SIM_STAT_UNIQUE_OTHER_WORK] += differs;
+    return differs;
+}
+
 struct jm_result jm_replace_plan(struct job_model *m, struct jm_job *job) {
     const struct jm_job *holder =
         job->spec.unique_replaces ? jm_newest_holder(m, job, UINT64_MAX) : NULL;
 
+    if (holder && jm_is_other_work(m, job, holder))
+        return (struct jm_result){
+            .code = FSM_UNIQUE_TAKEN, .seq = holder->seq, .unique_held = true};
     if (holder && (holder->attempt == 0 || holder->spec.unique_waits)) {
         if (holder->spec.unique_waits || jm_is_followed(m, holder)) {
             m->stats[SIM_STAT_REPLACE_REJECTED]++;

@@ -176,9 +176,9 @@ def test_failure_and_rerun(c, w):
     c.equal("logs --step", w.must("job", "logs", first, "--step", "dump"), "dumped main\n")
     c.check("logs chooses the failed step", w.must("job", "logs", "diamond").startswith("bad"))
     c.equal("logs of an unknown step", w.cli("job", "logs", "diamond", "--step", "nope")[0], 3)
-    for args, want in (((verify,), 1), (("--failed",), 0)):
+    for args in ((verify,), ("--failed",)):
         code, _, err = w.cli("job", "retry", *args)
-        c.check(f"job retry {args[0]} points to rerun", code == want and "chronos workflow rerun" in err, err)
+        c.check(f"job retry {args[0]} points to rerun", code == 1 and "chronos workflow rerun" in err, err)
     words = w.must("completion", "words", "--", "workflow", "get", "").split()
     c.check("completion offers workflows and runs", "diamond" in words and first in words and verify not in words,
             words)
@@ -264,10 +264,6 @@ def test_waiting_run(c, w):
     c.check("a step in a paused queue is waiting, not unreachable",
             poll_for(lambda: "waiting in step second" in w.must("schedule", "history", "held"), 10),
             w.must("schedule", "history", "held"))
-    code, _, err = w.cli("job", "submit", "--after", run, "--", "true")
-    c.check("--after with the id of a run warns", code == 0 and "only for the step first" in err, err)
-    code, _, err = w.cli("job", "submit", "--after", get(w, run)["steps"][1]["job_id"], "--", "true")
-    c.equal("--after with another step does not", (code, err), (0, ""))
     job = w.must("job", "submit", "--after-run", run, "--", "true").strip()
     second = get(w, run)["steps"][1]["job_id"]
     c.check("--after-run waits for the later step", second in w.must("why", job), w.must("why", job))

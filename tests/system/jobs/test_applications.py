@@ -62,25 +62,18 @@ def test_shared_tasks(c: checks.Checks, w: World) -> None:
     c.equal("the alarm ends when the workers leave", w.alarms(), [])
 
 
-def test_unique_warning(c: checks.Checks, w: World) -> None:
-    def warnings(task: str, key: str, conflict: str = "EXISTING", **fields: str) -> str:
-        unique = {"key": key, "on_conflict": f"UNIQUE_CONFLICT_{conflict}"}
-        return " ".join(w.post("jobs", request(task, unique=unique) | fields)["warnings"])
+def test_unique_key_of_another_task(c: checks.Checks, w: World) -> None:
+    def job(task: str, key: str, conflict: str = "EXISTING") -> Json:
+        return request(task, unique={"key": key, "on_conflict": f"UNIQUE_CONFLICT_{conflict}"})
 
-    c.equal("one task may use its key again", [warnings("mail", "k"), warnings("mail", "k")], ["", ""])
-    for attempt in ("a submit", "its repetition"):
-        text = warnings("sync", "k", idempotency_key="once")
-        c.check(f"{attempt} names the other task", "task mail, so no job was created" in text, text)
-    jobs = [request(task, unique={"key": key}) for task, key in (("mail", "k"), ("sync", "k"), ("a", "n"), ("b", "n"))]
-    results = w.post("jobs/batch", {"jobs": [request("invalid name"), *jobs]})["results"]
-    c.equal("a bulk submit warns for each job", [len(x["warnings"]) for x in results], [0, 0, 1, 0, 1])
-    err = w.cluster.cli("job", "submit", "--unique", "k", "--", "true")[2]
-    c.check("the CLI prints the warning", "task mail" in err, err)
-    c.equal("one task may replace its own job", [warnings("x", "r", "REPLACE") for _ in range(2)], ["", ""])
-    c.check("a replacement of another task warns", "task x, so that job was cancelled" in warnings("y", "r", "REPLACE"))
+    jobs = [job("mail", "k"), job("mail", "k"), job("sync", "k"), job("y", "r", "REPLACE")]
+    first, same, other, _ = w.post("jobs/batch", {"jobs": jobs})["results"]
+    c.equal("a bulk submit rejects only the job of the other task, and names the holder",
+            (same["job_id"], other["code"], other["holder_id"]), (first["job_id"], 6, first["job_id"]))
     with w.worker("", "y") as worker:
         running = worker.take()
-        c.check("so does a wait for it", "task y, so the new job waits" in warnings("x", "r", "REPLACE"))
+        result, = w.post("jobs/batch", {"jobs": [job("x", "r", "REPLACE")]})["results"]
+        c.check("a replacement does not wait for another task", "task's name" in result["message"], result)
         worker.report([running], "COMPLETED")
 
 
@@ -125,7 +118,8 @@ def test_param_types(c: checks.Checks, w: World) -> None:
 
 def main() -> None:
     w = World()
-    checks.run(*checks.bind(w, test_shared_tasks, test_unique_warning, test_last_attempt, test_param_types),
+    checks.run(*checks.bind(w, test_shared_tasks, test_unique_key_of_another_task, test_last_attempt,
+                            test_param_types),
                on_failure=w.cluster.print_logs)
 
 

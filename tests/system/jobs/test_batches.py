@@ -179,7 +179,7 @@ def test_two_upstream_batches(c: Checks, w: Batches) -> None:
         w.wait(batch)
     (w.dir / "both").touch()
     code, _, err = w.cluster.cli("job", "reopen", batches[0])
-    c.check("the first reopen reports the callback", code == 1 and callback in err, (code, err))
+    c.check("the first reopen reports the callback", code == 0 and callback in err, (code, err))
     w.cli("job", "reopen", batches[1])
     c.equal("the second one runs it", w.wait(w.client.get(callback).retried_as).state, COMPLETED)
     c.equal("a failed batch without a callback is reopened without a notice",
@@ -193,8 +193,8 @@ def test_two_upstream_batches(c: Checks, w: Batches) -> None:
     c.equal("the remedy runs it", w.wait(w.retry(callback).job_id).state, COMPLETED)
     batch = w.failed_batch(w.shell("false"))
     w.client.submit_many([rpc.noop(after=[batch])] * 101)
-    c.check("a retry by id reports the callbacks", f"job reopen {batch}" in w.cluster.cli("job", "retry", batch)[2])
-    c.check("a reopen reports its limit", "only the first 100" in w.cluster.cli("job", "reopen", batch)[2])
+    c.equal("a retry by id includes more callbacks than the batch lists",
+            w.cli("job", "retry", batch).count("is retried as"), 102)
 
 
 def test_retry_of_a_group(c: Checks, w: Batches) -> None:

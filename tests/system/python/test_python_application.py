@@ -72,13 +72,8 @@ def test_namespaces(c: checks.Checks) -> None:
     workers = cluster.must("worker", "list", "-o", "json")
     c.equal("the workers name their apps", set(re.findall(r'"chronos.app": *"(\w+)"', workers)), {"shop", "blog"})
     whoami.options(unique="shared", delay=3600).submit()
-    warnings()
-    for _ in range(2):
-        parameters.options(unique="shared").submit()
-        app.client.submit_many([hold.options(unique="shared").request("")])
-    c.equal("a key that another task holds causes one warning for each task",
-            [text.partition(": ")[0] for text in warnings()],
-            [f"submit of task shop:{name} with the unique key shop:shared" for name in ("parameters", "hold")])
+    c.equal("a key that another task holds is an error",
+            error_of(parameters.options(unique="shared").submit)[:14], "ALREADY_EXISTS")
 
 
 def error_of(function: Any, *arguments: object) -> str:

@@ -26,6 +26,7 @@ static const struct {
     const char *name, *reason;
 } exemptions[] = {
     {"ScheduleSpec.job", "The API moves it to PutSchedule.job."},
+    {"JobSpec.first_step", "The API applies it, and does not store it."},
     {"Caller.object", "Only the API's membership calls set it, as a text for the audit trail."},
     {"LoseWorkerItem.unseen_seq",
      "It needs a response that is cut at 1 MiB; system.task_protocol has one."},

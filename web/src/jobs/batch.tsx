@@ -12,7 +12,6 @@ import { countText, hasEnded, jobState, plain, resultText, shorten, unfinishedOf
 const ROWS = 50;
 const REFRESH_MS = 2000;
 const TEXT_MAX = 160;
-const DEPENDENTS_MAX = 100;
 
 export async function closeBatch(job_id: string): Promise<void> {
   const text = 'The batch accepts no more members, and finishes when its members have finished.';
@@ -25,19 +24,17 @@ export async function closeBatch(job_id: string): Promise<void> {
 export async function reopenBatch(job_id: string): Promise<void> {
   const { batch } = (await call('GetJob', { job_id })).job;
   if (!batch) throw new Error(`Job ${job_id} is not a batch.`);
-  const dependents = batch.cancelled_dependents;
   const text = [
     `A new batch keeps ${countText(batch.completed, 'completed member')} and retries the other ${(batch.total - batch.completed).toLocaleString('en')}.`,
-    dependents.length > 0 && `It is followed by a retry of ${countText(dependents.length, 'cancelled dependent job')}.`,
-    dependents.length === DEPENDENTS_MAX && 'Any further dependent jobs must be retried separately.',
+    batch.cancelled_dependents.length > 0 && 'It is followed by a retry of its cancelled dependent jobs.',
     !batch.closed && 'The new batch accepts members until you close it.',
   ];
   if (!(await ask({ title: `Reopen batch ${job_id}?`, text: text.filter(Boolean).join(' '), label: 'Reopen batch' }))) return;
-  const [first, ...rest] = (await call('RetryJobs', { job_ids: [job_id, ...dependents] })).results;
+  const { results, warnings } = await call('RetryJobs', { job_ids: [job_id] });
+  const [first] = results;
   if (first?.code !== 0) throw new Error(first?.message ?? 'The node returned no result for this batch.');
   location.hash = link('jobs', first.job_id);
-  const errors = rest.flatMap((r, i) => (r.code ? [` Job ${dependents[i] ?? ''} was not retried: ${r.message}`] : []));
-  tell(`Batch ${job_id} was reopened as ${first.job_id}.${errors.join('')}`, { isError: errors.length > 0 });
+  tell(`Batch ${job_id} was reopened as ${first.job_id}.`, { warnings });
 }
 
 /* Returns the label, style, count and states of each kind of member. */

@@ -14,7 +14,6 @@ const REFRESH_MS = 5000;
 const CALLS_MAX = 20;
 const BATCH_JOBS = 500;
 const DISMISS_JOBS = 100;
-const RESOURCE_EXHAUSTED = 8;
 
 /* The parameters of the URL. The list of jobs uses the same names. */
 const labels = { error: 'Error contains', queue: 'Queue', task: 'Task', schedule: 'Schedule' };
@@ -99,21 +98,16 @@ function tellProgress(done: number, group: FailureGroup, verb: string): void {
   tell(`${done.toLocaleString('en')} of ${countText(group.count, 'job')} ${verb}. Keep this page open.`);
 }
 
-/* Retries the jobs, and returns a message for each one that could not be retried. */
-async function retryJobs(ids: string[]): Promise<string[]> {
+/* Retries the jobs with their cancelled dependents, and returns a message for each named job that was omitted or rejected. */
+async function retryJobs(ids: string[], warnings: Set<string>): Promise<string[]> {
   if (ids.length === 0) return [];
-  if (ids.length > BATCH_JOBS) return [...(await retryJobs(ids.slice(0, BATCH_JOBS))), ...(await retryJobs(ids.slice(BATCH_JOBS)))];
-  const { results } = await call('RetryJobs', { job_ids: ids });
-  // If only some jobs get this code, the call may have been too large for them.
-  const again = results.some((r) => r.code !== RESOURCE_EXHAUSTED)
-    ? ids.filter((_, i) => results[i]?.code === RESOURCE_EXHAUSTED)
-    : [];
-  const problems = results.flatMap((r, i) => {
+  const response = await call('RetryJobs', { job_ids: ids, only_current_runs: true });
+  for (const warning of response.warnings) warnings.add(warning);
+  return response.results.flatMap((r, i) => {
     const id = ids[i] ?? '';
     if (r.unique_key_held) return [`${id}: job ${r.job_id} holds its unique key`];
-    return r.code && !again.includes(id) ? [`${id}: ${r.message}`] : [];
+    return r.code ? [`${id}: ${r.message}`] : [];
   });
-  return [...problems, ...(await retryJobs(again))];
 }
 
 /* A batch that a group belongs to, and the number of its members that the group has had so far. */
@@ -124,7 +118,7 @@ interface SeenBatch {
 }
 
 /* Retries a page of a group. A reopen retries every member that did not complete, so a failed batch waits until the group has had all of those. */
-async function retryPage(jobs: Member[], batches: Map<string, SeenBatch>): Promise<string[]> {
+async function retryPage(jobs: Member[], batches: Map<string, SeenBatch>, warnings: Set<string>): Promise<string[]> {
   const ids = new Set<string>();
   const problems: string[] = [];
   for (const job of jobs) {
@@ -147,10 +141,10 @@ async function retryPage(jobs: Member[], batches: Map<string, SeenBatch>): Promi
     else {
       if (!job.isBatch) seen.matches++;
       seen.isReopened = seen.matches >= batch.total - batch.completed;
-      if (seen.isReopened) for (const id of [of, ...batch.cancelled_dependents]) ids.add(id);
+      if (seen.isReopened) ids.add(of);
     }
   }
-  return [...problems, ...(await retryJobs([...ids]))];
+  return [...problems, ...(await retryJobs([...ids], warnings))];
 }
 
 /* Asks, and then calls @act. After a lost response, it keeps the group's earlier bounds, which exclude retries that failed again. */
@@ -173,8 +167,9 @@ const confirmed =
 async function retryGroup(group: FailureGroup, filter: Filter): Promise<void> {
   let [seen, failed, example] = [0, 0, ''];
   const batches = new Map<string, SeenBatch>();
+  const warnings = new Set<string>();
   await forMembers(group, filter, BATCH_JOBS, async (jobs) => {
-    const problems = await retryPage(jobs, batches);
+    const problems = await retryPage(jobs, batches, warnings);
     seen += jobs.length;
     failed += problems.length;
     example ||= problems[0] ?? '';
@@ -185,7 +180,7 @@ async function retryGroup(group: FailureGroup, filter: Filter): Promise<void> {
     example ||= `${id}: this batch has members outside the group that did not complete; to retry them all, reopen it`;
   }
   const rest = failed > 0 ? ` ${failed.toLocaleString('en')} could not be retried, such as ${example}` : '';
-  tell(`${countText(seen - failed, 'job')} retried.${rest}`, { isError: failed > 0 });
+  tell(`${countText(seen - failed, 'job')} retried.${rest}`, { isError: failed > 0, warnings: [...warnings] });
 }
 
 async function dismissGroup(group: FailureGroup, filter: Filter): Promise<void> {
@@ -198,7 +193,7 @@ async function dismissGroup(group: FailureGroup, filter: Filter): Promise<void> 
 
 const retry = confirmed(
   'Retry',
-  'Each job runs again as a new job. A failed batch is reopened if this group has all its members that did not complete. Steps of workflows are not included: rerun their run instead.',
+  'Each job runs again as a new job, with the dependents that its failure has cancelled. A failed batch is reopened if this group has all its members that did not complete. Runs of deleted or paused schedules are omitted, and so are runs that a later one has covered. For a step of a workflow, rerun its run instead.',
   retryGroup,
 );
 const dismiss = confirmed(

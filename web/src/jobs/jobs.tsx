@@ -239,7 +239,7 @@ const bulkActions: (BulkAction<Job> & { method: keyof Methods; states: RegExp })
     states: /FAILED|CANCELLED/,
     done: 'retried',
     effect:
-      'Each job runs again as a new job. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead. Nor are cancelled Celery tasks.',
+      'Each job runs again as a new job, with the dependents that its failure has cancelled. Only failed and cancelled jobs that have not been retried, replaced or dismissed are included. Steps of workflows are not: rerun their run instead. Nor are cancelled Celery tasks.',
     applies: (job) => mayRetry(job) && !job.dismissed && !isSettled(job),
     batch: 500,
     run: async (job_ids, warnings) => {

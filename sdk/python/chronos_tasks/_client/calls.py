@@ -421,7 +421,10 @@ class Calls:
 
     def retry(self, job_ids: Sequence[str], from_start: bool) -> Call[list[dict[str, Any] | ApiError]]:
         request = {"job_ids": job_ids, "from_start": from_start}
-        return list(map(_outcome, (yield from self._send("POST", "/v1/RetryJobs", to_json(request)))["results"]))
+        response = yield from self._send("POST", "/v1/RetryJobs", to_json(request))
+        for warning in response.get("warnings", ()):
+            log.warning("retry of job %s: %s", job_ids[0], warning)
+        return list(map(_outcome, response["results"]))
 
     def retry_one(self, job_id: str, from_start: bool) -> Call[dict[str, Any]]:
         result, = yield from self.retry([job_id], from_start)

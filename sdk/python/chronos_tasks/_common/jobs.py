@@ -161,6 +161,7 @@ class Options(TypedDict, total=False):
     require: str
     after: Sequence[str]
     after_run: Sequence[str]
+    first_step: bool
     when: Literal["all_success", "all_done", "any_failed"]
     env: Mapping[str, str]
     secrets: Mapping[str, str]
@@ -232,7 +233,7 @@ def convert(options: Mapping[str, Any], prefix: str = "") -> tuple[dict[str, Any
     spec: dict[str, Any] = {}
     fields = {}
     for name, value in options.items():
-        if name in ("queue", "max_attempts", "limit_key", "require"):
+        if name in ("queue", "max_attempts", "limit_key", "require", "first_step"):
             spec[name] = value
         elif name in _REQUEST_FIELDS:
             if name == "idempotency_key" and value is not None and not isinstance(value, str):

@@ -184,9 +184,11 @@ class Runner(Recorder):
             return {"code": 0, "job_id": job["retried_as"], "existing": True}
         if _state(job) not in ("failed", "cancelled"):
             raise ApiError("FAILED_PRECONDITION", f"job {job['id']} is {_state(job)}, so it cannot be retried")
-        if job["spec"]["after"] or job["spec"].get("in_batch") or unique_key(_request_of(job)):
-            raise RuntimeError("the retry of a job with dependencies, a batch or a unique key needs a cluster, so it "
-                               "fails inside eager()")
+        has_dependents = any(job["id"] in other["spec"]["after"] and _state(other) == "cancelled"
+                             for other in self._jobs.values())
+        if job["spec"]["after"] or has_dependents or job["spec"].get("in_batch") or unique_key(_request_of(job)):
+            raise RuntimeError("the retry of a job with dependencies, cancelled dependents, a batch or a unique key "
+                               "needs a cluster, so it fails inside eager()")
         spec = {name: value for name, value in job["spec"].items() if name not in ("delay_ms", "run_at_ms")}
         with self._lock:
             new = self._jobs[self._create(JobRequest(spec, job["fields"]), [])]
@@ -252,12 +254,15 @@ class Runner(Recorder):
             return known[0]
         if not (holders := self._holders_of(unique_key(request))):
             return ""
-        if not (replaced_key(request) or awaited_key(request)):
-            if request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REFUSE":
-                raise _held(holders[0])
-            return str(holders[0]["id"])
+        if request.spec["unique"].get("on_conflict") == "UNIQUE_CONFLICT_REFUSE":
+            raise _held(holders[0])
         if holders[0]["spec"]["queue"] != queue_of(request):
             raise _held(holders[0], "holds the unique key in another queue")
+        holder = holders[-1 if replaced_key(request) else 0]
+        if not awaited_key(request) and task_name(holder["spec"]) != task_name(request.spec):
+            raise _held(holder, "holds the unique key for another task")
+        if not (replaced_key(request) or awaited_key(request)):
+            return str(holder["id"])
         if (awaited_key if replaced_key(request) else replaced_key)(_request_of(holders[-1])):
             raise _held(holders[-1], 'holds the unique key, and the rules "wait" and "replace" cannot be mixed')
         return ""

@@ -173,6 +173,7 @@ export class Batch<Result = unknown> {
     const response = await this.#client.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', retryRequest(jobIds, options));
     const results = response.results.map((result) => submittedOf({ ...result, job_id: result.jobId }));
     const { job_id: id, existing = false } = accepted(results.shift());
+    for (const warning of response.warnings ?? []) process.emitWarning(`chronos: the reopening of batch ${this.id}: ${warning}`);
     const [callback] = results.map((result, i) => {
       if (!(result instanceof ChronosError)) return this.#client.job<Result>(result.job_id);
       const problem = `its dependent ${jobIds[i + 1] ?? ''} was not retried`;

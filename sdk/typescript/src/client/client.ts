@@ -221,7 +221,8 @@ export class Client {
 
   /** @internal */
   async retry<Result>(id: string, options?: ResumeOptions): Promise<Job<Result>> {
-    const { results } = await this.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', retryRequest([id], options));
+    const { results, warnings = [] } = await this.json<api.RetryJobsResponse>('POST', '/v1/RetryJobs', retryRequest([id], options));
+    for (const warning of warnings) process.emitWarning(`chronos: the retry of job ${id}: ${warning}`);
     return this.#submits.handle(accepted(results.map((result) => submittedOf({ ...result, job_id: result.jobId }))[0]));
   }
 

@@ -190,7 +190,7 @@ export class Submits {
 
   /** Submits a job and waits until it has finished, with one request if possible. */
   async andWait(job: JobRequest, deadline: number, signal: AbortSignal | undefined): Promise<RawJob> {
-    // The response to a submit that waits has no warning about the unique key.
+    // The response to a submit that waits has no warnings, such as those of a replacement.
     const found =
       this.needsPreparation(job) || job.unique?.key || !this.waits.mayWait()
         ? (await this.one(job, this.connection.deadline(deadline))).id

@@ -161,9 +161,9 @@ export interface Container {
   noNetwork: boolean;
 }
 
-/** Retry is the policy for running a failed job again. It applies to a nonzero exit code, a signal, an error of a task and runTimeoutMs. A job is not retried if it was cancelled, could not be started or ran out of memory. Attempts that are lost with their worker count against JobSpec.maxAttempts instead. Defaults are applied when the job fails, so GetJob returns 0 for the fields that were not set. */
+/** Retry is the policy for running a failed job again. It applies to a nonzero exit code, a signal, an error of a task and runTimeoutMs. A job is not retried if it was cancelled, could not be started or ran out of memory. Attempts that are lost with their worker count against JobSpec.maxAttempts instead. Defaults are applied when the job fails, so GetJob returns 0 for the fields that were not set. In JSON, it returns the effective value of times. */
 export interface Retry {
-  /** The job is retried at most this many times after its first failure. 0 selects the default and does not disable retries: `retry: {times: 0}` runs a failing job three times in total. To disable retries, omit JobSpec.retry. The default is 2. Limits: at most 1,000. */
+  /** The job is retried at most this many times after its first failure. In JSON, an explicit 0 disables retries, and cannot be combined with the other fields. Protobuf cannot transmit a 0, so omit JobSpec.retry there. The default is 2. Limits: at most 1,000. */
   times: number;
   /** The first retry starts this many milliseconds after the failure. Every delay varies by up to 10%, unless jitterMilli is set. The default is 10,000 (10 seconds). Limits: 0 to 31,536,000,000 (365 days). */
   delayMs: number;
@@ -283,10 +283,12 @@ export interface JobSpec {
   delayMs: number;
   /** With UNIQUE_CONFLICT_REPLACE, each replacement restarts delayMs, so frequent submits could postpone the job forever. This field limits the total delay, in milliseconds from the submit of the first job that was replaced. The value must not be less than delayMs. By default there is no limit. Limits: 0 to 31,536,000,000 (365 days). It cannot be set in the job of a schedule. */
   maxDelayMs: number;
-  /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. Limits: at most 100 elements. It cannot be set in the job of a schedule. */
+  /** The job depends on these upstream jobs. Each element is a job id, or the position of an earlier job in the same SubmitJobs call, such as "#0" for the first. The id of a run with several steps is moved to afterRun. Limits: at most 100 elements. It cannot be set in the job of a schedule. */
   after: string[];
   /** The job depends on these runs of workflows, each given by its id or by the id of one of its jobs. It waits until all steps and all jobs in `after` have finished. The rule in `when` ignores a step that was skipped because nothing had failed. The steps of these runs and the jobs in `after` may total 100. Limits: at most 100 elements. It cannot be set in the job of a schedule. */
   afterRun: string[];
+  /** A run has the id of its first step. If true, such an id in `after` means only that step. This field is not stored. It cannot be set in the job of a schedule. */
+  firstStep?: boolean;
   /** This rule specifies how the upstream jobs must finish. It requires `after` or `afterRun`. It cannot be set in the job of a schedule. */
   when: DependencyRule;
   /** The job is a member of the batch with this id, which must not be closed yet. A member cannot be a batch, and cannot have `unique`, RUN_ON_EACH, `after` or `afterRun`. Limits: at most 64 bytes. It cannot be set in the job of a schedule. */
@@ -365,7 +367,7 @@ export interface BatchProgress {
   expired: boolean;
   /** While the batch accepts members, it must be closed before this timestamp. */
   closeByMs: number;
-  /** Up to 100 jobs that were cancelled because the batch did not complete are listed here, including indirect dependents. To reopen the batch, pass its id and these ids to RetryJobs. */
+  /** Up to 100 jobs that were cancelled because the batch did not complete are listed here, including indirect dependents. RetryJobs retries them with the batch. */
   cancelledDependents: string[];
 }
 
@@ -579,6 +581,8 @@ export interface ListJobsRequest {
   waiting: WaitReason[];
   /** The job must not be a task with this name. Limits: at most 1,024 bytes. */
   excludeTask?: string;
+  /** If true, createdAfterMs and createdBeforeMs apply to Job.finishedAtMs instead, and the job must have finished. */
+  byFinishTime?: boolean;
 }
 
 /** FailureGroup describes the open failures, or waiting jobs, whose errors differ only in ids and numbers. */
@@ -1289,8 +1293,16 @@ export interface SubmitJobResult {
   holderId: string;
   /** If the idempotency key was already used with a different request, that request created this job. */
   existingJobId: string;
-  /** In SubmitJobs, these texts report that a job of another task has the unique key, or that an option has no effect. The latter is reported only for the first accepted job of the call to which the same text applies. */
+  /** In SubmitJobs, these are the job's warnings. That an option has no effect is reported only for the first accepted job of the call to which the same text applies. */
   warnings: string[];
+}
+
+/** DependentRetry is the result for a job that was cancelled because a retried job did not complete. */
+export interface DependentRetry {
+  /** This is the id of the cancelled job. */
+  retryOf?: string;
+  /** This is the result of its retry. After RESOURCE_EXHAUSTED, repeat the call to retry the remaining dependents. */
+  result?: SubmitJobResult;
 }
 
 /** RetryJobsResponse contains the results of the retries. */
@@ -1299,8 +1311,10 @@ export interface RetryJobsResponse {
   results: SubmitJobResult[];
   /** This is the log index of the retries. */
   index: number;
-  /** These texts report in English the retried runs whose period a schedule's completed ticks already cover. */
+  /** These texts report in English the dependents that stay cancelled, and the retried runs whose period a schedule's completed ticks already cover. */
   warnings?: string[];
+  /** These are the direct and indirect dependents that jobIds does not name. The list omits those that were already retried, those that another failure keeps cancelled, and those outside the token's scope. */
+  dependents?: DependentRetry[];
 }
 
 /** CancelJobListResponse lists the jobs that were unfinished, newest first. It omits the jobs that had already finished, do not exist or are outside the token's scope. For such a job, CancelJob reports the reason. */

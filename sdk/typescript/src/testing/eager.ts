@@ -124,14 +124,17 @@ export class EagerCluster implements Destination {
     while (!currentContext() && this.deferred.length > 0) await this.deferred.shift();
   }
 
-  /** Retries one job, and returns the response. Returns undefined for a batch, a member, or a job with dependencies. */
+  /** Retries one job, and returns the response. Returns undefined for a batch, a member, or a job with dependencies or cancelled dependents. */
   private retry({ jobIds, fromStart }: { jobIds: string[]; fromStart?: boolean }): Promise<string> | undefined {
     const old = jobIds.length === 1 ? this.jobs.get(jobIds[0] ?? '') : undefined;
     if (!old || old.memberOf || old.after.length > 0) return undefined;
+    if ([...this.jobs.values()].some((job) => job.after.includes(old.id) && job.state === 'JOB_STATE_CANCELLED')) return undefined;
     const respond = (id: string, existing: boolean): string => JSON.stringify({ results: [{ job_id: id, existing }] });
     if (!isUnsuccessful(old)) throw new ChronosError('FAILED_PRECONDITION', `job ${old.id} has neither failed nor been cancelled`, '', 409);
     this.notice(old.id);
-    const existingId = old.retriedAs || this.holdersOf(old.spec)[0]?.id;
+    const holder = old.retriedAs ? undefined : this.holdersOf(old.spec)[0];
+    if (holder && (holder.spec.queue !== old.spec.queue || holder.spec.task?.name !== old.spec.task?.name)) throw held(holder);
+    const existingId = old.retriedAs || holder?.id;
     if (existingId) return Promise.resolve(respond(existingId, true));
     const job = this.create(old.spec, []);
     if (job instanceof ChronosError) throw job;
@@ -157,8 +160,11 @@ export class EagerCluster implements Destination {
     const holders = this.holdersOf(spec);
     const [oldest, newest] = [holders[0], holders.at(-1)];
     if (!oldest || !newest) return undefined;
-    if (!orderedKey(spec)) return spec.unique?.onConflict === 'UNIQUE_CONFLICT_REFUSE' ? held(oldest) : oldest;
+    if (spec.unique?.onConflict === 'UNIQUE_CONFLICT_REFUSE') return held(oldest);
     if (oldest.spec.queue !== newJob('', spec).spec.queue) return held(oldest, 'holds the unique key in another queue');
+    const holder = replacedKey(spec) ? newest : oldest;
+    if (!awaitsKey(spec) && holder.spec.task?.name !== spec.task?.name) return held(holder, 'holds the unique key for another task');
+    if (!orderedKey(spec)) return holder;
     const isMixed = awaitsKey(spec) ? replacedKey(newest.spec) : awaitsKey(newest.spec);
     return isMixed ? held(newest, "holds the unique key, and the rules 'wait' and 'replace' cannot be mixed") : undefined;
   }

@@ -57,6 +57,8 @@ static bool is_key_held(const struct fsm *f, const struct admission *x, struct f
         return false;
     if (unique_waits(f, x->job.spec))
         return cannot_wait(f, x, holder, res);
+    if (!refuse && unique_is_other_work(f, &x->job, holder, res))
+        return true;
     res->code = refuse ? FSM_UNIQUE_TAKEN : FSM_EXISTING;
     res->job_seq = holder->seq;
     res->unique_held = true;

@@ -1,6 +1,6 @@
-/* Lists in each batch the jobs that were cancelled because it did not complete, so that a client
- * can retry them when it reopens the batch. A job that depends on several batches is listed in all
- * of them, and can be retried with the last one that is reopened. Thread: the loop. */
+/* Lists in each batch the jobs that were cancelled because it did not complete, so that retention
+ * keeps them for its retry. A job that depends on several batches is listed in all of them, and is
+ * retried with the last one that is reopened. Thread: the loop. */
 #include "core/fsm/jobs/batch_internal.h"
 
 #include "core/fsm/jobs/after_internal.h"
@@ -28,12 +28,6 @@ static void add_all(struct batch_list *l, struct slice more) {
         memcpy(l->bytes + l->len, more.data + at, SEQ_BYTES);
         l->len += SEQ_BYTES;
     }
-}
-
-/* A cancellation by a client leaves no message. */
-static bool was_cancelled_by_upstream(const struct record_job *rec) {
-    return rec->state == (int32_t) S_CANCELLED && !rec->after_met && rec->failure_message.len > 0 &&
-           rec->after_when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
 }
 
 /* Lists the job @seq in @batch, unless that is a step, has completed or has been removed. Sets
@@ -98,7 +92,7 @@ int batch_note_dependent(struct fsm *f, struct apply *a, struct fsm_job *j,
             continue;
         if ((r = after_has_batches(f, a, upstream[i])) > 0 &&
             (r = jobs_read_ended(f, a, upstream[i], &other)) == 0 &&
-            was_cancelled_by_upstream(&other))
+            record_job_lost_upstream(&other))
             add_all(&all, other.after_batches);
         if (r < 0)
             return r;

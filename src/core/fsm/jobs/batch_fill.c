@@ -147,6 +147,7 @@ static int create_item(struct fsm *f, struct apply *a, const struct batch *b, st
                                   .params = b->rec.params,
                                   .member_of = b->job->seq,
                                   .position = position,
+                                  .repeats = slot->seq,
                                   .item_run = b->rec.run_first,
                                   .item_schedule = b->rec.schedule_seq}};
     struct record_job rec;

@@ -89,6 +89,7 @@ uint64_t fsm_after_next_dependent(const struct fsm *f, uint64_t seq, size_t *pos
 size_t fsm_after_dependents(const struct fsm *f, uint64_t seq, const uint64_t **ret);
 /* The jobs of all steps of a workflow's run, including the reused ones, in dependency order. */
 struct fsm_run_jobs {
+    uint64_t first; /* the job whose id the run has */
     uint64_t seqs[FSM_AFTER_MAX];
     size_t count; /* 0 if the job is not a step */
     uint64_t rerun_as;

@@ -442,7 +442,9 @@ int jobs_create(struct fsm *f, struct apply *a, struct record_job *rec, uint64_t
     if (unique_job_waits(f, seq))
         rec->awaits_key = fsm_unique_oldest(f, j) != seq;
     rec->unique_id = f->feature_level >= FSM_HTTP_LEVEL && fsm_job_is_http(j);
-    r = jobs_transition(f, a, j, rec, e, JOB_EVENT_SUBMIT);
+    r = webhook_inherit(f, seq, rec);
+    if (r == 0)
+        r = jobs_transition(f, a, j, rec, e, JOB_EVENT_SUBMIT);
     return r == 0 && (j->holds & FSM_HOLD_AFTER) ? after_link(f, seq, rec) : r;
 }
 

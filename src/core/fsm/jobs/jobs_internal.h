@@ -82,6 +82,10 @@ void unique_started(struct fsm *f, const struct apply *a, const struct fsm_job *
                     struct record_job *rec);
 /* Rejects a submit or a retry because of the job @holder. */
 void unique_reject(struct fsm_result *res, uint64_t holder, const char *reason);
+/* Returns true, with a rejection in @res, if @holder belongs to another queue or task than @rec. It
+ * can then neither stand for @rec nor be replaced by it. */
+bool unique_is_other_work(const struct fsm *f, const struct record_job *rec,
+                          const struct fsm_job *holder, struct fsm_result *res);
 /* Returns the newest job in the queue of @rec that holds the unique key of @rec, or NULL. */
 struct fsm_job *unique_newest(const struct fsm *f, const struct record_job *rec);
 /* Returns the job that has FSM_HOLD_KEY only because of @j, or NULL. */
@@ -200,3 +204,9 @@ static inline bool retention_allows(const struct fsm_removable *due, struct fsm_
 /* Like jobs_cancel_because(), and stores the StepSkip @skip in the record. */
 int jobs_skip(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t skip,
               const char *why) _must_check_;
+
+/* ---- webhook.c -------------------- */
+
+/* If the new job @seq repeats the request of an HTTP job that did not complete, gives @rec the
+ * webhook-id of that job. Returns 0 or a negative error. */
+int webhook_inherit(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_;

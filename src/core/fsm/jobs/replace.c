@@ -78,6 +78,8 @@ int replace_admit(struct fsm *f, struct apply *a, struct admission *x, struct fs
         unique_reject(res, holder->seq, "it cannot be replaced, because it has the rule \"wait\"");
         return 0;
     }
+    if (holder && unique_is_other_work(f, &x->job, holder, res))
+        return 0;
     if (holder && holder->attempt == 0) {
         if (!fsm_after_needs(f, holder->seq))
             return replace(f, a, x, holder, res);

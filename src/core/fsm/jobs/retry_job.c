@@ -6,7 +6,7 @@
  *
  * The job specification and any checkpoint are copied instead of being sent through the log again.
  * One command copies a bounded number of bytes; its remaining items get the result FSM_PARTIAL and
- * can be requested again.
+ * the API proposes them again.
  *
  * A command has one item for each job to retry, and upstream jobs must come before their
  * dependents. A job can depend only on older jobs, so the API sorts the items by the age of the job

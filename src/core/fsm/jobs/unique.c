@@ -4,7 +4,7 @@
  * rebuilt from the job records alone. A key can have several holders, because clients with scoped
  * tokens may use the same key in different queues, because retries did not check the key below
  * feature level 4, and because of UNIQUE_CONFLICT_REPLACE (replace.c) and UNIQUE_CONFLICT_WAIT. A
- * conflict reports the oldest holder.
+ * conflict reports the oldest holder, and prefers those in the new job's queue.
  *
  * A job with UNIQUE_CONFLICT_WAIT has FSM_HOLD_KEY until it is the oldest holder in its queue. The
  * end of a holder affects only its two neighbors, so the number of waiting jobs costs no time.
@@ -66,11 +66,11 @@ struct fsm_job *unique_find(const struct fsm *f, const struct record_job *rec, b
     *ret_refuse = u.on_conflict == CONFLICT(REFUSE);
     if (f->feature_level < FSM_ADMISSION_LEVEL)
         return key->old_holder;
-    if (!rec->scoped_keys)
-        return seqmap_get(&f->jobs, key->by_age.first->tie);
     queue = queue_rank(bytesmap_get(&f->queues, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX)));
     n = order_behind(&key->by_queue, queue, 0);
-    return n && n->at == queue ? seqmap_get(&f->jobs, n->tie) : NULL;
+    if (n && n->at == queue && (rec->scoped_keys || f->feature_level >= FSM_SAME_WORK_LEVEL))
+        return seqmap_get(&f->jobs, n->tie);
+    return rec->scoped_keys ? NULL : seqmap_get(&f->jobs, key->by_age.first->tie);
 }
 
 bool unique_replaces(struct slice spec) {
@@ -103,6 +103,19 @@ void unique_reject(struct fsm_result *res, uint64_t holder, const char *reason) 
     res->job_seq = holder;
     res->unique_held = true;
     res->reason = reason;
+}
+
+bool unique_is_other_work(const struct fsm *f, const struct record_job *rec,
+                          const struct fsm_job *holder, struct fsm_result *res) {
+    if (f->feature_level < FSM_SAME_WORK_LEVEL)
+        return false;
+    if (holder->lane->queue != bytesmap_get(&f->queues, text_cut(rec->queue, FSM_QUEUE_BYTES_MAX)))
+        unique_reject(res, holder->seq,
+                      "it is in another queue, so include the queue's name in the key");
+    else if (!slice_equal(fsm_job_task(holder), record_task_name(rec->spec)))
+        unique_reject(res, holder->seq,
+                      "it is not a job of the same task, so include the task's name in the key");
+    return res->code != FSM_OK;
 }
 
 struct fsm_job *unique_newest(const struct fsm *f, const struct record_job *rec) {

@@ -576,6 +576,13 @@ static int pause_failed(struct fsm *f, uint64_t job_seq) {
     return 0;
 }
 
+bool fsm_schedule_paused_by_failure(const Chronos__Internal__V1__ScheduleRecord *rec) {
+    int len = 0;
+
+    (void) sscanf(rec->pause_reason, "run j%*[0-9a-z] failed%n", &len);
+    return rec->paused && rec->paused_until_ms == 0 && len > 0 && rec->pause_reason[len] == '\0';
+}
+
 /* A job of f->work is over; whoever follows the schedule hears of the end of its tick's run. */
 static int take_end(struct fsm *f, struct apply *a, const struct record_job *rec,
                     uint64_t job_seq) {

@@ -57,7 +57,7 @@ int fsm_read_run_jobs(struct fsm *f, uint64_t seq, struct fsm_run_jobs *ret) {
         r = read_job(f, rec.run_first, &rec);
     if (r != 0)
         return r;
-    *ret = (struct fsm_run_jobs){.rerun_as = rec.rerun_as};
+    *ret = (struct fsm_run_jobs){.first = rec.run_first, .rerun_as = rec.rerun_as};
     for (steps = wire_reader_of(rec.run_steps); wire_next(&steps, &field) == 0;) {
         if (ret->count == FSM_AFTER_MAX ||
             record_decode(&record_shape_run_step, field.bytes, &step, NULL) < 0)

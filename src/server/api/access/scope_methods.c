@@ -114,13 +114,24 @@ enum access_verdict scope_cancel(struct api_call *call, const ProtobufCMessage *
                            : v;
 }
 
-enum access_verdict scope_jobs(struct api_call *call, const ProtobufCMessage *request) {
-    const Chronos__V1__RetryJobsRequest *req = (const void *) request;
+static enum access_verdict check_ids(struct api_call *call, char *const *ids, size_t count) {
     enum access_verdict v = ACCESS_YES;
 
-    while (v == ACCESS_YES && call->scope_checked < req->n_job_ids)
-        v = note_item(call, check_id(call, req->job_ids[call->scope_checked]));
+    while (v == ACCESS_YES && call->scope_checked < count)
+        v = note_item(call, check_id(call, ids[call->scope_checked]));
     return v;
+}
+
+enum access_verdict scope_jobs(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__RetryJobsRequest *req = (const void *) request;
+
+    return check_ids(call, req->job_ids, req->n_job_ids);
+}
+
+enum access_verdict scope_retry_preview(struct api_call *call, const ProtobufCMessage *request) {
+    const Chronos__V1__PreviewRetriesRequest *req = (const void *) request;
+
+    return check_ids(call, req->job_ids, req->n_job_ids);
 }
 
 enum access_verdict scope_create(struct api_call *call, const ProtobufCMessage *request) {

@@ -159,6 +159,7 @@ int failure_filter_copy(struct api_call *call, const Chronos__V1__FailureFilter 
     list->n_labels = x->n_labels;
     list->created_after_ms = x->created_after_ms;
     list->created_before_ms = has_end ? x->created_before_ms : 0;
+    list->by_finish_time = x->by_finish_time;
     if (empty)
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "filter.%s: must not be empty or 0; omit the field instead", empty);

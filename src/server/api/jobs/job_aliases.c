@@ -1,5 +1,6 @@
 #include "server/api/jobs/job_aliases.h"
 
+#include "base/map.h"
 #include "base/words.h"
 #include "core/controllers/workers/webhook_id.h"
 #include "core/fsm/index/find.h"
@@ -22,6 +23,8 @@ struct resolver {
     struct api_call *call;
     enum access_verdict verdict;
     size_t lookups, scanned;
+    struct u64map plain; /* the keys are jobs that are known not to be runs */
+    bool is_changed;
 };
 
 /* Returns 0 if @text is the webhook-id of the job @seq, a positive value if not, or a negative
@@ -133,24 +136,84 @@ static void resolve_fields(struct resolver *x, ProtobufCMessage *m) {
     }
 }
 
+/* Returns 1 if @id is that of a run with several steps, 0 if not, or a negative error. */
+static int names_run(struct resolver *x, const char *id) {
+    struct fsm *f = replica_fsm(x->call->api->replica);
+    const struct fsm_job *j;
+    struct fsm_run_jobs run;
+    uint64_t seq;
+    int r;
+
+    if (job_id_parse(id, &seq) != 0)
+        return 0;
+    if (seq >= fsm_next_seq(f) && !x->call->is_fresh)
+        x->verdict = ACCESS_ASK;
+    j = fsm_job_find(f, seq);
+    if ((j && j->schedule_seq == 0) || u64map_get(&x->plain, seq))
+        return 0;
+    r = fsm_read_run_jobs(f, seq, &run);
+    if (r == 0 && run.first == seq && run.count > 1)
+        return 1;
+    return r < 0 ? r : u64map_put(&x->plain, seq, x);
+}
+
+/* Moves the ids of runs from spec->after to spec->after_run. */
+static void move_runs(struct resolver *x, Chronos__V1__JobSpec *spec) {
+    const size_t count = spec && !spec->first_step ? spec->n_after : 0;
+    char **runs = NULL;
+    size_t kept = 0;
+
+    /* Validation rejects a longer list. */
+    if (count == 0 || count > SCHEMA_JOB_SPEC_AFTER_ITEMS_MAX)
+        return;
+    for (size_t i = 0; x->verdict == ACCESS_YES && i < count; i++) {
+        int r = names_run(x, spec->after[i]);
+
+        if (r > 0 && !runs) {
+            runs = arena_alloc(&x->call->api->scratch, (spec->n_after_run + count) * sizeof(*runs));
+            for (size_t k = 0; runs && k < spec->n_after_run; k++)
+                runs[k] = spec->after_run[k];
+            r = runs ? r : -ENOMEM;
+        }
+        if (r < 0) {
+            api_fail_read(x->call, "a job", r);
+            x->verdict = ACCESS_NO;
+        } else if (r > 0) {
+            spec->after_run = runs;
+            runs[spec->n_after_run++] = spec->after[i];
+            x->is_changed = true;
+        } else {
+            spec->after[kept++] = spec->after[i];
+        }
+    }
+    spec->n_after = kept;
+}
+
+static void resolve_spec(struct resolver *x, Chronos__V1__JobSpec *spec, bool has_aliases) {
+    if (has_aliases)
+        resolve_fields(x, (ProtobufCMessage *) spec);
+    if (x->verdict == ACCESS_YES)
+        move_runs(x, spec);
+}
+
 enum access_verdict job_aliases_resolve(struct api_call *call, ProtobufCMessage *request) {
     const Chronos__V1__SubmitJobsRequest *many = (const void *) request;
     const Chronos__V1__SubmitJobRequest *one = (const void *) request;
     struct resolver x = {.call = call, .verdict = ACCESS_YES};
+    const bool has_aliases = slice_contains(call->request, JOB_WEBHOOK_ID_PREFIX "j") ||
+                             slice_contains(call->request, CRON_RUN_PREFIX);
     struct bytes *encoded;
 
-    if (!slice_contains(call->request, JOB_WEBHOOK_ID_PREFIX "j") &&
-        !slice_contains(call->request, CRON_RUN_PREFIX))
-        return ACCESS_YES;
     if (request->descriptor == &chronos__v1__submit_jobs_request__descriptor) {
         for (size_t i = 0; i < many->n_jobs; i++)
-            resolve_fields(&x, (ProtobufCMessage *) many->jobs[i]->spec);
+            resolve_spec(&x, many->jobs[i]->spec, has_aliases);
     } else if (request->descriptor == &chronos__v1__submit_job_request__descriptor) {
-        resolve_fields(&x, (ProtobufCMessage *) one->spec);
-    } else {
+        resolve_spec(&x, one->spec, has_aliases);
+    } else if (has_aliases) {
         resolve_fields(&x, request);
     }
-    if (x.verdict != ACCESS_YES || x.lookups == 0)
+    u64map_done(&x.plain);
+    if (x.verdict != ACCESS_YES || (x.lookups == 0 && !x.is_changed))
         return x.verdict;
     /* The request is decoded again after a wait. */
     encoded = pack_bytes(request);

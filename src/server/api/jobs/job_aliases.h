@@ -1,6 +1,7 @@
 /* Lets a request name a job by an alias: the webhook-id of an HTTP job, or the local id of a run
  * that its host has started. The alias is replaced by the job's id before the scope check, so the
- * rest of the API sees only ids. Thread: the loop. */
+ * rest of the API sees only ids. Likewise, the id of a run in JobSpec.after is moved to after_run.
+ * Thread: the loop. */
 #pragma once
 
 #include "server/api/access/access.h"

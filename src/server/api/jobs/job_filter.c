@@ -102,6 +102,11 @@ int job_filter_init(struct job_filter *f, const Chronos__V1__ListJobsRequest *re
         .open_failures = req->open_failures || (by_cause && req->n_waiting == 0),
         .with_error = by_cause && req->n_waiting > 0,
     };
+    /* A job finishes after its creation, so the upper bound still holds for both times. */
+    if (req->by_finish_time) {
+        f->finished_after_ms = MAX(f->created_after_ms, (int64_t) 1);
+        f->created_after_ms = 0;
+    }
     if (is_pattern("queue", req->queue, reterr) || is_pattern("schedule", req->schedule, reterr))
         return JOB_FILTER_BAD;
     for (size_t i = 0; i < req->n_states; i++)
@@ -179,6 +184,8 @@ uint64_t job_filter_hash(const struct job_filter *f) {
     h = hash_text(f->queue, h);
     h = hash_text(f->schedule, h);
     h = hash_text(f->command_contains, h);
+    if (f->finished_after_ms > 0)
+        h ^= (uint64_t) f->finished_after_ms;
     if (f->task)
         h = hash_text(f->task, h);
     if (f->open_failures || f->with_error || f->error_contains || f->input_matches)
@@ -313,6 +320,9 @@ enum job_filter_verdict job_filter_apply(const struct job_filter *f, const struc
         return f->ascending ? JOB_FILTER_SKIP : JOB_FILTER_STOP;
     if (rec->created_at_ms >= f->created_before_ms)
         return f->ascending ? JOB_FILTER_STOP : JOB_FILTER_SKIP;
+    if (f->finished_after_ms > 0 &&
+        (rec->finished_at_ms < f->finished_after_ms || rec->finished_at_ms >= f->created_before_ms))
+        return JOB_FILTER_SKIP;
     if (f->states != 0 && !(f->states >> ((unsigned) rec->state & 31) & 1u))
         return JOB_FILTER_SKIP;
     if (f->worker_id && !slice_is(rec->worker_id, f->worker_id))

@@ -32,6 +32,8 @@ struct job_filter {
     size_t labels_count, params_count;
     int64_t created_after_ms;  /* inclusive */
     int64_t created_before_ms; /* exclusive; INT64_MAX = no bound */
+    /* If positive, the job must have finished from this time on, and before created_before_ms. */
+    int64_t finished_after_ms;
     bool ascending;
     bool search_inputs;   /* command_contains also searches the input and the parameters */
     bool skips_passwords; /* command_contains must not reveal the passwords that are masked */

@@ -1,9 +1,11 @@
-/* RetryJobs: runs failed or cancelled jobs again, as new jobs.
+/* RetryJobs and PreviewRetries: run failed or cancelled jobs again, as new jobs.
  *
- * The handler checks the caller's permission for each job and sorts the jobs into dependency order.
- * The state machine decides everything else. It retries each job at most once, so both the node and
+ *   check the named jobs -> find their dependents -> sort, and check those -> propose -> respond
+ *
+ * Each phase can take several loop iterations. The jobs are proposed in dependency order, in as
+ * many commands as they need. The state machine retries each job at most once, so both the node and
  * the client may safely repeat the request. Thread: the event loop. */
-#include "server/api/api_impl.h"
+#include "server/api/jobs/retry_internal.h"
 
 #include "lib/job/job_id.h"
 #include "server/api/access/access.h"
@@ -13,113 +15,71 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define RECORD_BYTES_MAX (32UL * 1024 * 1024) /* enough to decode a job and its schedule */
-#define TEXTS_BYTES_MAX (1024UL * 1024)
-#define WARNINGS_MAX 100 /* each is about one schedule */
-#define TOO_MUCH "the jobs are too large for one call; retry this job with another call"
-
-struct wanted {
-    uint64_t seq;
-    uint64_t origin;    /* the first job in its chain of manual retries */
-    size_t position;    /* its index in the request */
-    enum rpc_code code; /* not OK if this node rejected it */
-    const char *message;
-    uint64_t schedule_seq; /* the schedule of which it is a run, or 0 */
-    int64_t period_from_s; /* its last completed tick */
-};
-
-/* The state that a call keeps until its command is applied. */
-struct retries {
-    struct arena texts;
-    size_t count;
-    struct wanted items[]; /* accepted items are in the same order as in the command */
-};
+#define TEXTS_BYTES_MAX (16UL * 1024 * 1024)
+#define REPEATS_MAX 100 /* warnings, each about one schedule */
+#define WARNINGS_MAX (REPEATS_MAX + 3)
+#define STATE(x) CHRONOS__V1__JOB_STATE__JOB_STATE_##x
 
 static void retries_free(void *data) {
     struct retries *x = data;
 
     arena_done(&x->texts);
+    u64map_done(&x->failed);
+    u64map_done(&x->planned);
+    free(x->items);
     free(x);
+}
+
+int retry_reject(struct retries *x, struct retry_item *item, enum rpc_code code,
+                 const char *message) {
+    item->code = code;
+    item->message = arena_strdup(&x->texts, message);
+    return item->message ? 0 : -ENOMEM;
+}
+
+static bool is_accepted(const struct retry_item *item) {
+    return item->code == RPC_OK && !item->awaits_other;
 }
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static void describe_missing(const struct fsm *f, uint64_t seq, struct errtext *ret) {
-    if (!convert_removed(f, seq, ret))
-        errtext_set(ret, "there is no such job");
+static char *id_in(struct arena *arena, uint64_t seq) {
+    char id[JOB_ID_BYTES_MAX] = "";
+
+    if (seq > 0)
+        job_id_format(seq, id);
+    return arena_strdup(arena, id);
 }
 
-static enum rpc_code code_of(const struct fsm *f, const struct fsm_result *res,
-                             struct errtext *ret_text) {
-    const struct fsm_job *j = fsm_job_find(f, res->job_seq);
-    char id[JOB_ID_BYTES_MAX];
-
-    if (res->code == FSM_OK || res->code == FSM_EXISTING)
-        return RPC_OK;
-    if (res->code == FSM_NOT_FOUND) {
-        describe_missing(f, res->job_seq, ret_text);
-        return RPC_NOT_FOUND;
-    }
-    if (res->code == FSM_UNIQUE_TAKEN) {
-        job_id_format(res->job_seq, id);
-        return errtext_fail(ret_text, RPC_ALREADY_EXISTS,
-                            "job %s holds its unique key; retry when that job has finished", id);
-    }
-    if (res->code == FSM_QUEUE_FULL || res->code == FSM_PARTIAL)
-        return errtext_fail(
-            ret_text, RPC_RESOURCE_EXHAUSTED, "%s",
-            res->code == FSM_PARTIAL
-                ? TOO_MUCH
-                : "its queue is full (max_pending); retry when fewer jobs are waiting");
-    errtext_set(ret_text, "%s%s", res->code == FSM_REFUSED ? res->reason : "unexpected result",
-                j && j->holds == (FSM_HOLD_TIME | FSM_HOLD_RETRY)
-                    ? "; to start its next attempt at once, use \"chronos job run-now ID\""
-                    : "");
-    return res->code == FSM_REFUSED ? RPC_FAILED_PRECONDITION : RPC_INTERNAL;
-}
-
-/* Builds the API result for the job @w. @res is the state machine's result, or NULL if this node
- * rejected the job before proposing. Returns NULL if out of memory. */
-static Chronos__V1__SubmitJobResult *result_of(struct api_call *call, const struct wanted *w,
-                                               const struct fsm_result *res) {
-    struct api *a = call->api;
-    Chronos__V1__SubmitJobResult *out = arena_alloc(&a->scratch, sizeof(*out));
-    struct errtext text;
+/* Returns the result of @item in @arena, or NULL if out of memory. */
+static Chronos__V1__SubmitJobResult *result_of(struct arena *arena, const struct retry_item *item) {
+    Chronos__V1__SubmitJobResult *out = arena_alloc(arena, sizeof(*out));
 
     if (!out)
         return NULL;
     chronos__v1__submit_job_result__init(out);
-    out->code = (int32_t) (res ? code_of(replica_fsm(a->replica), res, &text) : w->code);
-    if (!res || out->code != RPC_OK) {
-        out->message = arena_strdup(&a->scratch, res ? text.s : w->message);
-        if (res)
-            out->holder_id = convert_holder_id(call, res);
-        return out->message && out->holder_id ? out : NULL;
-    }
-    out->job_id = arena_alloc(&a->scratch, JOB_ID_BYTES_MAX);
-    if (!out->job_id)
-        return NULL;
-    job_id_format(res->job_seq, out->job_id);
-    out->existing = res->code == FSM_EXISTING;
-    out->unique_key_held = res->unique_held;
-    return out;
+    out->code = (int32_t) item->code;
+    out->message = item->message ? (char *) (uintptr_t) item->message : out->message;
+    out->holder_id = item->holder_id ? item->holder_id : out->holder_id;
+    out->job_id = id_in(arena, item->job_seq);
+    out->existing = item->existing;
+    out->unique_key_held = item->unique_held;
+    return out->job_id ? out : NULL;
 }
 
 /* Stores a warning in @ret for each schedule whose covered time a new job repeats. Returns their
  * number. */
-static size_t find_repeats(struct api_call *call, Chronos__V1__SubmitJobResult *const *results,
-                           char *ret[WARNINGS_MAX]) {
+static size_t warn_of_repeats(struct api_call *call, char **ret) {
     const struct retries *x = call->data;
-    uint64_t warned[WARNINGS_MAX];
+    uint64_t warned[REPEATS_MAX];
     size_t n = 0;
 
-    for (const struct wanted *w = x->items; w < x->items + x->count && n < WARNINGS_MAX; w++) {
+    for (const struct retry_item *w = x->items; w < x->items + x->count && n < REPEATS_MAX; w++) {
         size_t i = 0;
 
         while (i < n && warned[i] != w->schedule_seq)
             i++;
-        if (i < n || w->schedule_seq == 0 || results[w->position]->code != RPC_OK ||
-            results[w->position]->existing)
+        if (i < n || w->schedule_seq == 0 || w->code != RPC_OK || w->existing)
             continue;
         warned[n] = w->schedule_seq;
         ret[n] =
@@ -129,159 +89,354 @@ static size_t find_repeats(struct api_call *call, Chronos__V1__SubmitJobResult *
     return n;
 }
 
-static void respond(struct api_call *call, const struct fsm_result *results, uint64_t index) {
+/* Returns a warning about the dependents that were rejected, or else about those that await another
+ * retry. Returns NULL if there are none. */
+static char *dependents_warning(const struct retries *x, bool rejected, struct arena *arena) {
+    const struct retry_item *first = NULL;
+    char id[JOB_ID_BYTES_MAX];
+    const char *why;
+    size_t count = 0;
+
+    for (const struct retry_item *w = x->items; w < x->items + x->count; w++)
+        if (w->position == RETRY_DEPENDENT && (rejected ? w->code != RPC_OK : w->awaits_other) &&
+            count++ == 0)
+            first = w;
+    if (!first)
+        return NULL;
+    job_id_format(first->seq, id);
+    why = rejected ? first->message
+                   : "another job that it depends on did not complete; retry that job too";
+    return count == 1 ? arena_printf(arena, "the dependent job %s stays cancelled: %s", id, why)
+                      : arena_printf(arena, "%zu dependent jobs stay cancelled, such as %s: %s",
+                                     count, id, why);
+}
+
+static size_t find_warnings(struct api_call *call, char *ret[WARNINGS_MAX]) {
+    const struct retries *x = call->data;
+    size_t n = warn_of_repeats(call, ret);
+
+    ret[n] = dependents_warning(x, /* rejected= */ true, &call->api->scratch);
+    n += ret[n] != NULL;
+    ret[n] = dependents_warning(x, /* rejected= */ false, &call->api->scratch);
+    n += ret[n] != NULL;
+    ret[n] = x->has_hidden ? arena_strdup(&call->api->scratch,
+                                          "dependent jobs outside the token's scope stay "
+                                          "cancelled; repeat the retry with a token that covers "
+                                          "them")
+                           : NULL;
+    return n + (ret[n] != NULL);
+}
+
+/* Adds the result of @item to @resp. Returns false if out of memory. */
+static bool add_result(Chronos__V1__RetryJobsResponse *resp, const struct retry_item *item,
+                       struct arena *arena) {
+    Chronos__V1__DependentRetry *out;
+
+    if (item->position != RETRY_DEPENDENT)
+        return (resp->results[item->position] = result_of(arena, item)) != NULL;
+    if (item->awaits_other)
+        return true;
+    out = resp->dependents[resp->n_dependents++] = arena_alloc(arena, sizeof(*out));
+    if (!out)
+        return false;
+    chronos__v1__dependent_retry__init(out);
+    out->retry_of = id_in(arena, item->seq);
+    out->result = result_of(arena, item);
+    return out->retry_of && out->result;
+}
+
+static void respond(struct api_call *call) {
     Chronos__V1__RetryJobsResponse resp = CHRONOS__V1__RETRY_JOBS_RESPONSE__INIT;
     const struct retries *x = call->data;
+    struct arena *arena = &call->api->scratch;
     char *warnings[WARNINGS_MAX];
+    bool ok;
 
-    resp.results = arena_alloc(&call->api->scratch, x->count * sizeof(*resp.results));
-    for (; resp.results && resp.n_results < x->count; resp.n_results++) {
-        const struct wanted *w = &x->items[resp.n_results];
-
-        resp.results[w->position] = result_of(call, w, w->code == RPC_OK ? results++ : NULL);
-        if (!resp.results[w->position])
-            break;
-    }
-    resp.index = index;
-    if (resp.n_results < x->count) {
+    resp.results = arena_alloc(arena, x->named * sizeof(*resp.results));
+    resp.n_results = x->named;
+    resp.dependents = arena_alloc(arena, x->count * sizeof(*resp.dependents));
+    ok = resp.results && resp.dependents;
+    for (size_t i = 0; ok && i < x->count; i++)
+        ok = add_result(&resp, &x->items[i], arena);
+    if (!ok) {
         api_fail_memory(call);
         return;
     }
+    resp.index = x->index > 0 ? x->index : replica_applied(call->api->replica);
     resp.warnings = warnings;
-    resp.n_warnings = find_repeats(call, resp.results, warnings);
+    resp.n_warnings = find_warnings(call, warnings);
     api_answer(call, &resp.base);
 }
 
+/* ---- the commands ---------------------------------------------------------------------------- */
+
+static void describe_missing(const struct fsm *f, uint64_t seq, struct errtext *ret) {
+    if (!convert_removed(f, seq, ret))
+        errtext_set(ret, "there is no such job");
+}
+
+/* Returns the code of the rejection @res. */
+static enum rpc_code code_of(const struct fsm *f, const struct fsm_result *res,
+                             struct errtext *ret_text) {
+    const struct fsm_job *j = fsm_job_find(f, res->job_seq);
+    char id[JOB_ID_BYTES_MAX];
+
+    if (res->code == FSM_NOT_FOUND) {
+        describe_missing(f, res->job_seq, ret_text);
+        return RPC_NOT_FOUND;
+    }
+    if (res->code == FSM_UNIQUE_TAKEN) {
+        job_id_format(res->job_seq, id);
+        return errtext_fail(ret_text, RPC_ALREADY_EXISTS,
+                            "job %s holds its unique key; retry when that job has finished", id);
+    }
+    if (res->code == FSM_QUEUE_FULL)
+        return errtext_fail(ret_text, RPC_RESOURCE_EXHAUSTED,
+                            "its queue is full (max_pending); retry when fewer jobs are waiting");
+    errtext_set(ret_text, "%s%s", res->code == FSM_REFUSED ? res->reason : "unexpected result",
+                j && j->holds == (FSM_HOLD_TIME | FSM_HOLD_RETRY)
+                    ? "; to start its next attempt at once, use \"chronos job run-now ID\""
+                    : "");
+    return res->code == FSM_REFUSED ? RPC_FAILED_PRECONDITION : RPC_INTERNAL;
+}
+
+/* Copies @res to @item. Returns 0 or -ENOMEM. */
+static int take_result(struct api_call *call, struct retry_item *item,
+                       const struct fsm_result *res) {
+    struct retries *x = call->data;
+    struct errtext text;
+    const char *holder_id;
+
+    if (res->code == FSM_OK || res->code == FSM_EXISTING) {
+        item->job_seq = res->job_seq;
+        item->existing = res->code == FSM_EXISTING;
+        item->unique_held = res->unique_held;
+        return 0;
+    }
+    holder_id = convert_holder_id(call, res);
+    item->holder_id = holder_id ? arena_strdup(&x->texts, holder_id) : NULL;
+    if (!item->holder_id)
+        return -ENOMEM;
+    return retry_reject(x, item, code_of(replica_fsm(call->api->replica), res, &text), text.s);
+}
+
+static void propose(struct api_call *call);
+
+/* The next command continues at the first job for which this one had no capacity. */
 static void on_done(struct api_call *call, const struct replica_proposed *res) {
-    respond(call, res->output->results, res->index);
-}
+    const struct fsm_result *result = res->output->results;
+    const struct fsm_result *end = result + res->output->results_count;
+    struct retries *x = call->data;
 
-/* ---- the request ----------------------------------------------------------------------------- */
-
-static int by_origin(const void *a, const void *b) {
-    const struct wanted *x = a, *y = b;
-
-    if (x->origin != y->origin)
-        return x->origin < y->origin ? -1 : 1;
-    return x->position < y->position ? -1 : 1;
-}
-
-static int reject(struct retries *x, struct wanted *w, enum rpc_code code, const char *message) {
-    w->code = code;
-    w->message = arena_strdup(&x->texts, message);
-    return w->message ? 0 : -ENOMEM;
-}
-
-/* Reads the job and rejects it if the caller may not retry it. Adds its size to *@bytes. */
-static int check(struct api_call *call, struct retries *x, struct wanted *w, struct arena *arena,
-                 size_t *bytes) {
-    struct fsm *f = replica_fsm(call->api->replica);
-    struct record_job rec;
-    struct errtext why;
-    int r = fsm_read_job_flat(f, w->seq, arena, &rec);
-
-    if (r == FSM_READ_NOT_FOUND) {
-        describe_missing(f, w->seq, &why);
-        return reject(x, w, RPC_NOT_FOUND, why.s);
+    x->index = res->index;
+    for (; result < end && result->code != FSM_PARTIAL; x->next++) {
+        ASSERT(x->next < x->count);
+        if (is_accepted(&x->items[x->next]) &&
+            take_result(call, &x->items[x->next], result++) < 0) {
+            api_fail_memory(call);
+            return;
+        }
     }
-    if (r < 0)
-        return r;
-    *bytes += rec.spec.len + rec.params.len;
-    w->origin = record_job_origin(w->seq, &rec);
-    w->schedule_seq = record_job_schedule(&rec);
-    w->period_from_s = rec.last_completed_s;
-    r = access_may_retry(call, &rec, arena, &why);
-    if (r <= 0)
-        return r < 0 ? r : reject(x, w, RPC_PERMISSION_DENIED, why.s);
-    return 0;
+    propose(call);
 }
 
-/* Checks the requested jobs, oldest first, and sorts them into dependency order. Once their total
- * size exceeds the limit of one command, the remaining jobs are rejected. Sets *ret_may_be_stale if
- * a rejection could be due to this node lagging behind. */
-static int check_all(struct api_call *call, struct retries *x, bool *ret_may_be_stale) {
-    /* This arena is separate, because the scratch arena holds the request. */
-    struct arena arena = {.max_bytes = RECORD_BYTES_MAX};
-    size_t bytes = 0;
-    int r = 0;
-
-    *ret_may_be_stale = false;
-    qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
-    for (struct wanted *w = x->items; r == 0 && w < x->items + x->count; w++) {
-        arena_clear(&arena);
-        r = bytes > FSM_CREATED_BYTES_MAX ? reject(x, w, RPC_RESOURCE_EXHAUSTED, TOO_MUCH)
-                                          : check(call, x, w, &arena, &bytes);
-        *ret_may_be_stale |= w->code != RPC_OK && w->code != RPC_RESOURCE_EXHAUSTED;
-    }
-    arena_done(&arena);
-    qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
-    return r;
-}
-
-static void propose(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
+/* Proposes the accepted items from x->next on, or responds if there are none. */
+static void propose(struct api_call *call) {
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SUBMIT_JOB, submit_job, &body);
     const struct retries *x = call->data;
+    const size_t most = MIN(x->count, (size_t) FSM_ITEMS_MAX);
     Chronos__Internal__V1__SubmitJobItem *item =
-        arena_alloc(&call->api->scratch, x->count * sizeof(*item));
+        arena_alloc(&call->api->scratch, most * sizeof(*item));
 
-    body.items = arena_alloc(&call->api->scratch, x->count * sizeof(*body.items));
+    body.items = arena_alloc(&call->api->scratch, most * sizeof(*body.items));
     if (!item || !body.items) {
         api_fail_memory(call);
         return;
     }
-    for (size_t i = 0; i < x->count; i++) {
-        if (x->items[i].code != RPC_OK)
+    for (size_t i = x->next; !x->is_preview && i < x->count && body.n_items < most; i++) {
+        if (!is_accepted(&x->items[i]))
             continue;
         chronos__internal__v1__submit_job_item__init(item);
         item->retry_of = x->items[i].seq;
-        item->ignore_overlap = req->ignore_overlap;
-        item->skip_dependents = req->skip_dependents;
-        item->from_start = req->from_start;
+        item->ignore_overlap = x->ignore_overlap;
+        item->skip_dependents = x->skip_dependents;
+        item->from_start = x->from_start;
         body.items[body.n_items++] = item++;
     }
     if (body.n_items > 0)
         api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_done);
     else
-        respond(call, NULL, replica_applied(call->api->replica));
+        respond(call);
 }
 
-/* Parses the job ids of @req into call->data. Returns false if the call has failed. */
-static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *req) {
-    struct retries *x = calloc(1, sizeof(*x) + req->n_job_ids * sizeof(x->items[0]));
+/* ---- the checks ------------------------------------------------------------------------------ */
 
+/* Reads the job of @item into *ret, and rejects it if the caller may not retry it. */
+static int read_item(struct api_call *call, struct retry_item *item, struct arena *arena,
+                     struct record_job *ret) {
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct retries *x = call->data;
+    struct errtext why;
+    int r = fsm_read_job_flat(f, item->seq, arena, ret);
+
+    if (r == FSM_READ_NOT_FOUND) {
+        describe_missing(f, item->seq, &why);
+        return retry_reject(x, item, RPC_NOT_FOUND, why.s);
+    }
+    if (r < 0)
+        return r;
+    item->origin = record_job_origin(item->seq, ret);
+    item->schedule_seq = record_job_schedule(ret);
+    item->period_from_s = ret->last_completed_s;
+    r = x->is_preview ? 1 : access_may_retry(call, ret, arena, &why);
+    return r == 0 ? retry_reject(x, item, RPC_PERMISSION_DENIED, why.s) : MIN(r, 0);
+}
+
+static int check_named(struct api_call *call, struct retry_item *item) {
+    /* This arena is separate, because the scratch arena holds the request. */
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RETRY_RECORD_BYTES_MAX};
+    struct retries *x = call->data;
+    const char *outdated = NULL;
+    struct record_job rec;
+    int r = read_item(call, item, &arena, &rec);
+
+    if (r == 0 && item->code == RPC_OK && x->only_current_runs)
+        r = retry_find_outdated(call, &rec, &arena, &outdated);
+    if (r < 0 || item->code != RPC_OK)
+        return r;
+    if (outdated)
+        return retry_reject(x, item, RPC_FAILED_PRECONDITION, outdated);
+    /* The state machine rejects the other jobs, and gives the reason. */
+    if ((rec.state != STATE(FAILED) && rec.state != STATE(CANCELLED)) || rec.step.len > 0)
+        return 0;
+    r = rec.retried_as == 0 ? u64map_put(&x->planned, item->seq, x) : 0;
+    return r < 0 || x->skip_dependents ? r : retry_note_failure(call, item->seq, &rec);
+}
+
+static int check_dependent(struct api_call *call, struct retry_item *item) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = RETRY_RECORD_BYTES_MAX};
+    struct retries *x = call->data;
+    struct record_job rec;
+    int r = read_item(call, item, &arena, &rec);
+
+    if (r < 0 || item->code != RPC_OK)
+        return r;
+    r = retry_awaits_other(call, &rec);
+    item->awaits_other = r > 0;
+    return r != 0 ? MIN(r, 0) : u64map_put(&x->planned, item->seq, x);
+}
+
+/* Returns true if the phase @then has to stop, because of the error @r or to let other work run. */
+static bool stops(struct api_call *call, int r, void *request, api_handler *then) {
+    if (r == -ENOSPC || r == -EDQUOT)
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_DISK_FULL,
+                         "this node cannot find dependent jobs while its disk is full; retry at "
+                         "another node");
+    else if (r < 0)
+        api_fail_read(call, "a job", r);
+    else if (api_slice_is_over(call))
+        api_yield(call, request, then);
+    else
+        return false;
+    return true;
+}
+
+static void check_dependents(struct api_call *call, void *request) {
+    struct retries *x = call->data;
+
+    while (x->next < x->count) {
+        struct retry_item *item = &x->items[x->next++];
+
+        if (item->position == RETRY_DEPENDENT && item->code == RPC_OK &&
+            stops(call, check_dependent(call, item), request, check_dependents))
+            return;
+    }
+    x->next = 0;
+    propose(call);
+}
+
+/* A job can depend only on jobs with an older origin. */
+static int by_origin(const void *a, const void *b) {
+    const struct retry_item *x = a, *y = b;
+
+    if (x->origin != y->origin)
+        return x->origin < y->origin ? -1 : 1;
+    return x->position < y->position ? -1 : x->position > y->position;
+}
+
+static void find_dependents(struct api_call *call, void *request) {
+    struct retries *x = call->data;
+
+    while (x->scan_seq > 0)
+        if (api_await_store(call, request, find_dependents) ||
+            stops(call, retry_find_dependents(call), request, find_dependents))
+            return;
+    qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
+    x->next = 0;
+    check_dependents(call, request);
+}
+
+static void check_all_named(struct api_call *call, void *request) {
+    struct retries *x = call->data;
+
+    while (x->next < x->named)
+        if (stops(call, check_named(call, &x->items[x->next++]), request, check_all_named))
+            return;
+    find_dependents(call, request);
+}
+
+/* ---- the request ----------------------------------------------------------------------------- */
+
+/* Parses @req into call->data. Returns false if the call has failed. */
+static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *req,
+                  bool is_preview) {
+    struct retries *x;
+
+    if (req->n_job_ids > call->api->o.jobs_per_call_max)
+        return api_fail(call, RPC_INVALID_ARGUMENT, "job_ids: must have 1 to %zu elements, has %zu",
+                        call->api->o.jobs_per_call_max, req->n_job_ids);
+    x = malloc(sizeof(*x));
     if (!x)
         return api_fail_memory(call);
-    arena_init(&x->texts, TEXTS_BYTES_MAX);
+    *x = (struct retries){.texts.max_bytes = TEXTS_BYTES_MAX,
+                          .items = calloc(req->n_job_ids, sizeof(*x->items)),
+                          .cap = req->n_job_ids,
+                          .named = req->n_job_ids,
+                          .is_preview = is_preview,
+                          .ignore_overlap = req->ignore_overlap,
+                          .skip_dependents = req->skip_dependents,
+                          .only_current_runs = req->only_current_runs,
+                          .from_start = req->from_start};
     call->data = x;
     call->data_free = retries_free;
+    if (!x->items)
+        return api_fail_memory(call);
     for (; x->count < req->n_job_ids; x->count++) {
-        struct wanted *w = &x->items[x->count];
+        struct retry_item *item = &x->items[x->count];
 
-        if (job_id_parse(req->job_ids[x->count], &w->seq) != 0)
+        if (job_id_parse(req->job_ids[x->count], &item->seq) != 0)
             return api_fail(call, RPC_INVALID_ARGUMENT, "job_ids[%zu]: is not a job id such as j11",
                             x->count);
-        w->origin = w->seq;
-        w->position = x->count;
+        item->origin = item->seq;
+        item->position = x->count;
     }
     return true;
 }
 
 void handle_retry_jobs(struct api_call *call, void *request) {
-    const Chronos__V1__RetryJobsRequest *req = request;
-    bool may_be_stale;
-    int r;
+    if (parse(call, request, /* is_preview= */ false))
+        check_all_named(call, request);
+}
 
-    if (req->n_job_ids > call->api->o.jobs_per_call_max) {
-        api_fail(call, RPC_INVALID_ARGUMENT, "job_ids: must have 1 to %zu elements, has %zu",
-                 call->api->o.jobs_per_call_max, req->n_job_ids);
-        return;
-    }
-    if (!parse(call, req))
-        return;
-    r = check_all(call, call->data, &may_be_stale);
-    if (r < 0)
-        api_fail_read(call, "a job", r);
-    else if (!may_be_stale || !api_look_again(call))
-        propose(call, req);
+void handle_preview_retries(struct api_call *call, void *request) {
+    const Chronos__V1__PreviewRetriesRequest *preview = request;
+    Chronos__V1__RetryJobsRequest req = CHRONOS__V1__RETRY_JOBS_REQUEST__INIT;
+
+    req.job_ids = preview->job_ids;
+    req.n_job_ids = preview->n_job_ids;
+    req.skip_dependents = preview->skip_dependents;
+    req.only_current_runs = preview->only_current_runs;
+    if (parse(call, &req, /* is_preview= */ true))
+        check_all_named(call, request);
 }

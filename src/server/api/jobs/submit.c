@@ -235,6 +235,8 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     const struct fsm_worker *host;
     int r;
 
+    if (req->spec)
+        req->spec->first_step = false; /* job_aliases_resolve() has applied it */
     r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
     if (r != 0)
         return r;

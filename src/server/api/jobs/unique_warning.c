@@ -63,7 +63,9 @@ char *unique_warning(struct api_call *call, struct unique_note note, const struc
         holder = rec.replaces > 0 ? rec.replaces : holder;
         effect = rec.replaces > 0 ? "that job was cancelled" : "the new job waits for it";
     }
-    if (holder == 0 || fsm_read_job_flat(f, holder, &arena, &rec) != 0 ||
+    /* From FSM_SAME_WORK_LEVEL on, the state machine rejects a job of another task. */
+    if (holder == 0 || fsm_feature_level(f) >= FSM_SAME_WORK_LEVEL ||
+        fsm_read_job_flat(f, holder, &arena, &rec) != 0 ||
         record_decode(&record_shape_job_spec, rec.spec, &spec, NULL) < 0 ||
         (spec.task.data && record_decode(&record_shape_task, spec.task, &task, NULL) < 0) ||
         hash_of(task.name) == note.task_hash ||

@@ -80,6 +80,7 @@ async function jobs() {
   await call("RunJobsNow", 200);
   await call("CancelJob", 200, { path: { job_id: job.id } });
   await call("RetryJob", 200, { path: { job_id: job.id } });
+  await call("PreviewRetries", 200, { body: { job_ids: [job.id] } });
   await call("RetryJobs", 200, { body: { job_ids: [job.id, job_id] } });
   await call("SubmitJob", 200, { query: "?wait=30s", body: { spec: { shell: "exit 1", max_attempts: 2 } } });
   const batch = { job_id: (await call("SubmitJob", 200, { body: { spec: { batch: {} } } })).job_id };

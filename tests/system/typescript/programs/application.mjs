@@ -88,12 +88,10 @@ withApp('a repeated batch with another callback causes a warning, or fails a str
   await warned(/another callback/);
 });
 
-withApp('a submit warns if a job of another task holds its key', async ({ queue, remote }) => {
+withApp('a submit fails if a job of another task holds its key', async ({ queue, remote }) => {
   const unique = { key: queue };
-  await remote('welcome').submit(null, { unique });
-  await remote('contact').submit(null, { unique });
-  await remote('invoice').submitMany([1, 2], { unique });
-  for (const name of ['contact', 'invoice']) await warned(new RegExp(`task ${name} with the unique key ${queue}: .*welcome`));
+  const { id } = await remote('welcome').submit(null, { unique });
+  await assert.rejects(remote('contact').submit(null, { unique }), { code: 'ALREADY_EXISTS', holderId: id });
 });
 
 withApp("a synchronization protects another program's schedules, and a dry run lists only changes", async ({ app, queue, task }) => {

@@ -106,6 +106,10 @@ static void make(struct request *r, const struct api_method *m, const char *queu
         ((Chronos__V1__RetryJobsRequest *) (void *) &r->u)->job_ids = r->ids;
         ((Chronos__V1__RetryJobsRequest *) (void *) &r->u)->n_job_ids = 1;
     }
+    if (d->input == &chronos__v1__preview_retries_request__descriptor) {
+        ((Chronos__V1__PreviewRetriesRequest *) (void *) &r->u)->job_ids = r->ids;
+        ((Chronos__V1__PreviewRetriesRequest *) (void *) &r->u)->n_job_ids = 1;
+    }
     if (d->input == &chronos__v1__submit_jobs_request__descriptor) {
         chronos__v1__submit_job_request__init(&r->submit);
         r->submit.spec = &r->job;

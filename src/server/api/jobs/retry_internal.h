@@ -1,0 +1,60 @@
+/* The state of a RetryJobs or PreviewRetries call. See retry.c. Thread: the event loop. */
+#pragma once
+
+#include "base/map.h"
+#include "server/api/api_impl.h"
+
+#define RETRY_RECORD_BYTES_MAX (32UL * 1024 * 1024) /* enough to decode a job and its schedule */
+#define RETRY_DEPENDENTS_MAX 10000                  /* in one call */
+#define RETRY_DEPENDENT SIZE_MAX                    /* as a position: the request lacks the job */
+
+struct retry_item {
+    uint64_t seq;
+    uint64_t origin;       /* the first job in its chain of manual retries */
+    size_t position;       /* its index in the request, or RETRY_DEPENDENT */
+    uint64_t schedule_seq; /* the schedule of which it is a run, or 0 */
+    int64_t period_from_s; /* its last completed tick */
+    /* The remaining members are the result. A job that the checks reject is not proposed. */
+    enum rpc_code code;
+    const char *message;
+    char *holder_id;
+    uint64_t job_seq;
+    bool existing, unique_held;
+    bool awaits_other; /* it is a dependent that another failure keeps cancelled */
+};
+
+struct retries {
+    struct arena texts;
+    struct retry_item *items; /* owned; the named jobs come first until they are sorted */
+    size_t count, cap;
+    size_t named;   /* the number of jobs in the request */
+    size_t next;    /* the item at which the current phase continues */
+    uint64_t index; /* the log index of the last command */
+    bool is_preview, ignore_overlap, skip_dependents, only_current_runs, from_start;
+    /* The jobs whose cancelled dependents belong to the call, and the jobs that the call retries.
+     * Only the keys of both maps matter. */
+    struct u64map failed, planned;
+    uint64_t scan_seq; /* the search for dependents continues at this job; 0 if there is none */
+    bool has_hidden;   /* a dependent is outside the caller's scope */
+};
+
+/* Sets the result of @item. Returns 0 or -ENOMEM. */
+int retry_reject(struct retries *x, struct retry_item *item, enum rpc_code code,
+                 const char *message) _must_check_;
+
+/* ---- retry_selection.c -------------------- */
+
+/* Returns the reason why only_current_runs omits @rec in *ret, or NULL. The text is in @arena.
+ * Returns 0 or a negative error. */
+int retry_find_outdated(struct api_call *call, const struct record_job *rec, struct arena *arena,
+                        const char **ret) _must_check_;
+/* Includes the dependents of the job @rec, and of the jobs that it has retried, in the search.
+ * Returns 0 or a negative error. */
+int retry_note_failure(struct api_call *call, uint64_t seq,
+                       const struct record_job *rec) _must_check_;
+/* Continues the search for dependents for one slice, and appends them to the items. Returns 0 or a
+ * negative error. */
+int retry_find_dependents(struct api_call *call) _must_check_;
+/* Returns 1 if an upstream job of @rec has not completed and is not in retries.planned, 0 if there
+ * is none, or a negative error. */
+int retry_awaits_other(struct api_call *call, const struct record_job *rec) _must_check_;
