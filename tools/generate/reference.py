@@ -324,8 +324,6 @@ def job_spec_page(schema: Schema) -> str:
         "- The API takes milliseconds, Unix milliseconds, bytes and thousandths. The CLI and YAML take\n"
         "  [units](cli-conventions.md#times-and-units) such as `5m`, `512M` and `1.5`, and `none` for -1.\n"
         "- A field that is 0 or empty is unset. It takes its default, and its limits do not apply.",
-        "In the API, `retry: {times: 0}` does not disable retries. If you give 0 to the CLI, a schedule file, the\n"
-        "dashboard or an SDK, they send no policy, which does disable them.",
         "## Job", f"An encoded job has at most {job.tag('max_bytes')}. A job needs exactly one *payload*, which "
         "specifies what it runs: one of the fields in this table, or `http.url`. A job with `container.image` can omit "
         "the payload, and then runs the image's own command.",

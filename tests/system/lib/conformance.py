@@ -107,13 +107,16 @@ def cancel_and_progress(c, s):
 def replacements(c, s):
     s.worker(concurrency=2)
     running = s.started("hold", replace="key")
-    first = s.submit("echo", {"value": 0}, replace="key")
+    first = s.submit("hold", {"path": "", "value": 0}, replace="key")
     waiter = Client(s, {})
     waiter.send("result", id=first, timeout_ms=600000)
-    ids = s.client.call("submit_many", jobs=[s.job("echo", {"value": i}, replace="key") for i in range(1, 301)])
+    ids = s.client.call("submit_many", jobs=[s.job("hold", {"path": "", "value": i}, replace="key")
+                                             for i in range(1, 301)])
     c.equal("a replaced job is cancelled", s.client.call("get", id=first)["state"], "cancelled")
     c.equal("a wait for it lasts while the key is in use", s.client.error("result", id=first, timeout_ms=50)[0],
             "WAIT_TIMEOUT")
+    c.equal("another task cannot replace it", s.client.error("submit", job=s.job("echo", replace="key"))[0],
+            "ALREADY_EXISTS")
     c.check("the worker has a free slot", s.works())
     s.open_gate(running, 1)
     c.equal("a waiting caller receives the result of the newest input", waiter.receive(), 300)

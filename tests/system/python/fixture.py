@@ -125,7 +125,9 @@ def wait_for_gate(path):
 
 
 @handler
-def hold(path):
+def hold(path, value=None):
+    if value is not None:
+        return value
     sdk.context().progress(0.25, "holding")
     return hold_async(path) if ASYNC else wait_for_gate(path)
 

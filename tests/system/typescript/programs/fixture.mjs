@@ -36,7 +36,8 @@ async function worker(config) {
     failures: (_, { upstreamFailures }) => upstreamFailures.map((x) => [x.name, x.jobId,
       x.state.replace('JOB_STATE_', '').toLowerCase(),
       x.failureReason.replace(/FAILURE_REASON_(UNSPECIFIED)?/, '').toLowerCase(), x.lastLine]),
-    async hold({ path }, context) {
+    async hold({ path, value }, context) {
+      if (value !== undefined) return value;
       context.progress(0.25, 'holding');
       try {
         while (!existsSync(`${path}.${context.attempt}`)) await sleep(10, undefined, { signal: context.signal });

@@ -304,7 +304,9 @@ static void test_unique_keys(void **state) {
         for (size_t i = 0; i < 2; i++)
             assert_string_equal(text_at(submit_unique(&f->teams[i], queues[i], in_batch), "job_id"),
                                 ids[i]);
-        assert_string_equal(text_at(submit_unique(&f->admin, "c", in_batch), "job_id"), ids[0]);
+        assert_string_equal(text_at(submit_unique(&f->admin, queues[1], in_batch), "job_id"),
+                            ids[1]);
+        assert_string_equal(text_at(submit_unique(&f->admin, "c", true), "holder_id"), ids[0]);
         (void) cancel(f, ids[0]);
         (void) cancel(f, ids[1]);
     }
