@@ -150,8 +150,8 @@ def test_time_of_failure(c: checks.Checks, w: Repairs) -> None:
     for command in (("retry", "--failed", "--dry-run"), ("dismiss", "--dry-run"), ("list", "--state", "failed"),
                     ("list", "--group-by", "error")):
         c.equal(f"{command} compares the time of the failure",
-                [job.id in w.cli("job", *command, "--queue", "late", bound, between) for bound in ("--since", "--until")],
-                [True, False])
+                [job.id in w.cli("job", *command, "--queue", "late", bound, between)
+                 for bound in ("--since", "--until")], [True, False])
     c.check("a list of all jobs compares the time of the submit",
             job.id in w.cli("job", "list", "--queue", "late", "--until", between))
 
