@@ -60,6 +60,7 @@
 #define FSM_TICK_TOOLS_LEVEL 9  /* SetCompletedTick, AcknowledgeFailure and REPLACE_WAITING */
 #define FSM_SET_BACK_LEVEL 10   /* the state records when the clock was last set back */
 #define FSM_SAME_WORK_LEVEL 10  /* a retry keeps its webhook-id, and a unique key its task */
+#define FSM_UNLIMITED_LEVEL 10  /* commands and drains have no time limit unless one is set */
 #define FSM_LATE_REPORT_MS 1000 /* a report is late if its attempt ended at least this long ago */
 #define FSM_WORKFLOW_LEVEL 4    /* from this feature level on, schedules can have steps */
 #define FSM_TRACE_LEVEL 4       /* from this feature level on, jobs keep their trace context */
@@ -101,6 +102,7 @@
 #define FSM_PINNED_MAX 1000        /* jobs that one command fails because their worker is gone */
 #define FSM_REQUIRE_BYTES_MAX 1200 /* what a job asks of labels, with its host */
 #define FSM_DRAIN_TIMEOUT_MS_MAX (7LL * 24 * 3600 * 1000)
+#define FSM_DRAIN_FOREVER INT64_MAX /* the end of a drain that has no timeout */
 #define FSM_OVERLAY_BYTES_MAX (8UL * 1024 * 1024)
 
 /* Memory, an upper bound; a test measures it:
