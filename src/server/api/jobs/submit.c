@@ -236,6 +236,8 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     const struct fsm_worker *host;
     int r;
 
+    if (req->spec)
+        req->spec->first_step = false; /* job_aliases_resolve() has applied it */
     if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_UNLIMITED_LEVEL)
         command_defaults_apply(req->spec, /* stored= */ NULL, /* keeps_stored= */ false);
     else
