@@ -127,6 +127,7 @@ worker:
 # the port uses TLS with client certificates or tokens.
 security:
   insecure_bind: false
+  # local_users: www-data        # on loopback without authentication: users besides its own and root
   development: false             # for development in a container: tokens, but no TLS
   debug: false                   # if true, gdb and perf can attach to a server that holds TLS keys
   tokens: false                  # if true, a new cluster starts with authentication enabled

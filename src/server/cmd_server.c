@@ -191,7 +191,11 @@ static void warn_even(struct server *s) {
 }
 
 static int run(struct server *s) {
-    if (init_loop(s) < 0)
+    const struct local_users *users = config_local_users(&s->config, s->config.node.listen);
+
+    /* The embedded worker must not take jobs from another user's listener. */
+    if ((users ? local_users_export(users) : unsetenv(LOCAL_USERS_VARIABLE)) < 0 ||
+        init_loop(s) < 0)
         return EXIT_FAILURE;
     /* The handlers are installed, so the signal stops us in order. */
     if (s->config.die_with_parent)

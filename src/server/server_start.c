@@ -107,6 +107,7 @@ static int start_peers(struct server *s) {
         .incoming_max = (unsigned) c->limits.peer_connections,
         .peer_address = c->node.advertise_peer,
         .client_address = c->node.advertise,
+        .local_users = config_local_users(c, c->node.peer_listen),
         .callbacks = {.on_message = on_peer_message,
                       .on_link = on_peer_link,
                       .on_hello = on_peer_hello,
@@ -190,6 +191,7 @@ static void options_from_config(struct server *s, struct replica_options *o) {
                  "hold=%u remove_before_downgrade=\"%s\" note=\"a setting in the file that the "
                  "old release lacks prevents a downgrade\"",
                  o->hold_level, o->newer_settings ? o->newer_settings : "");
+    o->oidc_issuer = c->oidc.issuer;
     o->prepare_rise = server_backup_before_rise;
     o->prepare_rise_ctx = s;
     o->client_address = c->node.advertise;
@@ -327,6 +329,7 @@ static int start_api(struct server *s, uint32_t connections_max) {
     ao.tls = s->tls;
     ao.requires_tokens = config_relies_on_tokens(c);
     ao.local_forwarder = c->security.development;
+    ao.local_users = config_local_users(c, c->node.listen);
     ao.trusted_proxies = c->security.trusted_proxies;
     ao.public_url = c->notify.public_url;
     if (!c->notify.proxy_resolves)

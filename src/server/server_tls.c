@@ -153,9 +153,8 @@ bool server_tls_stop(struct server *s) {
     return true;
 }
 
-/* Unlike validity_is_ending(), this ignores the length of the certificate's life. */
 static bool ends_soon(struct wall ends, struct wall now) {
-    return ends.ms != 0 && ends.ms - now.ms < VALIDITY_WARN_DAYS * DAY_MS;
+    return expiry_is_near(EXPIRY_NODE_CERTIFICATE, (struct wall){0}, ends, now);
 }
 
 /* A certificate of this node that may need an alarm. */
@@ -196,12 +195,12 @@ static void look_at_ca(struct server *s, const struct validity *ca, struct wall 
     if (s->authority_problem.s[0])
         alarm_set(alarm, ALARM_CA_CERTIFICATE, "", "the node keeps its previous CA: %.400s",
                   s->authority_problem.s);
-    else if (validity_is_ending(ca, VALIDITY_CA_WARN_DAYS, now) && ca->is_intermediate)
+    else if (validity_is_ending(ca, EXPIRY_CA, now) && ca->is_intermediate)
         alarm_set(
             alarm, ALARM_CA_CERTIFICATE, "",
             "the intermediate CA certificate %s (see %.200s) %s, and only its issuer can renew it",
             ca->name, s->config.tls.cert, validity_describe(ca, now, when));
-    else if (validity_is_ending(ca, VALIDITY_CA_WARN_DAYS, now))
+    else if (validity_is_ending(ca, EXPIRY_CA, now))
         alarm_set(alarm, ALARM_CA_CERTIFICATE, "", "the CA certificate %s (see %.200s) %s",
                   ca->name, ca_file(&s->config, path), validity_describe(ca, now, when));
     else

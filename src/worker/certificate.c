@@ -286,18 +286,18 @@ static void look_at_provided(struct certificate *c) {
     if (!c->provided)
         return;
     if (uv_now(c->loop) >= c->read_provided_ms ||
-        validity_is_ending(&ends->own, VALIDITY_WARN_DAYS, now) ||
-        validity_is_ending(&ends->first_ca, VALIDITY_WARN_DAYS, now)) {
+        validity_is_ending(&ends->own, EXPIRY_CERTIFICATE, now) ||
+        validity_is_ending(&ends->first_ca, EXPIRY_CERTIFICATE, now)) {
         tls_context_ends(c->provided, &c->provided_ends);
         c->read_provided_ms = uv_now(c->loop) + READ_PROVIDED_MS;
     }
     c->warning.s[0] = '\0';
     if (ends->is_node)
         return;
-    if (validity_is_ending(&ends->own, VALIDITY_WARN_DAYS, now))
+    if (validity_is_ending(&ends->own, EXPIRY_CERTIFICATE, now))
         errtext_set(&c->warning, "its certificate %.200s %s; replace that file and its key",
                     getenv("CHRONOS_TLS_CERT"), validity_describe(&ends->own, now, when));
-    else if (validity_is_ending(&ends->first_ca, VALIDITY_WARN_DAYS, now))
+    else if (validity_is_ending(&ends->first_ca, EXPIRY_CERTIFICATE, now))
         errtext_set(&c->warning,
                     "its copy of the CA certificate %s %s; put the renewed one in %.200s",
                     ends->first_ca.name, validity_describe(&ends->first_ca, now, when),

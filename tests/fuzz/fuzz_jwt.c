@@ -3,6 +3,7 @@
  * whole input is also parsed as a token. No key set may verify the made-up signature. */
 #include "fuzz.h"
 
+#include "core/fsm/access/login_conditions.h"
 #include "server/api/oidc/claims.h"
 #include "server/api/oidc/jwt.h"
 #include "base/base64.h"
@@ -34,7 +35,7 @@ static void use(const char *token, char *keys, char *condition) {
     ASSERT(!jwt_is_signed_by(&t, claims.userinfo));
     if (!jwt_check_claims(&t, "https://issuer.test", 1000, &why))
         fuzz_sentence(&why);
-    if (!claims_check_conditions(&condition, 1, t.is_rsa, &why))
+    if (!login_conditions_check(condition, NULL, t.is_rsa, &why))
         fuzz_reason(&why);
     (void) claims_match(&claims, condition);
     ASSERT(!claims_match(&(struct claims){.id_token = slice_of_text("{}")}, condition));

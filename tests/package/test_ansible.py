@@ -79,6 +79,8 @@ def test_install(c, w):
     c.equal("and four workers", sorted((x["id"], x["state"], "deploy" in x["users"])
                                        for x in status["workers"]),
             [(f"worker-server{host}", "live", True) for host in FLEET])
+    c.equal("other users cannot read the settings", on(1, "stat -c '%a %G' /etc/chronos/chronos.yaml").strip(),
+            "640 chronos")
     c.check("a new host has no edition", "edition" not in on(1, "cat /etc/chronos/chronos.yaml"))
     c.equal("the role has tested the notifier", len(w.receiver.of(HOOK)), 1)
 

@@ -1,9 +1,17 @@
-"""Bugs in the permissions of long-lived streams."""
+"""Bugs in the permissions of long-lived streams, of local users and of login rules."""
+from mutants import system_test
 
 ACCESS = "src/server/api/access/access.c"
 STREAM_TEST = {"by": ["test_api_streams"], "says": "test_api_streams: test_"}
 
 MUTANTS = [
+    ("access-admits-every-local-user", ACCESS, "if (!users ||", "if (true ||",
+     system_test("security/test_local_users.py", "test_client_port", says="the CLI learns why")),
+    ("access-peer-port-admits-every-user", "src/net/peer/peer_conn.c", "if (!users || c->tls)", "if (true)",
+     system_test("security/test_local_users.py", "test_peer_port", says="the peer port of another user")),
+    ("access-rule-admits-every-pod", "src/core/fsm/access/login_conditions.c", 'POD_PREFIX "*", sizeof',
+     'POD_PREFIX "?", sizeof',
+     system_test("security/test_sign_on.py", "test_dangerous_rules", says="is rejected")),
     ("stream-outlives-expired-token", ACCESS, "if (!t || !is_good(a, t) ||", "if (!t || t->revoked_ms > 0 ||",
      STREAM_TEST),
     ("stream-outlives-enabling-authentication", ACCESS, "if (!t || !is_good(a, t) ||",

@@ -40,7 +40,8 @@ static int run_disable(void *values, _unused_ char **rest, _unused_ size_t rest_
 
     if (r == 0 && common->output == CLI_TABLE)
         puts(res->changed
-                 ? "Authentication is disabled. Any client that can connect has full access."
+                 ? "Authentication is disabled. A node on loopback admits its own user and root. "
+                   "Any other node gives every client full access."
                  : "Authentication was already disabled.");
     return r;
 }

@@ -1,6 +1,5 @@
 /* `chronos login-rule`: creates, lists and deletes the rules of single sign-on. */
 #include "cli/commands.h"
-#include "base/patterns.h"
 #include "cli/access/cmd_token.h"
 #include "cli/call/field_options.h"
 #include "cli/must.h"
@@ -13,34 +12,10 @@ struct create_values {
     struct table_options fields;
     struct arg_list claims;
     const char *issuer, *audience;
-    bool replace, no_tokens;
+    bool replace, widen, no_tokens;
 };
 
-/* Returns true if the patterns @now allow a name that no pattern of @old does. An empty list allows
- * every name. */
-static bool allows_more(char *const *old, size_t old_count, char *const *now, size_t count) {
-    for (size_t i = 0; old_count > 0 && i < MAX(count, (size_t) 1); i++) {
-        bool covered = false;
-
-        for (size_t k = 0; k < old_count; k++)
-            covered = covered || patterns_have(old[k], slice_of_text(count > 0 ? now[i] : "*"));
-        if (!covered)
-            return true;
-    }
-    return false;
-}
-
-/* Returns the kinds of job that @t may run, as a bit mask. */
-static uint32_t kinds_of(const Chronos__V1__Token *t) {
-    uint32_t mask = t->n_kinds == 0 ? UINT32_MAX : 0;
-
-    for (size_t i = 0; i < t->n_kinds; i++)
-        mask |= 1U << ((uint32_t) t->kinds[i] % 32);
-    return mask;
-}
-
-/* Prints the new @grant, and compares it with the rule of that name in @before, which may be NULL.
- */
+/* Prints the new @grant. @before has the earlier rules, and may be NULL. */
 static void report_grant(const Chronos__V1__CreateTokenRequest *grant,
                          const Chronos__V1__ListLoginRulesResponse *before, uint32_t output) {
     const Chronos__V1__Token now = {.role = grant->role,
@@ -50,22 +25,15 @@ static void report_grant(const Chronos__V1__CreateTokenRequest *grant,
                                     .n_schedules = grant->n_schedules,
                                     .kinds = grant->kinds,
                                     .n_kinds = grant->n_kinds};
-    const Chronos__V1__Token *old = NULL;
+    bool existed = false;
 
     for (size_t i = 0; before && i < before->n_rules; i++)
-        if (before->rules[i]->grant && strcmp(before->rules[i]->grant->name, grant->name) == 0)
-            old = before->rules[i]->grant;
+        existed |=
+            before->rules[i]->grant && strcmp(before->rules[i]->grant->name, grant->name) == 0;
     if (output == CLI_TABLE) {
-        printf("%s is %s: ", grant->name, old ? "replaced" : "created");
+        printf("%s is %s: ", grant->name, existed ? "replaced" : "created");
         cmd_token_print_grant(&now);
     }
-    if (old && (allows_more(old->queues, old->n_queues, now.queues, now.n_queues) ||
-                allows_more(old->schedules, old->n_schedules, now.schedules, now.n_schedules) ||
-                (kinds_of(&now) & ~kinds_of(old)) != 0))
-        text_warn(
-            "%s: this widens the scope of the rule; to keep a limit, repeat the command with "
-            "--queue, --schedules or --kind",
-            grant->name);
 }
 
 /* Reads the rules into *ret. Returns 0, or the exit code after printing the error. */
@@ -100,18 +68,13 @@ static int run_create(void *values, char **rest, _unused_ size_t rest_count) {
     req.issuer = (char *) (uintptr_t) (v->issuer ? v->issuer : "");
     req.audience = (char *) (uintptr_t) (v->audience ? v->audience : "");
     req.replace = v->replace;
+    req.widen = v->widen;
     req.no_tokens = v->no_tokens;
     r = v->replace ? read_rules(&v->fields.common, &before) : 0;
     if (r == 0)
         r = cli_request(&v->fields.common, "login-rule create", &req.base, &res);
     if (r == 0)
         report_grant(&grant, before, v->fields.common.output);
-    for (size_t i = 0; r == 0 && before && !v->no_tokens && i < before->n_rules; i++)
-        if (before->rules[i]->no_tokens && before->rules[i]->grant &&
-            strcmp(before->rules[i]->grant->name, grant.name) == 0)
-            text_warn("%s: this widens the rule; to keep its limit, add --no-tokens", grant.name);
-    if (r == 0 && res->warning[0])
-        text_warn("%s", res->warning);
     return r;
 }
 
@@ -125,6 +88,8 @@ static const struct arg_option create_options[] = {
                   "with --issuer, the audience that the ID tokens must have"),
     FLAG_OPTION("replace", 0, offsetof(struct create_values, replace),
                 "replace a different rule with this name, and end its sessions"),
+    FLAG_OPTION("widen", 0, offsetof(struct create_values, widen),
+                "with --replace, remove the limits and conditions that this command omits"),
     FLAG_OPTION("no-tokens", 0, offsetof(struct create_values, no_tokens),
                 "forbid the sessions to create tokens and rules, or change hosts' scopes"),
     CLI_COMMON_OPTIONS,

@@ -321,8 +321,8 @@ static const char *advice(const struct client_error *e) {
         return "This node is too old for the command. Upgrade it, or specify an upgraded node with "
                "--address.\n";
     if (e->turned_away && !e->is_unclear)
-        return "The port is in use, but the server closed the connection. If another user runs "
-               "a private cluster there, start your own with \"chronos dev --base-port 9400\".\n";
+        return "The port is in use, but the server closed the connection. If it is a node, see "
+               "its log, because it may have reached limits.connections.\n";
     if (e->reason == RPC_REASON_UNSENT && !e->is_unclear &&
         access("/etc/chronos/worker.env", F_OK) == 0 && access("/etc/chronos/server.env", F_OK) < 0)
         return "This host runs a worker, but no node. Run the command on a node, or select a "

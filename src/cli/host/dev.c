@@ -4,7 +4,7 @@
 #include "common/client/client.h"
 #include "common/config/config.h"
 #include "cli/json_output.h"
-#include "platform/os/same_user.h"
+#include "platform/os/socket_owner.h"
 #include "platform/process/local_node.h"
 
 #include "chronos/v1/cluster_service.pb-c.h"
@@ -351,9 +351,10 @@ static int check_port(const char *address, bool is_private, struct errtext *why)
     /* bind alone succeeds beside a listener that allows reuse; listen does not. */
     if (bind(fd, (const struct sockaddr *) &a, sizeof(a)) < 0 || listen(fd, 1) < 0)
         r = -errno;
-    if (r == 0 && is_private && !same_user_owns(&a, NULL)) {
+    if (r == 0 && is_private && socket_owner_of_listener(fd) == SOCKET_OWNER_UNKNOWN) {
         errtext_set(why,
-                    "--private: /proc/net/tcp does not show the owners of sockets on this system");
+                    "this system does not show the owners of sockets; to let all its users "
+                    "connect, add --private=false");
         r = 1;
     }
     (void) close(fd);
@@ -373,6 +374,7 @@ static int start_node(struct dev *d, size_t i, struct errtext *why) {
     local_node_word(&w, "--worker.slots=%" PRIu64, d->o->slots);
     local_node_word(&w, "--worker.drain_timeout=3s"); /* below DEV_STOP_MS, after which we kill */
     local_node_word(&w, "--log.level=%s", d->o->level);
+    local_node_word(&w, "--security.local_users=%s", d->o->is_private ? "" : "*");
     /* What is tried out listens on this host. */
     local_node_word(&w, "--notify.allow_addresses=127.0.0.0/8,::1");
     local_node_word(&w, "--worker.http_allow=127.0.0.0/8,::1");
@@ -409,16 +411,6 @@ static int start_nodes(struct dev *d, struct errtext *why) {
     return 0;
 }
 
-/* Sets the variable of same_user.h for the nodes and their workers. Returns 0 or -errno. */
-static int make_private(const struct dev *d) {
-    char ports[DEV_NODES_MAX * sizeof(",65535")] = "";
-
-    for (size_t i = 0; i < d->o->nodes; i++)
-        (void) snprintf(strchr(ports, '\0'), sizeof(ports) - strlen(ports), "%s%s",
-                        i > 0 ? "," : "", strrchr(d->nodes[i].address, ':') + 1);
-    return setenv(SAME_USER_VARIABLE, ports, 1) < 0 ? -errno : 0;
-}
-
 static void open_handles(struct dev *d) {
     (void) uv_timer_init(&d->loop, &d->poll);
     d->poll.data = d;
@@ -449,8 +441,6 @@ int dev_run(const struct dev_options *o) {
     open_handles(&d);
     d.request = bytes_new(0);
     r = d.request ? rpc_client_new(&d.loop, &d.rpc, &why) : -ENOMEM;
-    if (r == 0 && o->is_private)
-        r = make_private(&d);
     if (r == 0)
         r = start_nodes(&d, &why);
     if (r != 0) {

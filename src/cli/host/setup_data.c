@@ -1,6 +1,7 @@
 #include "cli/host/setup_data.h"
 
 #include "cli/call/common.h"
+#include "cli/host/setup_files.h"
 #include "common/config/config.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"
@@ -19,8 +20,6 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
-
-#define SERVICE_USER "chronos"
 
 bool setup_data_exists(const char *dir) {
     _cleanup_(closedirp) DIR *d = opendir(dir);

@@ -14,6 +14,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <pwd.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -69,6 +70,15 @@ int setup_files_check_free(const struct setup_values *v, const struct setup_file
     return 0;
 }
 
+/* Sets the mode of @fd. If the mode lets a group read the file, that is the group of the node's
+ * service. Without that service, the caller runs the node itself. Returns 0 or -errno. */
+static int set_access(int fd, mode_t mode) {
+    const struct passwd *service =
+        (mode & S_IRGRP) && geteuid() == 0 ? getpwnam(SERVICE_USER) : NULL;
+
+    return (service && fchown(fd, 0, service->pw_gid) < 0) || fchmod(fd, mode) < 0 ? -errno : 0;
+}
+
 /* Writes a temporary file and renames it, so that a service never reads a partial file. Returns 0
  * or the exit code. */
 static int write_file(const struct setup_values *v, const struct setup_file *f) {
@@ -84,7 +94,9 @@ static int write_file(const struct setup_values *v, const struct setup_file *f) 
     fd = open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, f->mode);
     if (fd < 0)
         return fail(fresh, errno);
-    r = fchmod(fd, f->mode) < 0 ? -errno : files_write_all(fd, f->text, strlen(f->text));
+    r = set_access(fd, f->mode);
+    if (r == 0)
+        r = files_write_all(fd, f->text, strlen(f->text));
     if (r == 0 && fsync(fd) < 0)
         r = -errno;
     if (close(fd) < 0 && r == 0)
@@ -158,7 +170,8 @@ void setup_files_fill_yaml(struct setup_file *f, const struct setup_values *v, c
         (void) snprintf(edition, sizeof(edition), "edition: %d\n", EDITION);
     if (listen[0])
         (void) snprintf(node, sizeof(node), "  listen: \"%s\"\n", listen);
-    *f = (struct setup_file){.name = "chronos.yaml", .mode = 0644, .is_settings = true};
+    /* A setting that is added later, such as the URL of a proxy, can contain a password. */
+    *f = (struct setup_file){.name = "chronos.yaml", .mode = 0640, .is_settings = true};
     (void) snprintf(
         f->text, sizeof(f->text),
         "# Settings of this machine, written by \"chronos setup\". For all settings, see\n"

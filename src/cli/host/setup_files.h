@@ -15,6 +15,7 @@
 #include <sys/types.h>
 
 #define NODE_DATA_DIR "/var/lib/chronos"
+#define SERVICE_USER "chronos"
 #define TEXT_BYTES 4096
 #define HOST_BYTES 512
 #define ADDRESS_BYTES (HOST_BYTES + 16)

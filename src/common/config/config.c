@@ -274,6 +274,9 @@ const struct arg_option config_options[] = {
     {"security.insecure_bind", 0, ARG_FLAG, NULL,
      "allow listening on non-loopback addresses without TLS and authentication", "false", NULL,
      AT(security.insecure_bind), 0, 0},
+    STRING_OPTION("security.local_users", 0, "NAME[,...]", AT(security.local_users),
+                  "users besides its own and root that a node on loopback admits without "
+                  "authentication; * is all"),
     {"security.development", 0, ARG_FLAG, NULL,
      "serve a developer's programs through a local port forwarder, with a token but without TLS",
      "false", NULL, AT(security.development), 0, 0},
@@ -337,7 +340,7 @@ const struct arg_option config_options[] = {
 const size_t config_options_count = ARRAY_LEN(config_options);
 const size_t config_settings_count = ARRAY_LEN(config_options) - 8;
 
-const char *const config_new_settings[] = {NULL};
+const char *const config_new_settings[] = {"security.local_users", NULL};
 
 STATIC_ASSERT(ARRAY_LEN(config_options) <= CONFIG_SETTINGS_MAX, "one origin for each");
 

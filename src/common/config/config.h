@@ -10,6 +10,7 @@
 
 #include "base/arena.h"
 #include "lib/args/args.h"
+#include "platform/os/local_users.h"
 
 #define CONFIG_MEMBERS_MAX 15
 #define CONFIG_NODE_ID_MAX 65535 /* 16 bits of it tell whose proposal an entry is */
@@ -163,6 +164,8 @@ struct config {
         bool debug;                  /* debuggers may look into a server that has keys */
         bool tokens;                 /* a cluster that is formed asks for them */
         const char *trusted_proxies; /* addresses and ranges; NULL or "" if none */
+        const char *local_users;     /* NULL or "" if none */
+        struct local_users trusted;  /* the same, parsed */
         uint64_t session_lifetime_ms;
         const char *admin_token_file, *worker_token_file; /* NULL if not configured */
     } security;
@@ -248,3 +251,6 @@ const char *config_even_size_warning(size_t members_count, char out[512]);
 /* Returns true if only tokens protect the client port of a node that uses tls.cert or
  * security.development. Such a node must reject clients while authentication is off. */
 bool config_relies_on_tokens(const struct config *c);
+/* Returns the users that the port with the address @listen admits without authentication, or NULL
+ * if it admits everyone. */
+const struct local_users *config_local_users(const struct config *c, const char *listen);

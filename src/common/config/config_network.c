@@ -125,6 +125,18 @@ static int check_browser_access(const struct config *c, struct errtext *reterr) 
     return 0;
 }
 
+static int find_local_users(struct config *c, struct errtext *reterr) {
+    struct errtext why;
+
+    if (!local_users_parse(c->security.local_users, &c->security.trusted, &why))
+        return config_reject(c, "security.local_users", reterr, why.s);
+    return 0;
+}
+
+const struct local_users *config_local_users(const struct config *c, const char *listen) {
+    return address_is_loopback(listen) && !c->security.trusted.all ? &c->security.trusted : NULL;
+}
+
 bool config_relies_on_tokens(const struct config *c) {
     if (c->security.development)
         return true;
@@ -452,6 +464,8 @@ int config_finish_network(struct config *c, struct errtext *reterr) {
         r = check_own_name(c, reterr);
     if (r == 0)
         r = check_browser_access(c, reterr);
+    if (r == 0)
+        r = find_local_users(c, reterr);
     if (r == 0)
         r = check_members(c, reterr);
     if (r == 0)

@@ -1,16 +1,16 @@
 /* Raises an alarm on the leader for each calendar that is in use and has no date after the next 30
  * days. Thread: the loop. */
+#include "base/expiry.h"
 #include "core/controllers/controllers.h"
 #include "core/fsm/calendars/calendars.h"
 #include "lib/cron/civil.h"
-
-#define WARN_DAYS 30
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
     const struct calendars *set = fsm_calendars(replica_fsm(r));
 
     for (size_t i = 0; i < set->count && replica_leads(r); i++) {
-        const int64_t limit = replica_wall(r).ms / 1000 / CIVIL_SECONDS_PER_DAY + WARN_DAYS;
+        const int64_t limit = (replica_wall(r).ms + expiry_warning_ms(EXPIRY_CALENDAR, 0)) / 1000 /
+                              CIVIL_SECONDS_PER_DAY;
         const struct calendar *c = set->items[i];
         char date[CALENDAR_DATE_BYTES];
         struct alarm x;

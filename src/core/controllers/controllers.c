@@ -35,6 +35,7 @@ const struct controller *const controllers_all[] = {
     &backlog_history_controller,
     &queue_health_controller,
     &calendar_expiry_controller,
+    &login_rules_controller,
     &alarms_controller,
     &tick_metrics_controller,
     &certificates_controller,

@@ -6,6 +6,7 @@
 #include "core/controllers/credential_expiry.h"
 
 #include "base/array.h"
+#include "base/expiry.h"
 #include "core/controllers/controllers.h"
 #include "core/controllers/notify/alarms.h"
 #include "core/fsm/access/hosts.h"
@@ -14,8 +15,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A token's alarm starts this long before the expiry, but not before its last quarter. */
-#define WARN_MS_MAX (7LL * 24 * 3600 * 1000)
+/* A token with at most this lifetime is meant to expire, so it has an alarm only while it is in
+ * use. */
+#define SHORT_LIFE_MS (24LL * 3600 * 1000)
 #define LOOK_EACH_MS 1000
 /* The limit for each name, so that certificates cannot displace tokens. Further credentials get
  * their alarms as the earlier ones end. */
@@ -91,19 +93,57 @@ static enum alarm_kind kind_for(struct replica *r, const struct fsm_token *t) {
                                                                           : ALARM_TOKEN;
 }
 
-void credential_expiry_note_token(struct replica *r, const struct fsm_token *t) {
-    const int64_t ends_ms = t->expires_ms + fsm_clock_steps_ms(replica_fsm(r));
-    const int64_t warn_ms = MIN((ends_ms - t->created_ms) / 4, WARN_MS_MAX);
+static struct wall end_of(const struct replica *r, const struct fsm_token *t) {
+    return (struct wall){t->expires_ms == 0 ? 0
+                                            : t->expires_ms + fsm_clock_steps_ms(replica_fsm(r))};
+}
+
+static bool is_ending(struct replica *r, const struct fsm_token *t) {
+    return t->revoked_ms == 0 && !t->login_rule &&
+           expiry_is_near(EXPIRY_TOKEN, (struct wall){t->created_ms}, end_of(r, t),
+                          replica_wall(r));
+}
+
+static int64_t warning_ms(const struct replica *r, const struct fsm_token *t) {
+    return expiry_warning_ms(EXPIRY_TOKEN, end_of(r, t).ms - t->created_ms);
+}
+
+/* A name can be reused only after its token has expired or was revoked. */
+static bool has_successor(const struct fsm *f, const struct fsm_token *t) {
+    for (const struct fsm_token *x = fsm_token_first(f); x; x = x->next)
+        if (x->created_ms > t->created_ms && strcmp(x->name, t->name) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if the leader reports the ending token @t whether or not it is in use. No node can
+ * know all uses, because a client may call once a month. The alarm outlasts the expiry by another
+ * warning period, so that the expiry itself is not reported as a recovery. */
+static bool is_reported_by_leader(struct replica *r, const struct fsm_token *t) {
+    const struct fsm *f = replica_fsm(r);
+    const int64_t expired_ms = replica_wall(r).ms - end_of(r, t).ms;
+
+    return fsm_feature_level(f) >= FSM_ACCESS_ALARMS_LEVEL && fsm_access(f) == FSM_ACCESS_TOKENS &&
+           end_of(r, t).ms - t->created_ms > SHORT_LIFE_MS && expired_ms < warning_ms(r, t) &&
+           (expired_ms < 0 || !has_successor(f, t));
+}
+
+static void describe_token(struct replica *r, const struct fsm_token *t, enum alarm_kind kind,
+                           const char *use, struct alarm *ret) {
     char ends[CIVIL_TEXT_BYTES];
+
+    alarm_set(ret, kind, t->id, "the token %s (%s) %s%s at %s", t->name, t->id, use,
+              replica_wall(r).ms < end_of(r, t).ms ? "expires" : "expired",
+              civil_print_utc(end_of(r, t).ms / 1000, ends));
+}
+
+void credential_expiry_note_token(struct replica *r, const struct fsm_token *t) {
     struct alarm alarm;
 
-    if (t->expires_ms == 0 || t->revoked_ms != 0 || t->login_rule || warn_ms <= 0 ||
-        ends_ms - replica_wall(r).ms > warn_ms)
+    if (!is_ending(r, t) || warning_ms(r, t) <= 0 || is_reported_by_leader(r, t))
         return;
-    alarm_set(&alarm, kind_for(r, t), t->id, "the token %s (%s) is in use and %s at %s", t->name,
-              t->id, replica_wall(r).ms < ends_ms ? "expires" : "expired",
-              civil_print_utc(ends_ms / 1000, ends));
-    keep(r, &alarm, warn_ms);
+    describe_token(r, t, kind_for(r, t), "is in use and ", &alarm);
+    keep(r, &alarm, warning_ms(r, t));
 }
 
 void credential_expiry_note_certificate(struct replica *r, const struct alarm *x, int64_t warn_ms) {
@@ -153,10 +193,21 @@ static struct mono deadline(const struct replica *r) {
 }
 
 static void alarms(struct replica *r, const struct alarm_sink *out) {
-    const struct credential_expiry *x = expiry_of(r);
+    struct credential_expiry *x = expiry_of(r);
+    const struct fsm_token *t = replica_leads(r) ? fsm_token_first(replica_fsm(r)) : NULL;
 
     for (size_t i = 0; i < x->count; i++)
         alarm_emit(out, &x->entries[i].alarm);
+    for (size_t count = 0; t && count < ENTRIES_MAX; t = t->next) {
+        struct alarm alarm;
+
+        if (!is_ending(r, t) || !is_reported_by_leader(r, t) || find(x, ALARM_TOKEN, t->id))
+            continue;
+        /* The subject of this kind is the token, so it stays the same under a new leader. */
+        describe_token(r, t, ALARM_FURTHER_TOKEN, "", &alarm);
+        alarm_emit(out, &alarm);
+        count++;
+    }
 }
 
 static void free_entries(struct replica *r) {

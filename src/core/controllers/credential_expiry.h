@@ -1,5 +1,6 @@
 /* Raises an alarm for each token or certificate that clients of this node present, and that expires
- * soon or has expired, and for each worker that is rejected for its release. Thread: the loop. */
+ * soon or has expired, and for each worker that is rejected for its release. The leader also
+ * reports the long-lived tokens that no client presents. Thread: the loop. */
 #pragma once
 
 #include "core/node/replica.h"

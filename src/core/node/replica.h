@@ -68,6 +68,7 @@ struct replica_options {
     uint32_t hold_level; /* unless 0, the feature level does not rise above this automatically */
     /* The settings of this node that the previous release would reject. Borrowed; may be NULL. */
     const char *newer_settings;
+    const char *oidc_issuer; /* the setting oidc.issuer; borrowed; may be NULL */
     /* Called by the leader in each event-loop iteration while an upgraded cluster could raise its
      * feature level. The level rises when this returns true. May be NULL. */
     bool (*prepare_rise)(void *ctx);

@@ -152,6 +152,9 @@ static const struct alarm_type {
                         .advice = {MANUAL(
                             "Add later dates with \"chronos calendar add {} FILE\", or "
                             "remove the calendar from its schedules")}},
+    [ALARM_LOGIN_RULE] = {"login_rule", "cluster", .related = "login rule", .per_object = true,
+                          .advice = {MANUAL("Correct it with \"chronos login-rule create {} "
+                                            "--replace\", or delete it")}},
     [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",
                               .advice = {MANUAL(
                                   "Check the log collector and the free disk space of that host")}},
@@ -554,8 +557,12 @@ bool alarms_hide_jobs(Chronos__V1__GetClusterStatusResponse *s, struct arena *a)
         size_t kept = 0;
 
         if (strcmp(m->name, types[ALARM_TOKEN].name) == 0) {
-            m->cause = (char *) (uintptr_t) "a token that is in use expires soon, or has expired";
+            m->cause = (char *) (uintptr_t) "a token expires soon, or has expired";
             m->n_related = 0;
+        }
+        if (strcmp(m->name, types[ALARM_LOGIN_RULE].name) == 0) {
+            m->cause = (char *) (uintptr_t) "a login rule needs the attention of an admin";
+            m->n_related = m->n_actions = 0;
         }
         if (strcmp(m->name, types[ALARM_NO_WORKER].name) != 0)
             continue;

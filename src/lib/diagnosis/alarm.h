@@ -70,6 +70,7 @@ enum alarm_kind {
     ALARM_UPGRADE_WAITS,
     ALARM_UPGRADE_HELD,
     ALARM_WORKER_TOO_OLD,
+    ALARM_LOGIN_RULE,
     ALARM_KINDS
 };
 

@@ -36,7 +36,7 @@ static int on_hello(struct peer_conn *c, struct slice payload, struct errtext *w
 
     if (r < 0)
         return r;
-    r = peer_tls_is_node(c, h.from, &reason)
+    r = peer_conn_has_trusted_user(c, &reason) && peer_tls_is_node(c, h.from, &reason)
             ? peer_net_check_hello(n, &h, true, &protocol, &final, &reason)
             : 1;
     if (c->closing)

@@ -6,7 +6,8 @@
  * Thread: the loop's. */
 #include "net/peer/peer_net_impl.h"
 
-#include "platform/os/same_user.h"
+#include "platform/os/local_users.h"
+#include "platform/os/socket_owner.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -272,12 +273,18 @@ void peer_conn_resume(struct peer_conn *c) {
         conn_fail(c, "cannot resume reading");
 }
 
-int peer_conn_start(struct peer_conn *c) {
+bool peer_conn_has_trusted_user(const struct peer_conn *c, struct errtext *why) {
+    const struct local_users *users = c->net->o.local_users;
     int fd = -1;
 
-    (void) uv_fileno((uv_handle_t *) &c->tcp, &fd);
-    if (!same_user_admits(fd, /* is_outgoing= */ c->link != NULL))
-        return -EACCES;
+    if (!users || c->tls)
+        return true;
+    (void) uv_fileno((const uv_handle_t *) &c->tcp, &fd);
+    return c->link ? local_users_admit_server(users, fd, why)
+                   : local_users_admit(users, socket_owner_of_client(fd), "the caller", why);
+}
+
+int peer_conn_start(struct peer_conn *c) {
     set_options(c);
     set_address(c);
     return uv_read_start((uv_stream_t *) &c->tcp, on_alloc, on_read);

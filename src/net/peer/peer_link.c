@@ -144,6 +144,7 @@ void peer_link_on_conn_closed(struct peer_link *l) {
 static void on_connected(uv_connect_t *req, int status) {
     struct peer_link *l = CONTAINER_OF(req, struct peer_link, connect);
     const struct peer_net_options *o = &l->net->o;
+    struct errtext why;
     int r = status;
 
     if (l->state != PEER_LINK_CONNECTING)
@@ -152,6 +153,10 @@ static void on_connected(uv_connect_t *req, int status) {
         r = peer_conn_start(l->conn);
     if (r == 0)
         r = peer_tls_dial(l->conn);
+    if (r == 0 && !peer_conn_has_trusted_user(l->conn, &why)) {
+        peer_link_fail(l, why.s);
+        return;
+    }
     if (r == 0)
         r = peer_conn_write_hello(l->conn, PEER_FRAME_HELLO, l->node_id, o->protocol_min,
                                   o->protocol_max);

@@ -20,6 +20,7 @@
 
 #include <uv.h>
 
+struct local_users;
 struct peer_net;
 
 /* The message protocol of this program (proto/chronos/internal): oldest and newest it speaks. */
@@ -92,6 +93,9 @@ struct peer_net_options {
     uint64_t reject_retry_ms;                /* default 5,000, after a refusal */
     enum peer_net_tls tls;
     struct tls_context *tls_in, *tls_out; /* as server and as client; borrowed until closed */
+    /* The users that may be at the other end of a loopback connection without TLS. Borrowed until
+     * closed. NULL admits all. */
+    const struct local_users *local_users;
     struct peer_net_callbacks callbacks;
 };
 

@@ -89,6 +89,8 @@ struct peer_conn {
 int peer_conn_new(struct peer_net *n, struct peer_link *link, struct peer_conn **ret) _must_check_;
 /* After accept or connect: socket options, remote address, start reading. */
 int peer_conn_start(struct peer_conn *c) _must_check_;
+/* Returns true if @c uses TLS, or if its other end passes the option local_users. */
+bool peer_conn_has_trusted_user(const struct peer_conn *c, struct errtext *why) _must_check_;
 /* Read again after a pause. */
 void peer_conn_resume(struct peer_conn *c);
 int peer_conn_write_hello(struct peer_conn *c, enum peer_frame_type type, uint64_t to,

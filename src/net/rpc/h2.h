@@ -141,6 +141,8 @@ struct h2_conn {
     bool was_reset; /* the server accepted and reset the connection before we saw it complete */
     bool connecting, lingering, closing;
     bool is_proxy; /* the peer is a trusted reverse proxy */
+    bool has_user; /* `user` is set; see rpc_call_user_id() */
+    uid_t user;
     char peer[64]; /* "ipv4:127.0.0.1:5012"; filled in by h2_conn_peer() */
 };
 

@@ -2,7 +2,7 @@
  * individual frames. */
 #include "net/rpc/h2.h"
 
-#include "platform/os/same_user.h"
+#include "platform/os/local_users.h"
 
 #include <arpa/inet.h>
 #include <ctype.h>
@@ -414,7 +414,17 @@ void h2_conn_resume(struct h2_conn *c) {
 
 static int conn_begin(struct h2_conn *c);
 
+/* Returns true unless this process belongs to a node that does not trust the server's Unix user. */
+static bool has_trusted_server(const struct h2_conn *c, struct errtext *why) {
+    const char *list = getenv(LOCAL_USERS_VARIABLE);
+    struct local_users users;
+
+    return !list || c->tls ||
+           (local_users_parse(list, &users, why) && local_users_admit_server(&users, c->fd, why));
+}
+
 static void conn_connected(struct h2_conn *c) {
+    struct errtext why;
     socklen_t len = sizeof(int);
     int error = 0;
 
@@ -424,8 +434,8 @@ static void conn_connected(struct h2_conn *c) {
     c->was_reset = error == ECONNRESET;
     if (error != 0)
         h2_conn_close(c, strerror(error));
-    else if (!same_user_admits(c->fd, /* is_outgoing= */ true))
-        h2_conn_close(c, "the port belongs to another user");
+    else if (!has_trusted_server(c, &why))
+        h2_conn_close(c, why.s);
     else if (conn_begin(c) < 0)
         h2_conn_close(c, "out of memory");
 }

@@ -3,7 +3,6 @@
 #include "base/address.h"
 #include "net/outbound/sender_guard.h"
 #include "platform/os/files.h"
-#include "platform/os/same_user.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -104,10 +103,6 @@ static bool accept_one(struct rpc_accept *a, int listener) {
         return turn_away_with_spare(a, listener);
     if (fd < 0) /* other errors concern only one failed connection; see accept(2) */
         return errno != EAGAIN && errno != EWOULDBLOCK && errno != ENOBUFS && errno != ENOMEM;
-    if (!same_user_admits(fd, /* is_outgoing= */ false)) {
-        (void) close(fd);
-        return true;
-    }
     if (is_too_much(a, is_proxy ? 0 : origin)) {
         (void) close(fd);
         a->turned_away++;

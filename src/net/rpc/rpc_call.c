@@ -10,6 +10,7 @@
 #include "net/rpc/rpc_pack.h"
 #include "net/rpc/rpc_reason.h"
 #include "net/rpc/rpc_wire.h"
+#include "platform/os/socket_owner.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -459,6 +460,17 @@ uint64_t rpc_call_origin(const struct rpc_call *c) {
     if (c->client[0] != '\0')
         return c->client_origin;
     return c->stream.conn ? c->stream.conn->origin : 0;
+}
+
+uid_t rpc_call_user_id(struct rpc_call *c) {
+    struct h2_conn *conn = c->stream.conn;
+
+    if (!conn)
+        return SOCKET_OWNER_UNKNOWN;
+    if (!conn->has_user)
+        conn->user = socket_owner_of_client(conn->fd);
+    conn->has_user = true;
+    return conn->user;
 }
 
 void rpc_call_cut(struct rpc_call *c) {

@@ -93,6 +93,8 @@ const struct rpc_method *rpc_call_method(const struct rpc_call *c);
 const char *rpc_call_peer(struct rpc_call *c);
 /* The same for all calls of one IPv4 address or IPv6 network; 0: not known. */
 uint64_t rpc_call_origin(const struct rpc_call *c);
+/* Returns the Unix user of a client on this host, like socket_owner_of_client(). */
+uid_t rpc_call_user_id(struct rpc_call *c);
 /* The client's certificate says who it is, as tls_common_name(). */
 bool rpc_call_client_subject(const struct rpc_call *c, char *out, size_t out_bytes);
 /* Who the client is by its certificate, as tls_other_name(); false also without TLS. */

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <time.h>
 
-#define DAY_MS (24LL * 3600 * 1000)
 #define SERIAL_BYTES_MAX 20 /* RFC 5280, 4.1.2.2 */
 
 static struct wall wall_of(const ASN1_TIME *t) {
@@ -44,9 +43,8 @@ void validity_keep_first(struct validity *io, struct validity other) {
         *io = other;
 }
 
-bool validity_is_ending(const struct validity *v, int days, struct wall now) {
-    return v->ends.ms != 0 &&
-           v->ends.ms - now.ms <= MIN(days * DAY_MS, (v->ends.ms - v->begins.ms) / 10);
+bool validity_is_ending(const struct validity *v, enum expiry_kind kind, struct wall now) {
+    return expiry_is_near(kind, v->begins, v->ends, now);
 }
 
 const char *validity_describe(const struct validity *v, struct wall now,

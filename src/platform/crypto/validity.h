@@ -1,14 +1,10 @@
 /* The validity periods of loaded certificates and of their chains. Thread: any. */
 #pragma once
 
-#include "base/time.h"
+#include "base/expiry.h"
 
 struct x509_st;
 
-/* A certificate's alarm starts this many days before its expiry. A CA needs more time, because its
- * copies must reach every client. */
-#define VALIDITY_WARN_DAYS 7
-#define VALIDITY_CA_WARN_DAYS 30
 #define VALIDITY_TEXT_BYTES 48
 
 /* All bytes are zero if there is no certificate. */
@@ -21,9 +17,8 @@ struct validity {
 struct validity validity_of(const struct x509_st *x);
 /* Replaces *io with @other if that expires earlier, or if *io is empty. */
 void validity_keep_first(struct validity *io, struct validity other);
-/* Returns true if @v expires within @days of @now, and in the last tenth of its life. A short-lived
- * certificate is normally renewed before that. */
-bool validity_is_ending(const struct validity *v, int days, struct wall now);
+/* Calls expiry_is_near() for @v. */
+bool validity_is_ending(const struct validity *v, enum expiry_kind kind, struct wall now);
 /* Returns @out, which receives "expires at TIME" or "expired at TIME". */
 const char *validity_describe(const struct validity *v, struct wall now,
                               char out[VALIDITY_TEXT_BYTES]);

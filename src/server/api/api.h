@@ -20,6 +20,7 @@
 #define API_CODES_COUNT 17 /* gRPC status codes, from OK to UNAUTHENTICATED */
 
 struct api;
+struct local_users;
 
 /* The settings for single sign-on. The strings are borrowed, and NULL if they are not set. */
 struct api_oidc {
@@ -59,6 +60,8 @@ struct api_options {
     const char *notify_allow;      /* borrowed; notify.allow_addresses; NULL if a proxy decides */
     uint64_t session_lifetime_ms;  /* of a browser session. Default 8 hours */
     struct api_oidc oidc;
+    /* Borrowed. While authentication is off, only these users are admitted. NULL admits all. */
+    const struct local_users *local_users;
     const char *client_ca_path; /* borrowed; the CA for login strings; may be NULL */
     uint64_t sign_of_life_ms;   /* an idle watch sends its index this often. Default 5,000 */
     struct share_meter *shares; /* borrowed; if NULL, calls never yield to the loop */

@@ -5,14 +5,10 @@
  * cancellation. Thread: the loop. */
 #include "worker/http/http.h"
 
-#include "base/address.h"
 #include "base/map.h"
-#include "base/url.h"
-#include "base/words.h"
 #include "lib/job/http_job.h"
 #include "lib/job/lease.h"
 #include "platform/os/clock.h"
-#include "platform/os/same_user.h"
 #include "worker/http/frame.h"
 #include "worker/http/http_message.h"
 #include "worker/keeper/output.h"
@@ -129,22 +125,6 @@ static void take_result(struct http_attempt *a, struct slice tail) {
     }
 }
 
-/* Returns true if @url names a node of root's `chronos dev --private`. That node closes the
- * helper's connections, because the helper has given up root's privileges. */
-static bool is_private_node(const char *url) {
-    char site[ADDRESS_HOST_BYTES_MAX], port[8];
-    const char *authority = strstr(url_site(url, site, sizeof(site)), "://");
-    const char *ports = getenv(SAME_USER_VARIABLE);
-    struct address target;
-
-    if (geteuid() != 0 || !ports || !authority ||
-        address_parse(authority + strlen("://"), &target, NULL) != 0 ||
-        !address_is_loopback(target.host))
-        return false;
-    (void) snprintf(port, sizeof(port), "%u", (unsigned) target.port);
-    return words_have(ports, ',', port, strlen(port));
-}
-
 /* If a response arrived before the helper saw the cancellation, the response is reported. */
 static void end(struct http_attempt *a, const struct request_result *result) {
     const struct executor_env *env = a->host->env;
@@ -156,11 +136,6 @@ static void end(struct http_attempt *a, const struct request_result *result) {
     a->report.started = a->base.ran = true;
     if (a->base.cause == KEEPER_CAUSE_NONE || result->end == REQUEST_ANSWERED) {
         http_message_judge(&a->rules, a->url, result, tail, a->message, &a->report);
-        if (result->end == REQUEST_FAILED && is_private_node(a->url))
-            (void) snprintf(strchr(a->message, '\0'), sizeof(a->message) - strlen(a->message),
-                            "; this private cluster accepts only connections from root, but its "
-                            "workers send requests as the user nobody. Start \"chronos dev\" as an "
-                            "ordinary user, or use a command job");
     } else if (a->base.cause != KEEPER_CAUSE_DISCARDED) {
         attempt_explain_timeout(a->limits.run_timeout_ms, a->message, sizeof(a->message));
         attempt_report_cause(a->base.cause, a->message, &a->report);

@@ -1,21 +1,16 @@
 #!/usr/bin/env tools/python
 """Every suggestion in the banner of `chronos dev` works, and other users cannot connect.
 
-The test runs the banner's commands in a new shell. For --private, it connects to the cluster's ports as another user,
-and listens as that user on the port of a node that it has killed.
+The test runs the banner's commands in a new shell. test_local_users.py covers the check of Unix users in detail.
 """
-import os
 import pathlib
 import re
-import signal
 import socket
 import subprocess
 import urllib.request
 
-from tests.system.lib import checks, processes
+from tests.system.lib import checks, other_user, processes
 from tests.system.lib.cluster import BIN, cli, free_base_port, temporary_directory
-
-NOBODY = 65534
 
 
 class Dev:
@@ -32,21 +27,9 @@ class Dev:
         self.process.wait(60)
 
 
-def socket_of(uid: int) -> socket.socket:
-    os.seteuid(uid)
-    try:
-        made = socket.socket()
-    finally:
-        os.seteuid(0)
-    made.settimeout(30)
-    return made
-
-
-def receive(connection: socket.socket) -> bytes:
-    try:
-        return connection.recv(100)
-    except ConnectionResetError:
-        return b""
+def status_for_another_user(dev: Dev) -> tuple[int, str]:
+    code, _, errors = other_user.cli("job", "list", "-a", f"127.0.0.1:{dev.port}")
+    return code, errors
 
 
 def test_banner(c: checks.Checks) -> None:
@@ -70,56 +53,16 @@ def test_banner(c: checks.Checks) -> None:
 
 def test_private(c: checks.Checks) -> None:
     checks.need_root("act as another user")
-    dev = Dev()
-    for uid in (0, NOBODY):
-        with socket_of(uid) as s:
-            s.connect(("127.0.0.1", dev.port))
-            s.sendall(b"GET /v1/cluster HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")
-            c.equal(f"whether user {uid} gets a response", receive(s).startswith(b"HTTP/1.1 200"), uid == 0)
-    with open(BIN, "rb") as f:  # The other user may have no access to the directory.
-        code, _, errors = processes.run([f"/proc/self/fd/{f.fileno()}", "status", "-a", f"127.0.0.1:{dev.port}",
-                                         "--timeout", "2s"], user=NOBODY, pass_fds=[f.fileno()], env={}, cwd="/")
-    c.check("a rejected user learns that the port is in use",
-            code == 4 and "--base-port" in errors and "node is running" not in errors, errors)
-    # The peer port stays silent for everyone, so the test observes the connections that the other nodes make.
-    os.kill(int(re.findall(r"^  1 +\S+ +\S+ +(\d+)", dev.banner, re.M)[0]), signal.SIGKILL)
-    for name, port in (("client", dev.port), ("peer", dev.port + 2)):
-        with socket_of(NOBODY) as s:
-            s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-
-            def listens(s: socket.socket = s, port: int = port) -> bool:
-                try:
-                    s.bind(("127.0.0.1", port))
-                    s.listen()
-                except OSError:
-                    return False
-                return True
-
-            c.require(f"the {name} port becomes free", checks.poll_for(listens, 10))
-            if name == "client":
-                cli("status", "--timeout", "300ms", address=f"127.0.0.1:{port}", env={"CHRONOS_SAME_USER": "1"})
-            with s.accept()[0] as connection:
-                connection.settimeout(30)
-                c.equal(f"another user's listener on the {name} port receives nothing", receive(connection), b"")
+    dev = Dev("--nodes", "1")
+    code, errors = status_for_another_user(dev)
+    c.check("a rejected user learns how to start another cluster", code != 0 and "--base-port" in errors, errors)
+    code, out, errors = cli("job", "submit", "--follow", "--http", f"http://127.0.0.1:{dev.port}/v1/cluster",
+                            address=f"127.0.0.1:{dev.port}")
+    c.check("so does an HTTP job, which root's worker sends as nobody",
+            code == 1 and "security.local_users" in out + errors, out + errors)
     dev.stop()
-
-
-def test_private_http_job(c: checks.Checks) -> None:
-    def request(site: str) -> tuple[int, str]:
-        code, out, errors = cli("job", "submit", "--wait", "--http", f"http://{site}/v1/cluster",
-                                address=f"127.0.0.1:{dev.port}")
-        return code, out + errors
-
-    checks.need_root("start a helper that switches to another user")
-    dev = Dev()
-    for site in f"127.0.0.1:{dev.port}", f"localhost:{dev.port + 10}", f"127.0.0.1:{dev.port + 20}":
-        code, text = request(site)
-        c.check(f"a request to {site} names the cause and the remedy",
-                code == 1 and "as the user nobody" in text and "ordinary user" in text, text)
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        code, text = request(f"127.0.0.1:{closed.getsockname()[1]}")
-    c.check("another failed request does not", code == 1 and "nobody" not in text, text)
+    dev = Dev("--nodes", "1", "--private=false")
+    c.equal("--private=false admits another user", status_for_another_user(dev), (0, ""))
     dev.stop()
 
 
@@ -131,8 +74,8 @@ def test_slow_rejection(c: checks.Checks) -> None:
                                   stderr=subprocess.PIPE, text=True)
         server.accept()[0].close()
         errors = command.communicate(timeout=60)[1]
-    c.check("the advice survives a last try that times out", "--base-port" in errors, errors)
+    c.check("the advice survives a last try that times out", "limits.connections" in errors, errors)
 
 
 if __name__ == "__main__":
-    checks.run(test_banner, test_private, test_private_http_job, test_slow_rejection)
+    checks.run(test_banner, test_private, test_slow_rejection)

@@ -149,7 +149,7 @@ def test_again(c, w):
     c.equal("and keeps the old files", {p.name[:-4]: p.read_bytes() for p in etc.glob("*.old")}, before)
     c.equal("secrets are root's", {p.name: oct(p.stat().st_mode & 0o777) for p in
                                    w.etc(2).iterdir() if p.name != MARKER},
-            {"chronos.yaml": "0o644", "server.env": "0o600", "worker.env": "0o600"})
+            {"chronos.yaml": "0o640", "server.env": "0o600", "worker.env": "0o600"})
 
 
 def test_replace_first(c, w):

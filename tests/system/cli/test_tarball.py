@@ -36,6 +36,7 @@ test -z "$(find /usr/local ! -perm -444)"
 grep '^ExecStart=/usr/local/bin/chronos server' /usr/local/lib/systemd/system/chronos.service
 /usr/local/bin/chronos setup first --address 192.0.2.1
 setpriv --reuid chronos --regid chronos --clear-groups cat /etc/chronos/chronos.yaml
+test "$(stat -c '%a %U %G' /etc/chronos/chronos.yaml)" = '640 root chronos'
 
 echo 'edition: 1' >>/etc/chronos/chronos.yaml
 rm /usr/local/bin/chronos

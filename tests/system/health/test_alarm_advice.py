@@ -42,6 +42,7 @@ ELSEWHERE = {
     "REPLICATION_STALLED": (FAULTS, "test_large_messages_to_node", "That test repairs the path."),
     "COMMIT_STALLED": (FAULTS, "test_hung_majority", "That test repairs the disks."),
     "WORKER_STALLED": (FAULTS, "test_large_packets_to_worker", "That test repairs the path."),
+    "LOGIN_RULE": ("tests/system/security/test_sign_on.py", "test_stored_rule", "That test corrects the rule."),
     "FURTHER_CERTIFICATE": (EXPIRY, "test_public_certificate", "That test follows it to its end."),
     "CA_CERTIFICATE": (EXPIRY, "test_provided_ca", "That test runs the procedures of the manual."),
     "CLIENT_CERTIFICATE": (EXPIRY, "test_own_certificates", "That test also renews a certificate in time."),

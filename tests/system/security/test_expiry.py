@@ -213,6 +213,38 @@ def test_provided_ca(c):
         prove("with the new CA and the used join token")
 
 
+def test_idle_token(c):
+    """The clock moves only while the nodes are stopped, because a token's lifetime ignores a step of the clock."""
+    with World(c, 3) as w:
+        def skip_to(days):
+            for n in w.numbers:
+                w.stop(n)
+            w.clock.set(days * DAY)
+            for n in w.numbers:
+                w.start(n, w.commands[n])
+
+        w.nodes(lambda n: [])
+        w.client["CHRONOS_TOKEN"] = w.must("auth", "enable")
+        tokens = {name: w.must("token", "create", name, "--role=viewer", f"--ttl={ttl}") for name, ttl in (
+            ("monthly", "90d"), ("renewed", "90d"), ("revoked", "90d"), ("yearly", "365d"), ("guest", "1d"))}
+        c.equal("the token is used once", w.run("job", "list", CHRONOS_TOKEN=tokens["monthly"])[0], 0)
+        skip_to(85)
+        w.expect_alarms("token", "monthly", "renewed", "revoked")
+        w.must("token", "revoke", "revoked")
+        for n in w.numbers:
+            w.run("job", "list", CHRONOS_TOKEN=tokens["monthly"], CHRONOS_ADDRESS=w.address(n))
+        w.must("cluster", "transfer-leader")
+        w.expect_alarms("token", "monthly", "renewed")
+        skip_to(91)
+        w.expect_alarms("token", "monthly", "renewed")
+        w.must("token", "create", "renewed", "--role=viewer")
+        w.expect_alarms("token", "monthly")
+        skip_to(98)
+        w.expect_alarms("token")
+        w.run("job", "list", CHRONOS_TOKEN=tokens["monthly"])
+        w.expect_alarms("token", "is in use and expired")
+
+
 def test_automatic(c):
     with World(c) as w:
         pki = w.dir / "node1/pki"
@@ -446,4 +478,4 @@ def test_public_certificate(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_public_certificate, test_chains, test_own_certificates, test_automatic, test_provided_ca)
+    checks.run(test_public_certificate, test_chains, test_own_certificates, test_idle_token, test_automatic, test_provided_ca)

@@ -213,27 +213,36 @@ def test_fips_without_provider(c: Checks, _: World) -> None:
 
 def test_dangerous_rules(c: Checks, w: World) -> None:
     def create(*options: str) -> tuple[int, str, str]:
-        result: tuple[int, str, str] = w.cli("login-rule", "create", "x", "--role", "viewer", *options,
+        role = () if any(x.startswith("--role") for x in options) else ("--role=viewer",)
+        result: tuple[int, str, str] = w.cli("login-rule", "create", "x", *role, *options,
                                              env={"CHRONOS_TOKEN": w.token})
         return result
     ci = ("--issuer", w.ci, "--audience", "chronos")
     for options, text in (
             *(((*ci, "--claim", x), "other customers") for x in
               ("sub=repo:*", "sub=repo:acme*", "sub=*:ref:main", "ref=refs/heads/main", "repository=*/app")),
+            *(((*ci, "--claim=sub=system:serviceaccount:*", *x), "every namespace") for x in ((), ("--claim=a=b",))),
+            *((("--claim", x), "admits everyone") for x in ("sub=*", "groups=*", "email_verified=true")),
             (("--issuer", w.ci, "--claim", "sub=repo:acme/*"), "an audience"),
             (("--issuer", "https://localhost:1", "--audience", "a", "--claim", "sub=x"), "oidc.ci_issuers"),
             (("--claim", "email=*example.com"), "domains of others"), (("--claim", "groups"), "CLAIM=VALUE"),
             (("--claim", "groups="), "CLAIM=VALUE"), (("--claim", "a=b", "--ttl", "31d"), "30 days")):
         code, _, err = create(*options)
         c.check(f"{' '.join(options[-2:])} is rejected", code != 0 and text in err, err)
-    c.check("a rule for everyone has a warning", "admits everyone" in create("--claim", "sub=*")[2])
+    c.equal("a rule can name all users of a private provider", create("--claim", f"iss={w.provider.url}/users")[0], 0)
     c.check("another definition needs --replace", "replace" in create("--claim", "sub=u")[2])
-    for limits, scope, widens in (("-q a.*", "a.*", False), ("-q a.eu", "a.eu", False),
-                                  ("-q a.eu -q b", "a.eu,b", True), ("--schedules s", "s", True), ("", "all", True)):
-        code, out, err = create("--claim", "sub=u", "--replace", *limits.split())
-        c.check(f"--replace {limits} prints the grant, and warns only of a wider scope",
-                code == 0 and "x is replaced: role " in out and f"scope {scope}" in out and ("widens" in err) == widens,
-                out + err)
+    limits = ("--queue=a.*", "--schedules=s", "--kind=task", "--ttl=1h", "--no-tokens", "--claim=team=a")
+    replace = ("--role=submitter", "--claim=sub=u", "--replace")
+    for omitted in limits:
+        code, out, err = create(*replace, *limits)
+        c.check("--replace prints the grant", code == 0 and "x is replaced: role submitter" in out, out + err)
+        stored = w.must("login-rule", "list")
+        rest = [x for x in limits if x != omitted]
+        code, _, err = create(*replace, *rest)
+        c.check(f"a replacement without {omitted} is rejected",
+                code != 0 and f"({omitted.partition('=')[0]})" in err and w.must("login-rule", "list") == stored, err)
+        c.equal("unless it has --widen", create(*replace, *rest, "--widen")[0], 0)
+    c.equal("a limit can get another value", create(*replace, *limits, "--queue=b")[0], 0)
     w.must("login-rule", "delete", "x")
 
 
@@ -457,7 +466,7 @@ def test_no_tokens(c: Checks, w: World) -> None:
     out = w.cli("auth", "status", env={"CHRONOS_TOKEN": session})[1]
     c.check("auth status shows the role and the expiry", "role admin" in out and "expires at" in out, out)
     replace = "login-rule create guarded --claim groups=guarded --role admin --replace".split()
-    c.check("removing the limit has a warning", "--no-tokens" in w.cli(*replace, env={"CHRONOS_TOKEN": w.token})[2])
+    w.must(*replace, "--widen")
     indexes: list[int] = []
     page: Json = {"page_size": 7}
     while page.get("page_token") != "":
@@ -482,17 +491,41 @@ def test_issuer_settings(c: Checks, w: World) -> None:
         for issuer, claim, text in (
                 *(("", *case) for case in user_cases), (github, "sub=repo:acme/app:*", "repository_id"),
                 (github, "sub=repo:acme@1/*", ""), (github, "repository_id=2", ""), (gitlab, "project_id=2", ""),
-                (gitlab, "project_path=acme/*", "project_id"), (own, "sub=system:serviceaccount:*", "every pod")):
+                (gitlab, "project_path=acme/*", "project_id"), (github, "sub=repo:acme/app:ref:a@b/*", "repository_id"),
+                (own, "sub=system:serviceaccount:*:a", "every namespace"), (own, "sub=system:serviceaccount:a-*", ""),
+                (own, "kubernetes.io.namespace=ci", "")):
             rule = {"grant": {"name": "r", "role": "ROLE_VIEWER"}, "claims": [claim], "replace": True,
                     "issuer": issuer, "audience": issuer and "chronos"}
             status, body = post(other.node(1), "CreateLoginRule", rule)
-            warning = body.get("warning", "")
-            c.check(f"the warning for {claim}", status == 200 and text in warning and bool(text) == bool(warning), body)
+            c.check(f"{claim} is {'rejected' if text else 'stored'}",
+                    status == (400 if text else 200) and text in body.get("detail", ""), body)
         for issuer, text in ((own, "no login rule"), (proxied, "connect"), (public, "ISSUER=system to oidc.issuer_ca")):
             id_token = w.provider.keys[0].sign(w.ci_claims(iss=issuer))
             detail = post(other.node(1), "ExchangeIdToken", {"id_token": id_token})[1]["detail"]
             c.check(f"the CA and the proxy of /{issuer.rpartition('/')[2]}", text in detail, detail)
         other.node(1).kill()
+
+
+def test_stored_rule(c: Checks, _: World) -> None:
+    """A rule becomes unsafe when the provider changes. Nobody logs in, so the node contacts no provider."""
+    other = Cluster(1, workers=False)
+    other.token = other.must("auth", "enable").strip()
+    rule = ("login-rule", "create", "staff", "--role=viewer", "--claim=email=*@example.com")
+    other.must(*rule)
+    scoped = other.must("token", "create", "team", "--role=viewer", "--queue=team").strip()
+    c.check("a safe rule has no alarm", "login_rule" not in other.must("status", "-o", "json"))
+    other.node(1).kill()
+    other.flags += ["--oidc.issuer=https://accounts.google.com", "--oidc.client_id=c",
+                    f"--oidc.proxy=http://{silent_address()}"]
+    other.node(1).start()
+    other.await_ready()
+    out = other.cli("check", env={"CHRONOS_TOKEN": other.token})[1]
+    c.check("the alarm names the rule and the remedy", "staff is unsafe" in out and "hd=" in out, out)
+    c.check("a scoped token learns neither", "staff" not in other.cli("status", "-o", "json",
+                                                                      env={"CHRONOS_TOKEN": scoped})[1])
+    other.must(*rule, "--claim=hd=example.com", "--replace")
+    c.check("the remedy ends the alarm", "login_rule" not in other.must("status", "-o", "json"))
+    other.node(1).kill()
 
 
 def test_audit_limit(c: Checks, w: World) -> None:
@@ -565,7 +598,7 @@ def main() -> None:
     world = World()
     checks.run(*checks.bind(world, test_settings, test_fips_without_provider, test_dangerous_rules, test_claims,
                             test_approvals, test_second_person, test_code_flow, test_ci, test_sessions, test_switching,
-                            test_no_tokens, test_issuer_settings, test_audit_limit, test_restore, test_outages),
+                            test_no_tokens, test_issuer_settings, test_stored_rule, test_audit_limit, test_restore, test_outages),
                on_failure=world.print_logs)
 
 

@@ -20,7 +20,7 @@ const changes: Record<string, Partial<Field>> = {
   },
 };
 const fields = loginRuleFields
-  .filter((f) => f.key !== 'replace')
+  .filter((f) => f.key !== 'replace' && f.key !== 'widen')
   .map((f): Field => {
     const key = f.key.replace('grant_', '');
     const choices = Object.fromEntries(Object.entries(f.choices).filter(([word]) => word !== 'worker'));
@@ -39,8 +39,9 @@ function requestOf({ grant, ...rule }: LoginRule): object {
 function Editor({ rule, onClose }: { rule?: LoginRule; onClose: () => void }) {
   const name = rule?.grant?.name;
   const save = async (request: Methods['CreateLoginRule'][0]): Promise<void> => {
-    const { warning } = await call('CreateLoginRule', { ...request, replace: Boolean(rule) });
-    tell(`Login rule ${request.grant?.name ?? ''} was saved.`, { warnings: warning ? [warning] : [] });
+    // The form shows every stored limit, so the user has removed a missing one on purpose.
+    await call('CreateLoginRule', { ...request, ...(rule && { replace: true, widen: true }) });
+    tell(`Login rule ${request.grant?.name ?? ''} was saved.`);
   };
   return (
     <MessageDialog

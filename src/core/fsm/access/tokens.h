@@ -17,6 +17,9 @@
 #define FSM_TOKEN_TTL_MS_MAX (3650LL * 24 * 3600 * 1000)
 #define FSM_TOKEN_LOGOUTS_MAX 64 /* see TokenRecord.logged_out */
 
+/* From this feature level on, the leader sends notifications about idle tokens and login rules. */
+#define FSM_ACCESS_ALARMS_LEVEL 10
+
 #define TOKENS_KEY 'u' /* the first byte of a token record's key */
 
 struct fsm;

@@ -13,6 +13,7 @@
 #include "lib/cron/civil.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/token.h"
+#include "platform/os/local_users.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -422,6 +423,28 @@ static bool may_have_missed_enabling(const struct api_call *call) {
            mono_diff_ns((struct mono){uv_hrtime()}, call->api->access->confirmed) > FRESH_NS;
 }
 
+/* Checks a call while authentication is off. A client certificate is a form of authentication, so
+ * its holder can be any Unix user. A worker's certificate counts only for the methods of workers.
+ */
+static enum access_verdict check_local_user(struct api_call *call) {
+    const struct local_users *users = call->api->o.local_users;
+    const struct tls_client *certificate = rpc_call_certificate(call->rpc);
+    struct errtext why;
+
+    if (!users || (certificate && certificate->worker[0] == '\0') ||
+        is_machine(call, call->served->method->right) ||
+        local_users_admit(users, rpc_call_user_id(call->rpc), "the client", &why))
+        return may_have_missed_enabling(call) ? ACCESS_ASK : ACCESS_YES;
+    if (shown(call) && !call->is_fresh)
+        return ACCESS_ASK; /* authentication may have just been enabled */
+    api_fail(call, RPC_PERMISSION_DENIED,
+             "authentication is off, and %s. The node's owner can change that setting, or run "
+             "\"chronos auth enable\". To start your own cluster, run \"chronos dev --base-port "
+             "9400\"",
+             why.s);
+    return ACCESS_NO;
+}
+
 enum access_verdict access_check(struct api_call *call) {
     const struct api_method *m = call->served->method;
     struct api *a = call->api;
@@ -439,7 +462,7 @@ enum access_verdict access_check(struct api_call *call) {
     if (fsm_access(replica_fsm(a->replica)) != FSM_ACCESS_TOKENS) {
         text = why_unavailable(a);
         if (!text)
-            return may_have_missed_enabling(call) ? ACCESS_ASK : ACCESS_YES;
+            return check_local_user(call);
         api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_NO_LEADER, "%s", text);
         return ACCESS_NO;
     }

@@ -1,9 +1,9 @@
 /* Authentication and authorization of API calls.
  *
  * Every call is checked between the transport and its handler (api_call.c). If authentication is
- * off, all calls are allowed. Otherwise the method's row in the method table specifies the required
- * role, and a scope function that checks the queues and schedules that the request refers to.
- * Access is denied by default.
+ * off, only the caller's Unix user is checked. Otherwise the method's row in the method table
+ * specifies the required role, and a scope function that checks the queues and schedules that the
+ * request refers to. Access is denied by default.
  *
  * Tokens are part of the replicated state (core/fsm/access/tokens.h). A node accepts a token only
  * if its state was recently confirmed to be as new as the leader's. Otherwise the call waits for a

@@ -26,17 +26,18 @@ static void note(struct api *a, const struct tls_client *client, struct wall now
     else
         alarm_set(&x, ALARM_CLIENT_CERTIFICATE, v->name, "the certificate %s is in use and %s",
                   v->name, when);
-    credential_expiry_note_certificate(a->replica, &x, (v->ends.ms - v->begins.ms) / 10);
+    credential_expiry_note_certificate(
+        a->replica, &x, expiry_warning_ms(EXPIRY_CERTIFICATE, v->ends.ms - v->begins.ms));
 }
 
 void client_certificates_on_call(struct api *a, struct rpc_call *rpc) {
     const struct tls_client *client = rpc_call_certificate(rpc);
 
-    if (!client || !validity_is_ending(&client->first, VALIDITY_WARN_DAYS, clock_wall()))
+    if (!client || !validity_is_ending(&client->first, EXPIRY_CERTIFICATE, clock_wall()))
         return;
     /* The client may have renewed its certificate since the handshake. Only a new handshake can
      * show that, so each connection is replaced when the warning starts, and then periodically. */
-    if (!validity_is_ending(&client->first, VALIDITY_WARN_DAYS, client->presented) ||
+    if (!validity_is_ending(&client->first, EXPIRY_CERTIFICATE, client->presented) ||
         clock_wall().ms - client->presented.ms > CREDENTIAL_EXPIRY_UNUSED_MS_MAX / 2)
         rpc_call_retire_connection(rpc);
     else

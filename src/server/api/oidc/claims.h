@@ -5,7 +5,6 @@
 #pragma once
 
 #include "base/bytes.h"
-#include "base/err.h"
 
 /* JSON objects, as in lib/codec/json_walk.h. @userinfo may be empty. */
 struct claims {
@@ -14,13 +13,6 @@ struct claims {
 
 /* Returns true if all @conditions hold. They are separated by newlines. */
 bool claims_match(const struct claims *c, const char *conditions);
-/* Checks the conditions of a new rule. Returns false with the reason if one is malformed, or if
- * they would obviously admit strangers. */
-bool claims_check_conditions(char *const *conditions, size_t count, bool is_ci,
-                             struct errtext *reterr) _must_check_;
-/* Returns why valid @conditions are known to be too wide for @issuer, which may be NULL. Returns
- * NULL if they are not. */
-const char *claims_warning(char *const *conditions, size_t count, const char *issuer);
 /* Returns true if the provider has left out the user's groups because there are too many. */
 bool claims_omit_groups(const struct claims *c);
 /* Writes the name for the audit trail. It contains "@" or ":", so it is never a token's name. */

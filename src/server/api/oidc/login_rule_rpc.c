@@ -3,6 +3,7 @@
 
 #include "server/api/access/access_rpc.h"
 #include "server/api/oidc/issuers.h"
+#include "core/fsm/access/login_conditions.h"
 #include "core/fsm/access/logins.h"
 
 static void propose(struct api_call *call, Chronos__Internal__V1__SetLoginRule *body,
@@ -30,7 +31,34 @@ static bool succeeded(struct api_call *call, const struct replica_proposed *res)
 
 /* ---- CreateLoginRule ------------------------------------------------------------------------- */
 
-static bool check(struct api_call *call, const Chronos__V1__CreateLoginRuleRequest *req) {
+/* Returns the option for a limit that the stored rule has and its replacement @req omits, or NULL.
+ * A limit that has another value was changed on purpose. */
+static const char *omitted_limit(const struct api *a,
+                                 const Chronos__V1__CreateLoginRuleRequest *req) {
+    const struct fsm_login_rule *old =
+        fsm_login_rule_find(replica_fsm(a->replica), slice_of_text(req->grant->name));
+    size_t conditions = 1;
+
+    if (!old || !req->replace || req->widen)
+        return NULL;
+    for (const char *p = old->claims; *p != '\0'; p++)
+        conditions += *p == '\n';
+    if (old->grant->queues[0] != '\0' && req->grant->n_queues == 0)
+        return "--queue";
+    if (old->grant->schedules[0] != '\0' && req->grant->n_schedules == 0)
+        return "--schedules";
+    if (old->grant->kinds != 0 && req->grant->n_kinds == 0)
+        return "--kind";
+    if (old->ttl_ms != 0 && req->grant->ttl_ms == 0)
+        return "--ttl";
+    if (old->no_tokens && !req->no_tokens)
+        return "--no-tokens";
+    return req->n_claims < conditions ? "--claim" : NULL;
+}
+
+static bool check(struct api_call *call, const Chronos__V1__CreateLoginRuleRequest *req,
+                  const char *conditions) {
+    const char *omitted = omitted_limit(call->api, req);
     const bool is_ci = req->issuer[0] != '\0';
     struct errtext why;
 
@@ -43,11 +71,18 @@ static bool check(struct api_call *call, const Chronos__V1__CreateLoginRuleReque
         api_fail(call, RPC_INVALID_ARGUMENT,
                  "audience: a rule for CI needs both an issuer and an audience, and a rule for "
                  "users needs neither");
-    else if (!claims_check_conditions(req->claims, req->n_claims, is_ci, &why))
+    else if (!login_conditions_check(conditions, is_ci ? req->issuer : call->api->o.oidc.issuer,
+                                     is_ci, &why))
         api_fail(call, RPC_INVALID_ARGUMENT, "claims: %s", why.s);
     else if (is_ci && !issuers_for_ci(call->api->issuers, req->issuer))
         api_fail(call, RPC_FAILED_PRECONDITION,
                  "issuer: is not in the setting oidc.ci_issuers; add it there on every node");
+    else if (omitted)
+        api_fail(
+            call, RPC_FAILED_PRECONDITION,
+            "the login rule %s has a limit (%s) that its replacement omits; repeat that limit, "
+            "or add --widen to remove it",
+            req->grant->name, omitted);
     else
         return true;
     return false;
@@ -56,20 +91,17 @@ static bool check(struct api_call *call, const Chronos__V1__CreateLoginRuleReque
 static void on_created(struct api_call *call, const struct replica_proposed *res) {
     Chronos__V1__CreateLoginRuleResponse resp = CHRONOS__V1__CREATE_LOGIN_RULE_RESPONSE__INIT;
 
-    resp.warning = call->data;
     resp.index = res->index;
     if (succeeded(call, res))
         api_answer(call, &resp.base);
 }
 
-void handle_create_login_rule(struct api_call *call, void *request) {
+static void create(struct api_call *call, void *request) {
     const Chronos__V1__CreateLoginRuleRequest *req = request;
     Chronos__Internal__V1__SetLoginRule body = CHRONOS__INTERNAL__V1__SET_LOGIN_RULE__INIT;
     Chronos__Internal__V1__LoginRuleRecord rule = CHRONOS__INTERNAL__V1__LOGIN_RULE_RECORD__INIT;
     Chronos__Internal__V1__TokenRecord grant = CHRONOS__INTERNAL__V1__TOKEN_RECORD__INIT;
 
-    if (!check(call, req) || !access_read_grant(call, req->grant, &grant))
-        return;
     rule.claims = req->claims[0];
     for (size_t i = 1; rule.claims && i < req->n_claims; i++)
         rule.claims = arena_printf(&call->api->scratch, "%s\n%s", rule.claims, req->claims[i]);
@@ -77,17 +109,22 @@ void handle_create_login_rule(struct api_call *call, void *request) {
         api_fail_memory(call);
         return;
     }
+    if (!check(call, req, rule.claims) || !access_read_grant(call, req->grant, &grant))
+        return;
     rule.grant = &grant;
     rule.issuer = req->issuer;
     rule.audience = req->audience;
     rule.ttl_ms = req->grant->ttl_ms;
     rule.no_tokens = req->no_tokens;
-    call->data = (char *) (uintptr_t) claims_warning(
-        req->claims, req->n_claims, req->issuer[0] ? req->issuer : call->api->o.oidc.issuer);
     body.name = req->grant->name;
     body.rule = &rule;
     body.replace = req->replace;
     propose(call, &body, on_created);
+}
+
+/* A replacement is compared with the stored rule, so this node's state must be current. */
+void handle_create_login_rule(struct api_call *call, void *request) {
+    api_read(call, CHRONOS__V1__CONSISTENCY__CONSISTENCY_LINEARIZABLE, request, create);
 }
 
 /* ---- ListLoginRules -------------------------------------------------------------------------- */

@@ -28,7 +28,8 @@
       ansible.builtin.copy:
         content: "{{ chronos_settings_text }}"
         dest: /etc/chronos/chronos.yaml
-        mode: "0644"
+        group: chronos
+        mode: "0640"
         validate: "{{ chronos_validation }}"
       diff: false
 
@@ -53,7 +54,8 @@
       ansible.builtin.copy:
         content: "{{ chronos_previous.content | b64decode }}"
         dest: /etc/chronos/chronos.yaml
-        mode: "0644"
+        group: chronos
+        mode: "0640"
       diff: false
       register: chronos_restored
 

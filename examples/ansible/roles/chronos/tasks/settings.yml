@@ -6,11 +6,20 @@
     state: directory
     mode: "0755"
 
+# A setting can contain a password. This is a separate task, because a new mode needs no restart.
+- name: Hide the existing settings from other users
+  ansible.builtin.file:
+    path: /etc/chronos/chronos.yaml
+    group: chronos
+    mode: "0640"
+  when: "'unconfigured' not in chronos_host.stdout_lines"
+
 - name: Write the settings, or compare those of a running host
   ansible.builtin.copy:
     content: "{{ chronos_settings_text }}"
     dest: /etc/chronos/chronos.yaml
-    mode: "0644"
+    group: chronos
+    mode: "0640"
     validate: "{{ chronos_validation }}"
   check_mode: "{{ ansible_check_mode or 'serving' in chronos_host.stdout_lines }}"
   diff: false  # A setting can contain a password.

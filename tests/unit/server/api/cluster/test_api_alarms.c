@@ -64,6 +64,7 @@ static const struct alarm_case {
     [ALARM_SENDMAIL] = {"sendmail", .subject = "worker x"},
     [ALARM_WORKER_COPY] = {"worker_copy", .subject = "worker x"},
     [ALARM_TOKEN] = {"token", .subject = "node 1"},
+    [ALARM_LOGIN_RULE] = {"login_rule", .subject = "login rule x"},
     [ALARM_CALENDAR] = {"calendar", .subject = "calendar x"},
     [ALARM_FORWARD_OUTPUT] = {"forward_output", .subject = "worker x"},
     [ALARM_TASK_FAILING] = {"task_failing", .subject = "task x in queue q", .queue = "q"},
