@@ -5,6 +5,7 @@ Method: root starts the nodes. An unprivileged user calls them, runs a node of t
 ports of a node that has exited.
 """
 import http.client
+import json
 import os
 import pathlib
 import socket
@@ -31,7 +32,7 @@ def test_client_port(c: checks.Checks) -> None:
     node = cluster.node(1)
     code, _, err = other_user.cli("job", "submit", "-a", node.address, "--", "true")
     c.check("the CLI learns why", code != 0 and f"uid {other_user.UID}" in err and "security.local_users" in err, err)
-    c.equal("no job was created", cluster.must("job", "list", "-o", "json").strip(), "")
+    c.equal("no job was created", json.loads(cluster.must("job", "list", "-o", "json"))["jobs"], [])
     for path in "/v1/jobs", "/v1/cluster", "/v1/tokens":
         status, body = get("127.0.0.1", node.port, path)
         c.check(f"{path} is rejected with the reason", status == 403 and "security.local_users" in body, body)

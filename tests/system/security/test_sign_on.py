@@ -416,7 +416,7 @@ def test_sessions(c: Checks, w: World) -> None:
     w.must("token", "revoke", person)
     c.check("revoking the person ends the session", w.has_ended(token=admin))
     session = w.log_in({"groups": "billing"})[1]["token"]
-    w.rule("billing", "groups=billing", more=("--replace",))
+    w.rule("billing", "groups=billing", more=("--replace", "--widen"))
     c.check("replacing a rule ends its sessions", w.has_ended(token=session))
     session = w.log_in({"groups": "billing"})[1]["token"]
     w.must("login-rule", "delete", "billing")
