@@ -303,9 +303,9 @@ class MainSite(Site):
         for name, argv in ("billing", PYTHON_APPLICATION), ("mailer", NODE_APPLICATION):
             token = self.token(f"{name}-token", 179, "--role", "submitter", "--allow", "work")
             token.holders = [self.start_application(name, argv, self.client(token), [self.ca, token])]
-        # This token is used once, and then left to expire.
+        # This short-lived token is used once, and then left to expire.
         self.must("job", "list", CHRONOS_TOKEN_FILE="",
-                  CHRONOS_TOKEN=self.must("token", "create", "visitor", "--role", "viewer", "--ttl", "60d"))
+                  CHRONOS_TOKEN=self.must("token", "create", "visitor", "--role", "viewer", "--ttl", "1d"))
 
     def issue_ca(self, ca: Credential) -> None:
         key = (*NEW_KEY, "-keyout", "ca/ca.key") if ca.generation == 1 else ("-key", "ca/ca.key")

@@ -92,7 +92,8 @@ class Containers(Fixture):
     def __init__(self):
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
         super().__init__(1, workers=False, start=False,
-                         flags=("--worker.lease", "4s", "--worker.heartbeat_interval", "300ms"))
+                         flags=("--worker.lease", "4s", "--worker.heartbeat_interval", "300ms",
+                                f"--security.local_users={UID}"))
         self.dir.chmod(0o755)
         for path in filter(os.path.isdir, ("/run", "/dev/shm", "/var/lib/containers")):
             subprocess.run(["mount", "-t", "tmpfs", "tmpfs", path], check=True)
