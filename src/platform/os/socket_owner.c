@@ -29,22 +29,23 @@ struct wanted {
 
 /* Reads the address of @fd, or that of its peer. Returns false if the connection has been reset. */
 static bool read_endpoint(int fd, bool of_peer, struct endpoint *ret) {
-    struct sockaddr_storage any = {0};
-    const struct sockaddr_in *in4 = (const struct sockaddr_in *) &any;
-    const struct sockaddr_in6 *in6 = (const struct sockaddr_in6 *) &any;
-    socklen_t len = sizeof(any);
+    union {
+        struct sockaddr_in6 in6; /* the largest member */
+        struct sockaddr_in in4;
+        struct sockaddr any;
+    } a = {0};
+    socklen_t len = sizeof(a);
 
-    if ((of_peer ? getpeername(fd, (struct sockaddr *) &any, &len)
-                 : getsockname(fd, (struct sockaddr *) &any, &len)) < 0)
+    if ((of_peer ? getpeername(fd, &a.any, &len) : getsockname(fd, &a.any, &len)) < 0)
         return false;
-    if (any.ss_family == AF_INET6) {
-        *ret = (struct endpoint){in6->sin6_addr, in6->sin6_port};
+    if (a.any.sa_family == AF_INET6) {
+        *ret = (struct endpoint){a.in6.sin6_addr, a.in6.sin6_port};
         return true;
     }
-    *ret = (struct endpoint){.port = in4->sin_port};
+    *ret = (struct endpoint){.port = a.in4.sin_port};
     ret->address.s6_addr32[2] = htonl(0xffff);
-    ret->address.s6_addr32[3] = in4->sin_addr.s_addr;
-    return any.ss_family == AF_INET;
+    ret->address.s6_addr32[3] = a.in4.sin_addr.s_addr;
+    return a.any.sa_family == AF_INET;
 }
 
 /* Returns true and sets *ret if the kernel has responded with a socket. */

@@ -478,4 +478,5 @@ def test_public_certificate(c):
 
 
 if __name__ == "__main__":
-    checks.run(test_public_certificate, test_chains, test_own_certificates, test_idle_token, test_automatic, test_provided_ca)
+    checks.run(test_public_certificate, test_chains, test_own_certificates, test_idle_token, test_automatic,
+               test_provided_ca)

@@ -598,7 +598,8 @@ def main() -> None:
     world = World()
     checks.run(*checks.bind(world, test_settings, test_fips_without_provider, test_dangerous_rules, test_claims,
                             test_approvals, test_second_person, test_code_flow, test_ci, test_sessions, test_switching,
-                            test_no_tokens, test_issuer_settings, test_stored_rule, test_audit_limit, test_restore, test_outages),
+                            test_no_tokens, test_issuer_settings, test_stored_rule, test_audit_limit, test_restore,
+                            test_outages),
                on_failure=world.print_logs)
 
 

@@ -34,7 +34,7 @@ static int open_socket(const char *host, in_port_t port) {
     int fd;
 
     assert_int_equal(getaddrinfo(host, NULL, &hints, &at), 0);
-    ((struct sockaddr_in *) at->ai_addr)->sin_port = port;
+    ((struct sockaddr_in *) (void *) at->ai_addr)->sin_port = port;
     (void) setfsuid(owner());
     fd = socket(at->ai_family, SOCK_STREAM, 0);
     (void) setfsuid(geteuid());
