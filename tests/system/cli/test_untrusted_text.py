@@ -15,7 +15,7 @@ from tests.system.lib.cluster import BIN, Cluster
 
 TEXT = "\x1b[2J\x9b2J\u202e\x7f"
 CONTROLS = re.compile("[\x1b\x7f-\x9f\u202e]")
-SCRIPT = f"true\nforged line 2>/dev/null\nprintf '{TEXT} M\\374ller'; exit 1"
+SCRIPT = f"true\nforged line 2>/dev/null || true\nprintf '{TEXT} M\\374ller'; exit 1"
 
 
 def on_terminal(w, *words):

@@ -212,7 +212,8 @@ def test_earlier_attempts(c: Checks, w: World) -> None:
     tails = [base64.b64decode(a["output_tail"]).decode() for a in w.job(job_id)["earlier_attempts"]]
     c.equal("the newest attempts keep the end of their output", [t[-2:] for t in tails],
             ["", "", "3\n", "4\n", "5\n", "6\n"])
-    c.equal("job logs prints it", w.cli("job", "logs", job_id, "--attempt", "3"), tails[2])
+    c.equal("job logs prints it, and fails because the start is missing",
+            w.cluster.cli("job", "logs", job_id, "--attempt", "3")[:2], (1, tails[2]))
     c.equal("an older attempt has its error", w.cli("job", "logs", job_id, "--attempt", "1"), "ValueError: 1\n")
     shown = w.cli("job", "get", job_id)
     c.check("job get shows errors and tracebacks", "ValueError: 1" in shown and "Traceback of attempt 5" in shown)
