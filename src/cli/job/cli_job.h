@@ -51,6 +51,6 @@ int cli_job_follow(struct client *c, const char *id) _must_check_;
 /* Waits until the job has finished, and prints it. Returns 0 if it completed, or else the exit
  * code. */
 int cli_job_wait_end(struct client *c, const char *id, uint32_t output) _must_check_;
-/* Retries @j and, if it is a batch, its cancelled dependents. Returns the exit code. */
+/* Retries @j and its cancelled dependents. Returns the exit code. */
 int cli_job_retry(struct client *c, const struct cli_common *common, const Chronos__V1__Job *j,
                   bool from_start) _must_check_;
