@@ -51,6 +51,7 @@ REQUESTS: dict[str, list[Json]] = {
     "CreateToken": [{"name": "new", "role": "ROLE_VIEWER"}],
     "CancelJobs": [{"queue": "mail"}], "CancelMatchingJobs": [{"request": {"queue": "mail"}}],
     "CancelJobList": [{"job_ids": ["{pending}"]}], "RetryJobs": [{"job_ids": ["{failed}"]}],
+    "PreviewRetries": [{"job_ids": ["{failed}"]}],
     "DismissJobs": [{"job_ids": ["{failed}"]}, {"filter": {"queue": "mail"}}],
     "RunJobsNow": [{"job_id": "{pending}"}, {"waiting": ["WAIT_REASON_SCHEDULED"]}],
     "BackfillSchedule": [{"from_ms": NOW_MS - 9000 * HOUR_MS, "until_ms": NOW_MS}],
