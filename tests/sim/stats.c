@@ -418,6 +418,9 @@ static const char *const names[] = {
     [SIM_STAT_APPROVALS_REJECTED] = "approvals rejected",
     [SIM_STAT_APPROVALS_EXPIRED] = "approvals expired",
     [SIM_STAT_APPROVALS_REUSED] = "approvals reused",
+    [SIM_STAT_APPROVALS_ASKED_AGAIN] = "given approvals asked for again by a rerun",
+    [SIM_STAT_APPROVALS_WHILE_STOPPED] = "approvals rejected in a paused or deleted workflow",
+    [SIM_STAT_STEPS_HELD_BY_GUARD] = "steps held back by an approval despite their rule",
     [SIM_STAT_DECISIONS_EARLY] = "decisions before the opening",
     [SIM_STAT_DECISIONS_LATE] = "decisions that came too late",
     [SIM_STAT_DECISIONS_REPEATED] = "decisions repeated",
@@ -543,6 +546,8 @@ static const struct {
     {SIM_STAT_PLAYED_STEADY, SIM_STAT_INFORMATIVE},
     {SIM_STAT_PLAYED_LATE_FORWARDS, SIM_STAT_INFORMATIVE},
     {SIM_STAT_PLAYED_APPROVALS, SIM_STAT_INFORMATIVE},
+    {SIM_STAT_SECOND_PERSON_REUSED, SIM_STAT_INFORMATIVE}, /* only at level 9, like the next */
+    {SIM_STAT_SECOND_PERSON_ASKED_AGAIN, SIM_STAT_INFORMATIVE},
     {SIM_STAT_KEYS_DISPLACED, SIM_STAT_INFORMATIVE},
     {SIM_STAT_OVERDUE, SIM_STAT_INFORMATIVE},
     {SIM_STAT_DEPENDENTS_OVERDUE, SIM_STAT_INFORMATIVE},

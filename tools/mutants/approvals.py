@@ -4,6 +4,7 @@ from mutants import system_test
 APPROVAL = "src/core/fsm/workflows/approval.c"
 TICKS = "src/core/fsm/schedules/completed_ticks.c"
 RERUN = "src/core/fsm/workflows/workflow_rerun.c"
+GUARDS = "src/core/fsm/jobs/after_guards.c"
 SECOND = "src/core/fsm/workflows/second_person.c"
 ANSWER = "code|transition|event"
 
@@ -28,13 +29,20 @@ MUTANTS = [
     ("approvals-repeat-of-another-caller", APPROVAL, " && slice_equal(x.decided_by, a->who)", "", caught(ANSWER)),
     ("approvals-audit-lacks-the-step", "src/core/fsm/access/audit.c",
      "    [BODY(DECIDE_APPROVAL)] = of_decision,\n", "", caught("audit records")),
-    ("approvals-rerun-omits-the-step", RERUN,
-     "s->current_definition && !keeps_approvals(&old->workflow, ret)", "false", caught(ANSWER)),
-    ("approvals-rerun-ignores-a-new-step", RERUN,
-     "!s->current_definition && bypasses_new_approval(f, w->rec.spec, ret)", "false", caught(ANSWER)),
-    ("approvals-rerun-ignores-a-new-dependency", RERUN,
-     "adds_condition(&now, i, w)))", "adds_condition(&now, i, &now)))",
+    ("approvals-rerun-omits-the-step", RERUN, "(drops_withheld(old, w) || is_laxer(w, &old->workflow))",
+     "drops_withheld(old, w)", controls("test_rerun_after_edit", "lacks an approval step")),
+    ("approvals-rerun-ignores-a-new-step", RERUN, "is_laxer(w, &now))", "false)",
      system_test("schedules/test_approvals.py", "test_added_later", says="now requires an approval")),
+    ("approvals-cover-a-rerun", RERUN, "                w->steps[k].reused = 0;",
+     "                w->guards[k][i] = w->guards[k][i] && w->steps[k].reused == 0;", dense(ANSWER)),
+    ("approvals-reused-step-hides-a-rejection", GUARDS, "rec.guards.len == 0", "true",
+     controls("test_reruns", "a rejection stops the step")),
+    ("approvals-mixed-step-ignores-them", GUARDS, "approvals < x->direct", "false", dense(ANSWER + "|skip")),
+    ("approvals-given-during-a-pause", APPROVAL, "!s->reject && why &&", "false && why &&", dense(ANSWER)),
+    ("approvals-outlast-a-deletion", "src/core/fsm/schedules/apply_delete_schedule.c", "        if (j)\n",
+     "        if (j && false)\n", system_test("schedules/test_approvals.py", "test_deletion", says="was cancelled")),
+    ("approvals-author-approves", SECOND, "second_person_is_same(first.revised_by, first.reviser_id, name, id)",
+     "false", dense(ANSWER)),
     ("approvals-wait-counts-toward-the-backstop", "src/core/fsm/schedules/schedule_backstop.c",
      " || schedule_awaits_approval(f)", "", caught("ticks without a success")),
     ("approvals-starter-approves", APPROVAL, "!s->reject && fsm_approval_of(&rec).second_person", "false",
@@ -44,9 +52,6 @@ MUTANTS = [
     ("approvals-first-starter-approves-a-rerun", SECOND, "run = first.rerun_of;", "run = 0;", dense(ANSWER)),
     ("approvals-buffered-run-loses-its-starter", "src/core/fsm/schedules/schedule_history.c",
      "*ret_id = rec.starter_id;", "*ret_id = 0;", controls("test_starters", "you started")),
-    ("approvals-cover-another-definition", RERUN,
-     "        stale[i] = true;\n        (void) choose_steps(old, w, stale);",
-     "        (void) choose_steps(old, w, stale);", dense(ANSWER)),
     ("approvals-rejection-starts-handlers", "src/core/fsm/jobs/after.c", "return AFTER_REJECTED;",
      "return AFTER_FAILED;", dense(ANSWER + "|skip")),
     ("approvals-rejections-raise-a-warning", "src/core/fsm/schedules/schedule_health.c",

@@ -29,7 +29,7 @@ MUTANTS = [
     ("workflows-notification-names-step-of-completed-run", "src/core/fsm/schedules/notices_schedule.c",
      "if (rec.step.len > 0 && x->state == (int32_t) S_COMPLETED)", "if (false)", caught("names the wrong step")),
     ("workflows-rerun-reuses-downstream-step", RERUN,
-     "(w->graph.after[i][k] && stale[k]);", "(w->graph.after[i][k] && false);",
+     "(w->graph.after[i][k] && stale[k] &&", "(w->graph.after[i][k] && false &&",
      caught(MODEL + "|the graph of the run")),
     ("workflows-rerun-loses-parameters", RERUN, "    w->params = old->params;\n", "", caught("parameters")),
     ("workflows-run-is-rerun-twice", RERUN, "if (first.rerun_as > 0) {", "if (false) {", caught(MODEL)),

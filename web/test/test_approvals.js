@@ -185,21 +185,14 @@ async function warnings() {
     { name: 'deploy', after: ['sign-off'], job: { noop: {} } },
   ];
   await workflow('release', steps);
-  const [rejected, run, newer] = [await opened('release'), await opened('release'), await opened('release')];
-  await api('RejectStep', { id: rejected, reason: 'The build is too slow' }, tokens.bob);
+  const [run, newer, newest] = [await opened('release'), await opened('release'), await opened('release')];
+  await api('RejectStep', { id: newest, reason: 'The build is too slow' }, tokens.bob);
   await api('ApproveStep', { id: newer }, tokens.ann);
-  await open('schedules/release');
-  await button('Pause').click();
-  await field('Reason').fill('Incident 7');
-  await confirm('Pause');
-  await see(text(`run ${run} can still be approved despite the pause`));
-  await inspect('approval-pause', false);
   await open('overview');
-  await see(page.getByRole('region', { name: 'Awaiting approval' }).getByText('3 warnings'));
+  await see(page.getByRole('region', { name: 'Awaiting approval' }).getByText('2 warnings'));
   await inspect('approval-warnings-overview', false);
   await open(`runs/${run}`);
   const shown = card(run).getByRole('list', { name: 'Warnings' });
-  await see(shown.getByText('The workflow is paused (Incident 7)'));
   await see(shown.getByText(`Run ${newer} is newer, and its step sign-off was approved by ann`));
   await see(shown.getByText('was rejected by bob (The build is too slow)'));
   const panel = page.getByRole('region', { name: 'Selected step' });
@@ -212,10 +205,13 @@ async function warnings() {
   assert.ok(Math.abs(below.y - above.y - above.height) < 40, 'the output follows a low graph without a gap');
   await inspect('approval-output', false);
 
+  await api('PauseSchedule', { name: 'release' });
+  await see(card(run).getByText("You cannot approve: the step's workflow is paused"));
+  assert.ok(await card(run).getByRole('button', { name: 'Approve' }).isDisabled());
+  await inspect('approval-pause', false);
+  await api('ResumeSchedule', { name: 'release' });
   await card(run).getByRole('button', { name: 'Approve' }).click();
-  await see(dialog.getByText('The workflow is paused'));
-  await api('DeleteSchedule', { name: 'release' });
-  await see(dialog.getByText('The workflow was deleted'));
+  await see(dialog.getByText(`Run ${newer} is newer`));
   await inspect('approval-warnings-dialog');
   await confirm('Approve');
   await see(card(run).getByText('Approved by admin'));
@@ -412,7 +408,7 @@ await runSteps(async () => {
   await step('the link of a notification leads through the login to a decision on a phone', () => approveOnPhone(runs[0]));
   await step('the second decider learns of the first', () => comeSecond(runs[1]));
   await step('an approver whose scope lacks the other steps can decide', narrowScope);
-  await step('the approver is warned of a pause, a newer run and a rejection', warnings);
+  await step('the approver is warned of newer runs, and cannot approve during a pause', warnings);
   await step('a run is replaced, and a failure is acknowledged', replacedAndAcknowledged);
   await step("users' text stays text", hostileTexts);
   await step('the editor keeps, changes and adds approval steps', edit);

@@ -172,9 +172,8 @@ static int compare_owner(struct plan *p, struct step *s, const Chronos__V1__Sche
     return 0;
 }
 
-/* Warns if a run of @stored is waiting for approval, because @change does not cancel it. */
-static void warn_of_approval(struct plan *p, const Chronos__V1__Schedule *stored,
-                             const char *change) {
+/* Warns if a run of @stored is waiting for an approval, which its deletion cancels. */
+static void warn_of_approval(struct plan *p, const Chronos__V1__Schedule *stored) {
     Chronos__V1__ListApprovalsRequest req = CHRONOS__V1__LIST_APPROVALS_REQUEST__INIT;
     _cleanup_(cli_reply_freep) Chronos__V1__ListApprovalsResponse *res = NULL;
     struct client_error ignored;
@@ -183,11 +182,8 @@ static void warn_of_approval(struct plan *p, const Chronos__V1__Schedule *stored
     if (stored->n_open_job_ids == 0 || cli_try(p->client, &req.base, &res, &ignored) != 0)
         return;
     for (size_t i = 0; i < res->n_approvals; i++)
-        text_warn(
-            "%s: step %s of run %s can still be approved after the %s; to prevent "
-            "that, use \"chronos workflow cancel %s\"",
-            req.schedule, res->approvals[i]->step, res->approvals[i]->run_id, change,
-            res->approvals[i]->run_id);
+        text_warn("%s: the deletion cancels step %s of run %s, which is waiting for approval",
+                  req.schedule, res->approvals[i]->step, res->approvals[i]->run_id);
 }
 
 static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *stored) {
@@ -204,8 +200,6 @@ static int compare(struct plan *p, struct step *s, const Chronos__V1__Schedule *
     if (s->redefined)
         s->changes = schedule_spec_changes(before, visible, p->arena);
     compare_pause(p, s, stored, &b);
-    if (p->o->dry_run && s->pause == SCHEDULE_PAUSE_ON) /* otherwise, the pause itself warns */
-        warn_of_approval(p, stored, "pause");
     r = compare_owner(p, s, stored, &b);
     if (b.len > 0) {
         s->action = ACTION_UPDATE;
@@ -307,7 +301,7 @@ static int add_deletion(void *arg, const Chronos__V1__Schedule *stored) {
             "change the dependent schedule",
             stored->spec->name);
     if (p->o->dry_run) /* otherwise, the deletion itself returns a warning */
-        warn_of_approval(p, stored, "deletion");
+        warn_of_approval(p, stored);
     if (p->o->dry_run && stored->last_completed_tick_ms > 0)
         text_warn(
             "%s: %s; if you are only renaming it, first use \"chronos schedule rename %s "

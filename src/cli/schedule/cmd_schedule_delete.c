@@ -191,6 +191,7 @@ const struct arg_command cmd_schedule_delete = {
     .summary = "delete schedules",
     .positional = "[NAME...]",
     .details =
+        "Undecided approval steps are cancelled.\n"
         "Unfinished runs continue unless you specify --cancel-open-runs. With --label, the\n"
         "command lists the schedules that have all the labels and asks for confirmation.",
     .examples =

@@ -313,7 +313,7 @@ static void print_advice(const Chronos__V1__Run *run, FILE *out) {
 
         if (run_step_awaits_approval(s))
             run_view_print_request(s, out);
-        else /* a cancelled or reused approval step names the runs that may supersede this one */
+        else /* a cancelled approval step names the runs that may supersede this one */
             for (size_t k = 0; s->approval && k < s->approval->n_warnings; k++)
                 print_line(out, "Warning: %s", s->approval->warnings[k]->text);
     }

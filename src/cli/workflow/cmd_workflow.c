@@ -205,9 +205,8 @@ static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
     for (size_t i = 0; !res->existing && i < res->run->n_steps; i++) {
         const Chronos__V1__RunStep *s = res->run->steps[i];
 
-        for (size_t k = 0; s->reused && s->approval && k < s->approval->n_warnings; k++)
-            text_warn("%s: the rerun reuses the approval in step %s, but %s", res->run->id, s->name,
-                      s->approval->warnings[k]->text);
+        if (s->approval && !s->reused && v->common.output == CLI_TABLE && !v->follow)
+            text_warn("%s: the rerun needs a decision on step %s", res->run->id, s->name);
     }
     if (v->follow)
         return workflow_follow(c, res->run->id, v->common.output);

@@ -90,10 +90,8 @@ static void print_approval(const Chronos__V1__ApprovalResponse *res) {
     text_field("Decided by", x->decided_by);
     if (x->schedule_revision > 0)
         text_fieldf("Revision", "%" PRIu64, x->schedule_revision);
-    text_field("Outdated", x->outdated);
-    text_field("Second person", x->cannot_approve[0] ? x->cannot_approve
-                                : x->second_person   ? "required"
-                                                     : "");
+    text_field("Second person", x->second_person ? "required" : "");
+    text_field("Cannot approve", x->cannot_approve);
     text_field("On reject", x->on_reject != 0 ? "skip the later steps, without a failure" : "");
     text_field("Reason", x->reason);
     text_field("Value", x->value);
@@ -103,9 +101,7 @@ static void print_approval(const Chronos__V1__ApprovalResponse *res) {
     for (size_t i = 0; i < x->n_warnings; i++)
         text_field("Warning", x->warnings[i]->text);
     if (x->workflow_hidden)
-        text_field("Scope",
-                   "The workflow is outside your scope, so a pause, an edit or a deletion "
-                   "is not shown.");
+        text_field("Scope", "The workflow is outside your scope, so an edit is not shown.");
 }
 
 static int run_review(void *values, char **rest, size_t rest_count) {

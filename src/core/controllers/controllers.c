@@ -36,6 +36,7 @@ const struct controller *const controllers_all[] = {
     &queue_health_controller,
     &calendar_expiry_controller,
     &long_waits_controller,
+    &mixed_steps_controller,
     &alarms_controller,
     &tick_metrics_controller,
     &certificates_controller,

@@ -32,6 +32,7 @@ extern const struct controller backups_controller;
 extern const struct controller certificates_controller;
 extern const struct controller credential_expiry_controller;
 extern const struct controller calendar_expiry_controller;
+extern const struct controller mixed_steps_controller;
 extern const struct controller indexing_controller;
 extern const struct controller unmatched_controller;
 extern const struct controller history_controller;

@@ -51,7 +51,8 @@
 #define FSM_LAST_TICK_LEVEL 8   /* runs receive the last completed tick */
 #define FSM_DRAINED_IDS_LEVEL 8 /* the history names the drained workers that a run omits */
 #define FSM_LATE_REPORT_LEVEL 8 /* durations exclude the delay of a late report */
-#define FSM_CONTEXT_LEVEL 9     /* an approval request has warnings (approval_context.h) */
+#define FSM_CONTEXT_LEVEL 9     /* an approval request has warnings (level_9_warnings.c) */
+#define FSM_OWN_RUN_LEVEL 10    /* an approval covers only its own run (ADR-0143) */
 #define FSM_ALARM_ASIDE_LEVEL 9 /* the alarms of a queue are optional, and delay no notice */
 #define FSM_HISTORY_LEVEL 9     /* the lines of a schedule's history have no age limit */
 #define FSM_CONTROL_LEVEL 9     /* second_person, on_reject, and the details of audited approvals */

@@ -211,6 +211,12 @@ static const struct alarm_type {
     [ALARM_LONG_DRAIN] = {"long_drain", "worker",
                           .advice = {MANUAL("Wait for the jobs, or stop them with \"chronos worker "
                                             "drain {} --timeout 1s\"")}},
+    [ALARM_MIXED_STEP] =
+        {"mixed_step", "cluster", .related = "schedule", .per_object = true,
+         .advice = {MANUAL("If the step needs the approval, move its other upstream steps and its "
+                           "rule to the approval step"),
+                    MANUAL("If it is a cleanup, list either only the approval or only the other "
+                           "steps")}},
 };
 
 /* Returns the row for the name, severity and subject of @x. */

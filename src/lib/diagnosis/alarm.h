@@ -72,6 +72,7 @@ enum alarm_kind {
     ALARM_WORKER_TOO_OLD,
     ALARM_LONG_JOB,
     ALARM_LONG_DRAIN,
+    ALARM_MIXED_STEP,
     ALARM_KINDS
 };
 

@@ -52,6 +52,17 @@ size_t step_graph_sort(const struct step_graph *g, uint8_t ret[STEP_GRAPH_MAX]) 
     return count;
 }
 
+bool step_graph_is_mixed(const struct step_graph *g, size_t i, int32_t when) {
+    size_t approvals = 0, all = 0;
+
+    for (size_t k = 0; k < g->count; k++) {
+        all += g->after[i][k];
+        approvals += g->after[i][k] && g->is_approval[k];
+    }
+    return when != (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS &&
+           approvals > 0 && approvals < all;
+}
+
 /* Describes a cycle among the steps that are missing from @order. Returns one of its steps. */
 static size_t describe_cycle(const struct step_graph *g, const uint8_t *order, size_t count,
                              struct errtext *reterr) {
@@ -94,6 +105,8 @@ int step_graph_read(Chronos__V1__Step *const *steps, size_t count, struct step_g
     }
     for (size_t i = 0; i < count; i++) {
         *ret_step = i;
+        g->is_approval[i] =
+            steps[i]->job && steps[i]->job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL;
         for (size_t k = 0; k < steps[i]->n_after; k++) {
             if (step_graph_link(g, i, slice_of_text(steps[i]->after[k])))
                 continue;

@@ -14,6 +14,7 @@ struct step_graph {
     size_t count;
     struct slice names[STEP_GRAPH_MAX];         /* borrowed */
     bool after[STEP_GRAPH_MAX][STEP_GRAPH_MAX]; /* after[i][k]: step i depends on step k */
+    bool is_approval[STEP_GRAPH_MAX];
 };
 
 /* Returns the position of the step @name, or g->count if there is none. */
@@ -26,6 +27,11 @@ bool step_graph_link(struct step_graph *g, size_t i, struct slice name) _must_ch
  * early as its position allows. Returns their number, which is less than g->count if there is a
  * cycle. */
 size_t step_graph_sort(const struct step_graph *g, uint8_t ret[STEP_GRAPH_MAX]);
+
+/* Returns true if step @i, which has the DependencyRule @when, is mixed: it tolerates or awaits
+ * failures, and depends on both an approval step and another kind of step. It is then ambiguous
+ * whether the step may start after a rejection. */
+bool step_graph_is_mixed(const struct step_graph *g, size_t i, int32_t when);
 
 /* Checks that there are not too many @steps, that their names are unique, and that their
  * dependencies exist and form no cycle. Returns 0, or 1 with the position of a faulty step in

@@ -15,4 +15,5 @@ void write_level_10(struct writer *w) {
                       "", "", 1, w->now_ms));
     w->now_ms -= 1000;
     put_ok(w, "step_clock_back_at_10", cmd_step_clock(-1000, w->now_ms));
+    write_level_10_approvals(w);
 }

@@ -1,6 +1,6 @@
-/* Checks that no step after an approval starts without exactly one matching audit record.
- * With second_person, that record must be from someone else, and about exactly that work.
- * Single-threaded. */
+/* Checks that a step that needs an approval starts only after a decision with exactly one audit
+ * record. From level 10 on, the decision must be about the step's own run, while its workflow was
+ * neither paused nor deleted. With second_person, it must be from someone else. Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
 #include "lib/job/job_id.h"
@@ -76,10 +76,13 @@ static void check_second_person(struct world *w, const struct jm_job *approval,
 
     sim_count(w, SIM_STAT_STEPS_AFTER_SECOND_PERSON);
     for (const struct jm_run *x = j->run; x;
-         x = x->rerun_of ? job_model_find(m, x->rerun_of)->run : NULL)
+         x = x->rerun_of ? job_model_find(m, x->rerun_of)->run : NULL) {
+        if (x->author.name == t->by || x->author.id == approval->decision.person)
+            sim_fail(w, "step %" PRIu64 " has started on the approval of its author", j->seq);
         if (x->is_manual && (x->starter.id == 0 || x->starter.name == t->by ||
                              x->starter.id == approval->decision.person))
             sim_fail(w, "step %" PRIu64 " has started without a second person", j->seq);
+    }
     while (was < reviewed->steps + reviewed->count && strcmp(was->name, j->step->name) != 0)
         was++;
     if (approval->decision.person == 0 || was == reviewed->steps + reviewed->count ||
@@ -98,25 +101,40 @@ static void check_second_person(struct world *w, const struct jm_job *approval,
     }
 }
 
+/* Returns true if step @k of @run lists step @i, which is an approval, and an ordinary step. */
+static bool lists_both(const struct jm_run *run, size_t k, size_t i) {
+    for (size_t n = 0; run->steps[k].after >> i & 1 && n < k; n++)
+        if (run->steps[k].after >> n & 1 && run->steps[n].spec.approval_ms == 0)
+            return true;
+    return false;
+}
+
 /* Checks the steps of @run that need step @i to have completed, directly or indirectly. */
 static void check_downstream(struct world *w, const struct jm_run *run, size_t i,
                              const struct trail *t) {
+    const struct jm_job *approval = job_model_find(w->checker.model->jobs, run->steps[i].seq);
     uint32_t needed = 1U << i;
 
     for (size_t k = i + 1; k < run->count; k++) {
         const struct jm_job *j = job_model_find(w->checker.model->jobs, run->steps[k].seq);
+        const bool needs = run->steps[k].when == 0 ? run->steps[k].after & needed
+                                                   : run->own_approvals && lists_both(run, k, i);
 
-        if (run->steps[k].when != 0 || !(run->steps[k].after & needed) || j->run != run)
+        if (!needs || (j->run != run && !run->own_approvals))
             continue;
         needed |= 1U << k;
-        if (start_index(j) == 0)
+        if (j->run != run || start_index(j) == 0)
             continue;
+        if (run->own_approvals && approval->run != run)
+            sim_fail(w, "step %" PRIu64 " has started on the approval of another run", j->seq);
+        if (approval->decision.while_stopped && !approval->decision.reject)
+            sim_fail(w, "step %" PRIu64 " was approved in a paused or deleted workflow", j->seq);
         sim_count(w, SIM_STAT_STEPS_AFTER_APPROVAL);
         if (t->count != 1 || t->approved_index == 0 || t->approved_index > start_index(j))
             sim_fail(w, "step %" PRIu64 " has started, but its approval has %u audit records",
                      j->seq, t->count);
         if (run->steps[i].spec.second_person)
-            check_second_person(w, job_model_find(w->checker.model->jobs, run->steps[i].seq), j, t);
+            check_second_person(w, approval, j, t);
     }
 }
 

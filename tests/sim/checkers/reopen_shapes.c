@@ -617,7 +617,7 @@ SHAPE(schedule_shape,
     SAME(host_next_s),
     SAME(max_per_worker), SAME(workflow), SAME(boot_worker), SAME(boot_retired),
     SAME(host), SAME(secrets),
-    SAME(skips_days), SAME(postponed), SAME(boot_deferred),
+    SAME(skips_days), SAME(mixed), SAME(postponed), SAME(boot_deferred),
     SAME(open_runs), SAME(buffered), SAME(job_bytes), SAME(paused), SAME(alarmed), SAME(broken),
     SAME(promised), SAME(late), SAME(stalled), SAME(expecting), SAME(unreported), SAME(health),
     SAME(counted),
@@ -666,6 +666,7 @@ SHAPE(schedule_set_shape,
     STRUCT(deadlines, deadlines_shape), U64MAP(unwell, schedule_shape),
     U64MAP(troubled, schedule_shape), U64MAP(at_boot, schedule_shape),
     U64MAP(by_host, schedule_shape), U64MAP(deferred, schedule_shape), SAME(health_counts),
+    U64MAP(mixed, schedule_shape),
     LOCAL(slabs), LOCAL(unused)); /* the allocator */
 #undef SHAPE_TYPE
 

@@ -94,6 +94,7 @@ struct jm_leaders {
     size_t run_jobs;    /* this many of seqs belong to those runs */
     uint64_t run_first; /* of a step */
     uint32_t indirect;  /* one bit for each job from run_first on that the step only waits for */
+    uint32_t guards;    /* the bits of indirect whose jobs must complete */
     bool waits_for_all; /* even with the rule any_failed */
 };
 
@@ -152,6 +153,7 @@ struct jm_step {
     uint32_t max_attempts;
     uint64_t queue_hash;
     uint64_t job_hash; /* of the encoded JobSpec */
+    uint32_t guards;   /* in a rerun: one bit for each approval that it needs */
     bool asks_again;   /* in a planned rerun: an earlier approval does not count */
     uint64_t seq;      /* its job; 0 if that is still to be created */
 };
@@ -171,6 +173,8 @@ struct jm_run {
     uint64_t rerun_of, rerun_as;
     uint64_t revision;
     struct jm_person starter;
+    struct jm_person author;   /* of its revision, if that was the current one at its start */
+    bool own_approvals;        /* it was created at JM_OWN_RUN_LEVEL or later */
     bool is_manual;            /* it was started by hand at JM_CONTROL_LEVEL or later */
     bool marks_steps;          /* it was rerun at a level that marks its failed steps */
     uint64_t deciding_seq;     /* the first step to fail, or else the first to be cancelled, or 0 */

@@ -25,8 +25,8 @@ static bool is_indirect(const struct jm_leaders *l, uint64_t seq) {
 
 /* Only a step distinguishes an upstream step that was not needed from one that was cancelled, and
  * only a step waits for all upstream jobs before it is skipped. */
-static enum verdict verdict_of(const struct job_model *m, const struct jm_leaders *l,
-                               bool is_step) {
+static enum verdict verdict_of_rule(const struct job_model *m, const struct jm_leaders *l,
+                                    bool is_step) {
     size_t open = 0, failed = 0, not_needed = 0;
 
     for (size_t i = 0; i < l->count; i++) {
@@ -55,6 +55,40 @@ static enum verdict verdict_of(const struct job_model *m, const struct jm_leader
             return WAITS;
         return failed > 0 ? NEVER : open > 0 ? WAITS : not_needed > 0 ? NOT_NEEDED : STARTS;
     }
+}
+
+/* Returns the verdict of the approval @j, which has finished, on a step that needs it. */
+static enum verdict verdict_of_guard(const struct jm_job *j) {
+    return j->state == (int) JM_STATE(COMPLETED)                            ? STARTS
+           : j->skipped == JM_SKIP(NOT_NEEDED) || jm_is_rejected_outcome(j) ? NOT_NEEDED
+                                                                            : NEVER;
+}
+
+/* A step also needs its guards, and the approvals that it lists beside other steps. */
+static enum verdict verdict_of(const struct job_model *m, const struct jm_leaders *l,
+                               bool is_step) {
+    const enum verdict v = verdict_of_rule(m, l, is_step);
+    size_t approvals = 0, open = 0;
+    unsigned listed = 0, seen = 0; /* one bit for each verdict */
+
+    if (v != STARTS || !is_step || m->level < JM_OWN_RUN_LEVEL)
+        return v;
+    for (size_t i = 0; i < l->count; i++) {
+        const struct jm_job *j = job_model_find(m, l->seqs[i]);
+
+        open += is_open(j);
+        approvals += j->spec.approval_ms > 0;
+        listed |= j->spec.approval_ms > 0 ? 1U << verdict_of_guard(j) : 0;
+    }
+    if (approvals > 0 && approvals < l->count)
+        seen = open > 0 ? 1U << WAITS : listed;
+    for (unsigned i = 0; i < JM_STEPS_MAX; i++)
+        if (l->guards >> i & 1)
+            seen |= 1U << verdict_of_guard(job_model_find(m, l->run_first + i));
+    return seen >> WAITS & 1        ? WAITS
+           : seen >> NEVER & 1      ? NEVER
+           : seen >> NOT_NEEDED & 1 ? NOT_NEEDED
+                                    : STARTS;
 }
 
 bool jm_is_hopeless(const struct job_model *m, const struct jm_leaders *l) {
@@ -179,6 +213,7 @@ static void stop_waiting(struct job_model *m, struct jm_job *j) {
 static void decide(struct job_model *m, struct jm_job *j) {
     enum verdict v = verdict_of(m, j->leaders, j->run != NULL);
 
+    m->stats[SIM_STAT_STEPS_HELD_BY_GUARD] += v != verdict_of_rule(m, j->leaders, j->run != NULL);
     if (v == STARTS) {
         stop_waiting(m, j);
         j->rule_met = true;

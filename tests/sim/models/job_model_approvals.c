@@ -47,24 +47,37 @@ bool jm_is_rejected_outcome(const struct jm_job *j) {
     return j->decision.reject && j->spec.skip_on_reject;
 }
 
+struct jm_person jm_caller(const struct job_model *m) {
+    const Chronos__Internal__V1__Caller *c = m->command->caller;
+
+    return c ? (struct jm_person){.name = jm_text_hash(c->name),
+                                  .id = m->level >= JM_CONTROL_LEVEL ? c->person : 0}
+             : (struct jm_person){0};
+}
+
 struct jm_person jm_starter(const struct job_model *m) {
     const Chronos__Internal__V1__LogCommand *c = m->command;
 
-    if (!c->caller ||
-        (c->body_case != BODY_IS(SUBMIT_JOB) && c->body_case != BODY_IS(RUN_SCHEDULE) &&
-         c->body_case != BODY_IS(RERUN_WORKFLOW)))
-        return (struct jm_person){0};
-    return (struct jm_person){.name = jm_text_hash(c->caller->name),
-                              .id = m->level >= JM_CONTROL_LEVEL ? c->caller->person : 0};
+    return c->body_case == BODY_IS(SUBMIT_JOB) || c->body_case == BODY_IS(RUN_SCHEDULE) ||
+                   c->body_case == BODY_IS(RERUN_WORKFLOW)
+               ? jm_caller(m)
+               : (struct jm_person){0};
 }
 
-/* Returns true if @p is known to have started neither @run nor a run that it repeats. */
+bool jm_workflow_is_stopped(const struct job_model *m, const struct jm_job *j) {
+    const struct model_schedule *s = schedule_model_find(m->schedules, j->schedule_seq);
+
+    return !s || model_paused(m->schedules, s, m->now_ms);
+}
+
+/* Returns true if @p is known to be neither the starter nor the author of @run, or of a run that
+ * it repeats. */
 /* NOLINTNEXTLINE(misc-no-recursion): a run repeats only an older one */
 static bool is_second_person(const struct job_model *m, const struct jm_run *run,
                              struct jm_person p) {
     const struct jm_person *x = &run->starter;
 
-    if (p.id == 0 ||
+    if (p.id == 0 || run->author.id == p.id || run->author.name == p.name ||
         (run->is_manual ? x->id == 0 || x->id == p.id || x->name == p.name : x->name != 0))
         return false;
     return run->rerun_of == 0 || is_second_person(m, job_model_find(m, run->rerun_of)->run, p);
@@ -93,12 +106,17 @@ int jm_decide(struct job_model *m, const Chronos__Internal__V1__DecideApproval *
         m->stats[j->follows ? SIM_STAT_DECISIONS_EARLY : SIM_STAT_DECISIONS_LATE]++;
         return FSM_REFUSED;
     }
+    if (!x->reject && m->level >= JM_OWN_RUN_LEVEL && jm_workflow_is_stopped(m, j)) {
+        m->stats[SIM_STAT_APPROVALS_WHILE_STOPPED]++;
+        return FSM_REFUSED;
+    }
     if (j->spec.second_person && !x->reject &&
         !is_second_person(m, j->run, (struct jm_person){d.by, d.person})) {
         m->stats[SIM_STAT_SELF_APPROVALS]++;
         return FSM_REFUSED;
     }
     j->decision = d;
+    j->decision.while_stopped = m->level >= JM_OWN_RUN_LEVEL && jm_workflow_is_stopped(m, j);
     if ((s = schedule_model_find(m->schedules, j->schedule_seq)) && m->level >= JM_CONTROL_LEVEL)
         s->decided = j->run;
     if (x->reject) {
@@ -143,6 +161,111 @@ static const struct jm_step *named(const struct jm_step *steps, size_t count, co
             return &steps[i];
     return NULL;
 }
+
+uint32_t jm_steps_behind(const struct jm_step *steps, size_t count, size_t approval) {
+    uint32_t approvals = 0, behind = 1U << approval;
+
+    for (size_t i = 0; i < count; i++) {
+        const uint32_t after = steps[i].after;
+
+        if (steps[i].when == 0 ? after & behind : after & behind & approvals && after & ~approvals)
+            behind |= 1U << i;
+        approvals |= (uint32_t) (steps[i].spec.approval_ms > 0) << i;
+    }
+    return steps[approval].spec.approval_ms > 0 ? behind & ~(1U << approval) : 0;
+}
+
+/* Returns true if a step that @g would run is behind an approval in @steps, but not behind an
+ * equally strict one with that name in @g. */
+static bool escapes(const struct jm_graph *g, const struct jm_step *steps, size_t count) {
+    for (size_t k = 0; k < count; k++) {
+        const struct jm_step *gate = named(g->steps, g->count, steps[k].name);
+        const uint32_t was = jm_steps_behind(steps, count, k);
+        const uint32_t is = gate && gate->spec.second_person >= steps[k].spec.second_person
+                                ? jm_steps_behind(g->steps, g->count, (size_t) (gate - g->steps))
+                                : 0;
+
+        for (size_t i = 0; i < count; i++) {
+            const struct jm_step *x = named(g->steps, g->count, steps[i].name);
+
+            if (was >> i & 1 && x && x->seq == 0 && !(is >> (x - g->steps) & 1))
+                return true;
+        }
+    }
+    return false;
+}
+
+/* Clears the job of each approval in @g on which a step without a job depends. @definition has the
+ * same steps. Returns the number of those approvals. */
+static size_t ask_again(struct jm_graph *g, const struct jm_graph *definition) {
+    size_t count = 0;
+
+    for (size_t k = g->count; k-- > 0;) {
+        const uint32_t behind = jm_steps_behind(definition->steps, g->count, k);
+
+        for (size_t i = k; definition->steps[k].spec.approval_ms > 0 && i < g->count; i++) {
+            const struct jm_step *x = &g->steps[i];
+            const bool reads = x->after >> k & 1 &&
+                               x->when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE;
+
+            if (x->seq == 0 && g->steps[k].seq != 0 && (behind >> i & 1 || reads)) {
+                g->steps[k] = definition->steps[k];
+                g->steps[k].seq = g->steps[k].resumes = g->steps[k].previous = 0;
+                count++;
+            }
+        }
+    }
+    return count;
+}
+
+bool jm_plan_own_approvals(struct job_model *m, const struct jm_run *old, const char *from,
+                           const struct jm_graph *now, struct jm_graph *g) {
+    struct jm_graph definition = *g;
+    bool bypasses = false;
+    size_t asked;
+
+    if (!jm_rerun_plan(m, old, from, g))
+        return false;
+    asked = ask_again(g, &definition);
+    for (size_t i = 0; i < g->count; i++) {
+        const struct jm_step *x = &g->steps[i];
+
+        definition.steps[i].seq = x->seq;
+        g->steps[i].guards = 0;
+        for (size_t k = 0; x->when == 0 && k < i; k++)
+            if (jm_steps_behind(definition.steps, g->count, k) >> i & 1)
+                g->steps[i].guards |= 1U << k;
+    }
+    for (const struct jm_step *was = old->steps; was < old->steps + old->count; was++) {
+        const struct jm_step *x = named(definition.steps, g->count, was->name);
+
+        bypasses = bypasses || (jm_is_withheld(m, old, was) && !(x && x->spec.approval_ms > 0));
+    }
+    bypasses = bypasses || escapes(&definition, old->steps, old->count) ||
+               escapes(&definition, now->steps, now->count);
+    m->stats[SIM_STAT_RERUNS_AROUND_APPROVAL] += bypasses;
+    m->stats[SIM_STAT_APPROVALS_ASKED_AGAIN] += bypasses ? 0 : asked;
+    return !bypasses;
+}
+
+bool jm_counts_as_failed(const struct job_model *m, const struct jm_run *run,
+                         const struct jm_step *x) {
+    const struct jm_job *j = job_model_find(m, x->seq);
+
+    for (size_t k = 0; m->level >= JM_OWN_RUN_LEVEL && k < run->count; k++)
+        if (j->state != JM_STATE(COMPLETED) &&
+            jm_step_is_bad(job_model_find(m, run->steps[k].seq)) &&
+            jm_steps_behind(run->steps, run->count, k) >> (x - run->steps) & 1)
+            return true;
+    return jm_step_is_bad(j);
+}
+
+bool jm_is_withheld(const struct job_model *m, const struct jm_run *run, const struct jm_step *x) {
+    return m->level >= JM_OWN_RUN_LEVEL && x->spec.approval_ms > 0 &&
+           jm_counts_as_failed(m, run, x);
+}
+
+/* ---- reruns up to level 9 -------------------------------------------------------------------- */
 
 /* Returns true if @x is an approval of @run, or is downstream of one. */
 static bool is_gated(const struct jm_run *run, const struct jm_step *x) {

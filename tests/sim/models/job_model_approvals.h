@@ -4,14 +4,17 @@
 #include "chronos/internal/v1/command.pb-c.h"
 
 #include <stdbool.h>
+#include <stddef.h>
 
 #define JM_APPROVAL_LEVEL 8
 #define JM_CONTROL_LEVEL 9
+#define JM_OWN_RUN_LEVEL 10
 
 struct job_model;
 struct jm_graph;
 struct jm_job;
 struct jm_run;
+struct jm_step;
 
 /* A caller. Both fields are 0 if there is none. */
 struct jm_person {
@@ -25,6 +28,7 @@ struct jm_decision {
     uint64_t by, value; /* hashes */
     uint64_t person;
     bool reject;
+    bool while_stopped; /* the workflow was paused or deleted */
 };
 
 bool jm_approval_is_open(const struct jm_job *j);
@@ -35,8 +39,27 @@ int jm_decide(struct job_model *m, const Chronos__Internal__V1__DecideApproval *
 void jm_approvals_count_run(struct job_model *m, const struct jm_run *run);
 /* Returns the caller for whom the current command starts runs. */
 struct jm_person jm_starter(const struct job_model *m);
+/* Returns true if the workflow of @j is paused or deleted. */
+bool jm_workflow_is_stopped(const struct job_model *m, const struct jm_job *j);
+/* Returns the caller of the current command. */
+struct jm_person jm_caller(const struct job_model *m);
 /* Returns true if @j was rejected, and treats that as an outcome. */
 bool jm_is_rejected_outcome(const struct jm_job *j);
+/* Returns one bit for each of the @count @steps that cannot start unless the step @approval was
+ * approved, or 0 if that is no approval step. */
+uint32_t jm_steps_behind(const struct jm_step *steps, size_t count, size_t approval);
+/* Returns true if a rerun of the finished @run treats its step @x as failed. */
+bool jm_counts_as_failed(const struct job_model *m, const struct jm_run *run,
+                         const struct jm_step *x);
+/* Returns true if that step is an approval, from level 10 on. */
+bool jm_is_withheld(const struct job_model *m, const struct jm_run *run, const struct jm_step *x);
+/* Like jm_rerun_plan(), but asks again for the approvals of the steps that run. Also returns false
+ * if such a step would bypass an approval of @old, or of the current definition @now. */
+bool jm_plan_own_approvals(struct job_model *m, const struct jm_run *old, const char *from,
+                           const struct jm_graph *now, struct jm_graph *g);
+
+/* ---- reruns up to level 9 -------------------- */
+
 /* Like jm_rerun_plan(), for a rerun with @revision, but asks again where an approval by a second
  * person does not cover it. Also returns false if that would repeat a completed step. */
 bool jm_plan_with_second_person(struct job_model *m, const struct jm_run *old, const char *from,

@@ -103,6 +103,9 @@ static struct jm_leaders leaders_of(const struct jm_run *run, const struct jm_st
             l.seqs[l.count++] = run->steps[k].seq;
         else if (before & BIT(k) && run->steps[k].seq >= run->first)
             l.indirect |= BIT(run->steps[k].seq - run->first);
+    for (size_t k = 0; k < run->count; k++)
+        if (x->guards & ~x->after & BIT(k))
+            l.guards |= BIT(run->steps[k].seq - run->first);
     return l;
 }
 
@@ -118,6 +121,7 @@ struct jm_run *jm_run_create(struct job_model *m, const struct jm_graph *g,
     *run = (struct jm_run){.next = m->runs,
                            .first = m->next_seq,
                            .params_hash = params_hash,
+                           .own_approvals = m->level >= JM_OWN_RUN_LEVEL,
                            .whole = m->level >= JM_WHOLE_RUN_LEVEL,
                            .count = g->count};
     memcpy(run->steps, g->steps, g->count * sizeof(run->steps[0]));
@@ -175,12 +179,11 @@ bool jm_step_is_bad(const struct jm_job *j) {
 
 /* ---- reruns ---------------------------------------------------------------------------------- */
 
-/* Returns the job that the step @name has in @run, or NULL if the run has no such step. */
-static const struct jm_job *job_of(const struct job_model *m, const struct jm_run *run,
-                                   const char *name) {
+/* Returns the step @name of @run, or NULL if the run has no such step. */
+static const struct jm_step *step_of(const struct jm_run *run, const char *name) {
     for (size_t i = 0; i < run->count; i++)
         if (strcmp(run->steps[i].name, name) == 0)
-            return job_model_find(m, run->steps[i].seq);
+            return &run->steps[i];
     return NULL;
 }
 
@@ -208,7 +211,7 @@ static bool has_other_inputs(const struct job_model *m, const struct jm_run *old
 bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const char *from,
                    struct jm_graph *g) {
     char name[sizeof(g->steps[0].name)];
-    uint32_t dirty = 0;
+    uint32_t dirty = 0, only_asking = 0;
 
     for (int len; sscanf(from, "%7s%n", name, &len) == 1; from += len) {
         if (position_of(g, name) == g->count)
@@ -216,19 +219,24 @@ bool jm_rerun_plan(const struct job_model *m, const struct jm_run *old, const ch
         dirty |= BIT(position_of(g, name));
     }
     for (size_t i = 0; i < g->count; i++) {
-        const struct jm_job *j = job_of(m, old, g->steps[i].name);
+        const struct jm_step *was = step_of(old, g->steps[i].name);
+        const struct jm_job *j = was ? job_model_find(m, was->seq) : NULL;
 
-        if (!j || g->steps[i].after & dirty ||
-            strcmp(j->step->for_each, g->steps[i].for_each) != 0 || jm_asks_anew(old, g, i) ||
+        if (!j || g->steps[i].after & dirty & ~(g->steps[i].when == 0 ? only_asking : 0) ||
+            strcmp(j->step->for_each, g->steps[i].for_each) != 0 ||
+            (m->level < JM_OWN_RUN_LEVEL ? jm_asks_anew(old, g, i)
+                                         : !j->spec.approval_ms != !g->steps[i].spec.approval_ms) ||
             g->steps[i].asks_again)
             dirty |= BIT(i);
+        if (j && !(dirty & BIT(i)) && jm_is_withheld(m, old, was))
+            only_asking |= BIT(i);
         /* A step that is repeated only because it did not complete keeps its completed items. */
         g->steps[i].previous = !j || dirty & BIT(i) || !j->batch ? 0
                                : j->batch->closed                ? j->seq
                                                                  : j->batch->previous;
         g->steps[i].resumes =
             j && !(dirty & BIT(i)) && !has_other_inputs(m, old, g, &g->steps[i]) ? j->seq : 0;
-        if (j && jm_step_is_bad(j))
+        if (j && jm_counts_as_failed(m, old, was))
             dirty |= BIT(i);
         g->steps[i].seq = j && !(dirty & BIT(i)) && j->state == JM_STATE(COMPLETED) ? j->seq : 0;
         if (g->steps[i].seq == 0)

@@ -363,6 +363,9 @@ static int delete (struct schedule_model *m, const Chronos__Internal__V1__Delete
     model_retries_cancel_waiting(m, s);
     if (d->cancel_open_runs)
         model_cancel_runs(m, s, false);
+    for (size_t i = s->open_count; m->job_model->level >= JM_OWN_RUN_LEVEL && i > 0; i--)
+        if (job_model_find(m->job_model, s->open[i - 1])->spec.approval_ms > 0)
+            jm_cancel_run(m->job_model, s->open[i - 1], /* kill= */ false);
     model_health_deleted(m, s);
     definition = u64map_get(&m->job_model->definitions, s->seq);
     definition->dropped = true;

@@ -14,6 +14,20 @@ static void count_rerun(struct schedule_model *m, const Chronos__Internal__V1__R
     stats[SIM_STAT_STEPS_REUSED] += run->count - run->jobs;
 }
 
+/* Returns false if the rerun is rejected. */
+static bool plan_at_level_9(struct job_model *m, const Chronos__Internal__V1__RerunWorkflow *x,
+                            const struct jm_run *old, uint64_t revision, const struct jm_graph *now,
+                            struct jm_graph *g) {
+    const bool keeps = jm_keeps_approvals(old, g);
+
+    if (keeps && !jm_plan_with_second_person(m, old, x->from, revision, g))
+        return false;
+    if (keeps && (x->current_definition || !jm_bypasses_approval(g, now)))
+        return true;
+    m->stats[SIM_STAT_RERUNS_AROUND_APPROVAL]++;
+    return false;
+}
+
 static int rerun(struct schedule_model *m, struct model_schedule *s, const struct jm_job *first,
                  const Chronos__Internal__V1__RerunWorkflow *x) {
     struct jm_run *old = first->run, *run;
@@ -32,17 +46,12 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
         g.count = old->count;
         memcpy(g.steps, old->steps, old->count * sizeof(g.steps[0]));
     }
-    if (!jm_keeps_approvals(old, &g)) {
-        m->job_model->stats[SIM_STAT_RERUNS_AROUND_APPROVAL]++;
+    if (m->job_model->level >= JM_OWN_RUN_LEVEL
+            ? !jm_plan_own_approvals(m->job_model, old, x->from, &s->graph, &g)
+            : !plan_at_level_9(m->job_model, x, old, revision, &s->graph, &g))
         return FSM_REFUSED;
-    }
-    if (!jm_plan_with_second_person(m->job_model, old, x->from, revision, &g) ||
-        !jm_graph_has_secrets(m->job_model, &g))
+    if (!jm_graph_has_secrets(m->job_model, &g))
         return FSM_REFUSED;
-    if (!x->current_definition && jm_bypasses_approval(&g, &s->graph)) {
-        m->job_model->stats[SIM_STAT_RERUNS_AROUND_APPROVAL]++;
-        return FSM_REFUSED;
-    }
     model_touch(m, &s->pause);
     run = model_start_rerun(m, s, first, &g);
     if (run) {
@@ -51,6 +60,8 @@ static int rerun(struct schedule_model *m, struct model_schedule *s, const struc
         for (uint64_t i = 0; i < run->jobs && !x->current_definition && !m->world->no_memory; i++)
             ((struct model_job *) u64map_get(&m->jobs, run->first + i))->revision =
                 repeated->revision;
+        if (revision != run->revision)
+            run->author = (struct jm_person){0};
         run->revision = revision;
         count_rerun(m, x, old, run);
         for (uint64_t i = 0; i < old->jobs; i++)

@@ -29,6 +29,9 @@ void model_revise(struct schedule_model *m, struct model_schedule *s, uint64_t h
             return;
         s->revision++;
     }
+    s->author = jm_caller(m->job_model);
+    if (m->job_model->level < JM_OWN_RUN_LEVEL)
+        s->author.id = 0;
     s->revisions[s->revision % MODEL_REVISIONS] = (struct model_revision){hash, m->now_ms};
 }
 

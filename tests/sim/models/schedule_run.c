@@ -356,6 +356,8 @@ static struct jm_run *create_steps(struct schedule_model *m, struct model_schedu
     if (!run)
         return NULL;
     run->revision = model_run_revision(m, s);
+    if (run->own_approvals)
+        run->author = s->author;
     run->starter = l->starter ? *l->starter : jm_starter(m->job_model);
     run->is_manual = m->job_model->level >= JM_CONTROL_LEVEL && model_is_manual(l->cause);
     (void) open_run(m, s, l, (struct jm_result){.seq = run->first, .more = run->jobs - 1});

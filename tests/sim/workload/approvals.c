@@ -52,8 +52,11 @@ static void decide(struct sim_node *n, const struct jm_job *j) {
     body.job_seq = j->seq;
     body.run = j->run->first + rng_chance(rng, 20);
     body.step = sim_text(j->step->name);
-    /* Many attempts to approve fail if the step needs a second person, which delays the end. */
-    body.reject = rng_chance(rng, 200) || (n->world->healing && j->spec.second_person);
+    /* Many attempts to approve fail if the step needs a second person or its workflow is paused,
+     * which delays the end. */
+    body.reject = rng_chance(rng, 200) ||
+                  (n->world->healing && (j->spec.second_person ||
+                                         jm_workflow_is_stopped(n->world->checker.model->jobs, j)));
     if (!body.reject && rng_chance(rng, 300))
         body.value = sim_text("[7]");
     if (rng_chance(rng, 300))

@@ -165,6 +165,8 @@ static Chronos__Internal__V1__PutSchedule *put_of(struct draft *d,
     put->workflow = spec->n_steps > 0;
     if (put->workflow && rng_chance(&w->rng, 50))
         sim_steps_break(w, put);
+    if (put->workflow && sim_has(w, SIM_APPROVALS) && sim_level(d->node) >= JM_CONTROL_LEVEL)
+        d->command.caller = sim_caller(d->node, "UpdateSchedule", /* scoped= */ false);
     d->command.body_case = SIM_BODY(PUT_SCHEDULE);
     d->command.put_schedule = put;
     return put;

@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """Approvals as a control: second_person, on_reject and the audit trail.
 
-Goal: a starter cannot approve a step with second_person, whose approval covers only the reviewed work. A rejection
-with on_reject: skip raises no alarm. The audit trail describes each decision and timeout without the run.
+Goal: an approval covers only its own run. Neither a starter nor an author can approve a step with second_person. A
+rejection with on_reject: skip raises no alarm. The audit trail describes each decision and timeout without the run.
 Method: nodes with authentication and real workers, driven through the CLI and plain HTTP.
 """
 import hashlib
@@ -16,6 +16,7 @@ from tests.system.schedules.test_approvals import BUILD, PUBLISH, Json, World, f
 
 STRICT = gate(second_person=True)
 SELF = "you started or reran this run"
+AUTHOR = "you wrote the revision"
 
 
 def failing(code: int) -> Json:
@@ -134,89 +135,72 @@ def test_ticks(c: Checks, w: People) -> None:
     w.rejects(c, SELF, "workflow", "approve", wait_for(lambda: w.open_runs("yearly"), 20)[0], token=w.ann)
     w.define("often", BUILD, STRICT, cron="@every 1s")
     run = wait_for(lambda: w.open_runs("often"), 20)[0]
-    c.equal("any approver can approve a tick", w.attempt("workflow", "approve", run)[0], 0)
+    w.rejects(c, AUTHOR, "workflow", "approve", run)
+    w.must("schedule", "rename", "often", "renamed", token=w.ben)
+    w.must("schedule", "rename", "renamed", "often", token=w.ben)
+    w.rejects(c, AUTHOR, "workflow", "approve", run)
+    c.equal("the author of a later revision can approve it", w.attempt("workflow", "approve", run, token=w.ben)[0], 0)
     for name in "yearly", "often":
         w.must("schedule", "delete", name, "--cancel-open-runs")
 
 
-def test_reuse(c: Checks, w: People) -> None:
-    w.define("reused", BUILD, STRICT, failing(3))
-    run = w.start("reused", w.ann)
-    w.must("workflow", "approve", run, token=w.ben)
-    run = w.rerun(run, w.ann, "--current")
-    c.check("the same work needs no new approval", w.step(run)["reused"])
-    run = w.opened(w.rerun(run, w.ben))
-    w.rejects(c, SELF, "workflow", "approve", run, token=w.ben)
-    w.must("workflow", "approve", run, token=w.cat)
-    w.define("reused", BUILD, gate(), PUBLISH)
-    w.outcome(run)
-    w.rejects(c, "not in the current definition", "workflow", "rerun", run, "--current")
-    w.define("reused", BUILD, STRICT, PUBLISH)
-    run = w.opened(w.rerun(run, w.ann, "--current"))
-    c.check("the review names the change", "schedule diff reused 1 3" in w.must("workflow", "review", run))
-    c.check("another definition asks again", w.step(run, "build")["reused"] and not w.step(run)["reused"])
-    w.must("workflow", "approve", run, token=w.cat)
-    run = w.opened(w.rerun(run, w.ann, "--from", "publish"))
-    c.check("so does repeating a completed step", not w.step(run)["reused"])
+def test_reruns(c: Checks, w: People) -> None:
+    def define(announcement: str, **approval: Any) -> None:
+        w.define("staged", BUILD, gate(**approval), PUBLISH,
+                 {"name": "announce", "after": "publish", "job": {"shell": announcement}},
+                 {"name": "tidy", "after": "announce", "when": "all_done", "job": {"noop": True}})
 
-    announce = {"name": "announce", "after": "publish"}
-    w.define("partial", BUILD, STRICT, PUBLISH, announce | {"job": {"shell": "exit 3"}})
-    run = w.start("partial", w.ann)
-    w.must("workflow", "approve", run, token=w.ben)
-    w.define("partial", BUILD, STRICT, PUBLISH, announce | {"job": {"shell": "true"}})
-    w.outcome(run)
-    w.rejects(c, "--from gate, which also repeats the completed work of step publish", "workflow", "rerun", run,
-              "--current")
-    w.opened(w.rerun(run, w.ann, "--current", "--from", "gate"))
+    def reused(run: str) -> list[str]:
+        return [s["name"] for s in w.read("workflow", "get", run)["steps"] if s.get("reused")]
+
+    for on_reject, outcome in ("fail", "FAILED"), ("skip", "CANCELLED"):
+        define("exit 3", on_reject=on_reject)
+        w.must("workflow", "approve", run := w.start("staged", w.ann))
+        define("true", on_reject=on_reject)
+        run = w.opened(w.rerun(run, w.ann, "--current"))
+        c.equal("a rerun asks again, and repeats no completed step", reused(run), ["build", "publish"])
+        w.must("workflow", "reject", run)
+        c.equal("a rejection stops the step after the reused one",
+                (w.outcome(run), w.step(run, "announce").get("attempt", 0)), (outcome, 0))
+        run = w.opened(w.rerun(run, w.ann))
+        c.equal("the next rerun repeats no completed step either", reused(run), ["build", "publish"])
+        w.must("workflow", "approve", run)
+        c.equal("an approval completes the run", (w.outcome(run), w.step(run, "announce")["attempt"]), ("COMPLETED", 1))
+    run = w.rerun(run, w.ann, "--from", "tidy")
+    c.equal("a cleanup needs no approval", (w.outcome(run), "gate" in reused(run)), ("COMPLETED", True))
+    c.equal("--from repeats the completed steps", reused(w.opened(w.rerun(run, w.ann, "--from", "gate"))), ["build"])
 
 
-def test_rerun_advice(c: Checks, w: People) -> None:
-    w.define("staged", BUILD, STRICT, PUBLISH, {"name": "verify", "after": "publish", "job": {"noop": True}},
-             {"name": "announce", "after": "verify", "job": {"shell": "exit 3"}})
-    w.must("workflow", "approve", run := w.start("staged", w.ann), token=w.ben)
-    w.outcome(run)
-    for text in "someone else can start the rerun", "completed work of step publish and of others":
-        w.rejects(c, text, "workflow", "rerun", run, token=w.ben)
-    c.check("that rerun repeats no completed work", w.step(w.rerun(run, w.ann), "publish")["reused"])
-
-
-def test_superseded(c: Checks, w: People) -> None:
+def test_rerun_of_items(c: Checks, w: People) -> None:
+    ledger = w.dir / "items"
+    each = {"name": "each", "after": "gate", "for_each": "build",
+            "job": {"shell": f"echo $CHRONOS_ITEM >>{ledger}; test $CHRONOS_ITEM = 1"}}
+    w.define("items", {"name": "build", "job": {"shell": "echo [1,2] > $CHRONOS_RESULT"}}, gate(), each)
+    run = w.start("items", w.ann)
     for decision in "approve", "reject":
-        for name, step in ("newer", STRICT), ("lax", gate()):
-            w.define(name, BUILD, step, failing(3))
-            w.must("workflow", "approve", old := w.start(name, w.ann), token=w.ben)
-            w.outcome(old)
-            w.must("workflow", decision, new := w.start(name, w.ann), token=w.ben)
-            w.outcome(new)
-            _, run, err = w.attempt("workflow", "rerun", old, token=w.ann)
-            c.equal(f"after {decision} in another run, {name} asks again or warns",
-                    (w.step(run.strip())["reused"], f"run {new} is newer" in err), (name == "lax",) * 2)
-            w.must("schedule", "delete", name, "--cancel-open-runs")
-    w.define("withdrawn", BUILD, STRICT, PUBLISH | {"job": {"shell": "sleep 600"}})
-    w.must("workflow", "approve", run := w.start("withdrawn", w.ann), token=w.ben)
-    w.must("workflow", "cancel", run, token=w.ben)
-    c.check("a cancellation withdraws the approval", not w.step(w.rerun(run, w.ann))["reused"])
-    each = {"name": "each", "after": "gate", "for_each": "build", "job": {"shell": "exit 3"}}
-    w.define("items", {"name": "build", "job": {"shell": "echo [1] > $CHRONOS_RESULT"}}, STRICT, each)
-    w.must("workflow", "approve", run := w.start("items", w.ann), token=w.ben)
-    w.outcome(run)
-    w.rejects(c, "completed work of step each", "workflow", "rerun", run, token=w.ben)
-
-
-def test_ordinary_approval(c: Checks, w: People) -> None:
-    run = w.ask("plain", BUILD, gate(), failing(3))
+        w.must("workflow", decision, run)
+        run = w.opened(w.rerun(run, w.ann))
     w.must("workflow", "approve", run)
-    run = w.rerun(run, w.ann)
-    c.check("a rerun of the same revision has no note", not w.step(run)["approval"].get("outdated"))
-    w.define("plain", BUILD, gate(), failing(4))
-    run = w.rerun(run, w.ann, "--current")
-    for command, text in ("get", "for revision 1, not for this revision"), ("review", "this run uses revision 2"):
-        shown = w.must("workflow", command, run)
-        c.check(f"{command} states that the approval was for another revision", text in shown, shown)
-    w.define("plain", BUILD, STRICT, failing(4))
     w.outcome(run)
+    c.equal("only the failed item runs again, once for each approval", sorted(ledger.read_text().split()),
+            ["1", "2", "2"])
+    for job in w.read("job", "list", "--schedule", "items")["jobs"]:
+        w.rejects(c, "workflow", "job", "retry", job["id"])
+
+
+def test_rerun_after_edit(c: Checks, w: People) -> None:
+    run = w.ask("edited", BUILD, gate(), failing(3))
+    w.must("workflow", "approve", run)
+    w.outcome(run)
+    w.must("schedule", "apply", "-", stdin=file_of("edited", BUILD, STRICT, failing(4)))
     w.rejects(c, "now requires an approval", "workflow", "rerun", run)
-    w.rejects(c, SELF, "workflow", "approve", w.opened(w.rerun(run, w.ben, "--current")))
+    run = w.opened(w.rerun(run, w.ben, "--current"))
+    w.rejects(c, AUTHOR, "workflow", "approve", run)
+    w.must("workflow", "approve", run, token=w.cat)
+    w.outcome(run)
+    for steps in (gate(), PUBLISH), (STRICT, PUBLISH | {"after": "build"}):
+        w.define("edited", BUILD, *steps)
+        w.rejects(c, "lacks an approval step of the run or its second_person", "workflow", "rerun", run, "--current")
 
 
 def test_audit(c: Checks, w: People) -> None:
@@ -336,7 +320,7 @@ def test_authentication_off(c: Checks) -> None:
 
 def main() -> None:
     checks.run(*checks.bind(People(3), test_definitions, test_removal, test_addition, test_starters, test_ticks,
-                            test_reuse, test_rerun_advice, test_superseded, test_ordinary_approval, test_audit,
+                            test_reruns, test_rerun_of_items, test_rerun_after_edit, test_audit,
                             test_audit_by_object, test_failover),
                test_many_reruns, test_rejection_as_outcome, test_authentication_off)
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from tests.system.lib import checks
 from tests.system.lib.checks import Checks, poll_for, wait_for
-from tests.system.lib.cluster import Cluster, cli
+from tests.system.lib.cluster import FEATURE_LEVEL, Cluster, cli
 from tests.system.lib.receiver import Receiver
 from tests.system.lib.task_worker import post
 from tests.system.lib.teams import Teams
@@ -19,6 +19,7 @@ from tests.system.lib.teams import Teams
 Json = dict[str, Any]
 FLAGS = ("--notify.allow_addresses", "127.0.0.1", "--notify.public_url", "https://chronos.test",
          "--worker.lease", "3s", "--worker.heartbeat_interval", "500ms")
+OWN_RUN = FEATURE_LEVEL >= 10  # an approval covers only its own run
 BUILD = {"name": "build", "job": {"shell": "echo 41 > $CHRONOS_RESULT"}}
 PUBLISH = {"name": "publish", "after": "gate", "job": {"shell": "cat $CHRONOS_INPUTS > $CHRONOS_RESULT"}}
 
@@ -85,6 +86,9 @@ def test_definitions(c: Checks, w: World) -> None:
             ("must be a mapping", [{"name": "gate", "approval": True}]),
             ("either a job or an approval", [gate("") | {"job": {"noop": True}}]),
             ("in place of its job", [{"name": "gate", "job": {"approval": {}}}]),
+            *(("lists an approval beside other steps",
+               [BUILD, gate(""), PUBLISH | {"after": ["build", "gate"], "when": rule}])
+              for rule in ("all_done", "any_failed")),
             ("single decision", [BUILD, gate("") | {"for_each": "build"}]),
             ("not an array", [gate(""), {"name": "each", "for_each": "gate", "job": {"noop": True}}])):
         w.rejects(c, text, "schedule", "apply", "-", stdin=file_of("bad", *steps))
@@ -197,14 +201,12 @@ def test_reruns(c: Checks, w: World) -> None:
     run = w.ask("rerun", BUILD, gate(), PUBLISH | {"job": {"shell": "exit 3"}})
     w.must("workflow", "approve", run, token=w.alice)
     c.equal("the last step fails", w.outcome(run), "FAILED")
-    second = w.must("workflow", "rerun", run)
-    c.equal("a rerun reuses the approval", (w.outcome(second), w.step(second)["reused"]), ("FAILED", True))
-    third = w.opened(w.must("workflow", "rerun", second, "--from", "build"))
-    for old in run, second:
-        c.check("a late repeat", "already recorded" in w.must("workflow", "approve", old, token=w.alice))
-    c.equal("does not decide a rerun that has asked again", (w.approval(third), w.decisions(third)), ("OPEN", []))
-    w.must("workflow", "approve", third, token=w.bob)
-    c.equal("which has its own decision", (w.outcome(third), w.decisions(third)), ("FAILED", [("ApproveStep", "bob")]))
+    second = w.must("workflow", "rerun", run, *(() if OWN_RUN else ("--from", "gate")))
+    c.check("a late repeat", "already recorded" in w.must("workflow", "approve", run, token=w.alice))
+    c.equal("does not decide the rerun, which asks again", (w.approval(second), w.decisions(second)), ("OPEN", []))
+    w.must("workflow", "approve", second, token=w.bob)
+    c.equal("which has its own decision", (w.outcome(second), w.decisions(second)),
+            ("FAILED", [("ApproveStep", "bob")]))
 
 
 def test_added_later(c: Checks, w: World) -> None:
@@ -268,10 +270,8 @@ def test_queue(c: Checks, w: World) -> None:
     w.must("workflow", "approve", runs[0], token=w.alice)
     c.equal("or prevents a decision", w.outcome(runs[0]), "COMPLETED")
     w.must("queue", "resume", "finance")
-    w.must("schedule", "delete", "paused")
-    w.must("workflow", "approve", runs[1], token=w.alice)
-    c.equal("a run outlives its workflow", (w.outcome(runs[1]), w.open_runs("paused")), ("COMPLETED", runs[2:]))
-    w.must("workflow", "cancel", runs[2])
+    for run in runs[1:]:
+        w.must("workflow", "cancel", run)
     c.equal("a cancelled step is not listed", (w.approval(runs[2]), w.open_runs("paused")), ("CANCELLED", []))
 
 
@@ -340,13 +340,28 @@ def test_variables(c: Checks, w: World) -> None:
 def test_deletion(c: Checks, w: World) -> None:
     source = {"source": "pruned"}
     prune = "schedule", "apply", "-", "--prune", "--prune-whole-source"
-    for args, warns in ((prune + ("--dry-run",), True), (prune, True), (("schedule", "delete", "gone"), True),
-                        (("schedule", "delete", "gone", "--cancel-open-runs"), False)):
+    for args in prune + ("--dry-run",), prune, ("schedule", "delete", "gone"):
         w.must("schedule", "apply", "-", stdin=json.dumps(json.loads(file_of("gone", gate(""), PUBLISH)) | source))
         run = w.opened(w.trigger("gone"))
         err = w.attempt(*args, stdin=json.dumps(source | {"schedules": []}))[2]
-        c.check(f"{args}: the warning", (f"workflow cancel {run}" in err) == warns, err)
+        if "--dry-run" in args:
+            c.check("a plan names the run", f"cancels step gate of run {run}" in err, err)
+        else:
+            w.rejects(c, "was cancelled" if OWN_RUN else "has been deleted", "workflow", "approve", run)
+            c.equal(f"{args} names the run that it cancels", f"cancelled run {run}" in err, OWN_RUN)
         w.attempt("workflow", "cancel", run)
+
+
+def test_pause(c: Checks, w: World) -> None:
+    run, other = w.ask("frozen"), w.opened(w.trigger("frozen"))
+    for command, *scope in ("schedule", "frozen"), ("schedule", "--all"), ("cluster",):
+        w.must(command, "pause", *scope)
+        w.rejects(c, "is paused", "workflow", "approve", run, token=w.alice)
+        c.check("the review reports it", "is paused" in w.must("workflow", "review", run, token=w.alice))
+        w.must("workflow", "reject", other)
+        w.must(command, "resume", *scope)
+    w.must("workflow", "approve", run, token=w.alice)
+    c.equal("the run continues after the pause", w.outcome(run), "COMPLETED")
 
 
 def test_failover(c: Checks, w: World) -> None:
@@ -410,8 +425,8 @@ def test_no_false_alarm(c: Checks) -> None:
     why = w.must("why", w.step(run, "publish")["job_id"])
     c.check("also for a later step", "Step gate is waiting for approval until" in why, why)
     c.check("so does the history", "was waiting for approval" in w.must("schedule", "history", "often"))
-    w.must("schedule", "pause", "often")
     w.must("workflow", "approve", run)
+    w.must("schedule", "pause", "often")
     c.equal("nothing is reported", (w.outcome(run), w.attempt("check")[0], receiver.requests), ("COMPLETED", 0, []))
 
 
@@ -460,7 +475,8 @@ def main() -> None:
     w = World()
     checks.run(*checks.bind(w, test_definitions, test_decision, test_races, test_rights, test_reruns, test_added_later,
                             test_large_results, test_cancellation, test_timeout, test_queue,
-                            test_notification, test_variables, test_deletion, test_usual_duration, test_failover),
+                            test_notification, test_variables, test_deletion, test_pause, test_usual_duration,
+                            test_failover),
                test_no_false_alarm, test_retention_and_restore, test_without_authentication)
 
 

@@ -62,8 +62,9 @@ def test_replacement(c: Checks, w: World) -> None:
     w.must("schedule", "resume", "release")
     runner = w.token("runner", "viewer", "--allow", "run")
     w.rejects(c, "does not allow stopping it", "schedule", "trigger", "release", token=runner)
-    w.must("schedule", "pause", "release")
+    w.must("schedule", "resume", "release")
     w.must("workflow", "approve", new)
+    w.must("schedule", "pause", "release")
     w.attempt("schedule", "trigger", "release", "--param", "VERSION=3")
     c.equal("an approved run is not replaced", w.read("schedule", "history", "release")["ticks"][0]["reason"],
             "TICK_REASON_OVERLAP")

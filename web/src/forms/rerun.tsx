@@ -58,6 +58,7 @@ export function RerunDialog({ run, step, onClose }: { run: Run; step: string; on
           ? 'No step has failed, so only the selected step and new steps run,'
           : 'The failed and cancelled steps run again,'}{' '}
         followed by all steps downstream of them. The other completed steps keep their results, and the parameters stay the same.
+        {run.steps.some((s) => s.approval) && ' A step behind an approval needs a new decision.'}
         {run.steps.some((s) => s.for_each) &&
           ' A step for each item keeps its completed items, unless you rerun from it or from an upstream step.'}
       </p>

@@ -33,9 +33,7 @@ function Warnings({ of }: { of: ApprovalStatus }) {
           ))}
         </ul>
       )}
-      {of.workflow_hidden && (
-        <p class="quiet">The workflow is outside your scope, so a pause, an edit or a deletion is not shown.</p>
-      )}
+      {of.workflow_hidden && <p class="quiet">The workflow is outside your scope, so an edit is not shown.</p>}
     </>
   );
 }
@@ -199,7 +197,6 @@ function Card({ approval: a, withRun, decide }: { approval: ApprovalStatus; with
         {!isOpen(a) && <Warnings of={a} />}
         <Facts
           rows={[
-            ['Outdated', a.outdated],
             ['Second person', a.second_person && 'Required'],
             ['Reason', a.reason],
             [

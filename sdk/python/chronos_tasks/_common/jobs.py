@@ -335,8 +335,8 @@ class JobRequest(Generic[R]):
 
         The step fails after `timeout`, which is 7 days by default and 30 days at most. `notify_to` names notifiers.
         The queue determines which tokens may decide. In an app, it defaults to the app's queue.
-        With `second_person`, a caller that started or reran the run cannot approve it. With `on_reject="skip"`, a
-        rejection skips the later steps, and is not a failure.
+        With `second_person`, a caller that defined, started or reran the run cannot approve it. With
+        `on_reject="skip"`, a rejection skips the later steps, and is not a failure.
         """
         if on_reject not in ("fail", "skip"):
             raise ValueError(f'on_reject must be "fail" or "skip", but is {on_reject!r}')

@@ -143,7 +143,7 @@ export interface Approval {
   prompt?: string;
   /** These notifiers receive the request when the step opens, and "none" disables it. By default, it goes to the recipients of the notification rules for the workflow and for the step's queue. Limits: at most 8 elements. */
   notifyTo?: string[];
-  /** If true, a caller that started or reran the run cannot approve the step, and a rerun reuses the approval only for the same definition and parameters. It requires authentication. */
+  /** If true, a caller cannot approve the step if it started or reran the run, or wrote the run's revision of the workflow. It requires authentication. */
   secondPerson?: boolean;
   /** This policy determines whether a rejection is a failure of the run. */
   onReject?: RejectPolicy;
@@ -647,7 +647,7 @@ export interface Step {
   name: string;
   /** The step starts when these steps, and all steps upstream of them, have finished. It receives the results of these steps. The order of the steps in the definition does not matter, but the dependencies must not form a cycle. Limits: at most 100 elements; at most 64 bytes each; only the characters `A-Za-z0-9._-`. */
   after: string[];
-  /** This rule specifies how the steps in `after` must finish. If it can no longer be met, the step is skipped. It requires `after`. */
+  /** This rule specifies how the steps in `after` must finish. If it can no longer be met, the step is skipped. It requires `after`. If `after` has both approval steps and other steps, it must be ALL_SUCCESS. */
   when: DependencyRule;
   /** The step runs this job. It cannot have RUN_ON_EACH. Its labels override those of the schedule. */
   job: JobSpec;
@@ -1055,7 +1055,7 @@ export interface RerunWorkflowRequest {
 
 /** ApprovalWarning is a circumstance that bears on the decision about an approval step. */
 export interface ApprovalWarning {
-  /** This code, such as "paused", names the circumstance. The reference for approvals lists the codes, and later releases may add more. */
+  /** This code, such as "edited", names the circumstance. The reference for approvals lists the codes, and later releases may add more. */
   code?: string;
   /** This text describes the circumstance in English. */
   text?: string;
@@ -1095,9 +1095,9 @@ export interface ApprovalStatus {
   reason?: string;
   /** This JSON value was given with the approval. */
   value?: unknown;
-  /** These circumstances, as far as they are in the caller's scope, bear on the decision. They are set while the step is open, except in ListRuns, and in the response of ApproveStep. A step that was cancelled while it was open, or that an unfinished rerun reuses, names only newer runs. */
+  /** These circumstances, as far as they are in the caller's scope, bear on the decision. They are set while the step is open, except in ListRuns, and in the response of ApproveStep. A step that was cancelled while it was open names only newer runs. */
   warnings?: ApprovalWarning[];
-  /** If true, the workflow is outside the caller's scope, so the warnings omit its pause, its edits and its deletion. */
+  /** If true, the workflow is outside the caller's scope, so the warnings omit its edits. */
   workflowHidden?: boolean;
   /** This is true if the caller's right and scope permit a decision, whatever the state. */
   canDecide?: boolean;
@@ -1113,11 +1113,11 @@ export interface ApprovalStatus {
   secondPerson?: boolean;
   /** This is Approval.onReject. */
   onReject?: RejectPolicy;
-  /** If the step is undecided and secondPerson keeps the caller from approving it, this is the reason. The caller can still reject it if canDecide is true. */
+  /** If the step is undecided, and a pause or secondPerson keeps the caller from approving it, this is the reason. The caller can still reject it if canDecide is true. */
   cannotApprove?: string;
   /** This is Run.scheduleRevision of the run that created the step. */
   scheduleRevision?: number;
-  /** If the requested run reuses the approval with another revision of the workflow, this text states the difference. */
+  /** This field is always empty. */
   outdated?: string;
 }
 

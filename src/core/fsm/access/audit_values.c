@@ -200,9 +200,9 @@ static void add_approval_steps(struct list *l, struct fsm *f, uint64_t seq) {
     if (r != 0 || !rec.workflow || !workflow_read(f, rec.spec, &w))
         return;
     for (size_t i = 0; i < w.graph.count; i++) {
-        if (w.steps[i].is_approval && l->out->len == 0)
+        if (w.graph.is_approval[i] && l->out->len == 0)
             add_number(l, "revision", (int64_t) fsm_revision(f, rec.earlier_revisions));
-        if (w.steps[i].is_approval)
+        if (w.graph.is_approval[i])
             add(l, w.steps[i].second_person ? "second_person" : "approval", w.graph.names[i]);
     }
 }

@@ -429,6 +429,18 @@ static int process_run_dependent(struct fsm *f, struct apply *a, struct fsm_job 
     return cancel(f, a, j, x->when, x->upstream_failed > 0 ? x->upstream_failed : upstream);
 }
 
+/* Releases @j, whose rule is met, or skips it if an approval that it needs was not given. */
+static int release_if_approved(struct fsm *f, struct apply *a, struct fsm_job *j,
+                               const struct after_dependent *x) {
+    struct after_guards g;
+    const int r = after_read_guards(f, a, j, x, &g);
+
+    if (r < 0 || g.outcome == AFTER_COMPLETED)
+        return r < 0 ? r : release(f, a, j);
+    return g.outcome == AFTER_FAILED ? skip_after_failure(f, a, j, g.seq)
+                                     : skip_not_needed(f, a, j, RULE(ALL_SUCCESS));
+}
+
 static int process_dependent(struct fsm *f, struct apply *a, uint64_t seq, uint64_t upstream,
                              enum after_outcome outcome) {
     struct after_dependent *x = u64map_get(&f->after.dependents, seq);
@@ -447,8 +459,14 @@ static int process_dependent(struct fsm *f, struct apply *a, uint64_t seq, uint6
     failed = x->is_step ? outcome == AFTER_FAILED : outcome != AFTER_COMPLETED;
     if (x->when == (int32_t) RULE(ALL_SUCCESS) && failed && !x->is_step)
         return cancel(f, a, j, x->when, upstream);
-    if (x->when == (int32_t) RULE(ANY_FAILED) && failed && !x->run_if_cancelled)
-        return release(f, a, j);
+    if (x->when == (int32_t) RULE(ANY_FAILED) && failed && !x->run_if_cancelled &&
+        x->upstream_failed == 0) {
+        struct after_guards g;
+
+        r = after_read_guards(f, a, j, x, &g);
+        if (r < 0 || !g.is_mixed) /* a mixed step waits for all upstream steps */
+            return r < 0 ? r : release(f, a, j);
+    }
     if (x->upstream_failed == 0 &&
         (x->when == (int32_t) RULE(ALL_SUCCESS) ? outcome != AFTER_COMPLETED
                                                 : x->when == (int32_t) RULE(ANY_FAILED) && failed))
@@ -456,11 +474,11 @@ static int process_dependent(struct fsm *f, struct apply *a, uint64_t seq, uint6
     if (r < 0 || x->open > 0)
         return r;
     if (x->upstream_failed > 0 && x->when == (int32_t) RULE(ANY_FAILED))
-        return release(f, a, j);
+        return release_if_approved(f, a, j, x);
     if (x->upstream_failed > 0)
         return skip_after_failure(f, a, j, x->upstream_failed);
     if (x->when != (int32_t) RULE(ANY_FAILED) && !x->upstream_not_needed)
-        return release(f, a, j);
+        return release_if_approved(f, a, j, x);
     return x->is_step ? skip_not_needed(f, a, j, x->when) : cancel(f, a, j, x->when, upstream);
 }
 

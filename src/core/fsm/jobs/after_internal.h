@@ -111,3 +111,16 @@ enum after_outcome after_outcome_of(const struct record_job *rec);
 int after_next_upstream(struct wire_reader *ids, uint64_t *ret);
 bool after_is_open(const struct fsm *f, uint64_t seq);
 bool after_is_hopeless(const struct after_request *w);
+
+/* ---- after_guards.c -------------------- */
+
+/* The state of the approval steps that a step needs in addition to its rule. */
+struct after_guards {
+    bool is_mixed;
+    enum after_outcome outcome; /* the worst one among those that have finished */
+    uint64_t seq;               /* the job with that outcome, unless it is AFTER_COMPLETED */
+};
+
+/* Reads the guards of the job @j, whose dependencies are @x. Returns 0 or a negative error. */
+int after_read_guards(struct fsm *f, struct apply *a, const struct fsm_job *j,
+                      const struct after_dependent *x, struct after_guards *ret) _must_check_;

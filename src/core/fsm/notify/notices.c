@@ -6,12 +6,8 @@
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/workflows/approval.h"
-#include "core/fsm/workflows/approval_context.h"
-#include "lib/codec/pack.h"
 
 #include <errno.h>
-
-#define WARNINGS_ARENA_BYTES ((size_t) 1024 * 1024)
 
 #define BIT(event) (1U << FSM_NOTICE_##event)
 
@@ -228,27 +224,6 @@ static bool wants_requests(const struct notify_rule *rule) {
     return rule->when != 0 && !notify_rule_names(rule, "none");
 }
 
-static bool is_in_queue(const void *queue, const struct record_job *job) {
-    return slice_equal(*(const struct slice *) queue, job->queue);
-}
-
-/* Sets the warnings of the request @x. They cover only the jobs in the step's queue, because the
- * recipients may belong to another team. Returns 0 or a negative error. */
-static int add_warnings(struct fsm *f, const struct apply *a, struct record_notice *x) {
-    Chronos__Internal__V1__NoticeWarnings all = CHRONOS__INTERNAL__V1__NOTICE_WARNINGS__INIT;
-    const struct approval_reader reader = {.sees_job = is_in_queue, .arg = &x->queue};
-    _cleanup_(arena_done) struct arena own = {.max_bytes = WARNINGS_ARENA_BYTES};
-    struct approval_context context;
-    const int r = approval_context_read(f, x->job_seq, &reader, a->now_ms, &own, &context);
-
-    if (r != 0 || context.count == 0)
-        return MIN(r, 0);
-    all.items = context.warnings;
-    all.n_items = context.count;
-    x->warnings = pack_slice(&all.base, &f->arena);
-    return x->warnings.data ? 0 : -ENOMEM;
-}
-
 int notices_approval(struct fsm *f, struct apply *a, uint64_t seq, const struct record_job *rec) {
     const struct slice spec = wire_find(rec->spec, FIELD_JOB_SPEC_APPROVAL);
     struct record_notice x = {.event = FSM_NOTICE_APPROVAL,
@@ -270,7 +245,8 @@ int notices_approval(struct fsm *f, struct apply *a, uint64_t seq, const struct 
 
     if (!f->notify.first)
         return 0;
-    if (f->feature_level >= FSM_CONTEXT_LEVEL && (r = add_warnings(f, a, &x)) < 0)
+    if (f->feature_level == FSM_CONTEXT_LEVEL &&
+        (r = level_9_warnings(f, seq, a->now_ms, &x.warnings)) < 0)
         return r;
     x.started_by = rec->submitted_by;
     x.params = notice_request_params(rec->params, brief);

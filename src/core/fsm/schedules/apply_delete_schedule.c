@@ -1,5 +1,6 @@
 /* DeleteSchedule: the definition, its state and its history are gone. Open runs go on, or are asked
- * to stop; they end as jobs of their own. A tick that waited is told to have come to nothing. */
+ * to stop; they end as jobs of their own. A tick that waited is told to have come to nothing.
+ * Undecided approval steps are always cancelled. */
 #include "core/fsm/schedules/schedule_internal.h"
 
 #include "core/fsm/calendars/calendars_shared.h"
@@ -53,6 +54,19 @@ static int hand_down_rule(struct fsm *f, struct apply *a) {
     return r;
 }
 
+static int cancel_approvals(struct fsm *f, struct apply *a) {
+    int r = 0;
+
+    /* Each cancellation removes its job from the list. */
+    for (size_t i = f->work->open_count; r == 0 && i > 0; i--) {
+        struct fsm_job *j = u64map_get(&f->approvals, f->work->open[i - 1]);
+
+        if (j)
+            r = jobs_cancel(f, a, j, /* kill= */ false);
+    }
+    return r;
+}
+
 int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item,
                           struct fsm_result *res) {
     const struct item_delete_schedule *s = item;
@@ -89,6 +103,8 @@ int apply_delete_schedule(struct fsm *f, struct apply *a, const void *item,
         r = retries_cancel_waiting(f, a);
     if (r == 0 && s->cancel_open_runs)
         r = schedule_cancel_runs(f, a, false);
+    if (r == 0 && f->feature_level >= FSM_OWN_RUN_LEVEL)
+        r = cancel_approvals(f, a);
     if (r == 0 && f->feature_level >= FSM_RUNS_LEVEL)
         r = each_report_failures(f, a);
     if (r == 0)

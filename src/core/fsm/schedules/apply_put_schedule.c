@@ -71,10 +71,8 @@ static void define(struct fsm *f, const struct item_put_schedule *s,
     rec->keep_runs = s->keep_runs;
     rec->keep_runs_max = s->keep_runs_max;
     rec->keep_bytes_max = s->keep_bytes_max;
-    if (s->create || f->feature_level < FSM_REVISIONS_LEVEL) { /* see revisions_add() */
-        rec->updated_at_ms = a->now_ms;
-        rec->updated_by = a->who;
-    }
+    if (s->create || f->feature_level < FSM_REVISIONS_LEVEL) /* see revisions_add() */
+        revisions_sign(f, a);
     /* Above all that it had in a cluster of which this one knows an older state. */
     rec->version = MAX(rec->version, begun_index) + 1;
     calendars_count_user(f, rec, /* add= */ true);

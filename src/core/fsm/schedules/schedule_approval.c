@@ -76,7 +76,7 @@ int schedule_approval_closed(struct fsm *f, struct apply *a, const struct record
     ASSERT(w->view);
     if (rec->approval.len == 0 || rec->began_ms == 0)
         return 0;
-    if (f->feature_level >= FSM_CONTROL_LEVEL &&
+    if (f->feature_level == FSM_CONTROL_LEVEL && /* for level_9_reruns.c */
         (rec->state == (int32_t) S_COMPLETED || record_job_is_rejected(rec))) {
         w->rec.decided_tick_s = rec->tick_s;
         w->rec.decided_trigger = rec->trigger;

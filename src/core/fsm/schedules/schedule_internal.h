@@ -100,6 +100,7 @@ struct schedule_set {
     struct u64map at_boot;       /* seq -> struct fsm_schedule, for @reboot schedules */
     struct u64map by_host;       /* the same for the schedules that their hosts start */
     struct u64map deferred;      /* the subset of at_boot whose boot waits for a pause */
+    struct u64map mixed;         /* seq -> struct fsm_schedule, for those with a mixed step */
     /* The number of schedules with each value of fsm_schedule.counted. */
     uint64_t health_counts[UINT8_MAX + 1];
 };
@@ -541,6 +542,8 @@ int rename_in_dependents(struct fsm *f, struct apply *a, uint64_t seq, struct sl
 /* Starts a new revision of f->work, with its author and time, if the definition that it is about to
  * get differs from the current one. Does nothing below FSM_REVISIONS_LEVEL. */
 int revisions_add(struct fsm *f, struct apply *a, struct slice spec, struct slice job) _must_check_;
+/* Records the time and the caller of the current command as those of the current revision. */
+void revisions_sign(struct fsm *f, const struct apply *a);
 int revisions_drop_all(struct fsm *f, struct apply *a) _must_check_;
 
 /* ---- schedule_rerun.c -------------------- */

@@ -59,6 +59,14 @@ static int drop(struct fsm *f, struct apply *a, uint64_t revision) {
                         revision, f->work->rec.seq);
 }
 
+void revisions_sign(struct fsm *f, const struct apply *a) {
+    struct record_schedule *rec = &f->work->rec;
+
+    rec->updated_at_ms = a->now_ms;
+    rec->updated_by = a->who;
+    rec->updater_id = f->feature_level >= FSM_OWN_RUN_LEVEL ? a->caller.person : 0;
+}
+
 int revisions_add(struct fsm *f, struct apply *a, struct slice spec, struct slice job) {
     struct record_schedule *rec = &f->work->rec;
     const struct record_schedule old = {.name = rec->name,
@@ -77,8 +85,7 @@ int revisions_add(struct fsm *f, struct apply *a, struct slice spec, struct slic
         (is_same_spec(rec->spec, spec) && slice_equal(rec->job, job)))
         return 0;
     rec->earlier_revisions++;
-    rec->updated_at_ms = a->now_ms;
-    rec->updated_by = a->who;
+    revisions_sign(f, a);
     r = store_create(f, key_of(rec->seq, rec->earlier_revisions, key), &e);
     if (r == 0)
         r = store_put_flat(f, e, &record_shape_schedule, &old);

@@ -76,6 +76,7 @@ void schedules_remove(struct fsm *f, struct fsm_schedule *s) {
     (void) u64map_del(&f->schedule_set->at_boot, s->seq);
     (void) u64map_del(&f->schedule_set->by_host, s->seq);
     (void) u64map_del(&f->schedule_set->deferred, s->seq);
+    (void) u64map_del(&f->schedule_set->mixed, s->seq);
     deadlines_forget(f, s->seq);
     schedules_set_slot_limit(f, s, &(struct record_schedule){0});
     *s = (struct fsm_schedule){.next = f->schedule_set->unused};
@@ -107,6 +108,7 @@ void schedules_free_all(struct fsm *f) {
     u64map_done(&f->schedule_set->at_boot);
     u64map_done(&f->schedule_set->by_host);
     u64map_done(&f->schedule_set->deferred);
+    u64map_done(&f->schedule_set->mixed);
     deadlines_free(f);
     free(f->schedule_set);
 }
@@ -194,6 +196,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->host_next_s = rec->host_next_s;
     s->secrets = secrets_filter_of(rec);
     s->skips_days = rec->skips_days;
+    s->mixed = workflow_has_mixed_step(rec);
     s->postponed = rec->postponed_s != 0;
     s->boot_deferred = rec->deferred_boot_s != 0;
     s->boot_retired = rec->retired && runs_at_boot(rec->spec);
@@ -223,7 +226,13 @@ int schedules_list(struct fsm *f, struct fsm_schedule *s) {
         r = keep_in(&f->schedule_set->by_host, s, s->host != 0);
     if (r == 0)
         r = keep_in(&f->schedule_set->deferred, s, s->boot_deferred);
+    if (r == 0)
+        r = keep_in(&f->schedule_set->mixed, s, s->mixed);
     return r < 0 ? r : keep_in(&f->schedule_set->at_boot, s, s->boot_worker != 0);
+}
+
+const struct u64map *fsm_mixed_workflows(const struct fsm *f) {
+    return &f->schedule_set->mixed;
 }
 
 int schedules_walk(struct fsm *f, struct apply *a, const struct u64map *set,

@@ -52,6 +52,7 @@ struct fsm_schedule {
     uint32_t secrets;     /* a Bloom filter of the secrets that its job uses */
     bool workflow;        /* it has steps */
     bool skips_days;      /* it names calendars */
+    bool mixed;           /* it has a mixed step (step_graph_is_mixed)  */
     bool postponed;       /* it has ScheduleRecord.postponed_s */
     bool boot_deferred;   /* it has ScheduleRecord.deferred_boot_s */
     bool boot_retired;    /* it is a retired @reboot entry, which has no boot_worker */
@@ -73,6 +74,9 @@ struct fsm_schedule {
 size_t fsm_schedule_dependents(const struct fsm *f, uint64_t seq, const uint64_t **ret);
 /* Does the same for the schedules on which @seq depends. */
 size_t fsm_schedule_upstreams(const struct fsm *f, uint64_t seq, const uint64_t **ret);
+
+/* Returns the workflows with a mixed step, as a map from their numbers to struct fsm_schedule. */
+const struct u64map *fsm_mixed_workflows(const struct fsm *f);
 
 /* Whether all schedules are paused, and why. */
 struct fsm_schedules_pause {

@@ -8,6 +8,7 @@
 #include "core/fsm/workflows/approval.h"
 
 #include "core/fsm/access/access_shared.h"
+#include "core/fsm/jobs/after_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/workflows/workflows_shared.h"
@@ -33,6 +34,15 @@ struct record_approval fsm_approval_of(const struct record_job *rec) {
 struct slice fsm_approval_prompt(const struct record_job *rec) {
     return text_cut(wire_find(wire_find(rec->spec, FIELD_JOB_SPEC_APPROVAL), FIELD_APPROVAL_PROMPT),
                     SCHEMA_APPROVAL_PROMPT_BYTES_MAX);
+}
+
+size_t fsm_unfinished_upstreams(const struct fsm *f, const struct record_job *rec) {
+    struct wire_reader ids = wire_reader_of(rec->after);
+    size_t count = 0;
+
+    for (uint64_t seq; after_next_upstream(&ids, &seq) == 0;)
+        count += seqmap_get(&f->jobs, seq) != NULL;
+    return count;
 }
 
 const struct u64map *fsm_approvals(const struct fsm *f) {
@@ -143,6 +153,16 @@ int approvals_expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct r
 
 /* ---- DecideApproval -------------------------------------------------------------------------- */
 
+const char *fsm_approval_stop(const struct fsm *f, uint64_t schedule_seq, int64_t now_ms) {
+    const struct fsm_schedule *s = u64map_get(&f->schedules, schedule_seq);
+
+    if (!s)
+        return "the step's workflow has been deleted; reject the step";
+    return fsm_schedule_paused(f, s, now_ms)
+               ? "the step's workflow is paused; resume it first, or reject the step"
+               : NULL;
+}
+
 static bool is_valid(const struct apply *a, const struct item_decide_approval *s) {
     return a->caller.method.len > 0 &&
            text_fits(s->reason, 0, SCHEMA_APPROVE_STEP_REQUEST_REASON_BYTES_MAX) &&
@@ -206,7 +226,7 @@ static int decide(struct fsm *f, struct apply *a, const struct item_decide_appro
 
     ASSERT(fsm_approval_is_open(j) && a->caller.method.len > 0); /* the decision is audited */
     x.decided_by = a->who;
-    x.decider_id = x.second_person ? a->caller.person : 0;
+    x.decider_id = x.second_person && f->feature_level < FSM_OWN_RUN_LEVEL ? a->caller.person : 0;
     x.reason = s->reason;
     x.value = s->value;
     if (s->reject && x.skip_on_reject)
@@ -227,6 +247,7 @@ int apply_decide_approval(struct fsm *f, struct apply *a, const void *item,
     struct fsm_job *j = seqmap_get(&f->jobs, s->job_seq);
     struct overlay_entry *e = NULL;
     struct record_job rec;
+    const char *why;
     int r = j ? jobs_load(f, a, j, &rec, &e) : jobs_read_ended(f, a, s->job_seq, &rec);
 
     res->job_seq = s->job_seq;
@@ -243,9 +264,10 @@ int apply_decide_approval(struct fsm *f, struct apply *a, const void *item,
         return refuse(res, FSM_APPROVAL_NOT_OPEN);
     if (rec.end_by_ms <= due_in(f, a, 0)) /* DueJobs is about to fail it */
         return refuse(res, "the approval has expired; to ask again, rerun the workflow");
+    why = fsm_approval_stop(f, rec.schedule_seq, a->now_ms);
+    if (!s->reject && why && f->feature_level >= FSM_OWN_RUN_LEVEL)
+        return refuse(res, why);
     if (!s->reject && fsm_approval_of(&rec).second_person) {
-        const char *why;
-
         r = fsm_second_person_check(f, s->run, a->who, a->caller.person, &why);
         if (r < 0 || why)
             return r < 0 ? r : refuse(res, why);

@@ -1,11 +1,11 @@
 /* The rules of Approval.second_person (ADR-0110).
  *
- * Invariant: such a step is approved only by an authenticated caller who started neither its run
- * nor a run that it repeats, and a rerun reuses the approval only for the work that was reviewed.
- * If a starter is unknown, no caller can approve. Thread: the loop. */
+ * Invariant: such a step is approved only by an authenticated caller who neither started its run,
+ * or a run that it repeats, nor wrote the revision that one of those runs uses. If a starter is
+ * unknown, no caller can approve. Thread: the loop. */
 #include "core/fsm/workflows/approval.h"
 
-#include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/store.h"
 #include "core/fsm/workflows/workflows_shared.h"
 
@@ -18,7 +18,7 @@ static uint8_t lower(uint8_t c) {
 
 /* A user can have several names with one id. An email address can also have several ids, such as
  * after a change of the provider, and its case can vary. */
-static bool is_same_person(struct slice a, uint64_t a_id, struct slice b, uint64_t b_id) {
+bool second_person_is_same(struct slice a, uint64_t a_id, struct slice b, uint64_t b_id) {
     bool same_name = a.len == b.len;
 
     for (size_t i = 0; same_name && i < a.len; i++)
@@ -28,6 +28,16 @@ static bool is_same_person(struct slice a, uint64_t a_id, struct slice b, uint64
 
 uint64_t second_person_starter_id(const struct fsm *f, const struct apply *a) {
     return f->feature_level < FSM_CONTROL_LEVEL ? 0 : MAX(a->maker_id, (uint64_t) UNKNOWN_STARTER);
+}
+
+void second_person_note_author(const struct fsm *f, struct record_job *first) {
+    const struct record_schedule *rec = &f->work->rec;
+
+    if (f->feature_level < FSM_OWN_RUN_LEVEL ||
+        first->schedule_revision != fsm_revision(f, rec->earlier_revisions))
+        return;
+    first->revised_by = rec->updated_by;
+    first->reviser_id = rec->updater_id;
 }
 
 int fsm_second_person_check(struct fsm *f, uint64_t run, struct slice name, uint64_t id,
@@ -50,10 +60,14 @@ int fsm_second_person_check(struct fsm *f, uint64_t run, struct slice name, uint
                 "or was started before the upgrade; "
                 "reject the step, and trigger a new run";
         else if (first.starter_id != 0 &&
-                 is_same_person(first.submitted_by, first.starter_id, name, id))
+                 second_person_is_same(first.submitted_by, first.starter_id, name, id))
             *ret =
                 "the step requires a second person, and you started or reran this run; ask "
                 "someone else to approve it";
+        else if (second_person_is_same(first.revised_by, first.reviser_id, name, id))
+            *ret =
+                "the step requires a second person, and you wrote the revision of the workflow "
+                "that this run uses or repeats; ask someone else to approve it";
         else if (first.rerun_of != 0 && reruns == RERUNS_MAX)
             *ret =
                 "the step requires a second person, but the run has too many earlier reruns to "
@@ -61,27 +75,5 @@ int fsm_second_person_check(struct fsm *f, uint64_t run, struct slice name, uint
         else
             run = first.rerun_of;
     }
-    return 0;
-}
-
-int second_person_check_reuse(struct fsm *f, struct apply *a, uint64_t seq, uint64_t revision,
-                              struct slice params, const char **ret) {
-    struct record_approval x;
-    struct record_job rec;
-    const int r = jobs_read_ended(f, a, seq, &rec);
-
-    if (r != 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    x = fsm_approval_of(&rec);
-    if (!x.second_person || rec.schedule_revision != revision)
-        *ret = "it was given for another definition";
-    else if (!slice_equal(rec.params, params))
-        *ret = "it was given for other parameters";
-    else if (a->maker_id == 0)
-        *ret = "authentication is off";
-    else if (is_same_person(x.decided_by, x.decider_id, a->maker, a->maker_id))
-        *ret = "you gave it yourself, but someone else can start the rerun";
-    else
-        *ret = NULL;
     return 0;
 }

@@ -8,6 +8,9 @@
 #include "core/fsm/secrets/secrets_shared.h"
 
 #include <errno.h>
+#include <string.h>
+
+#define RULE(x) ((int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x)
 
 /* The cost of a step in addition to its specification. It bounds the number of jobs that one
  * command creates. */
@@ -23,7 +26,7 @@ static bool add_step(const struct fsm *f, struct workflow *w, const struct recor
     struct record_job_spec job;
 
     if (!schedules_name_ok(s->name) || s->name.len > SCHEMA_STEP_NAME_BYTES_MAX || s->when < 0 ||
-        s->when > (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED ||
+        s->when > RULE(ANY_FAILED) ||
         record_decode(&record_shape_job_spec, s->job, &job, NULL) < 0 ||
         job.queue.len > FSM_QUEUE_BYTES_MAX || !step_graph_add(&w->graph, s->name))
         return false;
@@ -31,9 +34,9 @@ static bool add_step(const struct fsm *f, struct workflow *w, const struct recor
         (struct workflow_step){.job = s->job,
                                .when = s->when,
                                .run_if_cancelled = s->run_if_cancelled,
-                               .is_approval = job.approval.data && s->for_each.len == 0 &&
-                                              f->feature_level >= FSM_APPROVAL_LEVEL,
                                .second_person = approvals_initial(f, job.approval).second_person};
+    w->graph.is_approval[w->graph.count - 1] =
+        job.approval.data && s->for_each.len == 0 && f->feature_level >= FSM_APPROVAL_LEVEL;
     return true;
 }
 
@@ -73,6 +76,50 @@ bool workflow_read(const struct fsm *f, struct slice spec, struct workflow *ret)
              !link_items(ret, i, sources[i])))
             return false;
     return step_graph_sort(&ret->graph, ret->order) == ret->graph.count;
+}
+
+bool workflow_has_mixed_step(const struct record_schedule *rec) {
+    struct wire_reader fields = wire_reader_of(rec->spec);
+    struct slice encoded[STEP_GRAPH_MAX];
+    int32_t rules[STEP_GRAPH_MAX];
+    struct record_step step;
+    struct step_graph g;
+    bool has_approval = false;
+
+    if (!rec->workflow)
+        return false;
+    g = (struct step_graph){0};
+    for (struct slice raw; record_next_step(&fields, &step, &raw) == 0;) {
+        struct wire_reader job = wire_reader_of(step.job);
+        struct slice approval;
+
+        if (!step_graph_add(&g, step.name))
+            return false;
+        encoded[g.count - 1] = raw;
+        rules[g.count - 1] = step.when;
+        g.is_approval[g.count - 1] = wire_next_bytes(&job, FIELD_JOB_SPEC_APPROVAL, &approval) == 0;
+        has_approval = has_approval || g.is_approval[g.count - 1];
+    }
+    for (size_t i = 0; has_approval && i < g.count; i++)
+        if (link_step(&g, i, encoded[i]) && step_graph_is_mixed(&g, i, rules[i]))
+            return true;
+    return false;
+}
+
+void workflow_mark_guarded(const struct workflow *w, size_t approval, bool ret[STEP_GRAPH_MAX]) {
+    bool needs[STEP_GRAPH_MAX] = {0};
+
+    for (size_t n = 0; n < w->graph.count; n++) {
+        const size_t i = w->order[n];
+        const int32_t when = w->steps[i].when;
+
+        for (size_t k = 0; k < w->graph.count; k++)
+            if (w->graph.after[i][k] && (k == approval || needs[k]) &&
+                (when == RULE(ALL_SUCCESS) ||
+                 (w->graph.is_approval[k] && step_graph_is_mixed(&w->graph, i, when))))
+                needs[i] = true;
+    }
+    memcpy(ret, needs, sizeof(needs));
 }
 
 int workflow_check_secrets(struct fsm *f, const struct workflow *w, struct fsm_result *res) {
@@ -151,6 +198,19 @@ static size_t indirect_upstream_of(const struct workflow *w, size_t n, const uin
     return count;
 }
 
+/* Stores JobRecord.guards for the @n-th step in @ret, and returns its length. A reused step between
+ * an approval and this step has already completed, so it cannot pass a rejection on. */
+static size_t guards_of(const struct workflow *w, size_t n, const uint64_t *seqs, uint64_t first,
+                        uint8_t ret[STEP_GRAPH_MAX]) {
+    const size_t i = w->order[n];
+    size_t count = 0;
+
+    for (size_t k = 0; w->steps[i].when == RULE(ALL_SUCCESS) && k < n; k++)
+        if (w->guards[w->order[k]][i] && !w->graph.after[i][w->order[k]])
+            ret[count++] = (uint8_t) (seqs[k] - first);
+    return count;
+}
+
 static bool runs_if_cancelled(const struct fsm *f, const struct workflow_step *step) {
     return step->run_if_cancelled && f->feature_level >= FSM_WHOLE_RUN_LEVEL;
 }
@@ -186,7 +246,8 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     const struct workflow_step *step = &w->steps[w->order[n]];
     struct fsm_result res = {.code = FSM_OK};
     uint64_t upstream[STEP_GRAPH_MAX];
-    uint8_t after[STEP_GRAPH_MAX], indirect[STEP_GRAPH_MAX];
+    uint8_t after[STEP_GRAPH_MAX], indirect[STEP_GRAPH_MAX], guards[STEP_GRAPH_MAX];
+    const bool is_approval = w->graph.is_approval[w->order[n]];
     size_t count = upstream_of(w, n, after);
     struct record_job_spec spec;
     int r = record_decode(&record_shape_job_spec, step->job, &spec, NULL);
@@ -203,21 +264,21 @@ static int create_step(struct fsm *f, struct apply *a, const struct workflow *w,
     x->job.max_attempts = spec.max_attempts;
     x->job.run_if_cancelled = runs_if_cancelled(f, step);
     if (f->feature_level >= FSM_WHOLE_RUN_LEVEL &&
-        (step->when != (int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ANY_FAILED ||
-         x->job.run_if_cancelled))
+        (step->when != RULE(ANY_FAILED) || x->job.run_if_cancelled))
         x->job.after_indirect =
             slice_of(indirect, indirect_upstream_of(w, n, seqs, x->job.run_first, indirect));
+    x->job.guards = slice_of(guards, guards_of(w, n, seqs, x->job.run_first, guards));
     a->created_bytes += STEP_BYTES + x->job.params.len;
     for (size_t i = 0; i < count; i++)
         if (w->order[after[i]] + 1 == step->for_each)
             r = steps_for_each(f, &x->job, upstream[i], step->previous);
-    if (r == 0 && step->is_approval)
+    if (r == 0 && is_approval)
         r = approvals_define(f, spec.approval, &x->job);
     if (r == 0)
         r = steps_admit(f, a, x, upstream, count, step->when, &res);
-    x->job.after_indirect = x->job.batch = x->job.approval = (struct slice){0};
+    x->job.after_indirect = x->job.guards = x->job.batch = x->job.approval = (struct slice){0};
     ASSERT(r < 0 || (res.code == FSM_OK && res.job_seq == seqs[n]));
-    return r == 0 && step->is_approval ? approvals_note_ready(f, a, fsm_job_find(f, seqs[n])) : r;
+    return r == 0 && is_approval ? approvals_note_ready(f, a, fsm_job_find(f, seqs[n])) : r;
 }
 
 static int create_steps(struct fsm *f, struct apply *a, const struct workflow *w,
@@ -233,6 +294,7 @@ static int create_steps(struct fsm *f, struct apply *a, const struct workflow *w
     res->more_jobs = count - 1;
     x.job.run_jobs = (uint32_t) count;
     x.job.rerun_of = w->rerun_of;
+    second_person_note_author(f, &x.job);
     for (size_t n = 0; n < w->graph.count; n++)
         seqs[n] = w->steps[w->order[n]].reused > 0 ? w->steps[w->order[n]].reused : next++;
     r = encode_steps(f, w, seqs, &x.job.run_steps);
@@ -240,8 +302,8 @@ static int create_steps(struct fsm *f, struct apply *a, const struct workflow *w
         if (seqs[n] < res->job_seq)
             continue;
         r = create_step(f, a, w, n, seqs, &x);
-        x.job.run_steps = (struct slice){0};
-        x.job.rerun_of = x.job.starter_id = 0;
+        x.job.run_steps = x.job.revised_by = (struct slice){0};
+        x.job.rerun_of = x.job.starter_id = x.job.reviser_id = 0;
         x.job.beside = true;
     }
     return r;

@@ -8,30 +8,19 @@
  * origin of the old one, from which a task can derive idempotency keys. It also inherits the
  * checkpoint, unless its task, its input, its upstream steps or the parameters have changed.
  *
- * An approval is also stale if the current definition has changed the dependencies above it. That
- * definition must not take a step out from behind an approval of the old run. Conversely, the old
- * definition must not bypass an approval that a step has come to need since. An approval by a
- * second person is also stale if it does not cover the steps that would run after it.
+ * An approval covers only its own run (ADR-0143). It therefore gets a new job if a step behind it
+ * does. That does not make the steps behind it stale, so completed work is not repeated.
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
+#include "core/fsm/workflows/workflow_rerun.h"
+
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/workflows/approval.h"
-#include "core/fsm/workflows/workflows_shared.h"
 
 #include <errno.h>
 
-/* The run to repeat. Its slices are in the arena. */
-struct old_run {
-    struct workflow workflow; /* `reused` is set for each completed step */
-    bool failed[STEP_GRAPH_MAX];
-    bool cancelled[STEP_GRAPH_MAX]; /* and neither skipped nor rejected */
-    uint64_t seqs[STEP_GRAPH_MAX];
-    struct slice params;
-    int64_t tick_s;
-    uint64_t trigger;
-    bool params_changed; /* the rerun has other parameters */
-};
+#define RULE(x) ((int32_t) CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_##x)
 
 static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struct old_run *old) {
     struct workflow *w = &old->workflow;
@@ -57,9 +46,9 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
         (struct workflow_step){.job = rec.spec,
                                .when = step.when,
                                .run_if_cancelled = step.run_if_cancelled,
-                               .is_approval = rec.approval.len > 0,
                                .second_person = fsm_approval_of(&rec).second_person,
                                .reused = rec.state == (int32_t) S_COMPLETED ? step.job_seq : 0};
+    w->graph.is_approval[i] = rec.approval.len > 0;
     old->seqs[i] = step.job_seq;
     w->steps[i].origin = record_job_origin(step.job_seq, &rec);
     w->steps[i].resumes = rec.checkpoint_bytes > 0 ? step.job_seq : 0;
@@ -73,6 +62,23 @@ static int read_step(struct fsm *f, struct apply *a, struct slice encoded, struc
         rec.state == (int32_t) S_CANCELLED && rec.skipped == 0 && !record_job_is_rejected(&rec);
     return rec.input_bytes > 0 ? large_input_read(f, step.job_seq, &f->arena, &w->steps[i].job)
                                : fsm_detach(f, &w->steps[i].job);
+}
+
+/* Notes the approvals of @old that were not given. The steps that did not complete behind them
+ * count as failed, even if they were skipped as not needed. */
+static void note_withheld(struct old_run *old) {
+    const struct workflow *w = &old->workflow;
+
+    for (size_t k = 0; k < w->graph.count; k++) {
+        bool guarded[STEP_GRAPH_MAX];
+
+        old->withheld[k] = w->graph.is_approval[k] && old->failed[k];
+        if (!old->withheld[k])
+            continue;
+        workflow_mark_guarded(w, k, guarded);
+        for (size_t i = 0; i < w->graph.count; i++)
+            old->failed[i] = old->failed[i] || (guarded[i] && w->steps[i].reused == 0);
+    }
 }
 
 static int read_run(struct fsm *f, struct apply *a, const struct record_job *first,
@@ -93,6 +99,8 @@ static int read_run(struct fsm *f, struct apply *a, const struct record_job *fir
     fields = wire_reader_of(steps);
     while (r == 0 && (r = wire_next(&fields, &field)) == 0)
         r = read_step(f, a, field.bytes, ret);
+    if (r > 0 && f->feature_level >= FSM_OWN_RUN_LEVEL)
+        note_withheld(ret);
     return MIN(r, 0);
 }
 
@@ -124,9 +132,8 @@ static struct slice source_of(const struct workflow *w, size_t i) {
     return w->steps[i].for_each > 0 ? w->graph.names[w->steps[i].for_each - 1] : slice_of_text("");
 }
 
-/* Returns true if step @i of @g and step @was of @old have upstream steps with the same names. */
-static bool same_upstream(const struct step_graph *g, size_t i, const struct step_graph *old,
-                          size_t was) {
+bool rerun_same_upstream(const struct step_graph *g, size_t i, const struct step_graph *old,
+                         size_t was) {
     size_t count = 0;
 
     for (size_t k = 0; k < old->count; k++)
@@ -141,130 +148,25 @@ static bool same_upstream(const struct step_graph *g, size_t i, const struct ste
     return count == 0;
 }
 
-/* Returns true if a step of @old requires a second person, but the same step of @w does not. */
-static bool drops_second_person(const struct workflow *old, const struct workflow *w) {
-    for (size_t i = 0; i < old->graph.count; i++) {
-        const size_t at = step_graph_find(&w->graph, old->graph.names[i]);
-
-        if (old->steps[i].second_person && at < w->graph.count && !w->steps[at].second_person)
-            return true;
-    }
-    return false;
-}
-
-/* Returns true if @w has every approval step of @old, and if each of its steps that was downstream
- * of one still depends on it in the same way. */
-static bool keeps_approvals(const struct workflow *old, const struct workflow *w) {
-    bool gates[STEP_GRAPH_MAX] = {0}; /* the step is an approval, or is downstream of one */
-
-    for (size_t i = 0; i < old->graph.count; i++) {
-        const size_t at = step_graph_find(&w->graph, old->graph.names[i]);
-        const bool exists = at < w->graph.count;
-
-        gates[i] = old->steps[i].is_approval;
-        if (gates[i] && !(exists && w->steps[at].is_approval))
-            return false;
-        for (size_t k = 0; k < i; k++) {
-            size_t gate;
-
-            if (!old->graph.after[i][k] || !gates[k])
-                continue;
-            gates[i] = true;
-            gate = step_graph_find(&w->graph, old->graph.names[k]);
-            if (exists && (gate == w->graph.count || !w->graph.after[at][gate] ||
-                           w->steps[at].when != old->steps[i].when))
-                return false;
-        }
-    }
-    return true;
-}
-
-/* Marks the approval steps of @w to which the decision of the run @old does not apply. */
-static void mark_new_approvals(const struct workflow *old, const struct workflow *w, bool *stale) {
-    bool rewired[STEP_GRAPH_MAX] = {0}; /* the step or an upstream step has other dependencies */
-
-    for (size_t n = 0; n < w->graph.count; n++) {
-        const size_t i = w->order[n], was = step_graph_find(&old->graph, w->graph.names[i]);
-
-        rewired[i] = was == old->graph.count || w->steps[i].when != old->steps[was].when ||
-                     !same_upstream(&w->graph, i, &old->graph, was);
-        for (size_t k = 0; k < w->graph.count; k++)
-            rewired[i] = rewired[i] || (w->graph.after[i][k] && rewired[k]);
-        if (w->steps[i].is_approval && (rewired[i] || !old->steps[was].is_approval))
-            stale[i] = true;
-    }
-}
-
-/* Marks the steps of @w that start only if its step @approval has completed. */
-static void mark_conditional(const struct workflow *w, size_t approval, bool *ret) {
-    for (size_t n = 0; n < w->graph.count; n++) {
-        const size_t i = w->order[n];
-        const bool needs_success =
-            w->steps[i].when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
-
-        ret[i] = i == approval;
-        for (size_t k = 0; needs_success && k < w->graph.count; k++)
-            ret[i] = ret[i] || (w->graph.after[i][k] && ret[k]);
-    }
-}
-
-/* Returns true if a step that @w would run needs the step @approval in @now, but not in @w. */
-static bool adds_condition(const struct workflow *now, size_t approval, const struct workflow *w) {
-    bool is[STEP_GRAPH_MAX] = {0}, was[STEP_GRAPH_MAX] = {0};
-
-    mark_conditional(now, approval, is);
-    mark_conditional(w, step_graph_find(&w->graph, now->graph.names[approval]), was);
-    for (size_t i = 0; i < now->graph.count; i++) {
-        const size_t at = step_graph_find(&w->graph, now->graph.names[i]);
-
-        if (is[i] && at < w->graph.count && w->steps[at].reused == 0 && !was[at])
-            return true;
-    }
-    return false;
-}
-
-/* Returns true if the definition @spec puts a step that @w would run after an approval that @w
- * lacks, that needs no second person in @w, or that the step does not need in @w. */
-static bool bypasses_new_approval(const struct fsm *f, struct slice spec,
-                                  const struct workflow *w) {
-    bool gated[STEP_GRAPH_MAX] = {0};
-    struct workflow now;
-
-    if (!workflow_read(f, spec, &now))
-        return false;
-    for (size_t n = 0; n < now.graph.count; n++) {
-        const size_t i = now.order[n], at = step_graph_find(&w->graph, now.graph.names[i]);
-        const bool exists = at < w->graph.count;
-
-        gated[i] = now.steps[i].is_approval &&
-                   !(exists && w->steps[at].is_approval &&
-                     (w->steps[at].second_person || !now.steps[i].second_person));
-        for (size_t k = 0; k < now.graph.count; k++)
-            gated[i] = gated[i] || (now.graph.after[i][k] && gated[k]);
-        if ((gated[i] && exists && w->steps[at].reused == 0) ||
-            (now.steps[i].is_approval && adds_condition(&now, i, w)))
-            return true;
-    }
-    return false;
-}
-
-/* Decides which steps of @w are reused. The @marked ones are stale. Returns true if any step is
- * stale. */
-static bool choose_steps(const struct old_run *old, struct workflow *w, const bool *marked) {
+bool rerun_choose_steps(const struct old_run *old, struct workflow *w, const bool *marked) {
     bool stale[STEP_GRAPH_MAX] = {0}, any = false;
+    bool only_asks[STEP_GRAPH_MAX] = {0}; /* it is stale only because its approval was withheld */
 
     for (size_t n = 0; n < w->graph.count; n++) {
         size_t i = w->order[n], was = step_graph_find(&old->workflow.graph, w->graph.names[i]);
 
         stale[i] = marked[i] || was == old->workflow.graph.count ||
                    !slice_equal(source_of(&old->workflow, was), source_of(w, i));
+        /* A step that needs such an approval was skipped, or has completed in an earlier run. */
         for (size_t k = 0; k < w->graph.count; k++)
-            stale[i] = stale[i] || (w->graph.after[i][k] && stale[k]);
+            stale[i] = stale[i] || (w->graph.after[i][k] && stale[k] &&
+                                    !(only_asks[k] && w->steps[i].when == RULE(ALL_SUCCESS)));
+        only_asks[i] = !stale[i] && old->withheld[was];
         w->steps[i].previous = stale[i] ? 0 : old->workflow.steps[was].previous;
         w->steps[i].origin = stale[i] ? 0 : old->workflow.steps[was].origin;
         w->steps[i].resumes =
             !stale[i] && !old->params_changed &&
-                    same_upstream(&w->graph, i, &old->workflow.graph, was) &&
+                    rerun_same_upstream(&w->graph, i, &old->workflow.graph, was) &&
                     checkpoint_applies(old->workflow.steps[was].job, w->steps[i].job)
                 ? old->workflow.steps[was].resumes
                 : 0;
@@ -275,90 +177,85 @@ static bool choose_steps(const struct old_run *old, struct workflow *w, const bo
     return any;
 }
 
-/* What a rerun does with the steps after an approval. */
-struct later_steps {
-    bool run;                  /* some get a new job */
-    bool differ;               /* the old run lacks one of those, or has another job for it */
-    bool cancelled;            /* one of those was cancelled in the old run */
-    size_t reused;             /* the number of those that are reused or may reuse items */
-    struct slice first_reused; /* the name of the first of them */
-};
+/* Gives a new job to each approval that a step with a new job needs, or whose decision such a step
+ * would receive. Later approvals come first, because they can be such steps. */
+static void ask_again(struct workflow *w) {
+    for (size_t n = w->graph.count; n > 0; n--) {
+        const size_t k = w->order[n - 1];
 
-static struct later_steps later_steps_of(const struct old_run *run, const struct workflow *w,
-                                         size_t approval) {
-    const struct workflow *old = &run->workflow;
-    bool after[STEP_GRAPH_MAX] = {0};
-    struct later_steps x = {0};
-
-    for (size_t n = 0; n < w->graph.count; n++) {
-        const size_t i = w->order[n], was = step_graph_find(&old->graph, w->graph.names[i]);
-
-        for (size_t k = 0; k < w->graph.count; k++)
-            after[i] = after[i] || (w->graph.after[i][k] && (after[k] || k == approval));
-        if (after[i] && (w->steps[i].reused != 0 || w->steps[i].previous != 0) && x.reused++ == 0)
-            x.first_reused = w->graph.names[i];
-        if (after[i] && w->steps[i].reused == 0) {
-            x.run = true;
-            x.cancelled = x.cancelled || (was < old->graph.count && run->cancelled[was]);
-            x.differ = x.differ || was == old->graph.count ||
-                       !slice_equal(old->steps[was].job, w->steps[i].job);
-        }
+        if (!w->graph.is_approval[k])
+            continue;
+        workflow_mark_guarded(w, k, w->guards[k]);
+        for (size_t i = 0; i < w->graph.count; i++)
+            if (w->steps[i].reused == 0 &&
+                (w->guards[k][i] || (w->graph.after[i][k] && w->steps[i].when == RULE(ALL_DONE))))
+                w->steps[k].reused = 0;
     }
-    return x;
 }
 
-/* Returns true if the workflow's latest decision was about a run that may supersede @old. Ticks are
- * separate work, unless they replace each other. */
-static bool is_superseded(const struct record_schedule *s, const struct old_run *old) {
-    return (old->trigger != 0 || s->overlap == (int32_t) OVERLAP(REPLACE_WAITING)) &&
-           (s->decided_trigger != old->trigger || s->decided_tick_s != old->tick_s);
+/* Returns true if the definition @other has an approval before a step that @w would run, and @w
+ * lacks that approval before the step, or its second_person. */
+static bool is_laxer(const struct workflow *w, const struct workflow *other) {
+    for (size_t k = 0; k < other->graph.count; k++) {
+        const size_t gate = step_graph_find(&w->graph, other->graph.names[k]);
+        bool guarded[STEP_GRAPH_MAX], is_kept;
+
+        if (!other->graph.is_approval[k])
+            continue;
+        is_kept = gate < w->graph.count &&
+                  (w->steps[gate].second_person || !other->steps[k].second_person);
+        workflow_mark_guarded(other, k, guarded);
+        for (size_t i = 0; i < other->graph.count; i++) {
+            const size_t at =
+                guarded[i] ? step_graph_find(&w->graph, other->graph.names[i]) : w->graph.count;
+
+            if (at < w->graph.count && w->steps[at].reused == 0 &&
+                !(is_kept && w->guards[gate][at]))
+                return true;
+        }
+    }
+    return false;
 }
 
-/* Makes each approval by a second person stale if it does not cover the rerun @w. The steps after
- * it then run again. If one of them has completed, the caller must request that, so a refusal is
- * stored in @res. Returns 0 or a negative error. */
-static int ask_second_person(struct fsm *f, struct apply *a, const struct item_rerun_workflow *s,
-                             const struct old_run *old, struct workflow *w, bool *stale,
-                             struct fsm_result *res) {
-    for (size_t n = 0; n < w->graph.count; n++) {
-        const size_t i = w->order[n];
-        const struct slice name = w->graph.names[i];
-        const struct later_steps later = w->steps[i].second_person && w->steps[i].reused != 0
-                                             ? later_steps_of(old, w, i)
-                                             : (struct later_steps){0};
-        const char *why = NULL;
-        int r = 0;
+/* Returns true if @old has an approval that was not given, and @w has no such approval step. The
+ * declined work could otherwise run under new names. */
+static bool drops_withheld(const struct old_run *old, const struct workflow *w) {
+    for (size_t k = 0; k < old->workflow.graph.count; k++) {
+        const size_t at = step_graph_find(&w->graph, old->workflow.graph.names[k]);
 
-        if (!later.run)
-            continue;
-        if (s->from.len > 0)
-            why = "it allows a step to complete only once";
-        else if (later.differ) /* a run can have steps that it took over from an older revision */
-            why = "it was given for another definition";
-        else if (is_superseded(&f->work->rec, old))
-            why = "another run has been approved or rejected since";
-        else if (later.cancelled && later.reused == 0)
-            why = "the approved work was cancelled";
-        else
-            r = second_person_check_reuse(f, a, w->steps[i].reused, w->revision, old->params, &why);
-        if (r < 0)
-            return r;
-        if (why && later.reused > 0) {
-            why = arena_printf(
-                &f->arena,
-                "the approval in step %.*s does not cover this rerun, because %s; to "
-                "ask again, pass --from %.*s, which also repeats the completed work of step %.*s%s",
-                (int) name.len, (const char *) name.data, why, (int) name.len,
-                (const char *) name.data, (int) later.first_reused.len,
-                (const char *) later.first_reused.data, later.reused > 1 ? " and of others" : "");
-            return why ? refuse(res, why) : -ENOMEM;
-        }
-        if (!why)
-            continue;
-        stale[i] = true;
-        (void) choose_steps(old, w, stale);
+        if (old->withheld[k] && !(at < w->graph.count && w->graph.is_approval[at]))
+            return true;
     }
-    return 0;
+    return false;
+}
+
+/* Completes the plan @w of the rerun @s, or stores a refusal in @res. */
+static void plan_steps(const struct fsm *f, const struct item_rerun_workflow *s,
+                       const struct old_run *old, struct workflow *w, bool *stale,
+                       struct fsm_result *res) {
+    const struct step_graph *before = &old->workflow.graph;
+    struct workflow now;
+    bool has_work;
+
+    /* A step that has become an approval, or has ceased to be one, is a new step. */
+    for (size_t i = 0; i < w->graph.count; i++) {
+        const size_t was = step_graph_find(before, w->graph.names[i]);
+
+        if (was < before->count && before->is_approval[was] != w->graph.is_approval[i])
+            stale[i] = true;
+    }
+    has_work = rerun_choose_steps(old, w, stale);
+    ask_again(w);
+    if (s->current_definition && (drops_withheld(old, w) || is_laxer(w, &old->workflow)))
+        refuse(res,
+               "the current definition lacks an approval step of the run or its second_person, or "
+               "lets a step start without it; rerun it with its own definition, or trigger a new "
+               "run");
+    else if (!has_work)
+        refuse(res, RERUN_NOTHING_STALE);
+    else if (!s->current_definition && workflow_read(f, f->work->rec.spec, &now) &&
+             is_laxer(w, &now))
+        refuse(res, RERUN_NEW_APPROVAL);
 }
 
 /* Stores the steps of the new run in @ret, or a refusal in @res. */
@@ -381,29 +278,13 @@ static int plan(struct fsm *f, struct apply *a, const struct item_rerun_workflow
     r = mark_requested(f, &ret->graph, s->from, stale, res);
     if (r < 0 || res->code != FSM_OK)
         return r;
-    if (s->current_definition)
-        mark_new_approvals(&old->workflow, ret, stale);
-    if (s->current_definition && drops_second_person(&old->workflow, ret))
-        refuse(res,
-               "an approval step of the run requires a second person, but not in the current "
-               "definition; rerun it with its own definition, or trigger a new run");
-    else if (s->current_definition && !keeps_approvals(&old->workflow, ret))
-        refuse(res,
-               "the current definition lacks an approval step of the run, or has changed the "
-               "dependencies after it; rerun it with its own definition, or trigger a new run");
-    else if (!choose_steps(old, ret, stale))
-        refuse(res,
-               "no step has failed or was cancelled; to run a completed step again, name it "
-               "in `from` (--from STEP)");
+    if (f->feature_level >= FSM_OWN_RUN_LEVEL)
+        plan_steps(f, s, old, ret, stale, res);
     else
-        r = ask_second_person(f, a, s, old, ret, stale, res);
+        r = level_9_plan_rerun(f, a, s, old, ret, stale, res);
     if (r < 0 || res->code != FSM_OK)
         return r;
-    if (!s->current_definition && bypasses_new_approval(f, w->rec.spec, ret))
-        refuse(res,
-               "the workflow now requires an approval before a step that would run; rerun it with "
-               "the current definition (--current), or trigger a new run");
-    else if (w->open_count > 0 && !s->ignore_overlap && w->rec.overlap != (int32_t) OVERLAP(ALLOW))
+    if (w->open_count > 0 && !s->ignore_overlap && w->rec.overlap != (int32_t) OVERLAP(ALLOW))
         refuse(res,
                "another run of the workflow is in progress; try again when it has finished, "
                "or set ignore_overlap to run both at once");

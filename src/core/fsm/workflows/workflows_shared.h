@@ -10,7 +10,6 @@ struct workflow_step {
     struct slice job; /* the encoded JobSpec */
     int32_t when;     /* Chronos__V1__DependencyRule */
     bool run_if_cancelled;
-    bool is_approval;
     bool second_person; /* as in chronos.v1.Approval */
     uint64_t reused;    /* the completed job of an earlier run, or 0 if the step gets a new job */
     uint8_t for_each;   /* 1 + the position of the step that returns its items, or 0 */
@@ -24,6 +23,8 @@ struct workflow {
     struct step_graph graph;
     struct workflow_step steps[STEP_GRAPH_MAX]; /* by position in the graph */
     uint8_t order[STEP_GRAPH_MAX];              /* the positions in dependency order */
+    /* Only in a rerun. guards[k][i]: step k is an approval with a new job, and step i needs it. */
+    bool guards[STEP_GRAPH_MAX][STEP_GRAPH_MAX];
     uint64_t rerun_of;
     uint64_t revision;        /* with rerun_of: the revision that the steps come from, or 0 */
     bool own_values;          /* with rerun_of: as in that run */
@@ -34,6 +35,10 @@ struct workflow {
 /* Reads the steps of the encoded ScheduleSpec @spec. Returns false if it has none, or if they are
  * malformed or do not form a valid graph. */
 bool workflow_read(const struct fsm *f, struct slice spec, struct workflow *ret) _must_check_;
+/* Returns true if @rec is a workflow with a step for which step_graph_is_mixed() is true. */
+bool workflow_has_mixed_step(const struct record_schedule *rec);
+/* Stores in @ret which steps of @w can start only after its step @approval has completed. */
+void workflow_mark_guarded(const struct workflow *w, size_t approval, bool ret[STEP_GRAPH_MAX]);
 /* Sets a refusal in @res if the definition @s is invalid as a workflow, or if its job or one of its
  * steps names an unavailable secret. Returns 0 or -ENOMEM. */
 int workflow_check_definition(struct fsm *f, const struct item_put_schedule *s,
@@ -97,7 +102,8 @@ int approvals_expire(struct fsm *f, struct apply *a, struct fsm_job *j, struct r
 
 /* Returns JobRecord.starter_id for a run that a->maker starts by hand. */
 uint64_t second_person_starter_id(const struct fsm *f, const struct apply *a);
-/* Stores in *ret why the approval in the completed job @seq does not cover a rerun of @revision
- * with @params by the caller, or NULL if it does. Returns 0 or a negative error. */
-int second_person_check_reuse(struct fsm *f, struct apply *a, uint64_t seq, uint64_t revision,
-                              struct slice params, const char **ret) _must_check_;
+/* Records the author of the loaded workflow in @first, the first job of a new run, if that run uses
+ * the current revision. */
+void second_person_note_author(const struct fsm *f, struct record_job *first);
+/* Returns true if the name and the Caller.person @a_id identify the same person as @b and @b_id. */
+bool second_person_is_same(struct slice a, uint64_t a_id, struct slice b, uint64_t b_id);

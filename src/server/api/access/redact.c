@@ -337,6 +337,17 @@ static bool is_of_notifier(const Chronos__V1__Alarm *m) {
     return m->n_related > 0 && strcmp(m->related[0]->kind, "notifier") == 0;
 }
 
+static bool sees_schedule_named(struct api_call *call, const char *name) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = SCHEDULE_ARENA_BYTES};
+    struct fsm *f = replica_fsm(call->api->replica);
+    Chronos__Internal__V1__ScheduleRecord *rec;
+    const struct fsm_schedule *s;
+
+    return fsm_schedule_find(f, slice_of_text(name), &s) == 0 &&
+           fsm_read_schedule(f, s->seq, &arena, &rec) == 0 &&
+           access_sees_schedule(access_token(call), rec);
+}
+
 /* Returns true if @m may concern the scope of the caller, or the whole cluster. */
 static bool concerns_caller(struct api_call *call, const struct usage *u,
                             const Chronos__V1__Alarm *m) {
@@ -347,6 +358,8 @@ static bool concerns_caller(struct api_call *call, const struct usage *u,
 
     if (alarm_queue(m)[0])
         return access_sees_queue(access_token(call), alarm_queue(m));
+    if (strcmp(m->name, alarm_kind_name(ALARM_MIXED_STEP)) == 0)
+        return m->n_related > 0 && sees_schedule_named(call, m->related[0]->id);
     /* These name a client that may belong to anybody. A locked-out worker also has worker_lost. */
     if (strcmp(m->name, alarm_kind_name(ALARM_CLIENT_CERTIFICATE)) == 0 ||
         strcmp(m->name, alarm_kind_name(ALARM_WORKER_LOCKED_OUT)) == 0)

@@ -183,9 +183,8 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
         if (r != 0 && api_await_level(call))
             return 1;
     }
-    if (r == 0 &&
-        (!secret_check_schedule(call, spec) || !calendar_rpc_check_spec(call, spec) ||
-         !notify_rule_check_steps(call, spec) || !run_view_check_second_person(call, spec)))
+    if (r == 0 && (!secret_check_schedule(call, spec) || !calendar_rpc_check_spec(call, spec) ||
+                   !notify_rule_check_steps(call, spec) || !run_view_check_approvals(call, spec)))
         return 1;
     if (r == 0)
         r = validate_schedule_pack(spec, &a->scratch, ret_packed, &e);

@@ -9,7 +9,6 @@
 #include "server/api/schedules/lost_ticks.h"
 #include "server/api/stop.h"
 #include "server/api/timed_pause.h"
-#include "server/api/workflows/approval_warnings.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,8 +28,7 @@ static void on_deleted(struct api_call *call, const struct replica_proposed *res
         return;
     warnings[0] = change_warnings_dropped(call->api, res, result->schedule_seq);
     resp.n_warnings = warnings[0] != NULL;
-    warnings[resp.n_warnings] =
-        approval_warnings_undecided(call, "deletion", result->schedule_seq, /* queue= */ NULL);
+    warnings[resp.n_warnings] = change_warnings_replaced(call, res, result->schedule_seq);
     resp.n_warnings += warnings[resp.n_warnings] != NULL;
     if (result->completed_s > 0) {
         (void) covered_discard_text(result->completed_s, &text);
@@ -83,13 +81,12 @@ static const Chronos__Internal__V1__ScheduleRecord *find_visible(struct api_call
                : NULL;
 }
 
-/* Completes @resp with the report of @longer and of the undecided approval steps, and sends it. */
+/* Completes @resp with the report of @longer, and sends it. */
 static void answer_pause(struct api_call *call, Chronos__V1__PauseScheduleResponse resp,
                          struct fsm_longer_pause longer) {
     const struct pause_request *p = call->data;
     struct timed_pause_report report;
-    const struct fsm_schedule *s = NULL;
-    char *warnings[2];
+    char *warnings[1];
 
     resp.warnings = warnings;
     if (longer.reason) {
@@ -99,12 +96,6 @@ static void answer_pause(struct api_call *call, Chronos__V1__PauseScheduleRespon
         resp.longer_pause = timed_pause_report(p->name[0] ? p->name : "every schedule", p->until_ms,
                                                &longer, &report);
         warnings[resp.n_warnings++] = report.warning.s;
-    }
-    if (p && (!p->name[0] || fsm_schedule_find(replica_fsm(call->api->replica),
-                                               slice_of_text(p->name), &s) == 0)) {
-        warnings[resp.n_warnings] =
-            approval_warnings_undecided(call, "pause", s ? s->seq : 0, /* queue= */ NULL);
-        resp.n_warnings += warnings[resp.n_warnings] != NULL;
     }
     api_answer(call, &resp.base);
 }

@@ -8,17 +8,17 @@
 #include "base/patterns.h"
 #include "core/controllers/workers/inputs.h"
 #include "core/fsm/workflows/approval.h"
-#include "core/fsm/workflows/approval_context.h"
 #include "lib/job/job_payload.h"
+#include "lib/schedule/step_graph.h"
 #include "lib/secrets/masked.h"
 #include "platform/crypto/digest.h"
 #include "server/api/access/access.h"
 #include "server/api/message_check.h"
 #include "server/api/page_token.h"
 #include "server/api/schedules/schedule_rpc.h"
+#include "server/api/workflows/approval_context.h"
 
 #include <errno.h>
-#include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
 #include <xxhash.h>
@@ -93,8 +93,13 @@ static char *rerun_of(struct api_call *call, uint64_t seq, const struct record_j
                               : arena_strdup(&call->api->scratch, "");
 }
 
-/* Sets the fields of @out that concern second_person and on_reject. Returns 0 or a negative error.
- */
+static const char *stop_of(struct api_call *call, const struct record_job *job) {
+    struct replica *r = call->api->replica;
+
+    return fsm_approval_stop(replica_fsm(r), job->schedule_seq, replica_wall(r).ms);
+}
+
+/* Sets the fields of @out that concern the rules of a decision. Returns 0 or a negative error. */
 static int set_rules(struct api_call *call, const struct record_job *job,
                      Chronos__V1__ApprovalStatus *out) {
     const struct record_approval x = fsm_approval_of(job);
@@ -105,7 +110,9 @@ static int set_rules(struct api_call *call, const struct record_job *job,
     if (x.skip_on_reject)
         out->on_reject = CHRONOS__V1__REJECT_POLICY__REJECT_POLICY_SKIP;
     out->schedule_revision = job->schedule_revision;
-    if (x.second_person && job->state == STATE(PENDING))
+    if (job->state == STATE(PENDING))
+        why = stop_of(call, job);
+    if (!why && x.second_person && job->state == STATE(PENDING))
         r = fsm_second_person_check(replica_fsm(call->api->replica), job->run_first,
                                     slice_of_text(api_caller(call).name), api_caller_person(call),
                                     &why);
@@ -114,20 +121,28 @@ static int set_rules(struct api_call *call, const struct record_job *job,
     return r;
 }
 
-int run_view_note_outdated(const struct run_record *run, Chronos__V1__ApprovalStatus *x,
-                           struct arena *arena) {
-    const uint64_t revision = run->job.schedule_revision;
+/* Returns false if @spec has a mixed step, in which case the call has failed. */
+static bool check_rules(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    struct step_graph g = {0};
+    size_t i;
 
-    if (x->schedule_revision == 0 || revision == 0 || x->schedule_revision == revision)
-        return 0;
-    x->outdated = arena_printf(arena,
-                               "the approval was given in run %s for revision %" PRIu64
-                               ", but this run uses revision %" PRIu64,
-                               x->run_id, x->schedule_revision, revision);
-    return x->outdated ? 0 : -ENOMEM;
+    if (step_graph_read(spec->steps, spec->n_steps, &g, &i, &(struct errtext){0}) != 0)
+        return true; /* only an invalid definition has no graph */
+    for (i = 0; i < g.count; i++)
+        if (step_graph_is_mixed(&g, i, (int32_t) spec->steps[i]->when))
+            return api_fail(
+                call, RPC_INVALID_ARGUMENT,
+                "spec.steps[%zu].when: step %s lists an approval beside other steps, so this rule "
+                "would also start it without the approval; if it needs the approval, move the "
+                "other steps and the rule to the approval step; if it is a cleanup, list either "
+                "only the approval or only the other steps",
+                i, spec->steps[i]->name);
+    return true;
 }
 
-bool run_view_check_second_person(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+bool run_view_check_approvals(struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    if (!check_rules(call, spec))
+        return false;
     for (size_t i = 0; i < spec->n_steps; i++)
         if (job_payload_needs_second_person(spec->steps[i]->job) &&
             fsm_access(replica_fsm(call->api->replica)) != FSM_ACCESS_TOKENS)
@@ -183,37 +198,6 @@ bool run_view_has_warnings(const Chronos__V1__ApprovalStatus *status) {
            (status->state == APPROVAL(CANCELLED) && status->opened_at_ms != 0);
 }
 
-static bool sees_job(const void *token, const struct record_job *job) {
-    return access_sees_job(token, job);
-}
-
-static bool sees_workflow(const void *token, const Chronos__Internal__V1__ScheduleRecord *rec) {
-    return access_sees_schedule(token, rec);
-}
-
-int run_view_add_warnings(struct api_call *call, uint64_t seq, bool is_reused,
-                          Chronos__V1__ApprovalStatus *status) {
-    const struct approval_reader reader = {.sees_job = sees_job,
-                                           .sees_workflow = sees_workflow,
-                                           .arg = access_token(call),
-                                           .sees_values = access_sees_values(access_token(call))};
-    struct api *a = call->api;
-    const bool only_newer = is_reused || status->state == APPROVAL(CANCELLED);
-    struct approval_context context;
-    const int r = approval_context_read(replica_fsm(a->replica), seq, &reader,
-                                        replica_wall(a->replica).ms, &a->scratch, &context);
-
-    if (r != 0)
-        return r < 0 ? r : ERR_CORRUPT;
-    status->warnings = context.warnings;
-    /* Such a step needs no decision, but a newer run may have superseded its run. */
-    for (size_t i = 0; i < context.count; i++)
-        if (!only_newer || strcmp(context.warnings[i]->code, "newer_run") == 0)
-            status->warnings[status->n_warnings++] = context.warnings[i];
-    status->workflow_hidden = context.workflow_hidden && !only_newer;
-    return (int) context.reads;
-}
-
 /* ---- ListApprovals --------------------------------------------------------------------------- */
 
 static int compare_numbers(const void *a, const void *b) {
@@ -238,7 +222,7 @@ static uint64_t *find_open(const struct fsm *f, uint64_t first, size_t *ret_coun
     return seqs;
 }
 
-/* Adds the step @seq to @resp if it matches. Returns like run_view_add_warnings(). */
+/* Adds the step @seq to @resp if it matches. Returns like approval_context_add(). */
 static int add_to_page(struct api_call *call, uint64_t seq, const char *schedule,
                        Chronos__V1__ListApprovalsResponse *resp, size_t *io_bytes) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = SCHEDULES_JOB_ARENA_BYTES};
@@ -254,7 +238,7 @@ static int add_to_page(struct api_call *call, uint64_t seq, const char *schedule
     status = run_view_approval(call, seq, &job);
     if (!status)
         return -ENOMEM;
-    r = run_view_add_warnings(call, seq, /* is_reused= */ false, status);
+    r = approval_context_add(call, seq, status);
     resp->approvals[resp->n_approvals++] = status;
     *io_bytes += chronos__v1__approval_status__get_packed_size(status);
     return r;
@@ -425,10 +409,8 @@ static void get(struct api_call *call, void *request) {
     resp.index = call->index;
     if (resp.approval && resp.approval->can_decide && job.began_ms != 0)
         r = set_results(call, job, &resp);
-    if (r == 0 && resp.approval)
-        r = run_view_note_outdated(&run, resp.approval, &call->api->scratch);
     if (r >= 0 && resp.approval && run_view_has_warnings(resp.approval))
-        r = run_view_add_warnings(call, call->seq, /* is_reused= */ false, resp.approval);
+        r = approval_context_add(call, call->seq, resp.approval);
     if (r < 0 || !resp.approval)
         api_fail_read(call, "the step", r < 0 ? r : -ENOMEM);
     else
@@ -461,8 +443,7 @@ static void on_decided(struct api_call *call, const struct replica_proposed *res
     if (!resp.approval)
         api_fail_memory(call);
     else if (resp.approval->state == APPROVAL(APPROVED) &&
-             (r = run_view_add_warnings(call, call->seq, /* is_reused= */ false, resp.approval)) <
-                 0)
+             (r = approval_context_add(call, call->seq, resp.approval)) < 0)
         api_fail_read(call, "the approved step", r);
     else
         api_answer(call, &resp.base);
@@ -497,6 +478,10 @@ static void decide(struct api_call *call, const char *id,
     /* The step could open before the command is applied, without the caller having seen why. */
     else if (state_of(&job) == APPROVAL(NOT_OPEN))
         api_fail(call, RPC_FAILED_PRECONDITION, FSM_APPROVAL_NOT_OPEN);
+    /* From that level on, apply rejects the approval, so that the attempt is audited. */
+    else if (fsm_feature_level(replica_fsm(call->api->replica)) < FSM_OWN_RUN_LEVEL &&
+             !body->reject && state_of(&job) == APPROVAL(OPEN) && stop_of(call, &job))
+        api_fail(call, RPC_FAILED_PRECONDITION, "%s", stop_of(call, &job));
     else
         api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_decided);
 }

@@ -8,6 +8,7 @@
 #include "server/api/jobs/explain.h"
 #include "server/api/message_check.h"
 #include "server/api/schedules/schedule_rpc.h"
+#include "server/api/workflows/approval_context.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -187,13 +188,6 @@ static void copy_state(struct building *b, const struct record_job *job, bool fi
             text_of(b, fsm_run_line(job->failure_reason, job->failure_message, job->output_tail));
 }
 
-static bool has_unfinished_job(const struct building *b) {
-    for (uint32_t i = 0; i < b->run->job.run_jobs; i++)
-        if (fsm_job_find(b->fsm, b->run->job.run_first + i))
-            return true;
-    return false;
-}
-
 static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRecord *step,
                       Chronos__V1__RunStep *out) {
     const struct fsm_job *j = fsm_job_find(b->fsm, step->job_seq);
@@ -227,18 +221,12 @@ static int build_step(struct building *b, const Chronos__Internal__V1__RunStepRe
         (r = run_view_read_step(b->fsm, step->job_seq, &b->job_arena, &job)) != 0)
         return r < 0 ? r : ERR_CORRUPT;
     if (job.approval.len > 0 &&
-        (!(out->approval = run_view_approval(b->x.call, step->job_seq, &job)) ||
-         run_view_note_outdated(b->run, out->approval, b->arena) < 0))
+        !(out->approval = run_view_approval(b->x.call, step->job_seq, &job)))
         return -ENOMEM;
-    if (b->with_warnings && out->approval &&
-        (out->reused ? has_unfinished_job(b) : run_view_has_warnings(out->approval)) &&
-        (r = run_view_add_warnings(b->x.call, step->job_seq, out->reused, out->approval)) < 0)
+    if (b->with_warnings && out->approval && run_view_has_warnings(out->approval) &&
+        (r = approval_context_add(b->x.call, step->job_seq, out->approval)) < 0)
         return r;
-    if (out->approval && out->approval->outdated[0] != '\0')
-        message =
-            explain_text(&b->x, "approved by %s for revision %" PRIu64 ", not for this revision",
-                         out->approval->decided_by, out->approval->schedule_revision);
-    else if (!j)
+    if (!j)
         message =
             job.result_error.len > 0 ? text_of(b, job.result_error) : finished_message(b, &job);
     else if (!explain_is_running(j))

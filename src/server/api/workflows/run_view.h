@@ -40,20 +40,13 @@ Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t s
                                                const struct record_job *job);
 /* Returns true if a read reports the warnings of the step @status. */
 bool run_view_has_warnings(const Chronos__V1__ApprovalStatus *status);
-/* Sets the warnings of @status, the message for the step @seq. Returns the number of jobs that it
- * has read, or a negative error. */
-int run_view_add_warnings(struct api_call *call, uint64_t seq, bool is_reused,
-                          Chronos__V1__ApprovalStatus *status) _must_check_;
 
 /* Stores the job that @id names in call->seq. Returns false if the call has failed. */
 bool run_view_take_id(struct api_call *call, const char *id) _must_check_;
 
 /* Fails @call with the nonzero result @r of these functions. @seq is the job in the request. */
 void run_view_fail(struct api_call *call, uint64_t seq, int r);
-/* Sets x->outdated if @run reuses the approval @x with another revision. Returns 0 or -ENOMEM. */
-int run_view_note_outdated(const struct run_record *run, Chronos__V1__ApprovalStatus *x,
-                           struct arena *arena) _must_check_;
-/* Returns true if the cluster can enforce each second_person in @spec. Otherwise the call has
- * failed. */
-bool run_view_check_second_person(struct api_call *call,
-                                  const Chronos__V1__ScheduleSpec *spec) _must_check_;
+/* Returns true if the cluster can enforce the approvals of the valid definition @spec: it has no
+ * mixed step, and second_person only with authentication. Otherwise the call has failed. */
+bool run_view_check_approvals(struct api_call *call,
+                              const Chronos__V1__ScheduleSpec *spec) _must_check_;

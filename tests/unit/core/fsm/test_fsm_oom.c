@@ -17,7 +17,6 @@
 
 #include <cmocka.h>
 
-#include "core/fsm/workflows/approval_context.h"
 #include "unit/base/nth_memory.h"
 
 /* 0, or the first error: the rest of the script with plans, write-backs and one restart. */
@@ -284,19 +283,13 @@ static void test_batch(void **state) {
     assert_true(nth_memory_loop(read_text_result, NULL) > 1);
 }
 
-static bool sees_all(_unused_ const void *arg, _unused_ const struct record_job *job) {
-    return true;
-}
-
 /* Reads the warnings of the second run, which has the tick of the first. Returns 0 or an error. */
 static int read_warnings(struct fsm *f) {
-    _cleanup_(arena_done) struct arena arena = {.max_bytes = 1UL << 20};
-    const struct approval_reader reader = {.sees_job = sees_all};
-    struct approval_context context;
-    const int r = approval_context_read(f, 3, &reader, 2000, &arena, &context);
+    static const char text[] = "was approved by ann";
+    struct slice warnings = {0};
+    const int r = level_9_warnings(f, 3, 2000, &warnings);
 
-    assert_true(r < 0 || (r == 0 && context.count == 1));
-    assert_true(r < 0 || strstr(context.warnings[0]->text, "was approved by ann"));
+    assert_true(r < 0 || memmem(warnings.data, warnings.len, text, strlen(text)));
     return r;
 }
 

@@ -9,6 +9,7 @@
 #include "base/words.h"
 #include "cli/commands.h"
 #include "server/api/metrics/metrics.h"
+#include "unit/core/fsm/log_commands.h"
 
 #include <pthread.h>
 #include <stdatomic.h>
@@ -84,6 +85,7 @@ static const struct alarm_case {
     [ALARM_CLIENT_CERTIFICATE] = {"client_certificate", .subject = "certificate x"},
     [ALARM_WORKER_CERTIFICATE] = {"worker_certificate", .subject = "worker x"},
     [ALARM_WORKER_TOO_OLD] = {"worker_locked_out", .subject = "worker x"},
+    [ALARM_MIXED_STEP] = {"mixed_step", .subject = "schedule x"},
     [ALARM_WORKER_LOCKED_OUT] = {"worker_locked_out", .subject = "worker x"},
 };
 
@@ -328,11 +330,58 @@ static void test_long_subject(_unused_ void **state) {
     await_notified("task_failing", NULL);
 }
 
+static void on_stored(_unused_ void *arg, const struct replica_proposed *res) {
+    assert_int_equal(res->status, REPLICA_OK);
+    assert_int_equal(res->output->results[0].code, FSM_OK);
+}
+
+/* The API accepts no mixed step, so the workflow is proposed directly. */
+static void test_mixed_step(_unused_ void **state) {
+    Chronos__Internal__V1__PutSchedule m = CHRONOS__INTERNAL__V1__PUT_SCHEDULE__INIT;
+    Chronos__V1__ScheduleSpec spec = CHRONOS__V1__SCHEDULE_SPEC__INIT;
+    Chronos__V1__Approval approval = CHRONOS__V1__APPROVAL__INIT;
+    Chronos__V1__JobSpec gate = CHRONOS__V1__JOB_SPEC__INIT, job = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__V1__Step steps[3], *pointers[3];
+    char *names[] = {pb_text("ok"), pb_text("lint"), pb_text("deploy")};
+    char *cron = pb_text("@manual");
+    uint8_t packed[256];
+    struct bytes *put;
+
+    gate.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_APPROVAL;
+    gate.approval = &approval;
+    for (size_t i = 0; i < ARRAY_LEN(steps); i++) {
+        chronos__v1__step__init(pointers[i] = &steps[i]);
+        steps[i].name = names[i];
+        steps[i].job = i == 0 ? &gate : &job;
+    }
+    steps[2].after = names;
+    steps[2].n_after = 2;
+    steps[2].when = CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_DONE;
+    spec.steps = pointers;
+    spec.n_steps = ARRAY_LEN(steps);
+    spec.cron = &cron;
+    spec.n_cron = 1;
+    spec.time_zone = pb_text("UTC");
+    m.name = pb_text("old");
+    m.queue = pb_text("q");
+    m.spec = (ProtobufCBinaryData){.data = packed,
+                                   .len = chronos__v1__schedule_spec__pack(&spec, packed)};
+    m.overlap = CHRONOS__V1__OVERLAP_POLICY__OVERLAP_POLICY_SKIP;
+    m.create = m.workflow = true;
+    put = COMMAND(PUT_SCHEDULE, m, 0);
+    assert_int_equal(replica_propose(client->world->replica, put, 0, MONO_NEVER, on_stored, NULL),
+                     0);
+    await_notified("mixed_step", "schedule old");
+    (void) rpc_do(&admin, "DeleteSchedule", "{'name': 'old'}");
+    await_notified("mixed_step", NULL);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_every_kind),
         cmocka_unit_test(test_states),
         cmocka_unit_test(test_long_subject),
+        cmocka_unit_test(test_mixed_step),
     };
 
     return cmocka_run_group_tests(tests, set_up, tear_down);

@@ -1,12 +1,14 @@
-/* See approval_context.h. The cost is bounded, because only the newest open runs, the finished runs
- * in the schedule's record, and the runs that this one repeats are examined. */
-#include "core/fsm/workflows/approval_context.h"
+/* The warnings that apply stores in an approval request at feature level 9. They exist only for the
+ * replay of such entries and for a held upgrade, and must not change. They cover only the jobs in
+ * the step's queue. Thread: the loop. */
+#include "core/fsm/workflows/approval.h"
 
 #include "core/fsm/fsm_state.h"
-#include "core/fsm/jobs/after_internal.h"
-#include "core/fsm/workflows/approval.h"
+#include "lib/codec/pack.h"
 #include "lib/cron/civil.h"
 #include "lib/job/job_id.h"
+
+#include "chronos/internal/v1/notify.pb-c.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -16,7 +18,6 @@
 #define TICK(x) ((int32_t) CHRONOS__V1__TICK_REASON__TICK_REASON_##x)
 #define RECORD_ARENA_BYTES ((size_t) 16 * 1024 * 1024)
 #define RUNS_MAX FSM_SCHEDULE_RUNS_MAX /* of each kind: open, finished and repeated */
-#define SCANNED_PER_READ 64 /* visiting this many steps in memory costs about as much as a read */
 #define STEPS_SHOWN 3
 #define WARNINGS_MAX (STEPS_SHOWN + 9)
 #define REASON_BYTES_MAX 200
@@ -31,7 +32,6 @@ struct other_run {
 
 struct search {
     struct fsm *fsm;
-    const struct approval_reader *reader;
     struct arena *arena;
     struct arena own;   /* holds the step, its run and its workflow */
     struct arena other; /* holds one other run at a time */
@@ -39,7 +39,8 @@ struct search {
     bool is_manual; /* a trigger started the run, or the first of the runs that it repeats */
     struct other_run newest, newest_approved; /* among the newer runs */
     struct other_run decided, rejected;       /* the newest runs with the same work */
-    struct approval_context out;
+    Chronos__V1__ApprovalWarning *warnings[WARNINGS_MAX];
+    size_t count;
 };
 
 /* ---- texts ----------------------------------------------------------------------------------- */
@@ -49,7 +50,7 @@ static int add(struct search *s, const char *code, uint64_t run, char *text) {
     Chronos__V1__ApprovalWarning *w = arena_alloc(s->arena, sizeof(*w));
     char id[JOB_ID_BYTES_MAX] = "";
 
-    ASSERT(s->out.count < WARNINGS_MAX);
+    ASSERT(s->count < WARNINGS_MAX);
     if (!w || !text)
         return -ENOMEM;
     if (run > 0)
@@ -58,7 +59,7 @@ static int add(struct search *s, const char *code, uint64_t run, char *text) {
     w->code = (char *) (uintptr_t) code; /* it is only read */
     w->text = text;
     w->run_id = arena_strdup(s->arena, id);
-    s->out.warnings[s->out.count++] = w;
+    s->warnings[s->count++] = w;
     return w->run_id ? 0 : -ENOMEM;
 }
 
@@ -92,10 +93,8 @@ static const char *clause_of(const struct record_job *job, struct arena *arena) 
 static int add_pause(struct search *s, const Chronos__Internal__V1__ScheduleRecord *rec,
                      int64_t now_ms) {
     const char *subject = "the workflow is";
-    struct fsm_schedules_pause p = {
-        .paused = rec->paused, .until_ms = rec->paused_until_ms, .reason = rec->pause_reason};
+    struct fsm_schedules_pause p = {.paused = rec->paused, .until_ms = rec->paused_until_ms};
     char until[CIVIL_TEXT_BYTES];
-    const char *reason;
 
     if (!p.paused || (p.until_ms != 0 && p.until_ms <= now_ms)) {
         subject = "all schedules are";
@@ -103,38 +102,28 @@ static int add_pause(struct search *s, const Chronos__Internal__V1__ScheduleReco
     }
     if (!p.paused || (p.until_ms != 0 && p.until_ms <= now_ms))
         return 0;
-    reason = s->reader->sees_workflow ? p.reason : "";
     return add(s, "paused", 0,
-               arena_printf(s->arena, "%s paused%s%s%s%s%s, but this run continues if approved",
-                            subject, p.until_ms != 0 ? " until " : "",
-                            p.until_ms != 0 ? civil_print(p.until_ms / 1000, "Z", until) : "",
-                            reason[0] ? " (" : "", reason, reason[0] ? ")" : ""));
+               arena_printf(s->arena, "%s paused%s%s, but this run continues if approved", subject,
+                            p.until_ms != 0 ? " until " : "",
+                            p.until_ms != 0 ? civil_print(p.until_ms / 1000, "Z", until) : ""));
 }
 
 static int add_edit(struct search *s, const Chronos__Internal__V1__ScheduleRecord *rec) {
     const uint64_t used = s->run.schedule_revision;
     const uint64_t current = fsm_revision(s->fsm, rec->earlier_revisions);
-    const char *author = s->reader->sees_workflow ? rec->updated_by : "";
-    const char *advice = "";
 
     if (used == 0 || used >= current)
         return 0;
-    if (s->reader->sees_workflow && used >= fsm_oldest_revision(rec->earlier_revisions))
-        advice = arena_printf(&s->own, "; see \"chronos schedule diff %s %" PRIu64 " %" PRIu64 "\"",
-                              rec->name, used, current);
     return add(s, "edited", 0,
-               !advice ? NULL
-                       : arena_printf(s->arena,
-                                      "the workflow was edited%s%s and is at revision %" PRIu64
-                                      ", but this run keeps the steps of revision %" PRIu64 "%s",
-                                      author[0] ? " by " : "", author, current, used, advice));
+               arena_printf(s->arena,
+                            "the workflow was edited and is at revision %" PRIu64
+                            ", but this run keeps the steps of revision %" PRIu64,
+                            current, used));
 }
 
-/* Adds the warnings about the workflow @rec, which is NULL if it was deleted. The scope of a
- * deleted workflow is that of its run. */
+/* Adds the warnings about the workflow @rec, which is NULL if it was deleted. */
 static int add_workflow(struct search *s, const Chronos__Internal__V1__ScheduleRecord *rec,
-                        bool sees_run, int64_t now_ms) {
-    const struct approval_reader *reader = s->reader;
+                        int64_t now_ms) {
     struct fsm_work_pause work;
     int r = 0;
 
@@ -144,9 +133,7 @@ static int add_workflow(struct search *s, const Chronos__Internal__V1__ScheduleR
                 arena_strdup(s->arena,
                              "all work is paused, so the later steps of an approved run "
                              "start when it is resumed"));
-    s->out.workflow_hidden =
-        reader->sees_workflow && !(rec ? reader->sees_workflow(reader->arg, rec) : sees_run);
-    if (r < 0 || s->out.workflow_hidden)
+    if (r < 0)
         return r;
     if (!rec)
         return add(
@@ -158,31 +145,23 @@ static int add_workflow(struct search *s, const Chronos__Internal__V1__ScheduleR
 
 /* ---- the steps of runs ----------------------------------------------------------------------- */
 
-static int read_job(struct search *s, uint64_t seq, struct arena *arena, struct record_job *ret) {
-    s->out.reads++;
-    return fsm_read_job_flat(s->fsm, seq, arena, ret);
-}
-
-/* Adds the first failed step and the first approved steps of the run of @seq. Stores in *ret_all
- * whether the reader sees every step. */
-static int add_steps(struct search *s, uint64_t seq, bool *ret_all) {
+/* Adds the first failed step and the first approved steps of the run of @seq. */
+static int add_steps(struct search *s, uint64_t seq) {
     struct fsm_run_jobs run;
     size_t failed = 0, approved = 0;
     int r = fsm_read_run_jobs(s->fsm, seq, &run);
 
-    *ret_all = true;
     for (size_t i = 0; r == 0 && i < run.count; i++) {
         struct record_job job;
         const char *clause;
         bool is_approved;
 
         arena_clear(&s->other);
-        if (run.seqs[i] == seq || (r = read_job(s, run.seqs[i], &s->other, &job)) != 0)
+        if (run.seqs[i] == seq ||
+            (r = fsm_read_job_flat(s->fsm, run.seqs[i], &s->other, &job)) != 0)
             continue;
-        if (!s->reader->sees_job(s->reader->arg, &job)) {
-            *ret_all = false;
+        if (!slice_equal(job.queue, s->step.queue))
             continue;
-        }
         is_approved = is_decided(&job) && job.state == STATE(COMPLETED);
         /* The approved steps must leave a place for a failed one. */
         if (is_approved ? approved++ >= STEPS_SHOWN - 1
@@ -200,15 +179,10 @@ static int add_steps(struct search *s, uint64_t seq, bool *ret_all) {
 /* Adds a warning if the step has opened before all of its upstream steps have finished, as it can
  * under any_failed. The text names none of them, because they may be outside the reader's scope. */
 static int add_unfinished(struct search *s) {
-    struct wire_reader ids = wire_reader_of(s->step.after);
-    size_t count = 0;
-    uint64_t seq;
-    int r;
+    const size_t count = fsm_unfinished_upstreams(s->fsm, &s->step);
 
-    while ((r = after_next_upstream(&ids, &seq)) == 0)
-        count += seqmap_get(&s->fsm->jobs, seq) != NULL;
-    if (r < 0 || count == 0)
-        return MIN(r, 0);
+    if (count == 0)
+        return 0;
     return add(s, "results_pending", 0,
                arena_printf(s->arena, "%zu upstream %s not finished, so the results are incomplete",
                             count, count == 1 ? "step has" : "steps have"));
@@ -234,7 +208,7 @@ static bool has_same_values(const struct search *s, const struct record_job *run
         .number = FIELD_RUN_PARAMS_DECLARED, .type = WIRE_VARINT, .value = 1};
     bool same = run->params.len == s->run.params.len;
 
-    if (same && run->params.len > 0 && !s->reader->sees_values)
+    if (same && run->params.len > 0)
         same = has_field(run->params, &declared);
     if (same && slice_equal(run->params, s->run.params))
         return true;
@@ -252,7 +226,7 @@ static int read_same_step(struct search *s, const struct record_job *run, struct
     while (wire_next(&steps, &field) == 0)
         if (record_decode(&record_shape_run_step, field.bytes, &step, NULL) == 0 &&
             slice_equal(step.name, s->step.step))
-            return read_job(s, step.job_seq, &s->other, ret);
+            return fsm_read_job_flat(s->fsm, step.job_seq, &s->other, ret);
     *ret = *run;
     ret->approval = (struct slice){0};
     return 0;
@@ -272,14 +246,14 @@ static int examine(struct search *s, uint64_t seq, bool is_repeated, struct reco
     int r;
 
     arena_clear(&s->other);
-    r = read_job(s, seq, &s->other, ret_run);
+    r = fsm_read_job_flat(s->fsm, seq, &s->other, ret_run);
     if (r == 0 && ret_run->run_first != 0 && ret_run->run_first != seq)
-        r = read_job(s, ret_run->run_first, &s->other, ret_run);
+        r = fsm_read_job_flat(s->fsm, ret_run->run_first, &s->other, ret_run);
     if (r != 0 || ret_run->run_first == s->run.run_first)
         return r;
     r = read_same_step(s, ret_run, &step);
     /* A rerun that reuses this step is not another run. */
-    if (r != 0 || step.run_first == s->run.run_first || !s->reader->sees_job(s->reader->arg, &step))
+    if (r != 0 || step.run_first == s->run.run_first || !slice_equal(step.queue, s->step.queue))
         return r;
     /* The job is no step if the schedule has since been changed to a single job. */
     x = (struct other_run){.first = ret_run->run_first != 0 ? ret_run->run_first : seq,
@@ -342,28 +316,11 @@ static int examine_undecided(struct search *s) {
     for (size_t pos = 0; (slot = u64map_next(fsm_approvals(s->fsm), &pos));)
         if (((const struct fsm_job *) slot->value)->schedule_seq == s->step.schedule_seq)
             newest = MAX(newest, slot->key);
-    s->out.reads += fsm_approvals(s->fsm)->count / SCANNED_PER_READ;
     r = newest > 0 ? examine(s, newest, /* is_repeated= */ false, &run) : 0;
     return MIN(r, 0);
 }
 
-/* Describes how this run differs from one with @revision. @rec is NULL if it was deleted. */
-static void describe_change(const struct search *s,
-                            const Chronos__Internal__V1__ScheduleRecord *rec, uint64_t revision,
-                            struct errtext *ret) {
-    const uint64_t own = s->run.schedule_revision;
-
-    if (rec && s->reader->sees_workflow &&
-        MIN(revision, own) >= fsm_oldest_revision(rec->earlier_revisions))
-        errtext_set(ret,
-                    "; this run has another definition, which \"chronos schedule diff %s %" PRIu64
-                    " %" PRIu64 "\" shows",
-                    rec->name, revision, own);
-    else
-        errtext_set(ret, "; this run has another definition, revision %" PRIu64, own);
-}
-
-static int add_runs(struct search *s, const Chronos__Internal__V1__ScheduleRecord *rec) {
+static int add_runs(struct search *s) {
     const struct other_run all[] = {s->newest_approved, s->newest, s->rejected, s->decided};
     const char *step =
         arena_printf(&s->own, ", and its step %.*s ", (int) s->step.step.len, s->step.step.data);
@@ -381,10 +338,11 @@ static int add_runs(struct search *s, const Chronos__Internal__V1__ScheduleRecor
         if (!is_new)
             continue;
         job_id_format(x.first, id);
-        if (x.revision != 0 && x.revision != s->run.schedule_revision && !s->out.workflow_hidden)
+        if (x.revision != 0 && x.revision != s->run.schedule_revision)
             errtext_set(&revision, " of revision %" PRIu64, x.revision);
         if (revision.s[0] && !is_newer)
-            describe_change(s, rec, x.revision, &change);
+            errtext_set(&change, "; this run has another definition, revision %" PRIu64,
+                        s->run.schedule_revision);
         r = add(s, is_newer ? "newer_run" : "earlier_decision", x.first,
                 arena_printf(s->arena, "run %s%s %s%s%s%s", id, revision.s,
                              is_newer      ? "is newer"
@@ -397,41 +355,41 @@ static int add_runs(struct search *s, const Chronos__Internal__V1__ScheduleRecor
 
 static int search_all(struct search *s, uint64_t seq, int64_t now_ms) {
     Chronos__Internal__V1__ScheduleRecord *rec = NULL;
-    bool sees_run;
-    int r = read_job(s, seq, &s->own, &s->step);
+    int r = fsm_read_job_flat(s->fsm, seq, &s->own, &s->step);
 
     if (r == 0)
-        r = read_job(s, s->step.run_first, &s->own, &s->run);
+        r = fsm_read_job_flat(s->fsm, s->step.run_first, &s->own, &s->run);
     if (r != 0)
         return r;
     r = fsm_read_schedule(s->fsm, s->step.schedule_seq, &s->own, &rec);
     if (r >= 0)
-        r = add_steps(s, seq, &sees_run);
+        r = add_steps(s, seq);
     if (r == 0)
         r = add_unfinished(s);
     if (r == 0)
-        r = add_workflow(s, rec, sees_run, now_ms);
+        r = add_workflow(s, rec, now_ms);
     if (r == 0)
         r = examine_repeated(s);
     if (r == 0)
         r = rec ? examine_recent(s, rec) : examine_undecided(s);
-    return r == 0 ? add_runs(s, rec) : r;
+    return r == 0 ? add_runs(s) : r;
 }
 
-int approval_context_read(struct fsm *f, uint64_t seq, const struct approval_reader *reader,
-                          int64_t now_ms, struct arena *arena, struct approval_context *ret) {
+int level_9_warnings(struct fsm *f, uint64_t seq, int64_t now_ms, struct slice *ret) {
+    Chronos__Internal__V1__NoticeWarnings all = CHRONOS__INTERNAL__V1__NOTICE_WARNINGS__INIT;
+    _cleanup_(arena_done) struct arena texts = {.max_bytes = RECORD_ARENA_BYTES};
     struct search s = {.fsm = f,
-                       .reader = reader,
-                       .arena = arena,
+                       .arena = &texts,
                        .own.max_bytes = RECORD_ARENA_BYTES,
                        .other.max_bytes = RECORD_ARENA_BYTES};
-    int r;
+    const int r = search_all(&s, seq, now_ms);
 
-    s.out.warnings = arena_alloc(arena, WARNINGS_MAX * sizeof(*s.out.warnings));
-    r = s.out.warnings ? search_all(&s, seq, now_ms) : -ENOMEM;
     arena_done(&s.own);
     arena_done(&s.other);
-    if (r == 0)
-        *ret = s.out;
-    return r;
+    if (r != 0 || s.count == 0)
+        return MIN(r, 0);
+    all.items = s.warnings;
+    all.n_items = s.count;
+    *ret = pack_slice(&all.base, &f->arena);
+    return ret->data ? 0 : -ENOMEM;
 }
