@@ -60,4 +60,5 @@ void write_level_10(struct writer *w) {
     w->now_ms -= 1000;
     put_ok(w, "step_clock_back_at_10", cmd_step_clock(-1000, w->now_ms));
     write_replaced_notifier(w);
+    write_level_10_approvals(w);
 }
