@@ -82,6 +82,8 @@ worker:
   # users: backup,deploy         # users that jobs may run as; requires root
   # cgroup: /sys/fs/cgroup/chronos  # for resource limits; default: the worker's cgroup, if delegated
   # default_user: nobody         # user for jobs that name none; default: the server's user
+  # scope_users: billing.*=billing  # accounts for the jobs of scoped tokens; requires root
+  trusted_jobs: false            # if true, the jobs of all tokens share the default user
   # container_images: registry.example.com/team/*  # enables container jobs with these images
   # container_mounts: /srv/data,/etc/ssl:ro  # host paths that container jobs may mount
   no_new_privileges: false       # if true, jobs cannot use sudo or other setuid programs

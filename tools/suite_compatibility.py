@@ -33,6 +33,7 @@ def upgrade_tests(steps: Steps) -> Iterator[Task]:
     yield from_previous("upgrade", "test_upgrade.py", Load.EXCLUSIVE, previous_sdk)
     yield from_previous("upgrade.held", "test_upgrade.py", Load.EXCLUSIVE, previous_sdk, variable="HOLD=1")
     yield from_previous("upgrade.faults", "test_released_faults.py", Load.EXCLUSIVE, previous_sdk)
+    yield from_previous("upgrade.users", "test_upgrade_users.py", Load.TIMED)
     yield from_previous("held_upgrade.single", "test_held_upgrade.py", Load.TIMED, variable="NODES=1")
     yield from_previous("held_upgrade.cluster", "test_held_upgrade.py", Load.TIMED, variable="NODES=3")
 

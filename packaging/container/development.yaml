@@ -9,6 +9,7 @@ security:
   development: true
   session_lifetime: 30d
 worker:
+  trusted_jobs: true  # The jobs of every token run as the node's user.
   # The job of a killed application worker returns after the lease. If the forwarder resets the worker's connections
   # instead of closing them, the job returns after lost_after.
   heartbeat_interval: 1s

@@ -404,7 +404,8 @@ static void worker_arguments(struct server *s) {
                                        {"--cgroup", c->worker.cgroup},
                                        {"--container-images", c->worker.container_images},
                                        {"--container-mounts", c->worker.container_mounts},
-                                       {"--default-user", c->worker.default_user}};
+                                       {"--default-user", c->worker.default_user},
+                                       {"--scope-users", c->worker.scope_users}};
     const char **a = s->worker_argv;
     struct worker_nodes nodes;
     size_t n = 0;
@@ -443,6 +444,8 @@ static void worker_arguments(struct server *s) {
     }
     if (c->worker.keep_jobs)
         a[n++] = "--keep-jobs";
+    if (c->worker.trusted_jobs)
+        a[n++] = "--trusted-jobs";
     if (c->worker.no_new_privileges)
         a[n++] = "--no-new-privileges";
     if (c->worker.no_cron_guards)
@@ -476,10 +479,13 @@ static int check_users(struct server *s) {
     const struct config *c = &s->config;
     const struct run_as_rules rules = {.users = c->worker.users ? c->worker.users : "",
                                        .default_user =
-                                           c->worker.default_user ? c->worker.default_user : ""};
+                                           c->worker.default_user ? c->worker.default_user : "",
+                                       .scope_users = c->worker.scope_users,
+                                       .trusted_jobs = c->worker.trusted_jobs};
     struct errtext why;
 
-    if (!c->worker.enabled || (!c->worker.users && !c->worker.default_user))
+    if (!c->worker.enabled ||
+        (!c->worker.users && !c->worker.default_user && !c->worker.scope_users))
         return 0;
     if (geteuid() != 0)
         errtext_set(&why,
@@ -487,7 +493,8 @@ static int check_users(struct server *s) {
                     "separate worker as root (see chronos worker --help)");
     else if (run_as_check(&rules, &why) == 0)
         return 0;
-    server_fail(s, "cannot use worker.users or worker.default_user", ERR_CONFIG, &why);
+    server_fail(s, "cannot use worker.users, worker.default_user or worker.scope_users", ERR_CONFIG,
+                &why);
     return ERR_CONFIG;
 }
 
@@ -520,7 +527,8 @@ static void open_way(struct server *s) {
     size_t len = strlen(c->node.data_dir);
     struct stat st;
 
-    if ((c->worker.users || c->worker.default_user) &&
+    if ((c->worker.users || c->worker.default_user ||
+         (geteuid() == 0 && !c->worker.trusted_jobs)) &&
         strncmp(c->worker.data_dir, c->node.data_dir, len) == 0 &&
         (stat(c->node.data_dir, &st) < 0 ||
          chmod(c->node.data_dir, (st.st_mode & 07777) | 0111) < 0))

@@ -1,6 +1,7 @@
 #include "worker/run_as.h"
 
 #include "base/words.h"
+#include "lib/job/author_scope.h"
 
 #include <errno.h>
 #include <grp.h>
@@ -22,6 +23,30 @@ static bool is_name(const char *s, size_t len) {
         "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-@$";
 
     return len > 0 && len <= RUN_AS_NAME_BYTES_MAX && s[0] != '-' && strspn(s, letters) >= len;
+}
+
+static int check_scope_users(const struct run_as_rules *r, struct errtext *reterr) {
+    static const char letters[] =
+        "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-*@";
+    const char *map = r->scope_users, *problem = NULL;
+
+    for (const char *p = map; *p && !problem;) {
+        const size_t key = strspn(p, letters), n = strcspn(p, ",");
+
+        if (key == 0 || p[key] != '=' || !is_name(p + key + 1, n - key - 1))
+            problem = "expected PATTERN=USER, separated by commas, such as billing.*=billing";
+        else if (slice_is(slice_of(p + key + 1, n - key - 1), "root"))
+            problem = "a scope cannot be assigned to root; its jobs must request that with --user";
+        p += n + (p[n] == ',');
+    }
+    if (!problem && strlen(map) >= AUTHOR_SCOPE_MAP_BYTES)
+        problem = "is too long; use fewer and wider patterns";
+    if (!problem && r->trusted_jobs)
+        problem = "cannot be combined with trusted jobs, which all run as the default user";
+    if (!problem && geteuid() != 0)
+        problem = "only a worker that runs as root can run jobs as other users";
+    return problem ? errtext_fail(reterr, ERR_CONFIG, "scope users \"%.200s\": %s", map, problem)
+                   : 0;
 }
 
 int run_as_check(const struct run_as_rules *r, struct errtext *reterr) {
@@ -46,7 +71,7 @@ int run_as_check(const struct run_as_rules *r, struct errtext *reterr) {
             "%s \"%.200s\": only a worker that runs as root can run jobs as other users",
             r->default_user[0] ? "default user" : "users",
             r->default_user[0] ? r->default_user : r->users);
-    return 0;
+    return r->scope_users && r->scope_users[0] ? check_scope_users(r, reterr) : 0;
 }
 
 int run_as_tell(const struct run_as_rules *r, struct buf *out) {

@@ -17,10 +17,13 @@
 struct run_as_rules {
     const char *users;        /* comma-separated, such as "backup,deploy"; may be empty */
     const char *default_user; /* "" = the worker's own user */
+    const char *scope_users;  /* "PATTERN=NAME,...", "" or NULL; see scope_users.h */
+    bool trusted_jobs;        /* the scope of a job does not affect its user */
 };
 
 struct run_as {
-    bool changes; /* if false, the job runs as the worker and `ids` is unused */
+    bool changes;       /* if false, the job runs as the worker and `ids` is unused */
+    bool lacks_account; /* the user database has no entry for `ids` */
     struct spawn_user ids;
     const char *name, *home, *shell;
 };

@@ -7,6 +7,7 @@
 #include "lib/schedule/cron_entry.h"
 #include "worker/keeper/exchange.h"
 #include "worker/keeper/secrets.h"
+#include "worker/scope_users.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -202,6 +203,8 @@ static struct attempt *create(struct worker *w, const struct ref *ref,
         return NULL;
     }
     r = seen_add(&w->seen, ref);
+    if (r == 0 && scope_users_apply(&w->o.users, a->spec))
+        r = worker_open_way(w);
     if (r == 0)
         r = forward_add(w->forward, ref, a);
     if (r == 0)

@@ -59,15 +59,18 @@ static void warn_closed_way(const struct worker *w) {
 
 /* Other users cannot list either directory, and the other entries are protected by their own modes.
  */
-int worker_open_way(const struct worker *w) {
+int worker_open_way(struct worker *w) {
     const int fds[] = {w->data_fd, w->work_fd};
 
+    if (w->is_way_open)
+        return 0;
     for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
         struct stat st;
 
         if (fstat(fds[i], &st) < 0 || fchmod(fds[i], (st.st_mode & 07777) | 0111) < 0)
             return -errno;
     }
+    w->is_way_open = true;
     warn_closed_way(w);
     return 0;
 }

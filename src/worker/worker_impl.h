@@ -67,6 +67,7 @@ struct worker {
     bool settling;     /* FLUSHING: the timer ends it */
     bool drained;      /* RUNNING: an operator's drain has run out; what still comes is released */
     bool is_cluster_too_old; /* according to the last welcome; the worker then takes no jobs */
+    bool is_way_open;        /* worker_open_way() has succeeded */
     bool needs_consent;      /* it is ephemeral, and exits only after NodeGoodbye */
     bool is_rejected;      /* a node has rejected its latest hello, so it cannot get that consent */
     bool left_voluntarily; /* FORWARDING: no signal has asked it to stop */
@@ -170,7 +171,7 @@ void worker_flush(struct worker *w);
 int worker_open_directory(struct worker *w, struct errtext *reterr) _must_check_;
 /* Lets other users traverse the data directory and work/ to reach their private directories.
  * Returns 0 or -errno. */
-int worker_open_way(const struct worker *w) _must_check_;
+int worker_open_way(struct worker *w) _must_check_;
 /* Whether output or private directory @name belong to an attempt in hand. */
 bool worker_holds(void *arg, const char *name);
 /* Remove the private directories of attempts that nobody runs any more. */

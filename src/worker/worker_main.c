@@ -35,13 +35,13 @@
 struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
-    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output;
+    const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output, *scope_users;
     struct worker_containers containers;
     uint64_t slots, drain_ms, drain_grace_ms, cron_grace_ms, output_keep, exit_when_idle_ms,
         max_jobs;
     uint32_t log_level, log_format; /* enum log_level, enum log_format */
     bool keep_jobs, no_new_privileges, no_cron_guards, die_with_parent, ephemeral, await_node;
-    bool complete_after_stop;
+    bool complete_after_stop, trusted_jobs;
 };
 
 /* What the worker's options point into. */
@@ -218,6 +218,10 @@ static int read_config(struct worker_values *v, struct config *c, struct errtext
         v->queues = c->worker.queues;
     if (c->worker.default_user && c->worker.default_user[0])
         v->default_user = c->worker.default_user;
+    if (c->worker.scope_users && c->worker.scope_users[0])
+        v->scope_users = c->worker.scope_users;
+    if (config_file_sets(c, "worker.trusted_jobs"))
+        v->trusted_jobs = c->worker.trusted_jobs;
     if (c->worker.cgroup && c->worker.cgroup[0])
         v->cgroup = c->worker.cgroup;
     if (c->worker.container_images && c->worker.container_images[0])
@@ -277,27 +281,29 @@ static int add_file_labels(struct main_options *o, const struct config *c, struc
 static int fill(struct main_options *o, const struct worker_values *v, struct errtext *e) {
     int r = 0;
 
-    *o =
-        (struct main_options){.w = {.nodes = o->nodes,
-                                    .labels = o->labels,
-                                    .queues = v->queues,
-                                    .data_dir = v->data_dir,
-                                    .token_file = v->token_file,
-                                    .drain_ms = v->drain_ms,
-                                    .drain_grace_ms = v->drain_grace_ms,
-                                    .cron_grace_ms = v->cron_grace_ms,
-                                    .output_bytes_max = v->output_keep,
-                                    .die_with_parent = v->die_with_parent,
-                                    .keep_jobs = v->keep_jobs,
-                                    .complete_after_stop = v->complete_after_stop,
-                                    .no_new_privileges = v->no_new_privileges,
-                                    .no_cron_guards = v->no_cron_guards,
-                                    .cgroup = v->cgroup,
-                                    .containers = v->containers,
-                                    .http_allow = v->http_allow,
-                                    .http_ca = v->http_ca,
-                                    .forward_output = v->forward_output,
-                                    .users = {.users = v->users, .default_user = v->default_user}}};
+    *o = (struct main_options){.w = {.nodes = o->nodes,
+                                     .labels = o->labels,
+                                     .queues = v->queues,
+                                     .data_dir = v->data_dir,
+                                     .token_file = v->token_file,
+                                     .drain_ms = v->drain_ms,
+                                     .drain_grace_ms = v->drain_grace_ms,
+                                     .cron_grace_ms = v->cron_grace_ms,
+                                     .output_bytes_max = v->output_keep,
+                                     .die_with_parent = v->die_with_parent,
+                                     .keep_jobs = v->keep_jobs,
+                                     .complete_after_stop = v->complete_after_stop,
+                                     .no_new_privileges = v->no_new_privileges,
+                                     .no_cron_guards = v->no_cron_guards,
+                                     .cgroup = v->cgroup,
+                                     .containers = v->containers,
+                                     .http_allow = v->http_allow,
+                                     .http_ca = v->http_ca,
+                                     .forward_output = v->forward_output,
+                                     .users = {.users = v->users,
+                                               .default_user = v->default_user,
+                                               .scope_users = v->scope_users,
+                                               .trusted_jobs = v->trusted_jobs}}};
     set_own(o, v);
     if (v->beside)
         r = take_beside(o, v, e);
@@ -506,6 +512,11 @@ static const struct arg_option options[] = {
     {"default-user", 0, ARG_TEXT, "NAME",
      "user for jobs that specify none (default: the worker's user)", "", NULL, AT(default_user), 0,
      0},
+    {"scope-users", 0, ARG_TEXT, "PATTERN=NAME[,...]",
+     "accounts for the jobs of scoped tokens (default: a separate user id for each scope)", "",
+     NULL, AT(scope_users), 0, 0},
+    FLAG_OPTION("trusted-jobs", 0, AT(trusted_jobs),
+                "run the jobs of all tokens as the default user, so that they can read each other"),
     {"cgroup", 0, ARG_TEXT, "DIR",
      "parent cgroup of jobs with resource limits (default: the service's, if delegated)", "", NULL,
      AT(cgroup), 0, 0},

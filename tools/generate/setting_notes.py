@@ -55,6 +55,8 @@ NOTES = {
                         "jobs](../guide/workers.md#restarting-without-interrupting-jobs).",
     "worker.no_cron_guards": "The worker then runs each line as written. See [Skipped "
                              "commands](job-environment.md#skipped-commands).",
+    "worker.scope_users": "See [The user of a job](../guide/teams.md#the-user-of-a-job).",
+    "worker.trusted_jobs": "See [The user of a job](../guide/teams.md#the-user-of-a-job).",
     "worker.users": "See [Running jobs as other users](../guide/workers.md#running-jobs-as-other-users).",
     "worker.cgroup": "See [cgroups](resource-use.md#cgroups).",
     "worker.container_images": "Without this setting, the worker runs no container jobs.",

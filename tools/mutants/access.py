@@ -1,4 +1,5 @@
-"""Bugs in the permissions of long-lived streams."""
+"""Bugs in the permissions of long-lived streams, and in the users of jobs."""
+from mutants import system_test
 
 ACCESS = "src/server/api/access/access.c"
 STREAM_TEST = {"by": ["test_api_streams"], "says": "test_api_streams: test_"}
@@ -14,4 +15,11 @@ MUTANTS = [
      "!c->begun || right == API_ANYBODY || right == API_ADMIN)", STREAM_TEST),
     ("stream-outlives-loss-of-contact", ACCESS, "#define STREAM_FRESH_NS (5 * NS_PER_S)",
      "#define STREAM_FRESH_NS (5000 * NS_PER_S)", STREAM_TEST),
+    ("scope-ignores-token-of-worker", "src/core/fsm/workers/job_users.c",
+     "return !is_exposed && author_scope_covers(author.scope, slice_of_text(reach));", "return !is_exposed;",
+     system_test("security/test_job_users.py", "test_one_user", says="leaves a narrower one waiting")),
+    ("edit-keeps-wider-scope", "src/server/api/access/authors.c",
+     "if (old && author_scope_covers(slice_of_text(out), slice_of_text(old)) && is_within(s, old))",
+     "if (old && is_within(s, old))",
+     system_test("security/test_job_users.py", "test_schedules", says="a team cannot give an admin's schedule")),
 ]

@@ -376,6 +376,7 @@ static int start_node(struct dev *d, size_t i, struct errtext *why) {
     /* What is tried out listens on this host. */
     local_node_word(&w, "--notify.allow_addresses=127.0.0.0/8,::1");
     local_node_word(&w, "--worker.http_allow=127.0.0.0/8,::1");
+    local_node_word(&w, "--worker.trusted_jobs");
     if (geteuid() == 0)
         local_node_word(&w, "--worker.users=root,*"); /* its jobs run as root anyway */
     if (access("/usr/bin/podman", X_OK) == 0 || access("/usr/local/bin/podman", X_OK) == 0) {

@@ -199,6 +199,12 @@ const struct arg_option config_options[] = {
     STRING_OPTION("worker.default_user", 0, "NAME", AT(worker.default_user),
                   "user for jobs that specify none (default: the server's user)"),
     STRING_OPTION(
+        "worker.scope_users", 0, "PATTERN=NAME[,...]", AT(worker.scope_users),
+        "accounts for the jobs of scoped tokens (default: a separate user id for each scope)"),
+    {"worker.trusted_jobs", 0, ARG_FLAG, NULL,
+     "run the jobs of all tokens as the default user, so that they can read each other", "false",
+     NULL, AT(worker.trusted_jobs), 0, 0},
+    STRING_OPTION(
         "worker.container_images", 0, "IMAGE[,...]", AT(worker.container_images),
         "images that container jobs may use; PREFIX/* allows all under PREFIX, and * allows all"),
     STRING_OPTION(
@@ -337,7 +343,7 @@ const struct arg_option config_options[] = {
 const size_t config_options_count = ARRAY_LEN(config_options);
 const size_t config_settings_count = ARRAY_LEN(config_options) - 8;
 
-const char *const config_new_settings[] = {NULL};
+const char *const config_new_settings[] = {"worker.scope_users", "worker.trusted_jobs", NULL};
 
 STATIC_ASSERT(ARRAY_LEN(config_options) <= CONFIG_SETTINGS_MAX, "one origin for each");
 

@@ -125,6 +125,8 @@ struct config {
         const char *users;        /* "a,b", NULL = none: as whom jobs may ask to run */
         const char *cgroup;       /* for those of jobs with limits; NULL = the server's own */
         const char *default_user; /* as whom the others run; NULL = as the server does */
+        const char *scope_users;  /* "PATTERN=NAME,...", or NULL */
+        bool trusted_jobs;
         const char *http_allow, *http_ca;                /* NULL = unset */
         const char *forward_output;                      /* NULL or "" = unset */
         const char *container_images, *container_mounts; /* NULL = none */

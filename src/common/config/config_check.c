@@ -210,6 +210,7 @@ int config_finish(struct config *c, struct errtext *reterr) {
     config_drop_empty(&c->worker.users);
     config_drop_empty(&c->worker.cgroup);
     config_drop_empty(&c->worker.default_user);
+    config_drop_empty(&c->worker.scope_users);
     config_drop_empty(&c->secrets.key_file);
     fill_timing(c);
     r = check_fixed(c, reterr);

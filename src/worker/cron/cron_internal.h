@@ -26,7 +26,6 @@ struct worker_cron {
     struct host_cron *host;                  /* owned */
     Chronos__Internal__V1__HostTable *table; /* owned; NULL before the first one */
     uint64_t table_hash;                     /* 0 makes the next table count even if it is equal */
-    bool is_way_open;                        /* see worker_open_way() */
     bool is_outdated;                        /* the cluster lacks a schedule that the table names */
     bool owes_missed;                        /* see worker_cron_owes_missed() */
     struct mono held_alarm_at;               /* 0 unless the entries are held or drained */

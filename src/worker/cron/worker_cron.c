@@ -213,7 +213,6 @@ int worker_cron_new(struct worker *w, struct worker_cron **ret) {
     if (!c)
         return -ENOMEM;
     c->w = w;
-    c->is_way_open = w->o.users.users[0] || w->o.users.default_user[0];
     cron_store_init(&c->store, w->data_fd, w->directory, w->log);
     cron_store_open(&c->store);
     *ret = c;
@@ -282,8 +281,9 @@ void worker_cron_set_table(struct worker_cron *c, struct slice packed) {
         return; /* the mirror sends it again */
     if (table->n_entries > 0 && (c->store.claim_fd < 0 || !c->store.journal))
         cron_store_open(&c->store);
-    if (table->n_entries > 0 && !c->is_way_open)
-        c->is_way_open = worker_open_way(c->w) == 0;
+    if (table->n_entries > 0 && worker_open_way(c->w) < 0)
+        log_warn(c->w->log, "cannot make the data directory traversable for jobs of other users",
+                 "directory=%s", c->w->data_path);
     c->table = table;
     c->table_hash = host_cron_set_table(c->host, table, clock_wall()) == 0 ? hash : 0;
     c->look_ms = uv_now(c->w->loop); /* a stop may have ended */

@@ -346,10 +346,12 @@ static int find_user(struct launch *l, const struct launch_base *base,
 
     if (a->is_entry && a->n_params == 0 && cron_entry_job_is_plain(spec))
         rules.users = spec->user;
-    r = run_as_find(&rules, spec->user, &l->arena, &l->as, reterr);
+    r = scope_users_apply(&rules, spec)
+            ? scope_users_find(&base->scopes, spec, &l->arena, &l->as, reterr)
+            : run_as_find(&rules, spec->user, &l->arena, &l->as, reterr);
     if (r == 0 && spec->like_cron && !l->as.name)
         r = run_as_self(&l->arena, &l->as);
-    l->pam = spec->like_cron && l->as.changes;
+    l->pam = spec->like_cron && l->as.changes && !l->as.lacks_account;
     l->cron_rules = arena_strdup(&l->arena, launch_cron_rules(spec));
     l->is_entry = a->is_entry;
     /* Debian's cron starts a job even if it cannot enter the home directory. */

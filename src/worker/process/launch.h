@@ -15,7 +15,7 @@
 #include "worker/keeper/plan.h"
 #include "worker/process/cgroups.h"
 #include "worker/ref.h"
-#include "worker/run_as.h"
+#include "worker/scope_users.h"
 
 #include "chronos/v1/worker_service.pb-c.h"
 #include "chronos/generated/schema_limits.h"
@@ -60,6 +60,7 @@ struct launch {
 
 struct launch_base {
     struct run_as_rules users;
+    struct scope_users scopes;
     const char *home;      /* HOME of a job that runs as the worker does */
     const char *work_path; /* absolute; private directories are made in it */
     struct cgroups *cgroups;

@@ -53,6 +53,7 @@ static int open_host(const struct executor_env *env, void **ret_state, struct er
                                    .work_path = env->work_path,
                                    .instance = env->instance};
     set_home(h);
+    scope_users_init(&h->base.scopes, env->options, env->data_fd, env->work_path);
     spares_init(&h->spares, env->loop);
     cgroups_init(&h->cgroups, env->options->cgroup, env->options->keep_jobs, env->instance);
     (void) snprintf(data_path, sizeof(data_path), "%.*s",
@@ -168,6 +169,8 @@ static int advertise(void *state, struct buf *words) {
     const struct process_host *h = state;
     int r = run_as_tell(&h->base.users, words);
 
+    if (r == 0)
+        r = scope_users_advertise(&h->base.scopes, words);
     if (r == 0)
         r = cgroups_tell(&h->cgroups, words);
     return r == 0 && geteuid() == 0 ? buf_printf(words, "pam ") : r;

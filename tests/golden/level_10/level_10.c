@@ -4,10 +4,30 @@
  * applied. */
 #include "golden/state_steps.h"
 
+/* A job with a scope runs on each worker that separates scopes, and on no other. */
+static void write_scopes(struct writer *w) {
+    Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+    Chronos__Internal__V1__SubmitJobItem item = CHRONOS__INTERNAL__V1__SUBMIT_JOB_ITEM__INIT;
+    uint8_t packed[64];
+    uint64_t seq;
+
+    write_worker(w, registration("one-user", "pam as:jobs"));
+    write_worker(w, registration("separating", "pam as:jobs scope_users:none"));
+    item.queue = spec.queue = spec.author_scope = pb_text(QUEUE);
+    spec.run_on = CHRONOS__V1__RUN_ON__RUN_ON_EACH;
+    item.on_each = true;
+    item.max_attempts = 1;
+    item.spec = (ProtobufCBinaryData){chronos__v1__job_spec__pack(&spec, packed), packed};
+    seq = put_job(w, "submit_with_scope", COMMAND_OF(SUBMIT_JOB, SubmitJob, item, w->now_ms));
+    assert_non_null(
+        memmem(job(w, seq)->spec.data, job(w, seq)->spec.len, "separating", strlen("separating")));
+}
+
 void write_level_10(struct writer *w) {
     put_ok(w, "set_node_knows_10", cmd_set_node(1, 0xd1, "", "", 10, w->now_ms));
     put_ok(w, "set_other_node_knows_10", cmd_set_node(3, 0xd3, "", "", 10, w->now_ms));
     put_ok(w, "set_feature_level_10", cmd_set_feature_level(10, w->now_ms));
     w->now_ms -= 1000;
     put_ok(w, "step_clock_back_at_10", cmd_step_clock(-1000, w->now_ms));
+    write_scopes(w);
 }

@@ -4,7 +4,10 @@
  * Single-threaded. */
 #include "sim/checkers/checker_model.h"
 
+#include "core/fsm/workers/job_users.h"
+
 #include <fnmatch.h>
+#include <stdio.h>
 
 #define WORD_BYTES_MAX 256
 
@@ -37,9 +40,17 @@ static bool has_capabilities(const struct fsm_worker *k, const struct fsm_job *j
     struct slice needs = fsm_job_eligibility(j);
     char need[WORD_BYTES_MAX];
 
-    while (take_word(&needs, need))
-        if (!k->abilities || !any_matches(k->abilities, need))
+    while (take_word(&needs, need)) {
+        char kind, scope[16];
+
+        if (sscanf(need, "scope:%c%15s", &kind, scope) == 2) {
+            if (!jm_keeps_scope(k->abilities ? k->abilities : "", scope,
+                                kind - '0' == JOB_AUTHOR_NAMED, kind - '0' == JOB_AUTHOR_CONTAINED))
+                return false;
+        } else if (!k->abilities || !any_matches(k->abilities, need)) {
             return false;
+        }
+    }
     return true;
 }
 

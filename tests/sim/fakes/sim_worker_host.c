@@ -15,8 +15,8 @@ static const struct host {
     bool backup_user, other_users, memory, all_limits;
 } hosts[] = {
     {"", false, false, false, false},
-    {"user:backup memory http", true, false, true, false},
-    {"user:* memory cpus tasks container http", true, true, true, true},
+    {"user:backup memory http pam as:jobs", true, false, true, false},
+    {"user:* memory cpus tasks container http pam as:root scope_users:none", true, true, true, true},
 };
 
 /* A worker of an older release has no abilities. */

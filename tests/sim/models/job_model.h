@@ -80,6 +80,8 @@ struct jm_wants {
     bool params;              /* nor a job with declared parameters; this replaces step and item */
     bool each;                /* only a permanent worker may get the job */
     bool container;           /* only a worker that has enabled containers may get the job */
+    bool contained;           /* the container has no mounts and no env_file */
+    char scope[16];           /* JobSpec.author_scope, with at most one pattern */
 };
 
 #define JM_AFTER_RUN_MAX 2 /* that the generator names */
@@ -347,7 +349,7 @@ struct jm_worker {
     bool stopped;     /* it is lost because it has sent a goodbye */
     bool old_process; /* of a host whose id another has now */
     char labels[128]; /* key, NUL, value, NUL, and so on; an empty key ends them */
-    char abilities[128];
+    char abilities[192];
     char tasks[32], queues[32]; /* separated by spaces */
     uint64_t work_index;        /* the last entry that changed them */
     bool polls;
@@ -752,6 +754,8 @@ void jm_label(struct jm_worker *w, const Chronos__Internal__V1__RegisterWorkerIt
 /* @j begins: what silence is borne for it from now on. */
 void jm_bear(const struct job_model *m, struct jm_job *j,
              const Chronos__Internal__V1__AssignJobItem *x);
+/* Returns true if a worker with these @abilities keeps a job within the scope of its author. */
+bool jm_keeps_scope(const char *abilities, const char *scope, bool names_user, bool contained);
 /* Returns true if a worker with these @abilities starts crontab entries itself. */
 bool jm_starts_entries(const struct job_model *m, const char *abilities);
 /* Notes that @w is lost or, with @ends, that its schedules return to the cluster. This is in

@@ -97,6 +97,21 @@ static bool has_ability(const struct jm_worker *w, const char *prefix, const cha
     return strstr(all, word) != NULL;
 }
 
+/* The simulated workers that cannot change users share no user with a node. */
+bool jm_keeps_scope(const char *abilities, const char *scope, bool names_user, bool contained) {
+    const char *reach = strstr(abilities, "reach:");
+    const bool is_unscoped = strcmp(scope, "*") == 0;
+
+    if (!scope[0] || strstr(abilities, "scope_users:"))
+        return true;
+    if (strstr(abilities, "pam"))
+        return names_user || contained || is_unscoped || strcmp(scope, "default") == 0;
+    if (is_unscoped || (contained && !names_user))
+        return true;
+    return reach && strcspn(reach + strlen("reach:"), " ") == strlen(scope) &&
+           strncmp(reach + strlen("reach:"), scope, strlen(scope)) == 0;
+}
+
 static bool has(const struct jm_worker *w, const struct jm_wants *wants) {
     return (wants->task[0] ? is_listed(w->tasks, wants->task) : !w->tasks[0]) &&
            (!w->queues[0] || is_listed(w->queues, wants->queue) ||
@@ -106,6 +121,7 @@ static bool has(const struct jm_worker *w, const struct jm_wants *wants) {
            (!wants->step || wants->params || has_ability(w, "", "workflows")) &&
            (!wants->item || wants->params || has_ability(w, "", "for_each")) &&
            (!wants->container || has_ability(w, "", "container")) &&
+           jm_keeps_scope(w->abilities, wants->scope, wants->user[0], wants->contained) &&
            (wants->secrets == 0 || has_ability(w, "", "secrets")) &&
            !(wants->each && w->ephemeral) &&
            (!wants->host[0] || (!w->ephemeral && strcmp(wants->host, w->id) == 0)) &&

@@ -234,7 +234,7 @@ static bool was_capable(const struct jm_worker *w, const struct jm_wants *wants,
     return jm_is_capable(w, wants) && w->work_index <= known &&
            (w->described_index <= known ||
             !(wants->user[0] || wants->memory || wants->cpus || wants->tasks || wants->container ||
-              wants->http || wants->step || wants->item || wants->params));
+              wants->http || wants->step || wants->item || wants->params || wants->scope[0]));
 }
 
 /* Returns true for a task that the leader separates from other jobs, which changes the order. */

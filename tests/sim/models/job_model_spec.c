@@ -33,6 +33,9 @@ static void read_wants(const Chronos__V1__JobSpec *s, struct jm_wants *w) {
     copy_text(w->host, sizeof(w->host), s->host);
     copy_text(w->user, sizeof(w->user), s->user);
     w->container = s->container;
+    w->contained = s->container && s->container->n_mounts == 0 && !s->env_file[0];
+    if (s->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK)
+        copy_text(w->scope, sizeof(w->scope), s->author_scope);
     w->each = s->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
     w->http = s->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP;
     copy_text(w->queue, sizeof(w->queue), s->queue[0] ? s->queue : "default");

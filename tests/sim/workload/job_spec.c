@@ -458,6 +458,15 @@ Chronos__V1__JobSpec *sim_job_spec_draw(struct sim_node *n, struct rng *rng, enu
         if (is_valid(n, &d.spec))
             *spec = d.spec;
     }
+    /* The node sets the scope after the validation. */
+    if ((use & SUBMITS) && sim_has(w, SIM_ABILITIES) &&
+        sim_level(n) >= SCHEMA_JOB_SPEC_AUTHOR_SCOPE_LEVEL &&
+        spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK &&
+        spec->payload_case != CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP && rng_chance(rng, 300)) {
+        static const char *const scopes[] = {"*", "default", "team"};
+
+        spec->author_scope = sim_text(scopes[rng_below(rng, ARRAY_LEN(scopes))]);
+    }
     return spec;
 }
 

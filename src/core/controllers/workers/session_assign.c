@@ -86,13 +86,29 @@ static bool is_assigned_here(const struct worker_session *s, const struct fsm_jo
            strcmp(j->worker->id, s->worker_id) == 0;
 }
 
+/* Returns @spec without its author_scope, or an empty slice if out of memory. */
+static struct slice without_scope(struct slice spec, struct arena *arena) {
+    uint8_t *copy = arena_alloc(arena, spec.len), *end = copy;
+    struct wire_reader r = wire_reader_of(spec);
+    struct wire_field field;
+
+    for (const uint8_t *start = r.p; copy && wire_next(&r, &field) == 0; start = r.p)
+        if (field.number != FIELD_JOB_SPEC_AUTHOR_SCOPE)
+            end = mempcpy(end, start, (size_t) (r.p - start));
+    return slice_of(copy, copy ? (size_t) (end - copy) : 0);
+}
+
 /* A worker would run a job without the fields that its program does not know: as another user, or
  * without its limits. So it gets a job with a name and nothing to run. It refuses to start that,
- * and another worker has its turn. */
-static ProtobufCBinaryData spec_for(const struct worker_session *s, struct slice spec) {
+ * and another worker has its turn. A scope is omitted instead, because such a worker is assigned
+ * the job only if its usual user is the right one (core/fsm/workers/job_users.h). */
+static ProtobufCBinaryData spec_for(struct worker_session *s, struct slice spec) {
     static const uint8_t nothing[] = {FIELD_JOB_SPEC_NAME << 3 | WIRE_LEN, 1, '-'};
 
-    if (field_rules_encoded_job_is_newer(spec, s->level))
+    if (s->level < SCHEMA_JOB_SPEC_AUTHOR_SCOPE_LEVEL &&
+        wire_find(spec, FIELD_JOB_SPEC_AUTHOR_SCOPE).len > 0)
+        spec = without_scope(spec, &s->arena);
+    if (!spec.data || field_rules_encoded_job_is_newer(spec, s->level))
         spec = slice_of(nothing, sizeof(nothing));
     return pack_binary(spec);
 }

@@ -5,6 +5,8 @@
 
 #include "base/patterns.h"
 #include "base/words.h"
+#include "core/fsm/workers/job_users.h"
+#include "lib/job/author_scope.h"
 #include "core/controllers/workers/beats.h"
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/credential_expiry.h"
@@ -463,6 +465,43 @@ static void await_level(struct worker_session *s, const Chronos__V1__WorkerHello
         worker_session_end(s, CODE_UNAVAILABLE, "cannot propose the registration; try again");
 }
 
+void worker_session_set_uid(struct worker_session *s, uint32_t uid) {
+    (void) snprintf(s->node_uid, sizeof(s->node_uid), "%" PRIu32, uid);
+}
+
+/* Returns true if the default user of the worker is that of a node on its host. Only that node can
+ * see this, so the result lasts while the worker's process is connected to others. */
+static bool has_node_user(const struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    const struct fsm_worker *w = fsm_worker_find(replica_fsm(s->replica), h->worker_id);
+    char host[sizeof(s->node_host)], uid[sizeof(s->node_uid)];
+
+    if (w && w->incarnation == h->incarnation && w->abilities &&
+        words_have(w->abilities, ' ', FSM_NODE_USER_WORD, strlen(FSM_NODE_USER_WORD)))
+        return true;
+    if (!s->node_uid[0] || !s->is_local ||
+        !words_value(h->abilities, "host:", host, sizeof(host)) || strcmp(host, s->node_host) != 0)
+        return false;
+    /* A worker that does not report the id may have any user, unless it can change users. */
+    return words_value(h->abilities, "uid:", uid, sizeof(uid))
+               ? strcmp(uid, s->node_uid) == 0
+               : !words_have(h->abilities, ' ', "pam", strlen("pam"));
+}
+
+/* Appends the words that describe what the worker's jobs can reach to s->abilities. That is NULL
+ * afterwards if memory is exhausted. */
+static void add_reach(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
+    char reach[AUTHOR_SCOPE_BYTES] = "", *old = s->abilities;
+
+    if (!old || old[0] == '\0' || h->n_tasks > 0)
+        return;
+    if (s->scope && s->scope[0])
+        author_scope_of(s->scope, "", reach);
+    if (asprintf(&s->abilities, "%s%s%s%s", old, has_node_user(s, h) ? " " FSM_NODE_USER_WORD : "",
+                 reach[0] ? " " FSM_REACH_PREFIX : "", reach) < 0)
+        s->abilities = NULL;
+    free(old);
+}
+
 void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) {
     /* Apply treats a registration without a directory and abilities as that of release 0.1.0. */
     const bool is_marked = s->is_uncertified && (h->abilities[0] || h->directory != 0);
@@ -507,6 +546,7 @@ void session_hello(struct worker_session *s, const Chronos__V1__WorkerHello *h) 
                  is_marked && (h->abilities[0] || s->is_remote) ? " " : "",
                  is_marked ? FSM_UNCERTIFIED_WORD : "") < 0)
         s->abilities = NULL;
+    add_reach(s, h);
     if (!s->worker_id || !s->abilities || !copy_held(s, h)) {
         worker_session_end(s, CODE_INTERNAL, "out of memory");
         return;

@@ -84,6 +84,7 @@ struct worker_session {
     uint64_t host_index;                            /* fsm_host_index() at that time */
     char node_host[65]; /* this and is_local are from worker_session_set_host() */
     bool is_local;
+    char node_uid[12];                     /* from worker_session_set_uid(); "" if unknown */
     bool is_remote;                        /* the worker is not one of this node's host */
     struct arena arena;                    /* hello until welcome, then one flush of assignments */
     Chronos__V1__WorkerHello *early_hello; /* in the arena, while the cluster is forming */

@@ -31,6 +31,8 @@ int worker_session_limit(struct worker_session *s, const char *queues,
 /* Sets the name of the node's host, and whether the connection comes from one of its addresses.
  * Without this call, every worker counts as a worker of that host. */
 void worker_session_set_host(struct worker_session *s, const char *name, bool is_local);
+/* Records the user id of the node, so that a local worker with the same user is recognized. */
+void worker_session_set_uid(struct worker_session *s, uint32_t uid);
 /* Declares that the worker is the program chronos, whose version must not be too old. The version
  * of any other worker is free text. */
 void worker_session_mark_own(struct worker_session *s);

@@ -3,18 +3,25 @@
  * A worker admits a job if it takes the job's queue and meets its needs. A task needs an
  * application worker that has registered its name, and every other job needs a command worker. Any
  * further need is a word that must be among the worker's capabilities. Unlike a host requirement
- * (host_requirements.c), a need is never waived: the job waits until a worker meets it. Pure. */
+ * (host_requirements.c), a need is never waived: the job waits until a worker meets it.
+ *
+ * The last need of a job with a JobSpec.author_scope is "scope:", its enum job_author_kind as a
+ * digit, and that scope. job_users.h decides whether a worker meets it. Pure. */
 #include "base/patterns.h"
 #include "base/words.h"
+#include "core/fsm/workers/job_users.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "lib/secrets/secret_uses.h"
 
+#include "chronos/generated/field_numbers.h"
 #include "chronos/generated/schema_limits.h"
 
 #include <stdio.h>
 
 #define TASK "task:"
 #define TASK_LEN (sizeof(TASK) - 1)
+#define SCOPE "scope:"
+#define SCOPE_LEN (sizeof(SCOPE) - 1)
 
 static size_t add_word(char *out, size_t len, const char *prefix, struct slice word) {
     size_t prefix_len = strlen(prefix);
@@ -26,6 +33,30 @@ static size_t add_word(char *out, size_t len, const char *prefix, struct slice w
     if (word.len > 0)
         memcpy(out + len + prefix_len, word.data, word.len);
     return len + prefix_len + word.len;
+}
+
+static size_t add_scope(char *out, size_t len, const struct record_job_spec *spec) {
+    const bool is_contained = spec->container.data && spec->env_file.len == 0 &&
+                              wire_find(spec->container, FIELD_CONTAINER_MOUNTS).len == 0;
+    char prefix[] = SCOPE "0";
+
+    prefix[SCOPE_LEN] += (char) job_users_kind(spec->user.len > 0, is_contained);
+    return add_word(out, len, prefix,
+                    text_cut(spec->author_scope, SCHEMA_JOB_SPEC_AUTHOR_SCOPE_BYTES_MAX));
+}
+
+/* Removes the need of a scope from *@needs, and returns it. Its scope is empty if there is none. */
+static struct job_author take_author(struct slice *needs) {
+    const uint8_t *word = memmem(needs->data, needs->len, SCOPE, SCOPE_LEN);
+    const size_t at = word ? (size_t) (word - needs->data) : 0, head = at + SCOPE_LEN + 1;
+    struct job_author author = {0};
+
+    if (!word || head > needs->len)
+        return author;
+    author.kind = (enum job_author_kind)(word[SCOPE_LEN] - '0');
+    author.scope = slice_of(needs->data + head, needs->len - head);
+    needs->len = at > 0 ? at - 1 : 0;
+    return author;
 }
 
 size_t eligibility_of(const struct record_job_spec *spec, struct slice encoded, enum job_role role,
@@ -51,6 +82,8 @@ size_t eligibility_of(const struct record_job_spec *spec, struct slice encoded, 
      * that supports declared parameters also supports steps and items. */
     if (!spec->task.data && role != JOB_ROLE_PLAIN)
         len = add_word(out, len, "", slice_of_text(abilities[role]));
+    if (!spec->task.data && spec->author_scope.len > 0)
+        len = add_scope(out, len, spec);
     out[len] = '\0';
     return len;
 }
@@ -60,12 +93,14 @@ static bool is_task(struct slice needs) {
 }
 
 static bool meets(const struct fsm_worker *w, struct slice needs) {
-    const char *word = (const char *) needs.data, *end = word + needs.len;
+    const char *word = (const char *) needs.data, *end;
 
     if (w->tasks || is_task(needs))
         return w->tasks && is_task(needs) &&
                words_have(w->tasks, ' ', word + TASK_LEN, needs.len - TASK_LEN);
-    while (word < end) {
+    if (!job_users_admit(w, take_author(&needs)))
+        return false;
+    for (end = word + needs.len; word < end;) {
         size_t n = strcspn(word, " ");
 
         if (!w->abilities || !words_have(w->abilities, ' ', word, n))
@@ -129,9 +164,16 @@ bool fsm_job_is_http(const struct fsm_job *j) {
 
 const char *fsm_needed_worker(const struct fsm_job *j, char *out, size_t out_bytes) {
     struct slice needs = fsm_job_eligibility(j), task = fsm_job_task(j);
+    const struct job_author author = is_task(needs) ? (struct job_author){0} : take_author(&needs);
     const char *queue = j->lane->queue->name;
 
-    if (is_task(needs))
+    if (author.scope.len > 0)
+        (void) snprintf(out, out_bytes,
+                        "a worker that %s%.*s%smay run commands of the scope %.*s in queue %s",
+                        needs.len > 0 ? "supports " : "", (int) needs.len,
+                        (const char *) needs.data, needs.len > 0 ? " and " : "",
+                        (int) author.scope.len, (const char *) author.scope.data, queue);
+    else if (is_task(needs))
         (void) snprintf(out, out_bytes, "a worker for task %.*s in queue %s", (int) task.len,
                         (const char *) task.data, queue);
     else if (needs.len > 0)

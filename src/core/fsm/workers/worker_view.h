@@ -111,7 +111,7 @@ bool fsm_admits(const struct fsm_worker *w, const struct fsm_job *j);
 bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec);
 /* Returns bytes in @out that two specs share only if the same workers admit both. They differ from
  * every fsm_requirement_key(). */
-#define FSM_ADMISSION_KEY_BYTES_MAX 512
+#define FSM_ADMISSION_KEY_BYTES_MAX 640
 struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]);
 /* Returns true if @w has registered with this cluster, and is neither lost nor superseded. */
 bool fsm_worker_is_connected(const struct fsm *f, const struct fsm_worker *w);

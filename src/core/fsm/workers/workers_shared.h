@@ -37,7 +37,7 @@ int host_requirements_load(struct fsm_job *j, struct slice spec, enum job_role r
 
 /* ---- eligibility.c -------------------- */
 
-#define ELIGIBILITY_BYTES_MAX 192
+#define ELIGIBILITY_BYTES_MAX 464
 
 /* Writes the needs of a job as a string of words that are separated by spaces. Returns its
  * length. */

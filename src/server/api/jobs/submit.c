@@ -8,6 +8,7 @@
 
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
+#include "server/api/access/authors.h"
 #include "server/api/error_details.h"
 #include "server/api/http/web.h"
 #include "server/api/jobs/convert.h"
@@ -216,6 +217,8 @@ static void propose(struct api_call *call, const struct submit_item *items, size
 
 /* The call will be restarted, or api_await_level() has failed it. */
 enum { LOOKS_AGAIN = VALIDATE_BAD + 1 };
+/* No known worker may run the job for this caller. */
+enum { LACKS_WORKER = LOOKS_AGAIN + 1 };
 
 /* Returns 1 if a job of @spec's queue was accepted with @key, 0 if not, or a negative error. */
 static int is_repeated(struct api_call *call, const char *key, const Chronos__V1__JobSpec *spec) {
@@ -228,9 +231,11 @@ static int is_repeated(struct api_call *call, const char *key, const Chronos__V1
         slice_of_text(access_is_scoped(access_token(call)) ? spec->queue : ""), &arena);
 }
 
-/* 0; VALIDATE_BAD with its text; LOOKS_AGAIN; -ENOMEM. */
+/* @scope is the result of authors_caller(), and must outlive @ret. Returns 0, LOOKS_AGAIN, a
+ * negative error, or else VALIDATE_BAD or LACKS_WORKER with *reterr. */
 static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest *req,
-                      const char *key, struct submit_item *ret, struct errtext *reterr) {
+                      const char *key, const char *scope, struct submit_item *ret,
+                      struct errtext *reterr) {
     struct api *a = call->api;
     const struct fsm_worker *host;
     int r;
@@ -254,6 +259,10 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
         errtext_set(reterr, "spec.host: " PLACEMENT_EPHEMERAL, host->id);
         return r < 0 ? r : VALIDATE_BAD;
     }
+    ret->author_scope = slice_of_text(authors_apply_to(req->spec) ? scope : "");
+    if (ret->author_scope.len > 0 && !authors_have_worker(call, req->spec, scope, "spec", reterr) &&
+        (r = is_repeated(call, key, req->spec)) <= 0)
+        return r < 0 ? r : api_look_again(call) ? LOOKS_AGAIN : LACKS_WORKER;
     ret->spec = req->spec;
     ret->packed = NULL;
     ret->key = key;
@@ -262,11 +271,16 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     return 0;
 }
 
+static enum rpc_code code_of(int rejection) {
+    return rejection == LACKS_WORKER ? RPC_FAILED_PRECONDITION : RPC_INVALID_ARGUMENT;
+}
+
 void handle_submit_job(struct api_call *call, void *request) {
     const Chronos__V1__SubmitJobRequest *req = request;
     struct submit_item item;
     struct errtext e;
-    int r = check_item(call, req, req->idempotency_key, &item, &e);
+    char scope[AUTHOR_SCOPE_BYTES];
+    int r = check_item(call, req, req->idempotency_key, authors_caller(call, scope), &item, &e);
     const char *warning = r == 0 ? placement_warning(call, req->spec) : NULL;
     const char *unused = r == 0 ? unused_option_of_job(req->spec) : NULL;
 
@@ -287,7 +301,7 @@ void handle_submit_job(struct api_call *call, void *request) {
         call->data_free = free;
     }
     if (r > 0)
-        api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
+        api_fail(call, code_of(r), "%s", e.s);
     else if (r < 0)
         api_fail_error(call, r);
     else
@@ -357,6 +371,7 @@ struct bulk {
     size_t checked;
     size_t submitted;
     char key_prefix[BULK_KEY_BYTES]; /* "" unless the bulk submit has a key */
+    char scope[AUTHOR_SCOPE_BYTES];  /* of the caller */
     struct submit_item *items;       /* in the scratch arena, until the command is proposed */
     struct {
         struct item_error *refused; /* owned; NULL if the job was submitted */
@@ -550,9 +565,9 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
     if (r == 0)
         r = field_rules_check(&rules_submit_job_request, &req->jobs[i]->base, "", &e);
     if (r == 0)
-        r = check_item(call, req->jobs[i], key, item, &e);
-    if (r == VALIDATE_BAD)
-        return refuse_item(b, i, RPC_INVALID_ARGUMENT, e.s);
+        r = check_item(call, req->jobs[i], key, b->scope, item, &e);
+    if (r == VALIDATE_BAD || r == LACKS_WORKER)
+        return refuse_item(b, i, code_of(r), e.s);
     if (r != 0)
         return r;
     item->key_in_any_scope = req->keys_in_any_scope && req->jobs[i]->idempotency_key[0] != '\0';
@@ -611,6 +626,7 @@ void handle_submit_jobs(struct api_call *call, void *request) {
     }
     b->count = req->n_jobs;
     b->items = items;
+    (void) authors_caller(call, b->scope);
     if (req->idempotency_key[0] != '\0')
         (void) bulk_key_prefix(slice_of_text(req->idempotency_key), b->key_prefix);
     call->data = b;

@@ -34,8 +34,16 @@ static bool is_for_each(const struct submit_item *it) {
     return it->spec->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH;
 }
 
+/* Returns the size of the spec with its author_scope. */
+static size_t stored_bytes(const struct submit_item *it) {
+    const size_t len = it->author_scope.len;
+    const size_t tag = wire_varint_bytes((uint64_t) FIELD_JOB_SPEC_AUTHOR_SCOPE << 3);
+
+    return it->spec_bytes + (len > 0 ? tag + wire_varint_bytes(len) + len : 0);
+}
+
 static size_t item_bytes(const struct submit_item *it) {
-    size_t n = field_bytes(it->spec_bytes) + field_bytes(strlen(it->spec->queue));
+    size_t n = field_bytes(stored_bytes(it)) + field_bytes(strlen(it->spec->queue));
 
     if (it->key[0] != '\0')
         n += field_bytes(strlen(it->key)) + field_bytes(SUBMIT_HASH_BYTES);
@@ -68,11 +76,13 @@ static uint8_t *put_item(uint8_t *p, const struct submit_item *it) {
 
     p = put_head(p, FIELD_SUBMIT_JOB_ITEMS, item_bytes(it));
     if (it->spec_bytes > 0) {
-        p = put_head(p, FIELD_SUBMIT_JOB_ITEM_SPEC, it->spec_bytes);
+        p = put_head(p, FIELD_SUBMIT_JOB_ITEM_SPEC, stored_bytes(it));
         spec = p;
         p = it->packed ? mempcpy(p, it->packed, it->spec_bytes)
                        : p + sparse_pack(&it->spec->base, p);
         ASSERT((size_t) (p - spec) == it->spec_bytes);
+        if (it->author_scope.len > 0)
+            p = wire_put_bytes(p, FIELD_JOB_SPEC_AUTHOR_SCOPE, it->author_scope);
     }
     if (it->key[0] != '\0') {
         XXH128_canonical_t hash;

@@ -10,6 +10,7 @@
 
 #include "lib/codec/pack.h"
 #include "server/api/access/access.h"
+#include "server/api/access/authors.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/access/redact.h"
 #include "server/api/notify/notify_rule.h"
@@ -250,13 +251,16 @@ void handle_create_schedule(struct api_call *call, void *request) {
     const Chronos__V1__CreateScheduleRequest *req = request;
     _cleanup_(timetable_unrefp) struct timetable *t = NULL;
     Chronos__Internal__V1__PutSchedule put;
-    struct schedule_packed packed;
+    struct schedule_packed packed, stored;
     uint8_t hash[SCHEDULES_HASH_BYTES];
 
     if (schedule_rpc_take_spec(call, req->spec, true, &t, &packed) != 0 ||
         schedule_rpc_unmask(call, req->spec, NULL) != 0 || !cron_rpc_allows(call, req->spec, NULL))
         return;
-    fill_put(&put, req->spec, &packed);
+    stored = packed; /* the author is not part of the hash */
+    if (!authors_sign_schedule(call, req->spec, NULL, &stored))
+        return;
+    fill_put(&put, req->spec, &stored);
     put.create = true;
     put.paused = req->paused;
     if (req->idempotency_key[0] != '\0') {
@@ -438,7 +442,8 @@ static void update(struct api_call *call, void *request) {
         !schedule_rpc_keeps_steps(call, req->spec, rec) ||
         schedule_rpc_unmask(call, req->spec, rec) != 0 || keep_source(call, req->spec, rec) != 0 ||
         schedule_rpc_take_spec(call, req->spec, false, &t, &packed) != 0 ||
-        !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req, rec))
+        !cron_rpc_allows(call, req->spec, rec) || !may_update(call, req, rec) ||
+        !authors_sign_schedule(call, req->spec, rec, &packed))
         return;
     fill_put(&put, req->spec, &packed);
     propose_change(call, s, rec, t, put, REPLICA_RETRY_SAFE, on_updated);
@@ -503,6 +508,8 @@ static void rename_stored(struct api_call *call, void *request) {
             api_fail(call, RPC_FAILED_PRECONDITION, "name: cannot be renamed: %s", e.s);
         return;
     }
+    if (!authors_sign_schedule(call, spec, rec, &packed))
+        return;
     fill_put(&put, spec, &packed);
     put.old_name = req->name;
     propose_change(call, s, rec, t, put, 0, on_renamed);

@@ -1,7 +1,9 @@
 /* GetSchedule, ListTicks, PreviewSchedule. Thread: the loop's. */
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "lib/secrets/masked.h"
 #include "server/api/access/access.h"
+#include "server/api/access/authors.h"
 #include "server/api/page_token.h"
 #include "server/api/schedules/change_warnings.h"
 #include "server/api/schedules/tick_history.h"
@@ -326,6 +328,13 @@ static void preview_stored(struct api_call *call, void *request) {
                  e.s);
 }
 
+/* Returns true if the caller could store @spec as it is. A viewer previews it for another token. */
+static bool is_author(const struct api_call *call, const Chronos__V1__ScheduleSpec *spec) {
+    const struct fsm_token *t = access_token(call);
+
+    return (!t || t->role != FSM_ROLE_VIEWER) && !masked_any_in_schedule(spec);
+}
+
 /* One with its job is what somebody is about to write: it is refused now if it would be then. */
 static void preview_whole(struct api_call *call, const Chronos__V1__PreviewScheduleRequest *req) {
     struct slice name = slice_of(req->spec->name, strlen(req->spec->name));
@@ -345,7 +354,8 @@ static void preview_whole(struct api_call *call, const Chronos__V1__PreviewSched
         schedule_rpc_fail_read(call, "the schedule", r);
     else if (schedule_rpc_take_spec(call, req->spec, r == FSM_READ_NOT_FOUND, &t, &packed) == 0 &&
              (r != FSM_READ_NOT_FOUND || schedule_rpc_unmask(call, req->spec, NULL) == 0) &&
-             cron_rpc_allows_plan(call, req->spec, rec))
+             cron_rpc_allows_plan(call, req->spec, rec) &&
+             (!is_author(call, req->spec) || authors_sign_schedule(call, req->spec, rec, &packed)))
         preview_answer(call, req, req->spec, t, rec, /* paused_until_ms= */ 0);
 }
 

@@ -3,6 +3,7 @@
 
 #include "lib/codec/pack.h"
 #include "server/api/access/access.h"
+#include "server/api/access/authors.h"
 #include "server/api/schedules/change_warnings.h"
 #include "server/api/schedules/lost_ticks.h"
 #include "server/api/schedules/tick_history.h"
@@ -149,12 +150,13 @@ static int once_env(const Chronos__V1__TriggerScheduleRequest *req, struct arena
     return 0;
 }
 
-/* Applies the arguments and variables of @req to the schedule's @job, and encodes the result into
+/* Applies the arguments and variables of @req to the job of @rec, and encodes the result into
  * the scratch arena. Returns 0, or 1 if the call has failed. */
 static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleRequest *req,
-                    ProtobufCBinaryData job, ProtobufCBinaryData *ret) {
+                    const Chronos__Internal__V1__ScheduleRecord *rec, ProtobufCBinaryData *ret) {
     struct arena *arena = &call->api->scratch;
-    Chronos__V1__JobSpec *spec = chronos__v1__job_spec__unpack(arena_pb(arena), job.len, job.data);
+    Chronos__V1__JobSpec *spec =
+        chronos__v1__job_spec__unpack(arena_pb(arena), rec->job.len, rec->job.data);
     size_t n_argv, bytes = 0;
     struct errtext e = {0};
     char **argv;
@@ -185,8 +187,10 @@ static int once_job(struct api_call *call, const Chronos__V1__TriggerScheduleReq
         spec->command->n_argv += req->n_args;
     }
     r = validate_job(spec, arena, &bytes, &e);
-    ret->len = bytes;
-    ret->data = r == 0 ? arena_alloc(arena, bytes + 1) : NULL;
+    if (r == 0 && !authors_sign_run(call, spec, rec))
+        return 1;
+    ret->len = chronos__v1__job_spec__get_packed_size(spec);
+    ret->data = r == 0 ? arena_alloc(arena, ret->len + 1) : NULL;
     if (r > 0) /* strips the prefix of "spec.env[...]: ..." */
         api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s + strlen("spec."));
     else if (!ret->data)
@@ -300,8 +304,9 @@ static int once_values(struct api_call *call, const Chronos__V1__TriggerSchedule
         return once_declared(call, req, rec, &body->params);
     if (req->n_env + req->n_args == 0)
         return 0;
-    return rec->workflow ? once_params(call, req, rec, &body->params)
-                         : once_job(call, req, rec->job, &body->job);
+    if (!rec->workflow)
+        return once_job(call, req, rec, &body->job);
+    return once_params(call, req, rec, &body->params) != 0 || !authors_allow_variables(call, rec);
 }
 
 /* Computes the request hash that is stored with the idempotency key. */

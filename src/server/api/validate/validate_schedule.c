@@ -563,10 +563,12 @@ Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct sl
     if (!s->job)
         return NULL;
     strip_labels(s, s->job);
+    s->job->author_scope = (char *) (uintptr_t) "";
     for (size_t i = 0; i < s->n_steps; i++) {
         if (!s->steps[i]->job)
             return NULL;
         strip_labels(s, s->steps[i]->job);
+        s->steps[i]->job->author_scope = s->job->author_scope;
     }
     return s;
 }

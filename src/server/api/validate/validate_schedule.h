@@ -48,7 +48,7 @@ int validate_schedule_pack(Chronos__V1__ScheduleSpec *spec, struct arena *arena,
                            struct schedule_packed *ret, struct errtext *reterr) _must_check_;
 
 /* The other way, for showing a record: the definition with its job, in the one form, in @arena.
- * NULL: the bytes do not decode, or memory is out. */
+ * Its jobs have no author_scope. NULL: the bytes do not decode, or memory is out. */
 Chronos__V1__ScheduleSpec *validate_schedule_unpack(struct slice spec, struct slice job,
                                                     struct arena *arena) _must_check_;
 /* Does the same for the record of a schedule. */

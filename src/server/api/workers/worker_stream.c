@@ -77,6 +77,7 @@ static void set_host(struct api_call *call, struct worker_session *session) {
 
     (void) gethostname(name, sizeof(name) - 1);
     worker_session_set_host(session, name, address && own_address(address + 1));
+    worker_session_set_uid(session, geteuid());
 }
 
 void handle_session(struct api_call *call, void *request) {
