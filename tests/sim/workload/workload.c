@@ -172,7 +172,7 @@ void *sim_alloc(struct world *w, size_t bytes) {
 }
 
 char *sim_format(struct world *w, const char *fmt, ...) {
-    enum { TEXT_BYTES = 128 };
+    enum { TEXT_BYTES = 192 };
     char *text = sim_alloc(w, TEXT_BYTES);
     va_list ap;
     int len;

@@ -561,6 +561,24 @@ def test_forwarding(c, w):
     w.stop_worker("forwards")
 
 
+def test_scopes(c, w):
+    """This runs last, because it enables authentication, and after test_rootless, which creates the user."""
+    admin = {"CHRONOS_TOKEN": w.json("auth", "enable")["token"]}
+    worker, team = ({"CHRONOS_TOKEN": w.cli("token", "create", role, "--role", role, "--queue", "team", env=admin).strip()}
+                    for role in ("worker", "submitter"))
+
+    def run(host, *args):
+        return w.cluster.cli("job", "submit", "-q", "team", "--host", host, "--image", w.image, "--no-network", "--follow",
+                             "--mount", f"{w.dir}/data:/d", "--", *args, env=team)
+    for name, mounts in (("listed", f"{w.dir}/data"), ("anything", "*")):
+        w.start_worker(name, ("--container-images", "*", "--container-mounts", mounts, "--default-user", USER), **worker)
+    result = run("listed", "touch", "/d/scoped")
+    c.check("a scope's container runs as the default user", result[0] == 0 and (w.dir / "data/scoped").stat().st_uid == UID,
+            result)
+    result = run("anything", "true")
+    c.check("unless it could mount that user's files", result[0] != 0 and "needs an account" in result[2], result)
+
+
 def main():
     if os.geteuid() != 0:
         checks.skip_script("only root can run Podman as several users")
@@ -574,7 +592,7 @@ def main():
     checks.run(*checks.bind(world, test_placement, test_results, test_variables, test_allow_lists, test_pull_failures,
                             test_termination, test_limits, test_worker_restart, test_kills, test_rootless,
                             test_inputs_and_results, test_submounts, test_digests, test_leftover_files,
-                            test_secrets, test_definitions, test_guide, test_forwarding),
+                            test_secrets, test_definitions, test_guide, test_forwarding, test_scopes),
                on_failure=lambda: print((world.dir / "box.log").read_text()[-2000:]))
 
 

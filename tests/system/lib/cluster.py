@@ -203,7 +203,8 @@ class Node:
     def start(self):
         self.forget_client()
         with open(self.log_path, "ab") as log:
-            self.process = processes.start(self.argv(), stdout=log, stderr=log)
+            self.process = processes.start(self.argv(), stdout=log, stderr=log,
+                                           env=self.cluster.environment() if self.program == BIN else None)
 
     def running(self):
         return self.process is not None and self.process.poll() is None
@@ -272,8 +273,10 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, size=3, flags=(), name=None, start=True, workers=True, room=0):
-        """room: so many more nodes may join() later."""
+    def __init__(self, size=3, flags=(), name=None, start=True, workers=True, room=0, trusted_jobs=True):
+        """room: so many more nodes may join() later.
+        trusted_jobs: the jobs of all tokens run as the test's user, so that the test needs no root."""
+        self.trusted_jobs = trusted_jobs
         self.directory = temporary_directory()
         self.base_port = free_base_port(size + room)
         self.slots = size
@@ -289,6 +292,10 @@ class Cluster:
             self.flags += ["--worker.enabled=false"]
         if start:
             self.start()
+
+    def environment(self):
+        """Returns the variables of the nodes and workers. An embedded worker inherits those of its node."""
+        return {**os.environ, **({"CHRONOS_WORKER_TRUSTED_JOBS": "true"} if self.trusted_jobs else {})}
 
     def start(self):
         for n in self.nodes:
@@ -348,7 +355,8 @@ class Cluster:
         """Starts a worker that belongs to no node, and returns its process. It logs to NAME.log."""
         with open(f"{self.directory}/{name}.log", "ab") as log:
             return processes.start([*prefix, BIN, "worker", "--node", self.addresses, "--id", name, "--data-dir",
-                                    data_dir or f"{self.directory}/{name}", *flags], stdout=log, stderr=log)
+                                    data_dir or f"{self.directory}/{name}", *flags], stdout=log, stderr=log,
+                                   env=self.environment())
 
     def live(self):
         return [n for n in self.nodes if n.running()]

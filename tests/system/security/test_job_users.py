@@ -22,9 +22,9 @@ ID = ("--", "id", "-u")
 
 
 class World(Teams):
-    def __init__(self, *flags: str, workers: bool = False) -> None:
+    def __init__(self, workers: bool = False) -> None:
         checks.need_root("run jobs as other users")
-        super().__init__(1, workers=workers, flags=flags)
+        super().__init__(1, workers=workers, trusted_jobs=False)
         self.dir.chmod(0o711)
         self.a, self.b = (self.token(q, "submitter", "--queue", f"{q}.*", "--allow", "shell") for q in "ab")
         self.ci = self.token("ci", "submitter", "--queue", "default")
@@ -135,6 +135,8 @@ def test_schedules(c: checks.Checks) -> None:
         if count == 2:
             checks.wait_for(lambda: w.attempt("workflow", "rerun", run)[0] == 0, 20, 0.1)
     c.equal("its steps, items and reruns have the team's user", w.command(w.a, "a.x", "--shell", "sort -u ~/ids"), a)
+    views = [w.must("schedule", *view, "-o", "json") for view in (("list",), ("get", "flow"), ("revisions", "renamed"))]
+    c.check("no definition shows the scope", not any('"a.*"' in view for view in views), views)
     w.apply(w.admin, "opsflow", "steps: [{name: only, job: {queue: a.x, command: [id]}}]")
     w.rejects(c, "declare the values", "schedule", "trigger", "opsflow", "--env", "X=1", token=w.a)
     w.cluster.stop()
