@@ -15,8 +15,9 @@ OLD = sys.argv[2]
 
 
 def start_worker(w: Teams, program: str) -> processes.Process:
-    return processes.start([program, "worker", "--node", w.node.address, "--id", "host", "--data-dir", str(w.dir / "host"),
-                            "--token-file", str(w.dir / "token"), "--default-user", "nobody", "--log-level", "error"])
+    return processes.start([program, "worker", "--node", w.node.address, "--id", "host", "--log-level", "error",
+                            "--data-dir", str(w.dir / "host"), "--token-file", str(w.dir / "token"),
+                            "--default-user", "nobody"])
 
 
 def test_hold(c: checks.Checks) -> None:
@@ -46,13 +47,15 @@ def test_hold(c: checks.Checks) -> None:
     c.equal("a stored schedule runs as before", w.output(old(team, "schedule", "trigger", "a")), "nobody")
     apply(ci, "default")
     apply(ci, "default", "--check")
-    c.equal("the old worker runs the schedule of a single team", w.output(old(ci, "schedule", "trigger", "default")), "nobody")
+    c.equal("the old worker runs the schedule of a single team",
+            w.output(old(ci, "schedule", "trigger", "default")), "nobody")
     w.rejects(c, "run a current worker as root", "job", "submit", "-q", "a", "--", "true", token=team)
 
     worker.send_signal(signal.SIGTERM)
     worker.wait(20)
     start_worker(w, BIN)
-    job = checks.wait_for(lambda: w.attempt("job", "submit", "-q", "a", "--", "id", "-u", token=team)[1].strip(), 20, 0.1)
+    job = checks.wait_for(lambda: w.attempt("job", "submit", "-q", "a", "--", "id", "-u", token=team)[1].strip(),
+                          20, 0.1)
     c.check("the upgraded worker gives the team its own user", int(w.output(job)) > 65535, w.output(job))
     w.cluster.stop()
 

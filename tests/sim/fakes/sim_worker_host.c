@@ -16,7 +16,8 @@ static const struct host {
 } hosts[] = {
     {"", false, false, false, false},
     {"user:backup memory http pam as:jobs", true, false, true, false},
-    {"user:* memory cpus tasks container http pam as:root scope_users:none", true, true, true, true},
+    {"user:* memory cpus tasks container http pam as:root scope_users:none", true, true, true,
+     true},
 };
 
 /* A worker of an older release has no abilities. */

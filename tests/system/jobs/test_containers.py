@@ -564,17 +564,18 @@ def test_forwarding(c, w):
 def test_scopes(c, w):
     """This runs last, because it enables authentication, and after test_rootless, which creates the user."""
     admin = {"CHRONOS_TOKEN": w.json("auth", "enable")["token"]}
-    worker, team = ({"CHRONOS_TOKEN": w.cli("token", "create", role, "--role", role, "--queue", "team", env=admin).strip()}
+    worker, team = ({"CHRONOS_TOKEN": w.cli("token", "create", role, "-r", role, "-q", "team", env=admin).strip()}
                     for role in ("worker", "submitter"))
 
     def run(host, *args):
-        return w.cluster.cli("job", "submit", "-q", "team", "--host", host, "--image", w.image, "--no-network", "--follow",
-                             "--mount", f"{w.dir}/data:/d", "--", *args, env=team)
+        return w.cluster.cli("job", "submit", "-q", "team", "--host", host, "--image", w.image, "--no-network",
+                             "--follow", "--mount", f"{w.dir}/data:/d", "--", *args, env=team)
     for name, mounts in (("listed", f"{w.dir}/data"), ("anything", "*")):
-        w.start_worker(name, ("--container-images", "*", "--container-mounts", mounts, "--default-user", USER), **worker)
+        w.start_worker(name, ("--container-images", "*", "--container-mounts", mounts, "--default-user", USER),
+                       **worker)
     result = run("listed", "touch", "/d/scoped")
-    c.check("a scope's container runs as the default user", result[0] == 0 and (w.dir / "data/scoped").stat().st_uid == UID,
-            result)
+    c.check("a scope's container runs as the default user",
+            result[0] == 0 and (w.dir / "data/scoped").stat().st_uid == UID, result)
     result = run("anything", "true")
     c.check("unless it could mount that user's files", result[0] != 0 and "needs an account" in result[2], result)
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env tools/python
 """Goal: a job cannot read more than the token that defined it.
 
-Method: one cluster for each way to run a worker. Jobs print their user id, and test whether they may open the files of the test's own
-node, worker and jobs. The test uses only existing accounts and ids without an account, so it changes no file of the system.
+Method: one cluster for each way to run a worker. Jobs print their user id, and test whether they may open the files of
+the test's own node, worker and jobs. The test creates no account, so it changes no file of the system.
 """
 import os
 import pathlib
@@ -42,7 +42,7 @@ class World(Teams):
         prefix = ("setpriv", f"--reuid={uid}", f"--regid={uid}", "--clear-groups") if uid else ()
         process = self.cluster.start_worker(name, "--token-file", str(home / "token"), *flags, prefix=prefix,
                                             data_dir=str(home / "data"))
-        self.output(self.must("job", "submit", "-q", scope.replace("*", "x") or "default", "--host", name, "--", "true"))
+        self.command(self.admin, scope.replace("*", "x") or "default", "--host", name, "--", "true")
         return process
 
     def command(self, token: str, queue: str, *args: str) -> str:
@@ -68,11 +68,14 @@ def test_jobs(c: checks.Checks) -> None:
     a, b = w.command(w.a, "a.x", *ID), w.command(w.b, "b.x", *ID)
     c.check("each scope has its own user", a != b and min(int(a), int(b)) >= FIRST_ID, (a, b))
     c.equal("and only its own group", w.command(w.a, "a.y", "--", "id", "-G"), a)
-    c.equal("another token of the scope shares it", w.command(w.token("a2", "operator", "--queue", "a.*"), "a.y", *ID), a)
-    c.equal("a single team has the default user", [w.command(t, "default", *ID) for t in (w.admin, w.wide, w.ci)], [NOBODY] * 3)
-    c.equal("a setting assigns an account", w.command(w.token("m", "submitter", "--queue", "mapped.eu"), "mapped.eu", *ID), DAEMON)
-    c.equal("a job may request a user", w.command(w.token("u", "submitter", "--queue", "a.*", "--allow", "user"), "a.x",
-                                                  "--user", "root", *ID), "0")
+    c.equal("another token of the scope shares it",
+            w.command(w.token("a2", "operator", "--queue", "a.*"), "a.y", *ID), a)
+    c.equal("a single team has the default user",
+            [w.command(t, "default", *ID) for t in (w.admin, w.wide, w.ci)], [NOBODY] * 3)
+    c.equal("a setting assigns an account",
+            w.command(w.token("m", "submitter", "--queue", "mapped.eu"), "mapped.eu", *ID), DAEMON)
+    c.equal("a job may request a user",
+            w.command(w.token("u", "submitter", "--queue", "a.*", "--allow", "user"), "a.x", "--user", "root", *ID), "0")
     c.equal("a job that starts as under cron needs no account", w.command(w.a, "a.x", "--like-cron", *ID), a)
     home = w.command(w.a, "a.x", "--shell", "echo kept > ~/file; echo $HOME")
     c.equal("the home directory is permanent", w.command(w.a, "a.x", "--shell", "cat ~/file"), "kept")
@@ -82,8 +85,10 @@ def test_jobs(c: checks.Checks) -> None:
         holder = w.must("job", "submit", "-q", "a.x", "--secret", "K=key", "--secret-file", "F=key", "--shell",
                         'test -r "$F" && echo /proc/$$/environ $F $PWD; exec sleep 60', token=token)
         paths = checks.wait_for(lambda job=holder: w.must("job", "logs", job), 20, 0.05)
-        probe = f"for f in {paths} {home}/file {w.dir}/host-files/token; do (: <$f) 2>/dev/null && echo $f; done; echo end"
-        c.equal("another scope opens no file of a job, its home or the worker", w.command(w.b, "b.x", "--shell", probe), "end")
+        probe = (f"for f in {paths} {home}/file {w.dir}/host-files/token; "
+                 "do (: <$f) 2>/dev/null && echo $f; done; echo end")
+        c.equal("another scope opens no file of a job, its home or the worker",
+                w.command(w.b, "b.x", "--shell", probe), "end")
         w.must("job", "cancel", holder)
 
     failed = w.must("job", "submit", "-q", "a.x", "--shell", "id -u; false", token=w.a)
@@ -108,7 +113,8 @@ def test_schedules(c: checks.Checks) -> None:
     own, edited = "job: {queue: a.x, command: [id, -u]}", "job: {queue: a.x, command: [id, -ru]}"
     w.apply(w.a, "team", own)
     c.equal("a run has the author's user", w.trigger("team"), a)
-    c.equal("the definition is returned as it was sent", w.attempt("schedule", "apply", "--check", "-f", str(w.dir / "team.yaml"))[0], 0)
+    c.equal("the definition is returned as it was sent",
+            w.attempt("schedule", "apply", "--check", "-f", str(w.dir / "team.yaml"))[0], 0)
     c.equal("an admin's edit keeps the user", (w.apply(w.admin, "team", edited)[0], w.trigger("team")), (0, a))
     c.equal("so do an admin's variables", w.trigger("team", "--env", "X=1"), a)
     c.check("a move out of the scope is rejected", OTHER_USER in w.apply(w.admin, "team", own.replace("a.x", "b.x"))[2])
@@ -149,8 +155,9 @@ def test_embedded_in_root(c: checks.Checks) -> None:
     c.check("no other job runs as root", len(users) == 2 and "0" not in users, users)
     files = [str(p) for p in pathlib.Path(w.node.data_dir).rglob("*") if p.is_file() and p.stat().st_size]
     c.require("the node has an admin token", any(f.endswith("admin-token") for f in files))
+    probe = 'for f; do test -r "$f" && echo "$f"; done; echo end'
     c.equal("a job reads no file of the node",
-            w.command(w.wide, "default", "--", "sh", "-c", 'for f; do test -r "$f" && echo "$f"; done; echo end', "sh", *files), "end")
+            w.command(w.wide, "default", "--", "sh", "-c", probe, "sh", *files), "end")
     w.cluster.stop()
 
 
@@ -160,7 +167,8 @@ def test_one_user(c: checks.Checks) -> None:
     w.worker("shared", uid=NOBODY)
     c.equal("a worker runs the commands of a token as wide as its own", w.command(w.wide, "a.x", *ID), NOBODY)
     c.equal("and leaves a narrower one waiting", w.state(waiting), "PENDING")
-    c.check("why names the scope", "commands of the scope a.*" in w.attempt("why", waiting)[1], w.attempt("why", waiting))
+    why = w.attempt("why", waiting)[1]
+    c.check("why names the scope", "commands of the scope a.*" in why, why)
     for token, queue in ((w.a, "a.x"), (w.ci, "default")):
         w.rejects(c, TOO_WIDE, "job", "submit", "-q", queue, *ID, token=token)
     c.check("a schedule is rejected too", TOO_WIDE in w.apply(w.a, "s", "job: {queue: a.x, command: [id]}")[2])
@@ -180,8 +188,8 @@ def test_user_of_node(c: checks.Checks) -> None:
     w.node.kill(signal.SIGTERM)
     for path in (pathlib.Path(w.node.data_dir), *pathlib.Path(w.node.data_dir).rglob("*")):
         os.chown(path, int(DAEMON), int(DAEMON))
-    w.node.process = processes.start(["setpriv", f"--reuid={DAEMON}", f"--regid={DAEMON}", "--clear-groups", *w.node.argv(),
-                                      "--worker.enabled=true", "--log.level=error"])
+    w.node.process = processes.start(["setpriv", f"--reuid={DAEMON}", f"--regid={DAEMON}", "--clear-groups",
+                                      *w.node.argv(), "--worker.enabled=true", "--log.level=error"])
     checks.wait_for(lambda: "node1" in w.attempt("worker", "list")[1], 20, 0.1)
     w.worker("local", uid=DAEMON)
     for host in ("node1", "local"):
@@ -191,8 +199,10 @@ def test_user_of_node(c: checks.Checks) -> None:
 
 
 def test_settings(c: checks.Checks) -> None:
-    for value, problem in (("a.*", "expected PATTERN=USER"), ("a=", "expected PATTERN=USER"), ("a=root", "cannot be assigned to root")):
-        code, _, err = processes.run([BIN, "worker", "--node", silent_address(), "--data-dir", temporary_directory(), "--scope-users", value])
+    for value, problem in (("a.*", "expected PATTERN=USER"), ("a=", "expected PATTERN=USER"),
+                           ("a=root", "cannot be assigned to root")):
+        code, _, err = processes.run([BIN, "worker", "--node", silent_address(), "--data-dir", temporary_directory(),
+                                      "--scope-users", value])
         c.check(f"--scope-users {value} is rejected", code == 2 and problem in err, err)
 
 

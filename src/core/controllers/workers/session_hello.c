@@ -17,6 +17,7 @@
 #include "lib/schedule/cron_entry.h"
 
 #include <errno.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 

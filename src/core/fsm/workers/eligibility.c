@@ -51,7 +51,7 @@ static struct job_author take_author(struct slice *needs) {
     const size_t at = word ? (size_t) (word - needs->data) : 0, head = at + SCOPE_LEN + 1;
     struct job_author author = {0};
 
-    if (!word || head > needs->len)
+    if (!word || head > needs->len || slice_starts_with(*needs, TASK))
         return author;
     author.kind = (enum job_author_kind)(word[SCOPE_LEN] - '0');
     author.scope = slice_of(needs->data + head, needs->len - head);
@@ -164,7 +164,7 @@ bool fsm_job_is_http(const struct fsm_job *j) {
 
 const char *fsm_needed_worker(const struct fsm_job *j, char *out, size_t out_bytes) {
     struct slice needs = fsm_job_eligibility(j), task = fsm_job_task(j);
-    const struct job_author author = is_task(needs) ? (struct job_author){0} : take_author(&needs);
+    const struct job_author author = take_author(&needs);
     const char *queue = j->lane->queue->name;
 
     if (author.scope.len > 0)
