@@ -527,8 +527,7 @@ static void open_way(struct server *s) {
     size_t len = strlen(c->node.data_dir);
     struct stat st;
 
-    if ((c->worker.users || c->worker.default_user ||
-         (geteuid() == 0 && !c->worker.trusted_jobs)) &&
+    if ((c->worker.users || c->worker.default_user) &&
         strncmp(c->worker.data_dir, c->node.data_dir, len) == 0 &&
         (stat(c->node.data_dir, &st) < 0 ||
          chmod(c->node.data_dir, (st.st_mode & 07777) | 0111) < 0))

@@ -59,11 +59,25 @@ static void warn_closed_way(const struct worker *w) {
 
 /* Other users cannot list either directory, and the other entries are protected by their own modes.
  */
+/* Lets other users pass the data directory of the server that embeds this worker, if the worker's
+ * own is directly inside it. The files there are protected by their own modes. */
+static int open_node_directory(const struct worker *w) {
+    struct stat st;
+
+    if (w->o.parent_fd < 0 || faccessat(w->data_fd, "../worker.pid", F_OK, 0) < 0)
+        return 0;
+    if (fstatat(w->data_fd, "..", &st, 0) < 0 ||
+        fchmodat(w->data_fd, "..", (st.st_mode & 07777) | 0111, 0) < 0)
+        return -errno;
+    return 0;
+}
+
 int worker_open_way(struct worker *w) {
     const int fds[] = {w->data_fd, w->work_fd};
+    const int r = w->is_way_open ? 0 : open_node_directory(w);
 
-    if (w->is_way_open)
-        return 0;
+    if (w->is_way_open || r < 0)
+        return r;
     for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
         struct stat st;
 

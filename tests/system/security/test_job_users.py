@@ -153,6 +153,8 @@ def test_embedded_in_root(c: checks.Checks) -> None:
     c.equal("an admin's job runs as the server", w.command(w.admin, "default", *ID), "0")
     users = {w.command(token, "default", *ID) for token in (w.wide, w.ci)}
     c.check("no other job runs as root", len(users) == 2 and "0" not in users, users)
+    c.equal("a job reaches its home inside the node's directory",
+            w.command(w.wide, "default", "--", "sh", "-c", "touch ~/file && ls ~"), "file")
     files = [str(p) for p in pathlib.Path(w.node.data_dir).rglob("*") if p.is_file() and p.stat().st_size]
     c.require("the node has an admin token", any(f.endswith("admin-token") for f in files))
     probe = 'for f; do test -r "$f" && echo "$f"; done; echo end'

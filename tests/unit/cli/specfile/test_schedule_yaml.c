@@ -33,6 +33,7 @@ static void expect_rows(const ProtobufCMessageDescriptor *d, const ProtobufCMess
             d->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF ||
             strcmp(d->fields[i].name, "job") == 0 || strcmp(d->fields[i].name, "steps") == 0 ||
             strcmp(d->fields[i].name, "params") == 0 || strcmp(d->fields[i].name, "source") == 0 ||
+            strcmp(d->fields[i].name, "author_scope") == 0 || /* the node sets it */
             /* The API rejects these in a schedule. */
             strcmp(d->fields[i].name, "queue_alarms") == 0 ||
             strcmp(d->fields[i].name, "resubmission") == 0 ||

@@ -280,7 +280,7 @@ void api_stream_close(struct api_stream *s) {
 void fake_worker_connect(struct api_stream *s, struct caller *who, const char *id) {
     Chronos__V1__WorkerMessage m = CHRONOS__V1__WORKER_MESSAGE__INIT;
     Chronos__V1__WorkerHello hello = CHRONOS__V1__WORKER_HELLO__INIT;
-    char abilities[] = "user:* workflows", name[FSM_WORKER_ID_BYTES_MAX + 1];
+    char abilities[] = "user:* workflows trusted_jobs", name[FSM_WORKER_ID_BYTES_MAX + 1];
     struct bytes *b;
 
     (void) snprintf(name, sizeof(name), "%s", id);
