@@ -8,6 +8,8 @@
 #include "base/patterns.h"
 #include "core/fsm/workers/job_users.h"
 #include "lib/codec/pack.h"
+#include "lib/job/command_defaults.h"
+#include "lib/job/job_payload.h"
 #include "lib/job/require.h"
 #include "lib/schedule/cron_entry.h"
 #include "lib/secrets/secret_uses.h"
@@ -26,11 +28,6 @@ const char *authors_caller(const struct api_call *call, char out[AUTHOR_SCOPE_BY
         fsm_feature_level(replica_fsm(call->api->replica)) >= SCHEMA_JOB_SPEC_AUTHOR_SCOPE_LEVEL)
         author_scope_of(t->queues, t->schedules, out);
     return out;
-}
-
-bool authors_apply_to(const Chronos__V1__JobSpec *job) {
-    return job->container || job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_COMMAND ||
-           job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
 }
 
 /* ---- workers --------------------------------------------------------------------------------- */
@@ -117,7 +114,7 @@ static Chronos__V1__JobSpec *job_at(const Chronos__V1__ScheduleSpec *s, size_t i
 
 static bool has_commands(const Chronos__V1__ScheduleSpec *s) {
     for (size_t i = 0; i < count_jobs(s); i++)
-        if (authors_apply_to(job_at(s, i)))
+        if (job_payload_is_process(job_at(s, i)))
             return true;
     return false;
 }
@@ -142,11 +139,12 @@ static struct slice pack_code(const Chronos__V1__ScheduleSpec *s, struct arena *
     Chronos__V1__ScheduleSpec code = CHRONOS__V1__SCHEDULE_SPEC__INIT;
     Chronos__V1__Step *steps = arena_alloc(arena, count_jobs(s) * sizeof(*steps));
     Chronos__V1__JobSpec *jobs = arena_alloc(arena, count_jobs(s) * sizeof(*jobs));
+    Chronos__V1__Container *containers = arena_alloc(arena, count_jobs(s) * sizeof(*containers));
 
     code.params = s->params;
     code.n_params = s->n_params;
     code.steps = arena_alloc(arena, count_jobs(s) * sizeof(*code.steps));
-    if (!steps || !jobs || !code.steps)
+    if (!steps || !jobs || !containers || !code.steps)
         return (struct slice){0};
     for (size_t i = 0; i < count_jobs(s); i++) {
         Chronos__V1__JobSpec *job = &jobs[i];
@@ -159,6 +157,11 @@ static struct slice pack_code(const Chronos__V1__ScheduleSpec *s, struct arena *
         job->queue_timeout_ms = job->total_timeout_ms = 0;
         job->output_limit_bytes = job->memory_bytes = 0;
         job->max_attempts = job->cpu_milli = job->tasks = 0;
+        if (job->container) {
+            containers[i] = *job->container;
+            containers[i].pulls_latest = containers[i].pull_is_explicit = false;
+            job->container = &containers[i];
+        }
         steps[i] = s->n_steps > 0 ? *s->steps[i] : (Chronos__V1__Step) CHRONOS__V1__STEP__INIT;
         steps[i].job = job;
         code.steps[code.n_steps++] = &steps[i];
@@ -172,7 +175,7 @@ static bool is_within(const Chronos__V1__ScheduleSpec *s, const char *scope) {
     for (size_t i = 0; i < count_jobs(s); i++) {
         const Chronos__V1__JobSpec *job = job_at(s, i);
 
-        if (authors_apply_to(job) &&
+        if (job_payload_is_process(job) &&
             !author_scope_covers(slice_of_text(scope), slice_of_text(job->queue)) &&
             (scope[0] != AUTHOR_SCOPE_SCHEDULE || secret_uses_field(job)))
             return false;
@@ -193,7 +196,7 @@ static bool choose(struct api_call *call, const Chronos__V1__ScheduleSpec *s, co
         const Chronos__V1__JobSpec *job = job_at(s, i);
         const struct fsm_worker *w;
 
-        if (!authors_apply_to(job))
+        if (!job_payload_is_process(job))
             continue;
         if (s->n_steps > 0)
             errtext_set(&field, "spec.steps[%zu].job", i);
@@ -219,8 +222,23 @@ static bool is_entry(const Chronos__V1__ScheduleSpec *s) {
 
 static void set_scope(const Chronos__V1__ScheduleSpec *s, const char *scope) {
     for (size_t i = 0; i < count_jobs(s); i++)
-        if (authors_apply_to(job_at(s, i)))
+        if (job_payload_is_process(job_at(s, i)))
             job_at(s, i)->author_scope = (char *) (uintptr_t) scope; /* only read */
+}
+
+/* Calls validate_schedule_pack() for the stored form of @s, which has @scope. */
+static int pack_with_scope(Chronos__V1__ScheduleSpec *s, const char *scope, struct arena *arena,
+                           struct schedule_packed *ret, struct errtext *reterr) {
+    int r;
+
+    for (size_t i = 0; i < count_jobs(s); i++)
+        if (job_at(s, i)->container)
+            job_at(s, i)->container->pull_is_explicit = false;
+    set_scope(s, scope);
+    r = validate_schedule_pack(s, arena, ret, reterr);
+    set_scope(s, "");
+    command_defaults_describe(s);
+    return r;
 }
 
 bool authors_sign_schedule(struct api_call *call, Chronos__V1__ScheduleSpec *spec,
@@ -253,9 +271,7 @@ bool authors_sign_schedule(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     else if (!choose(call, spec, stored && has_commands(stored) ? old : NULL,
                      "delete the schedule and create it again", scope))
         return false;
-    set_scope(spec, scope);
-    r = validate_schedule_pack(spec, arena, packed, &e);
-    set_scope(spec, "");
+    r = pack_with_scope(spec, scope, arena, packed, &e);
     if (r > 0)
         return api_fail(call, RPC_INVALID_ARGUMENT, "%s", e.s);
     return r == 0 || api_fail_memory(call);
@@ -297,7 +313,7 @@ bool authors_allow_variables(struct api_call *call,
     for (size_t i = 0; i < spec->n_steps; i++) {
         const Chronos__V1__JobSpec *job = spec->steps[i]->job;
 
-        if (!authors_apply_to(job) ||
+        if (!job_payload_is_process(job) ||
             (first_candidate(call, job) &&
              !changing_worker(call, job, old, scope, /* or_unfit= */ true)))
             continue;

@@ -9,8 +9,6 @@
 /* Writes the scope to record for the caller to @out. It is "" for an admin, if authentication is
  * off, and below the feature level of the field. Returns @out. */
 const char *authors_caller(const struct api_call *call, char out[AUTHOR_SCOPE_BYTES]);
-/* Returns true if @job runs a program on a worker's host. Only such a job has a scope. */
-bool authors_apply_to(const Chronos__V1__JobSpec *job);
 /* Returns false with the reason if the known workers of @job may not run it for @scope. @field is
  * the path of @job in the request. */
 bool authors_have_worker(const struct api_call *call, const Chronos__V1__JobSpec *job,

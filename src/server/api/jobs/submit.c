@@ -6,6 +6,7 @@
  * Thread: the loop's. */
 #include "server/api/api_impl.h"
 
+#include "lib/job/command_defaults.h"
 #include "server/api/access/access.h"
 #include "server/api/access/audit.h"
 #include "server/api/access/authors.h"
@@ -20,6 +21,7 @@
 #include "server/api/validate/validate_job.h"
 #include "lib/job/bulk_key.h"
 #include "lib/job/job_id.h"
+#include "lib/job/job_payload.h"
 #include "lib/codec/sparse.h"
 #include "lib/codec/wire.h"
 
@@ -240,6 +242,10 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
     const struct fsm_worker *host;
     int r;
 
+    if (fsm_feature_level(replica_fsm(a->replica)) >= FSM_UNLIMITED_LEVEL)
+        command_defaults_apply(req->spec, /* stored= */ NULL, /* keeps_stored= */ false);
+    else
+        command_defaults_revert(req->spec);
     r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
     if (r != 0)
         return r;
@@ -259,7 +265,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
         errtext_set(reterr, "spec.host: " PLACEMENT_EPHEMERAL, host->id);
         return r < 0 ? r : VALIDATE_BAD;
     }
-    ret->author_scope = slice_of_text(authors_apply_to(req->spec) ? scope : "");
+    ret->author_scope = slice_of_text(job_payload_is_process(req->spec) ? scope : "");
     if (ret->author_scope.len > 0 && !authors_have_worker(call, req->spec, scope, "spec", reterr) &&
         (r = is_repeated(call, key, req->spec)) <= 0)
         return r < 0 ? r : api_look_again(call) ? LOOKS_AGAIN : LACKS_WORKER;
