@@ -225,7 +225,7 @@ export interface JobSpec {
   secretFiles: Record<string, string>;
   /** Each attempt reads NAME=VALUE lines from this absolute path on the worker, with the permissions of the job's user and the syntax of systemd's EnvironmentFile. They override env. The file's contents never enter the replicated log or a backup. Limits: at most 4,095 bytes; no control characters. */
   envFile: string;
-  /** The job runs as this user of the worker's host, with that user's groups, HOME, USER, LOGNAME and SHELL. Only workers that allow the user (worker.users) receive the job. The default is worker.defaultUser, or else the worker's own user. Limits: at most 64 bytes; only the characters `A-Za-z0-9._@$-`. */
+  /** The job runs as this user of the worker's host, with that user's groups, HOME, USER, LOGNAME and SHELL. Only workers that allow the user (worker.users) receive the job. The default depends on authorScope. Without it, the default is worker.defaultUser, or else the worker's own user. Limits: at most 64 bytes; only the characters `A-Za-z0-9._@$-`. */
   user: string;
   /** The job runs in this directory: an absolute path, or "~" or "~/PATH" for the user's home. By default, each attempt gets a new private directory that is removed afterwards. Limits: at most 4,095 bytes; no control characters. */
   workingDir: string;
@@ -301,6 +301,8 @@ export interface JobSpec {
   resubmission?: Resubmission;
   /** If true, the job is a task that raises no alarm, however long it waits and however it ends. It is meant for a client's own bookkeeping. It cannot be set in the job of a schedule. */
   quiet?: boolean;
+  /** The node sets this field, and ignores it in a request. If a token other than an admin's defined this command or container job, it is that token's scope, which selects the job's user: its queue patterns, separated by commas, or "*" if it has no scope. A token that is limited only to schedules has their patterns, each after an "@". A long list is truncated, and ends with "#" and a hash. The definition of a schedule is returned without this field. Limits: at most 255 bytes. It requires feature level 10. */
+  authorScope?: string;
   /** The node sets this field if `shell` has several lines and is no crontab entry. A first line that starts with "#!" then selects the interpreter. Without one, /bin/sh stops at the first command that fails, as with `set -e`. A value in a request is ignored. It requires feature level 10. */
   isScript?: boolean;
 }
