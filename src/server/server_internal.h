@@ -53,7 +53,7 @@ enum server_state {
 #define NOTIFY_STATUS_BYTES 128
 /* Enough for the members' addresses, and as many nodes that the state knows. */
 #define WORKER_NODES_MAX (2 * CONFIG_MEMBERS_MAX + 16)
-#define WORKER_ARGS_MAX (52 + 2 * WORKER_NODES_MAX + 2 * CONFIG_LABELS_MAX)
+#define WORKER_ARGS_MAX (54 + 2 * WORKER_NODES_MAX + 2 * CONFIG_LABELS_MAX)
 
 /* A token that the node itself has made (server_access.c). */
 struct server_token {

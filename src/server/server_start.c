@@ -416,6 +416,8 @@ static void worker_arguments(struct server *s) {
     a[n++] = arena_printf(&s->arena, "node%llu", (unsigned long long) c->node.id);
     a[n++] = "--data-dir";
     a[n++] = c->worker.data_dir;
+    a[n++] = "--embedded-in";
+    a[n++] = c->node.data_dir;
     a[n++] = "--token-file";
     a[n++] = s->worker_token.path;
     a[n++] = "--drain";
@@ -520,21 +522,6 @@ static int check_forwarding(struct server *s) {
     return ERR_CONFIG;
 }
 
-/* The private directories of such jobs lie below the node's, so their users must get through it.
- * All else in there is closed to them by its own mode. */
-static void open_way(struct server *s) {
-    const struct config *c = &s->config;
-    size_t len = strlen(c->node.data_dir);
-    struct stat st;
-
-    if ((c->worker.users || c->worker.default_user) &&
-        strncmp(c->worker.data_dir, c->node.data_dir, len) == 0 &&
-        (stat(c->node.data_dir, &st) < 0 ||
-         chmod(c->node.data_dir, (st.st_mode & 07777) | 0111) < 0))
-        log_warn(&s->log, "cannot make the data directory traversable for jobs of other users",
-                 "error=\"%s\"", strerror(errno));
-}
-
 static int start_worker(struct server *s) {
     struct supervise_options so = {
         .argv = s->worker_argv,
@@ -546,7 +533,6 @@ static int start_worker(struct server *s) {
 
     if (!s->config.worker.enabled)
         return 0;
-    open_way(s);
     worker_arguments(s);
     return supervise_new(&s->loop, &so, &s->worker);
 }

@@ -65,10 +65,9 @@ void scope_users_init(struct scope_users *ret, const struct worker_options *o, i
         .data_fd = data_fd,
         .work_path = work_path,
         .default_uid = uid,
-        /* A worker with a parent is embedded in a node. */
         .is_privileged =
             uid == 0 || (is_root ? is_owner(uid, o->node_dir) || is_owner(uid, o->token_file)
-                                 : o->node_dir || o->parent_fd >= 0),
+                                 : o->node_dir || o->embedded_in),
         .mounts_anything = o->containers.mounts && strchr(o->containers.mounts, '*')};
     for (size_t i = 0; is_root && ret->ids == 0 && i < ARRAY_LEN(ranges); i++) {
         if (!is_mapped("/proc/self/uid_map", ranges[i].first, ranges[i].count) ||

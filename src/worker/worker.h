@@ -57,6 +57,7 @@ struct worker_options {
     bool complete_after_stop;  /* such an attempt completes if it exits with 0 */
     uint64_t output_bytes_max; /* old outputs on disk; 0 = 1 GiB */
     size_t output_count_max;   /* 0 = 10,000 */
+    const char *embedded_in;   /* the data directory of the server that runs it, or NULL */
     int parent_fd;             /* -1, or a pipe whose end means that the parent is gone */
     bool die_with_parent;      /* then stop as by worker_stop; else only note it */
     bool keep_jobs;            /* worker_stop leaves them running, for the next worker */

@@ -60,16 +60,14 @@ static void warn_closed_way(const struct worker *w) {
 /* Other users cannot list either directory, and the other entries are protected by their own modes.
  */
 /* Lets other users pass the data directory of the server that embeds this worker, if the worker's
- * own is directly inside it. The files there are protected by their own modes. */
+ * own is inside it. The files there are protected by their own modes. */
 static int open_node_directory(const struct worker *w) {
+    const char *dir = w->o.embedded_in;
     struct stat st;
 
-    if (w->o.parent_fd < 0 || faccessat(w->data_fd, "../worker.pid", F_OK, 0) < 0)
+    if (!dir || strncmp(w->o.data_dir, dir, strlen(dir)) != 0)
         return 0;
-    if (fstatat(w->data_fd, "..", &st, 0) < 0 ||
-        fchmodat(w->data_fd, "..", (st.st_mode & 07777) | 0111, 0) < 0)
-        return -errno;
-    return 0;
+    return stat(dir, &st) < 0 || chmod(dir, (st.st_mode & 07777) | 0111) < 0 ? -errno : 0;
 }
 
 int worker_open_way(struct worker *w) {

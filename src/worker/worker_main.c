@@ -36,6 +36,7 @@ struct worker_values {
     struct arg_list nodes, labels;
     const char *join, *beside, *id, *data_dir, *users, *default_user, *cgroup, *parent_fd;
     const char *queues, *token_file, *config, *http_allow, *http_ca, *forward_output, *scope_users;
+    const char *embedded_in;
     struct worker_containers containers;
     uint64_t slots, drain_ms, drain_grace_ms, cron_grace_ms, output_keep, exit_when_idle_ms,
         max_jobs;
@@ -286,6 +287,7 @@ static int fill(struct main_options *o, const struct worker_values *v, struct er
                                      .queues = v->queues,
                                      .data_dir = v->data_dir,
                                      .token_file = v->token_file,
+                                     .embedded_in = v->embedded_in,
                                      .drain_ms = v->drain_ms,
                                      .drain_grace_ms = v->drain_grace_ms,
                                      .cron_grace_ms = v->cron_grace_ms,
@@ -535,6 +537,8 @@ static const struct arg_option options[] = {
                 "prevent jobs from gaining privileges with sudo or other setuid programs"),
     FLAG_OPTION("no-cron-guards", 0, AT(no_cron_guards),
                 "let a false guard (test ... &&) or a held flock make a crontab line fail"),
+    STRING_OPTION("embedded-in", 0, "DIR", AT(embedded_in),
+                  "data directory of the server that has started this worker"),
     STRING_OPTION("parent-fd", 0, "N", AT(parent_fd),
                   "file descriptor of a pipe that closes when the parent process exits"),
     FLAG_OPTION("die-with-parent", 0, AT(die_with_parent),
