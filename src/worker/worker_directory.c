@@ -57,19 +57,20 @@ static void warn_closed_way(const struct worker *w) {
     }
 }
 
-/* Other users cannot list either directory, and the other entries are protected by their own modes.
- */
 /* Lets other users pass the data directory of the server that embeds this worker, if the worker's
  * own is inside it. The files there are protected by their own modes. */
 static int open_node_directory(const struct worker *w) {
-    const char *dir = w->o.embedded_in;
+    char dir[PATH_MAX];
     struct stat st;
 
-    if (!dir || strncmp(w->o.data_dir, dir, strlen(dir)) != 0)
+    if (!w->o.embedded_in || !realpath(w->o.embedded_in, dir) ||
+        strncmp(w->data_path, dir, strlen(dir)) != 0)
         return 0;
     return stat(dir, &st) < 0 || chmod(dir, (st.st_mode & 07777) | 0111) < 0 ? -errno : 0;
 }
 
+/* Other users cannot list either directory, and the other entries are protected by their own modes.
+ */
 int worker_open_way(struct worker *w) {
     const int fds[] = {w->data_fd, w->work_fd};
     const int r = w->is_way_open ? 0 : open_node_directory(w);
