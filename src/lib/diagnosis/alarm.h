@@ -72,6 +72,8 @@ enum alarm_kind {
     ALARM_WORKER_TOO_OLD,
     ALARM_LONG_JOB,
     ALARM_LONG_DRAIN,
+    ALARM_LOGIN_RULE,
+    ALARM_MIXED_STEP,
     ALARM_KINDS
 };
 
