@@ -114,7 +114,7 @@ async function members() {
 /* Five jobs are older than the one that the page counts, but fail while the confirmation is open. */
 async function laterFailures(verb, queue, result) {
   const spec = { shell: 'echo no route; exit 3', queue };
-  await chronos('queue', 'pause', queue);
+  await chronos('queue', 'pause', queue, '--force');
   await api('SubmitJobs', { jobs: orders(5).map(() => ({ spec })) });
   const { job_id } = await api('SubmitJob', { spec: { ...spec, queue: `${queue}-now` } });
   await open('failures?error=no route');
