@@ -37,6 +37,7 @@ const struct controller *const controllers_all[] = {
     &calendar_expiry_controller,
     &login_rules_controller,
     &long_waits_controller,
+    &mixed_steps_controller,
     &alarms_controller,
     &tick_metrics_controller,
     &certificates_controller,

@@ -73,6 +73,7 @@ enum alarm_kind {
     ALARM_LONG_JOB,
     ALARM_LONG_DRAIN,
     ALARM_LOGIN_RULE,
+    ALARM_MIXED_STEP,
     ALARM_KINDS
 };
 
