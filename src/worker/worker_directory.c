@@ -57,17 +57,33 @@ static void warn_closed_way(const struct worker *w) {
     }
 }
 
+/* Lets other users pass the data directory of the server that embeds this worker, if the worker's
+ * own is inside it. The files there are protected by their own modes. */
+static int open_node_directory(const struct worker *w) {
+    char dir[PATH_MAX];
+    struct stat st;
+
+    if (!w->o.embedded_in || !realpath(w->o.embedded_in, dir) ||
+        strncmp(w->data_path, dir, strlen(dir)) != 0)
+        return 0;
+    return stat(dir, &st) < 0 || chmod(dir, (st.st_mode & 07777) | 0111) < 0 ? -errno : 0;
+}
+
 /* Other users cannot list either directory, and the other entries are protected by their own modes.
  */
-int worker_open_way(const struct worker *w) {
+int worker_open_way(struct worker *w) {
     const int fds[] = {w->data_fd, w->work_fd};
+    const int r = w->is_way_open ? 0 : open_node_directory(w);
 
+    if (w->is_way_open || r < 0)
+        return r;
     for (size_t i = 0; i < ARRAY_LEN(fds); i++) {
         struct stat st;
 
         if (fstat(fds[i], &st) < 0 || fchmod(fds[i], (st.st_mode & 07777) | 0111) < 0)
             return -errno;
     }
+    w->is_way_open = true;
     warn_closed_way(w);
     return 0;
 }

@@ -47,6 +47,22 @@ static int add_no_limit(struct slice *io, struct arena *arena) {
     return 0;
 }
 
+/* Removes the author_scope. A worker that does not know it is assigned the job only if its usual
+ * user is the right one (core/fsm/workers/job_users.h). */
+static int remove_scope(struct slice *io, struct arena *arena) {
+    uint8_t *copy = arena_alloc(arena, io->len), *end = copy;
+    struct wire_reader r = wire_reader_of(*io);
+    struct wire_field field;
+
+    if (!copy)
+        return -ENOMEM;
+    for (const uint8_t *start = r.p; wire_next(&r, &field) == 0; start = r.p)
+        if (field.number != FIELD_JOB_SPEC_AUTHOR_SCOPE)
+            end = mempcpy(end, start, (size_t) (r.p - start));
+    *io = slice_of(copy, (size_t) (end - copy));
+    return 0;
+}
+
 int assigned_spec(struct slice spec, uint32_t level, struct arena *arena, struct slice *ret) {
     static const uint8_t nothing[] = {FIELD_JOB_SPEC_NAME << 3 | WIRE_LEN, 1, '-'};
     struct record_job_spec fields;
@@ -57,6 +73,8 @@ int assigned_spec(struct slice spec, uint32_t level, struct arena *arena, struct
             r = convert_script(&spec, level, arena);
         if (r == 0 && fsm_spec_is_unlimited(&fields))
             r = add_no_limit(&spec, arena);
+        if (r == 0 && fields.author_scope.len > 0 && level < SCHEMA_JOB_SPEC_AUTHOR_SCOPE_LEVEL)
+            r = remove_scope(&spec, arena);
     }
     if (r < 0)
         return r;

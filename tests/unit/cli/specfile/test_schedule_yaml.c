@@ -33,6 +33,7 @@ static void expect_rows(const ProtobufCMessageDescriptor *d, const ProtobufCMess
             d->fields[i].flags & PROTOBUF_C_FIELD_FLAG_ONEOF ||
             strcmp(d->fields[i].name, "job") == 0 || strcmp(d->fields[i].name, "steps") == 0 ||
             strcmp(d->fields[i].name, "params") == 0 || strcmp(d->fields[i].name, "source") == 0 ||
+            strcmp(d->fields[i].name, "author_scope") == 0 || /* the node sets it */
             /* These follow from the keys shell and pull. */
             strcmp(d->fields[i].name, "is_script") == 0 ||
             strcmp(d->fields[i].name, "pull_is_explicit") == 0 ||
