@@ -74,8 +74,8 @@ def test_jobs(c: checks.Checks) -> None:
             [w.command(t, "default", *ID) for t in (w.admin, w.wide, w.ci)], [NOBODY] * 3)
     c.equal("a setting assigns an account",
             w.command(w.token("m", "submitter", "--queue", "mapped.eu"), "mapped.eu", *ID), DAEMON)
-    c.equal("a job may request a user",
-            w.command(w.token("u", "submitter", "--queue", "a.*", "--allow", "user"), "a.x", "--user", "root", *ID), "0")
+    chooser = w.token("u", "submitter", "--queue", "a.*", "--allow", "user")
+    c.equal("a job may request a user", w.command(chooser, "a.x", "--user", "root", *ID), "0")
     c.equal("a job that starts as under cron needs no account", w.command(w.a, "a.x", "--like-cron", *ID), a)
     home = w.command(w.a, "a.x", "--shell", "echo kept > ~/file; echo $HOME")
     c.equal("the home directory is permanent", w.command(w.a, "a.x", "--shell", "cat ~/file"), "kept")
