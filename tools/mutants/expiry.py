@@ -17,7 +17,7 @@ MUTANTS = [
      system_test(*TOKENS, says="an expired token in use has an alarm")),
     ("expiry-ignores-idle-token", CREDENTIALS, "#define SHORT_LIFE_MS (24LL", "#define SHORT_LIFE_MS (24000LL",
      system_test("security/test_expiry.py", "test_idle_token", says="token: monthly")),
-    ("expiry-warns-of-short-lived-certificate", "src/base/expiry.c", "{.days = 7, .parts = 10}", "{.days = 7}",
+    ("expiry-warns-of-short-lived-certificate", "src/lib/diagnosis/expiry.c", "{.days = 7, .parts = 10}", "{.days = 7}",
      system_test(*OWN, says="worker_certificate: first.pem")),
     ("expiry-trusts-an-old-handshake", CLIENTS, "rpc_call_retire_connection(rpc);", "note(a, client, clock_wall());",
      system_test(*OWN, says="client_certificate: forgotten")),

@@ -1,6 +1,6 @@
 /* Raises an alarm on the leader for each calendar that is in use and has no date after the next 30
  * days. Thread: the loop. */
-#include "base/expiry.h"
+#include "lib/diagnosis/expiry.h"
 #include "core/controllers/controllers.h"
 #include "core/fsm/calendars/calendars.h"
 #include "lib/cron/civil.h"

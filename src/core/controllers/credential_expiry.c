@@ -6,7 +6,7 @@
 #include "core/controllers/credential_expiry.h"
 
 #include "base/array.h"
-#include "base/expiry.h"
+#include "lib/diagnosis/expiry.h"
 #include "core/controllers/controllers.h"
 #include "core/controllers/notify/alarms.h"
 #include "core/fsm/access/hosts.h"

@@ -1,7 +1,7 @@
 /* The validity periods of loaded certificates and of their chains. Thread: any. */
 #pragma once
 
-#include "base/expiry.h"
+#include "lib/diagnosis/expiry.h"
 
 struct x509_st;
 

@@ -66,12 +66,25 @@ static void write_same_work(struct writer *w) {
     put_expecting(w, "submit_other_task", FSM_UNIQUE_TAKEN, submission(w, spec));
 }
 
+/* A schedule records that a failed run has paused it. */
+static void write_pause_by_failure(struct writer *w) {
+    const struct put_args p = {.name = "fragile", .pause_on_failure = true};
+    uint64_t seq;
+
+    put_ok(w, "put_fragile_schedule", cmd_put_schedule(&p, w->now_ms));
+    seq = w->x.out->results[0].schedule_seq;
+    (void) write_trigger(w, seq, NULL);
+    write_attempt(w, last_tick(w, seq)->job_seq, NULL);
+    assert_true(schedule(w, seq)->paused_by_failure);
+}
+
 void write_level_10(struct writer *w) {
     put_ok(w, "set_node_knows_10", cmd_set_node(1, 0xd1, "", "", 10, w->now_ms));
     put_ok(w, "set_other_node_knows_10", cmd_set_node(3, 0xd3, "", "", 10, w->now_ms));
     put_ok(w, "set_feature_level_10", cmd_set_feature_level(10, w->now_ms));
     write_scopes(w);
     write_same_work(w);
+    write_pause_by_failure(w);
     put_ok(w, "drain_without_timeout", cmd_drain(1, "", true, -1, w->now_ms));
     put_ok(w, "submit_script_without_limit",
            cmd_submit("\x12\x03"

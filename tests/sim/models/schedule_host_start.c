@@ -91,7 +91,7 @@ static bool retract(struct schedule_model *m, struct model_schedule *s, struct m
     return false;
 }
 
-static struct model_line line_of(const host_item *x) {
+static struct model_line line_of(const struct schedule_model *m, const host_item *x) {
     return (struct model_line){.tick_s = x->tick_s,
                                .last_tick_s = x->last_tick_s,
                                .count = x->count,
@@ -100,7 +100,7 @@ static struct model_line line_of(const host_item *x) {
                                .fired = x->run > 0,
                                .by_host = true,
                                .quiet = x->quiet,
-                               .drained = x->drained,
+                               .drained = x->drained && m->job_model->level >= FSM_STOPS_LEVEL,
                                .host_run = x->run};
 }
 
@@ -141,7 +141,7 @@ static void note_run(struct schedule_model *m, const struct model_schedule *s, c
 static uint64_t record_run(struct schedule_model *m, struct model_schedule *s, const host_item *x,
                            const struct jm_worker *w) {
     const uint64_t ordinal = find_line(s, x);
-    struct model_line *old = ordinal != 0 ? model_line_at(s, ordinal) : NULL, l = line_of(x);
+    struct model_line *old = ordinal != 0 ? model_line_at(s, ordinal) : NULL, l = line_of(m, x);
     const struct jm_job *j =
         old && old->fired && !old->waiting ? job_model_find(m->job_model, old->job_seq) : NULL;
     const bool corrects = old && !old->waiting && (!j || has_not_run(j, w));
@@ -172,7 +172,7 @@ static uint64_t record_run(struct schedule_model *m, struct model_schedule *s, c
 static void record_range(struct schedule_model *m, struct model_schedule *s, const host_item *x,
                          const struct jm_worker *w) {
     const uint64_t ordinal = find_line(s, x);
-    struct model_line *old = ordinal != 0 ? model_line_at(s, ordinal) : NULL, l = line_of(x);
+    struct model_line *old = ordinal != 0 ? model_line_at(s, ordinal) : NULL, l = line_of(m, x);
     const bool is_withdrawn = l.reason == TICK_REASON(HELD) ||
                               (l.reason == TICK_REASON(MISSED) && x->resent && m->level >= 8);
 
@@ -202,7 +202,7 @@ static uint64_t record(struct schedule_model *m, struct model_schedule *s, const
     else if (x->count > 0)
         record_range(m, s, x, w);
     if (x->run > 0 || x->count > 0)
-        s->host_tick_s = MAX(s->host_tick_s, line_of(x).last_tick_s);
+        s->host_tick_s = MAX(s->host_tick_s, line_of(m, x).last_tick_s);
     s->watermark_s = s->clear_s = x->watermark_s;
     s->decided_at_ms = sim_now_ms(m->world);
     s->silent_ms = MAX(x->next_s * 1000, m->now_ms) - m->steps_ms + GRACE_MS;

@@ -80,6 +80,7 @@ static int pause_one(struct fsm *f, struct apply *a, const struct item_pause_sch
     if (s->on && !rec->paused && rec->host.len > 0)
         rec->paused_at_ms = a->now_ms;
     rec->paused = s->on;
+    rec->paused_by_failure = false;
     rec->paused_until_ms = s->on ? s->until_ms : 0;
     rec->pause_reason = s->on ? reason : slice_of("", 0);
     if (schedule_is_left_to_cron(rec))

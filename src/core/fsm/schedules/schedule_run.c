@@ -571,16 +571,10 @@ static int pause_failed(struct fsm *f, uint64_t job_seq) {
     if (!text)
         return -ENOMEM;
     rec->paused = true;
+    rec->paused_by_failure = f->feature_level >= FSM_SAME_WORK_LEVEL;
     rec->paused_until_ms = 0;
     rec->pause_reason = slice_of(text, strlen(text));
     return 0;
-}
-
-bool fsm_schedule_paused_by_failure(const Chronos__Internal__V1__ScheduleRecord *rec) {
-    int len = 0;
-
-    (void) sscanf(rec->pause_reason, "run j%*[0-9a-z] failed%n", &len);
-    return rec->paused && rec->paused_until_ms == 0 && len > 0 && rec->pause_reason[len] == '\0';
 }
 
 /* A job of f->work is over; whoever follows the schedule hears of the end of its tick's run. */

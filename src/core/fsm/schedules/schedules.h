@@ -132,8 +132,6 @@ int fsm_schedule_find(struct fsm *f, struct slice name,
 /* Whether a tick at @at_ms does not run: by the schedule's own pause, that of all schedules or that
  * of all work. Does not know of pauses that were lifted. */
 bool fsm_schedule_paused(const struct fsm *f, const struct fsm_schedule *s, int64_t at_ms);
-/* Returns true if pause_on_failure, and not a client, has paused the schedule @rec. */
-bool fsm_schedule_paused_by_failure(const Chronos__Internal__V1__ScheduleRecord *rec);
 void fsm_schedules_pause(const struct fsm *f, struct fsm_schedules_pause *ret);
 /* Returns a nonzero hash of the worker id @id, or 0 if it is empty. */
 uint32_t fsm_host_hash(struct slice id);

@@ -29,7 +29,7 @@ static bool is_paused(const struct fsm *f, const Chronos__Internal__V1__Schedule
     fsm_schedules_pause(f, &all);
     return (all.paused && (all.until_ms == 0 || now_ms < all.until_ms)) ||
            (s->paused && (s->paused_until_ms == 0 || now_ms < s->paused_until_ms) &&
-            !fsm_schedule_paused_by_failure(s));
+            !s->paused_by_failure);
 }
 
 static bool is_covered(const struct fsm *f, const Chronos__Internal__V1__ScheduleRecord *s,

@@ -1,5 +1,5 @@
 /* See expiry.h. */
-#include "base/expiry.h"
+#include "lib/diagnosis/expiry.h"
 
 #include "base/defs.h"
 
