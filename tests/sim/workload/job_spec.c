@@ -19,6 +19,7 @@ struct draft {
     enum sim_job_use use;
     size_t position;
     int64_t lease_ms;
+    uint32_t level;
 };
 
 static int64_t between(struct draft *d, int64_t low, int64_t high) {
@@ -42,8 +43,9 @@ static void draw_payload(struct draft *d) {
     d->spec.command = command;
 }
 
+/* At a lower level, the limit would be 5 minutes, which is longer than a world lasts. */
 static void draw_unset_limit(struct draft *d) {
-    if (job_payload_is_process(&d->spec))
+    if (d->level >= FSM_UNLIMITED_LEVEL && job_payload_is_process(&d->spec))
         d->spec.run_timeout_ms = 0;
 }
 
@@ -447,7 +449,8 @@ Chronos__V1__JobSpec *sim_job_spec_draw(struct sim_node *n, struct rng *rng, enu
                                         const char *name, size_t position) {
     struct world *w = n->world;
     Chronos__V1__JobSpec *spec = sim_new(w, &chronos__v1__job_spec__descriptor);
-    struct draft d = {.world = w,
+    struct draft d = {.level = sim_level(n),
+                      .world = w,
                       .rng = rng,
                       .use = use,
                       .position = position,
