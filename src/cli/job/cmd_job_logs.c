@@ -157,11 +157,12 @@ struct tail {
 static int on_tail_chunk(void *arg, const ProtobufCMessage *message) {
     const Chronos__V1__GetJobLogsResponse *m = (const void *) message;
     struct tail *t = CONTAINER_OF(arg, struct tail, at);
+    const size_t own = own_bytes(&t->at, m, m->data.len);
 
     t->at.moved = true;
     if (m->attempt > 0)
         t->at.attempt = m->attempt;
-    for (uint64_t i = MAX(t->at.offset, m->offset) - m->offset; i < m->data.len; i++) {
+    for (uint64_t i = MAX(t->at.offset, m->offset) - m->offset; i < own; i++) {
         if (!t->in_line && t->wanted > 0)
             t->starts[t->lines++ % t->wanted] = m->offset + i;
         t->in_line = m->data.data[i] != '\n';
@@ -211,12 +212,13 @@ static int copy_logs(struct client *client, const char *id, uint32_t attempt, bo
     _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *job = NULL;
     int r = cli_job_fetch(client, id, &job);
 
-    if (r == 0 && lines != ALL_LINES)
-        r = find_tail(client, &c, lines);
     if (r != 0)
         return r;
     c.limit = limit_of(job->job);
-    r = read_logs(client, &c, follow, on_chunk);
+    if (lines != ALL_LINES)
+        r = find_tail(client, &c, lines);
+    if (r == 0)
+        r = read_logs(client, &c, follow, on_chunk);
     if (r != 0)
         return r;
     if (c.escape_state.pending_len > 0) {
@@ -227,7 +229,7 @@ static int copy_logs(struct client *client, const char *id, uint32_t attempt, bo
         write_all(b.data, b.len);
         buf_done(&b);
     }
-    if (end_line && c.in_line)
+    if (c.in_line && (end_line || (c.is_cut && shares_standard_error())))
         write_all("\n", 1);
     if (ret_empty)
         *ret_empty = c.offset == 0;

@@ -22,6 +22,8 @@ def test_incomplete_output(c: checks.Checks, w: Fixture) -> None:
                 (code, out[-99:], err))
         code, out, _ = w.cluster.cli("job", "logs", err.split()[1])
         c.check("so does job logs", code == 1 and out == whole[:limit], (code, out[-99:]))
+        c.equal("--tail counts only the job's lines", w.cluster.cli("job", "logs", "--tail", "2", err.split()[1])[:2],
+                (1, "".join(whole[:limit].splitlines(keepends=True)[-2:])))
     code, out, _ = w.cluster.cli("job", "submit", "--follow", "--output-limit", str(len(whole)), "--", "seq", "30000")
     c.check("output that just fits is complete", code == 0 and out == whole, code)
 
