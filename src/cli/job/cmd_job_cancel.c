@@ -49,6 +49,22 @@ static int print_gone(struct client *c, const char *id, Chronos__V1__JobState st
     return print_cancelled(res && res->job ? res->job : &known, output);
 }
 
+/* Warns if @id is also the id of a run that has not finished. The warning is only advice, and
+ * is omitted if the run cannot be read. */
+static void warn_about_other_steps(struct client *c, const char *id) {
+    Chronos__V1__GetRunRequest req = CHRONOS__V1__GET_RUN_REQUEST__INIT;
+    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
+    struct client_error e;
+
+    req.id = (char *) (uintptr_t) id;
+    if (cli_try(c, &req.base, &res, &e) == 0 && res->run && strcmp(res->run->id, id) == 0 &&
+        res->run->n_steps > 1 && !job_state_is_terminal(res->run->state))
+        text_warn(
+            "here %s means only the first step of its run; to cancel all steps, use "
+            "\"chronos workflow cancel %s\"",
+            id, id);
+}
+
 /* @reached maps the ids that an earlier call has cancelled to their states after that call. */
 static int cancel_one(struct client *c, const char *id, const struct bytesmap *reached,
                       uint32_t output) {
@@ -62,6 +78,8 @@ static int cancel_one(struct client *c, const char *id, const struct bytesmap *r
     r = cli_try(c, &req.base, &res, &e);
     if (state != 0 && (r == RPC_NOT_FOUND || r == RPC_FAILED_PRECONDITION))
         return print_gone(c, id, (Chronos__V1__JobState) state, output);
+    if (r == RPC_FAILED_PRECONDITION || (r == 0 && res->job && strcmp(res->job->run_id, id) == 0))
+        warn_about_other_steps(c, id);
     if (r != 0)
         return cli_job_fail(id, &e);
     return res->job ? print_cancelled(res->job, output) : EXIT_CODE_OK;

@@ -199,6 +199,13 @@ def test_run_ids(c: checks.Checks, w: Repairs) -> None:
                                                      {"spec": {"noop": {}, "after": [run, "#0"]}}]})
     job = w.wait(response["results"][1]["job_id"])
     c.equal("and a bulk submit", (job.state, list(job.spec.after_run)), (rpc.CANCELLED, [run]))
+    w.workflow("pair", *({"name": name, "job": {"shell": "true", "queue": "pair", "require": "absent=yes"}}
+                         for name in ("left", "right")))
+    run = w.cli("schedule", "trigger", "pair").strip()
+    advice = f"chronos workflow cancel {run}"
+    c.check("job cancel reports that the other steps continue", advice in w.cluster.cli("job", "cancel", run)[2])
+    w.cli("workflow", "cancel", run)
+    c.check("but not for a finished run", advice not in w.cluster.cli("job", "cancel", run)[2])
 
 
 def test_unique_keys(c: checks.Checks, w: Repairs) -> None:
