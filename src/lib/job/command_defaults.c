@@ -78,6 +78,14 @@ void command_defaults_revert_schedule(Chronos__V1__ScheduleSpec *spec) {
         command_defaults_revert(spec->steps[i]->job);
 }
 
+void command_defaults_unmark_scripts(Chronos__V1__ScheduleSpec *spec) {
+    if (spec->job)
+        spec->job->is_script = false;
+    for (size_t i = 0; i < spec->n_steps; i++)
+        if (spec->steps[i]->job)
+            spec->steps[i]->job->is_script = false;
+}
+
 static void describe(Chronos__V1__JobSpec *job) {
     Chronos__V1__Container *c = job ? job->container : NULL;
 

@@ -25,6 +25,8 @@ bool command_defaults_are_used(const Chronos__V1__JobSpec *job);
 void command_defaults_apply_schedule(Chronos__V1__ScheduleSpec *spec,
                                      const Chronos__V1__ScheduleSpec *stored, bool keeps_stored);
 void command_defaults_revert_schedule(Chronos__V1__ScheduleSpec *spec);
+/* Clears is_script in all jobs of @spec, so that a validation omits the rules for scripts. */
+void command_defaults_unmark_scripts(Chronos__V1__ScheduleSpec *spec);
 
 /* Sets Container.pull_is_explicit in the stored @spec, which may be NULL, so that a client that
  * sends it back changes nothing. */

@@ -25,11 +25,16 @@ bool script_has_interpreter(const char *text) {
     return strncmp(text + strspn(text, SPACE), "#!", 2) == 0;
 }
 
-bool script_is_one(const char *text, bool like_cron) {
+bool script_has_several_lines(const char *text) {
     const char *start = text + strspn(text, SPACE);
 
-    return memchr(start, '\n', trimmed_length(start, strlen(start))) &&
-           (script_has_interpreter(text) || (!like_cron && cron_input_skip(text) == text));
+    return memchr(start, '\n', trimmed_length(start, strlen(start)));
+}
+
+bool script_is_one(const char *text, bool like_cron) {
+    if (like_cron || cron_input_skip(text) != text)
+        return script_has_several_lines(text) && script_has_interpreter(text);
+    return script_has_several_lines(text) || script_has_interpreter(text);
 }
 
 static void put(struct writer *w, const char *text) {

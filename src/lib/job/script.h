@@ -9,6 +9,8 @@
 
 /* Returns true if the shell job @text is a script. The text of a crontab entry never is. */
 bool script_is_one(const char *text, bool like_cron);
+/* Returns true if @text has several lines, apart from blank ones at its start and end. */
+bool script_has_several_lines(const char *text);
 /* Returns true if the script @text selects its interpreter with "#!". */
 bool script_has_interpreter(const char *text);
 /* Writes the command line that runs the script @text to @out, followed by a NUL, and returns its

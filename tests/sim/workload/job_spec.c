@@ -89,6 +89,9 @@ static void draw_environment(struct draft *d) {
 }
 
 static void draw_ok_exit_codes(struct draft *d) {
+    /* A script cannot have them, and the feature level may rise before the request arrives. */
+    if (d->spec.payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL && strchr(d->spec.shell, '\n'))
+        return;
     d->spec.ok_exit_codes = sim_alloc(d->world, sizeof(uint32_t));
     d->spec.ok_exit_codes[0] = 24; /* no simulated job fails with this code */
     d->spec.n_ok_exit_codes = 1;

@@ -24,6 +24,17 @@ def limit_of(w: Cluster, *args: str) -> int:
     return int(job_of(w, job)["spec"]["run_timeout_ms"])
 
 
+def test_stored_scripts(c: checks.Checks, w: Cluster) -> None:
+    """Raises the feature level, which the other tests need."""
+    w.must("schedule", "create", "stored", "--cron", "@manual", "--ok-exit", "24", "--shell", "(exit 24)\necho b")
+    w.must("cluster", "finalize")
+    w.must("schedule", "update", "stored", "--description", "edited")
+    c.equal("a script from level 9 can be updated, and keeps its meaning",
+            w.cli("schedule", "trigger", "--follow", "stored")[:2], (0, "b\n"))
+    code, _, err = w.cli("schedule", "update", "stored", "--shell", "(exit 24)\necho c")
+    c.check("a change of its text applies the rules for scripts", code == 2 and "--ok-exit" in err, err)
+
+
 def test_limits(c: checks.Checks, w: Cluster) -> None:
     for args, want in ((("--", "true"), 0), (("--shell", "true"), 0), (("--image", "example.com/a:1"), 0),
                        (("--timeout", "5m", "--", "true"), 300_000), (("--task", "t"), 300_000),
@@ -55,6 +66,19 @@ def test_scripts(c: checks.Checks, w: Cluster) -> None:
             w.cli("job", "submit", "--follow", "--like-cron", "--shell", "false\necho b")[:2], (0, "b\n"))
     code, _, err = w.cli("job", "submit", "--shell", "#!/bin/sh\n" + "''" * 20_000)
     c.check("a script that no worker could start is rejected", code != 0 and "too long" in err, err)
+
+
+def test_incomplete_scripts(c: checks.Checks, w: Cluster) -> None:
+    """A script that could complete without running its commands is rejected, and the remedies work."""
+    for command in (("job", "submit"), ("schedule", "create", "incomplete", "--cron", "@manual")):
+        for args, remedy in ((("--shell", "#!/bin/bash echo a\n"), "shell: |"),
+                             (("--ok-exit", "24", "--shell", "(exit 24)\necho b"), "COMMAND || [ $? = 24 ]")):
+            code, _, err = w.cli(*command, *args)
+            c.check(f"{command} rejects {args}", code == 2 and remedy in err, err)
+    for args in (("--shell", "(exit 24) || [ $? = 24 ]\necho b"),
+                 ("--ok-exit", "24", "--shell", "#!/bin/sh -e\necho b\n(exit 24)"),
+                 ("--ok-exit", "24", "--like-cron", "--shell", "(exit 24)\necho b")):
+        c.equal(f"{args} completes", w.cli("job", "submit", "--follow", *args)[:2], (0, "b\n"))
 
 
 def test_pull_in_files(c: checks.Checks, w: Cluster) -> None:
@@ -99,7 +123,8 @@ def test_shutdown(c: checks.Checks, w: Cluster) -> None:
 
 
 if __name__ == "__main__":
-    world = Cluster(1, flags=("--worker.drain_timeout", "500ms"))
+    world = Cluster(1, flags=("--worker.drain_timeout", "500ms", "--cluster.hold_level", "9"))
     world.await_ready()
-    checks.run(*checks.bind(world, test_limits, test_scripts, test_pull_in_files, test_drain, test_shutdown),
+    checks.run(*checks.bind(world, test_stored_scripts, test_limits, test_scripts, test_incomplete_scripts,
+                            test_pull_in_files, test_drain, test_shutdown),
                on_failure=world.print_logs)

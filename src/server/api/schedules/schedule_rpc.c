@@ -171,6 +171,9 @@ int schedule_rpc_take_spec(struct api_call *call, Chronos__V1__ScheduleSpec *spe
     struct errtext e = {0};
     int r = apply_defaults(call, spec, rec);
 
+    /* The first check of an update cannot know yet whether a text is the stored one. */
+    if (spec && !is_new && !rec)
+        command_defaults_unmark_scripts(spec);
     if (r == 0)
         r = validate_schedule(spec, &o, &a->scratch, ret, &e);
     if (r == 0 && is_new && schedule_rpc_is_dot_name(spec->name)) {

@@ -41,7 +41,21 @@ static int check_program(const char *program, struct errtext *reterr) {
 static int check_shell(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
     if (s->shell[strspn(s->shell, " \t\r\n")] == '\0')
         return bad(reterr, "shell", "must not be empty");
-    if (s->is_script && script_command_line(s->shell, NULL) > SCHEMA_COMMAND_ARGV_BYTES_MAX)
+    /* The other rules spare a stored text, which has no mark and keeps its meaning. */
+    if (!s->is_script)
+        return 0;
+    if (!script_has_several_lines(s->shell))
+        return bad(reterr, "shell",
+                   "is only a #! line, so it would run nothing; put the commands on the following "
+                   "lines, and in YAML write \"shell: |\" to keep the line breaks");
+    /* With "set -e", the exit code does not show whether the script has reached its end. */
+    if (s->n_ok_exit_codes > 0 && !script_has_interpreter(s->shell))
+        return bad(
+            reterr, "ok_exit_codes",
+            "would complete a script that has stopped early; accept the code at its command "
+            "instead, as in \"COMMAND || [ $? = 24 ]\", or, if only the last command returns it, "
+            "start the script with \"#!/bin/sh -e\"");
+    if (script_command_line(s->shell, NULL) > SCHEMA_COMMAND_ARGV_BYTES_MAX)
         return bad(reterr, "shell",
                    "is too long for a script; install it as a file on the workers, and run that");
     return 0;
