@@ -2,6 +2,7 @@
 #include "server/server_internal.h"
 
 #include "core/controllers/certificates.h"
+#include "lib/diagnosis/expiry.h"
 #include "platform/crypto/cert.h"
 #include "platform/crypto/pki_dir.h"
 #include "platform/os/files.h"
@@ -195,12 +196,12 @@ static void look_at_ca(struct server *s, const struct validity *ca, struct wall 
     if (s->authority_problem.s[0])
         alarm_set(alarm, ALARM_CA_CERTIFICATE, "", "the node keeps its previous CA: %.400s",
                   s->authority_problem.s);
-    else if (validity_is_ending(ca, EXPIRY_CA, now) && ca->is_intermediate)
+    else if (expiry_is_near(EXPIRY_CA, ca->begins, ca->ends, now) && ca->is_intermediate)
         alarm_set(
             alarm, ALARM_CA_CERTIFICATE, "",
             "the intermediate CA certificate %s (see %.200s) %s, and only its issuer can renew it",
             ca->name, s->config.tls.cert, validity_describe(ca, now, when));
-    else if (validity_is_ending(ca, EXPIRY_CA, now))
+    else if (expiry_is_near(EXPIRY_CA, ca->begins, ca->ends, now))
         alarm_set(alarm, ALARM_CA_CERTIFICATE, "", "the CA certificate %s (see %.200s) %s",
                   ca->name, ca_file(&s->config, path), validity_describe(ca, now, when));
     else

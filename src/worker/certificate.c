@@ -1,6 +1,7 @@
 #include "worker/certificate.h"
 
 #include "lib/codec/pack.h"
+#include "lib/diagnosis/expiry.h"
 #include "platform/crypto/cert.h"
 #include "platform/os/clock.h"
 #include "common/client/join.h"
@@ -286,18 +287,18 @@ static void look_at_provided(struct certificate *c) {
     if (!c->provided)
         return;
     if (uv_now(c->loop) >= c->read_provided_ms ||
-        validity_is_ending(&ends->own, EXPIRY_CERTIFICATE, now) ||
-        validity_is_ending(&ends->first_ca, EXPIRY_CERTIFICATE, now)) {
+        expiry_is_near(EXPIRY_CERTIFICATE, ends->own.begins, ends->own.ends, now) ||
+        expiry_is_near(EXPIRY_CERTIFICATE, ends->first_ca.begins, ends->first_ca.ends, now)) {
         tls_context_ends(c->provided, &c->provided_ends);
         c->read_provided_ms = uv_now(c->loop) + READ_PROVIDED_MS;
     }
     c->warning.s[0] = '\0';
     if (ends->is_node)
         return;
-    if (validity_is_ending(&ends->own, EXPIRY_CERTIFICATE, now))
+    if (expiry_is_near(EXPIRY_CERTIFICATE, ends->own.begins, ends->own.ends, now))
         errtext_set(&c->warning, "its certificate %.200s %s; replace that file and its key",
                     getenv("CHRONOS_TLS_CERT"), validity_describe(&ends->own, now, when));
-    else if (validity_is_ending(&ends->first_ca, EXPIRY_CERTIFICATE, now))
+    else if (expiry_is_near(EXPIRY_CERTIFICATE, ends->first_ca.begins, ends->first_ca.ends, now))
         errtext_set(&c->warning,
                     "its copy of the CA certificate %s %s; put the renewed one in %.200s",
                     ends->first_ca.name, validity_describe(&ends->first_ca, now, when),

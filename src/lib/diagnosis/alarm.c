@@ -154,7 +154,8 @@ static const struct alarm_type {
                             "remove the calendar from its schedules")}},
     [ALARM_LOGIN_RULE] = {"login_rule", "cluster", .related = "login rule", .per_object = true,
                           .advice = {MANUAL("Correct it with \"chronos login-rule create {} "
-                                            "--replace\", or delete it")}},
+                                            "--replace --claim KEY=VALUE --role ROLE\", or "
+                                            "delete it")}},
     [ALARM_FORWARD_OUTPUT] = {"forward_output", "worker",
                               .advice = {MANUAL(
                                   "Check the log collector and the free disk space of that host")}},

@@ -43,10 +43,6 @@ void validity_keep_first(struct validity *io, struct validity other) {
         *io = other;
 }
 
-bool validity_is_ending(const struct validity *v, enum expiry_kind kind, struct wall now) {
-    return expiry_is_near(kind, v->begins, v->ends, now);
-}
-
 const char *validity_describe(const struct validity *v, struct wall now,
                               char out[VALIDITY_TEXT_BYTES]) {
     const time_t ends = (time_t) (v->ends.ms / 1000);

@@ -1,7 +1,7 @@
 /* The validity periods of loaded certificates and of their chains. Thread: any. */
 #pragma once
 
-#include "lib/diagnosis/expiry.h"
+#include "base/time.h"
 
 struct x509_st;
 
@@ -17,8 +17,6 @@ struct validity {
 struct validity validity_of(const struct x509_st *x);
 /* Replaces *io with @other if that expires earlier, or if *io is empty. */
 void validity_keep_first(struct validity *io, struct validity other);
-/* Calls expiry_is_near() for @v. */
-bool validity_is_ending(const struct validity *v, enum expiry_kind kind, struct wall now);
 /* Returns @out, which receives "expires at TIME" or "expired at TIME". */
 const char *validity_describe(const struct validity *v, struct wall now,
                               char out[VALIDITY_TEXT_BYTES]);

@@ -52,6 +52,8 @@ ELSEWHERE = {
                          "Work takes no virtual time, so the removal cannot lag."),
     "RETENTION_SUSPENDED": ("tests/unit/core/controllers/test_node_retention.c", "test_alarm_for_repeated_clock_steps",
                             "That test stops the steps, and the jobs are removed."),
+    "MIXED_STEP": ("tests/unit/server/api/cluster/test_api_alarms.c", "test_mixed_step",
+                   "The API rejects such a step, so only an earlier release can have stored it."),
     "RATE_KEYS_FULL": ("tests/unit/core/controllers/queues/test_node_queue_health.c", "test_rate_keys_full",
                        "It needs 100,000 started jobs."),
 }

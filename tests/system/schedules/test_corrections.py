@@ -156,7 +156,7 @@ def test_repeats(c: Checks, w: World) -> None:
     wait_for(lambda: not w.read("schedule", "get", "import").get("open_job_ids"), 20, 0.05)
     w.finish(second := w.backfill("import", 2))
     w.must("schedule", "set-completed", "import", "2020-01-03")
-    w.says(c, COVERED, "job", "retry", "--failed", "--schedule", "import", "--dry-run")
+    w.says(c, COVERED, "job", "retry", "--failed", "--schedule", "import", "--all-runs", "--dry-run")
     w.says(c, COVERED, "job", "retry", second)
     w.define("flow", steps=[GATE])
     w.must("workflow", "cancel", run := w.trigger("flow"))

@@ -5,20 +5,21 @@
 
 #include "base/patterns.h"
 #include "base/words.h"
-#include "core/fsm/workers/job_users.h"
-#include "lib/job/author_scope.h"
 #include "core/controllers/workers/beats.h"
 #include "core/controllers/workers/leases.h"
 #include "core/controllers/credential_expiry.h"
 #include "core/controllers/workers/worker_work.h"
 #include "core/fsm/access/hosts.h"
 #include "core/fsm/command.h"
+#include "core/fsm/workers/job_users.h"
+#include "lib/job/author_scope.h"
 #include "lib/job/job_id.h"
 #include "lib/schedule/cron_entry.h"
 
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 /* An ephemeral command worker of release 0.9.0 lists this task, which is ignored. */

@@ -1,6 +1,6 @@
 /* The rules by which a rerun reuses approvals up to feature level 9. They exist only for the replay
  * of such entries and for a held upgrade, and must not change. Thread: the loop. */
-#include "core/fsm/workflows/workflow_rerun.h"
+#include "core/fsm/workflows/rerun_internal.h"
 
 #include "core/fsm/jobs/jobs_internal.h"
 #include "core/fsm/schedules/schedule_internal.h"

@@ -13,7 +13,7 @@
  *
  * The old run is kept as long as the new one, because it has the reused jobs (retention.c). Thread:
  * the loop. */
-#include "core/fsm/workflows/workflow_rerun.h"
+#include "core/fsm/workflows/rerun_internal.h"
 
 #include "core/fsm/schedules/schedule_internal.h"
 #include "core/fsm/workflows/approval.h"

@@ -1,5 +1,6 @@
 #include "server/api/access/client_certificates.h"
 
+#include "lib/diagnosis/expiry.h"
 #include "server/api/api_impl.h"
 #include "core/controllers/credential_expiry.h"
 #include "core/fsm/access/hosts.h"
@@ -33,11 +34,13 @@ static void note(struct api *a, const struct tls_client *client, struct wall now
 void client_certificates_on_call(struct api *a, struct rpc_call *rpc) {
     const struct tls_client *client = rpc_call_certificate(rpc);
 
-    if (!client || !validity_is_ending(&client->first, EXPIRY_CERTIFICATE, clock_wall()))
+    if (!client ||
+        !expiry_is_near(EXPIRY_CERTIFICATE, client->first.begins, client->first.ends, clock_wall()))
         return;
     /* The client may have renewed its certificate since the handshake. Only a new handshake can
      * show that, so each connection is replaced when the warning starts, and then periodically. */
-    if (!validity_is_ending(&client->first, EXPIRY_CERTIFICATE, client->presented) ||
+    if (!expiry_is_near(EXPIRY_CERTIFICATE, client->first.begins, client->first.ends,
+                        client->presented) ||
         clock_wall().ms - client->presented.ms > CREDENTIAL_EXPIRY_UNUSED_MS_MAX / 2)
         rpc_call_retire_connection(rpc);
     else

@@ -18,6 +18,7 @@
 #include "server/api/validate/validate_schedule.h"
 #include "lib/job/require.h"
 #include "unit/lib/cron/fake_zones.h"
+#include "core/fsm/access/login_conditions.h"
 #include "core/fsm/fsm.h"
 #include "core/fsm/command.h"
 #include "unit/base/nth_memory.h"
@@ -191,6 +192,8 @@ static int schedule(struct zones *zones, struct arena *arena) {
         rc = validate_schedule_pack(&spec, arena, &packed, NULL);
     if (rc == 0 && !validate_schedule_unpack(packed.spec, packed.job, arena))
         rc = -ENOMEM;
+    if (rc == 0)
+        rc = validate_schedule_hashed_form(&packed.spec, &packed.job, arena);
     (void) timetable_unref(t);
     return rc;
 }
@@ -209,6 +212,7 @@ static int schedule_scenario(void *arg) {
         rc = schedule(zones, &arena);
     arena_done(&arena);
     (void) zones_free(zones);
+    assert_true(login_conditions_check("groups=ops", NULL, /* is_ci= */ false, NULL));
     schedule_page_format(&page, out);
     if (rc == 0)
         rc = schedule_page_parse(out, &back);
