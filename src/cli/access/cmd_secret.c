@@ -153,8 +153,10 @@ static int run_set(void *values, char **rest, size_t rest_count) {
         printf("%s is set for the queue%s %s\n", req.name, res->secret->n_queues == 1 ? "" : "s",
                queues_text(res->secret, queues));
     if (!v->keep_value && req.binary_value.len < MASKED_BYTES_MIN)
-        fputs("The value is shorter than 8 bytes, so it is not masked in the output of jobs.\n",
-              stderr);
+        fputs(
+            "The value is shorter than 8 bytes, so it is not masked. Viewers and notifications "
+            "get no output of the jobs that use it.\n",
+            stderr);
     return 0;
 }
 

@@ -130,6 +130,33 @@ static struct range url_password(struct slice text, size_t at) {
     return v.end > v.start ? (struct range){v.start, v.end - 1} : (struct range){0};
 }
 
+/* Returns the key in the path of a chat service's URL, whose authority starts at @at. Everyone who
+ * knows such a URL can post to the channel. */
+static struct range webhook_key(struct slice text, size_t at) {
+    static const struct {
+        const char *prefix, *punctuation; /* of the key */
+    } services[] = {
+        {"hooks.slack.com/services/", "/"},      {"hooks.slack.com/triggers/", "/"},
+        {"hooks.slack.com/workflows/", "/"},     {"discord.com/api/webhooks/", "/_-"},
+        {"discordapp.com/api/webhooks/", "/_-"}, {"api.telegram.org/bot", ":_-"},
+    };
+
+    for (size_t i = 0; i < ARRAY_LEN(services); i++) {
+        struct range v;
+
+        if (!has_at(text, at, services[i].prefix))
+            continue;
+        v.start = v.end = at + strlen(services[i].prefix);
+        if (has_at(text, v.start, MASKED_VALUE))
+            v.end += strlen(MASKED_VALUE);
+        while (v.end < text.len &&
+               (isalnum(text.data[v.end]) || is_one_of(text.data[v.end], services[i].punctuation)))
+            v.end++;
+        return v;
+    }
+    return (struct range){0};
+}
+
 /* Celery's transport stores a message, with the arguments that argsrepr hides, in this form. */
 static bool is_celery_message(struct slice text, struct slice name, size_t separator) {
     return slice_is(name, "message_zlib") ||
@@ -141,8 +168,11 @@ static struct range password_at(struct slice text, size_t at, enum credentials_f
     struct slice name;
     bool is_quoted;
 
-    if (has_at(text, at, "://"))
-        return forms == CREDENTIALS_ALL ? url_password(text, at + 3) : (struct range){0};
+    if (has_at(text, at, "://")) {
+        const struct range key = webhook_key(text, at + 3);
+
+        return key.end == 0 && forms == CREDENTIALS_ALL ? url_password(text, at + 3) : key;
+    }
     name = name_before(text, at, &is_quoted);
     if (name.len < 3 || isdigit(name.data[name.len - 1]) ||
         !(names_password(name) || is_celery_message(text, name, at)))

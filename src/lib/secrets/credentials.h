@@ -10,13 +10,14 @@
 
 enum credentials_forms {
     CREDENTIALS_ALL,
-    /* Only NAME: VALUE, as in JSON and in headers. passwords_find() knows the other forms. */
+    /* Only NAME: VALUE and the URLs of chat services. passwords_find() knows the other forms. */
     CREDENTIALS_IN_COMMAND
 };
 
 /* Calls @fn, unless it is NULL, with the offsets of each password of at least @bytes_min bytes in
  * @text, in order. Returns their number. The forms are NAME=VALUE, NAME: VALUE and ://USER:VALUE@.
- * A password does not extend over a line break. The message of a Celery task counts as one. */
+ * A password does not extend over a line break. The message of a Celery task counts as one, and so
+ * does the key in the URL of a chat service. */
 size_t credentials_find(struct slice text, enum credentials_forms forms, size_t bytes_min,
                         passwords_fn *fn, void *arg);
 

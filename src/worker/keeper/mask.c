@@ -2,7 +2,9 @@
 
 #include "base/array.h"
 #include "base/codec.h"
+#include "base/hex.h"
 #include "base/utf8.h"
+#include "lib/secrets/credentials.h"
 
 #include <ctype.h>
 #include <errno.h>
@@ -17,6 +19,7 @@
 #define LINE_PIECES_MAX 4096
 #define FORM_VALUE_BYTES_MAX 4096
 #define WORD_BYTES_MAX 32
+#define PLAIN_WORD_BYTES_MAX 11
 #define WINDOW_BYTES 4096
 #define FILTER_BITS 4096
 #define MASKED "***"
@@ -31,7 +34,8 @@ struct piece {
 struct mask {
     struct piece *pieces; /* owned; sorted by head once `sorted` is set */
     size_t count, cap;
-    size_t form_count; /* this many of the pieces are escaped forms */
+    size_t form_count; /* this many of the pieces are escaped forms or inner passwords */
+    size_t part_count; /* this many are inner passwords */
     bool sorted;
     uint8_t filter[FILTER_BITS / 8]; /* a bit for the hash of each head */
     uint8_t held[PIECE_BYTES];
@@ -160,6 +164,35 @@ static size_t escaped_form(struct slice s, bool non_ascii, char *out) {
     return len;
 }
 
+/* URL encoders also differ in the characters that they leave unchanged. */
+struct url_style {
+    const char *kept;
+    bool plus; /* a space is written as + */
+};
+
+static const struct url_style url_styles[] = {
+    {.kept = "-._~"},               /* RFC 3986 */
+    {.kept = "-._~/"},              /* Python's quote() */
+    {.kept = "-._~!*'()"},          /* JavaScript's encodeURIComponent() */
+    {.kept = "-._~", .plus = true}, /* queries of Python and Go */
+    {.kept = "-._*", .plus = true}, /* queries of JavaScript and Java */
+};
+
+/* Writes @s to @out in percent-encoding. Returns the length. */
+static size_t url_form(const struct url_style *style, struct slice s, char *out) {
+    size_t len = 0;
+
+    for (size_t i = 0; i < s.len; i++) {
+        if (isalnum(s.data[i]) || memchr(style->kept, s.data[i], strlen(style->kept)))
+            out[len++] = (char) s.data[i];
+        else if (s.data[i] == ' ' && style->plus)
+            out[len++] = '+';
+        else
+            len += (size_t) snprintf(out + len, 4, "%%%02X", s.data[i]);
+    }
+    return len;
+}
+
 static int add_forms(struct mask *m, struct slice s) {
     char form[6 * FORM_VALUE_BYTES_MAX + 1];
     size_t before = m->count;
@@ -174,6 +207,12 @@ static int add_forms(struct mask *m, struct slice s) {
 
         if (len > s.len) /* Every escape is longer than its character. */
             r = add_pieces(m, slice_of(form, len), /* ordinary= */ false);
+    }
+    for (size_t i = 0; r == 0 && i < ARRAY_LEN(url_styles); i++) {
+        const struct slice encoded = slice_of(form, url_form(&url_styles[i], s, form));
+
+        if (!slice_equal(encoded, s))
+            r = add_pieces(m, encoded, /* ordinary= */ false);
     }
     explicit_bzero(form, 6 * s.len + 1);
     m->form_count += m->count - before;
@@ -241,6 +280,79 @@ static bool is_ordinary(struct slice line) {
     return separator == ':' && value.len == 0 && is_word(name); /* base64 can end in "=" */
 }
 
+struct parts {
+    struct mask *mask;
+    struct slice value;
+    int error;
+};
+
+/* Returns true if @s is a word such as "postgres", which would match unrelated output. */
+static bool is_plain_word(struct slice s) {
+    for (size_t i = 0; i < s.len; i++)
+        if (!islower(s.data[i]))
+            return false;
+    return s.len <= PLAIN_WORD_BYTES_MAX;
+}
+
+/* A part is only recognized by a heuristic, so it must not make a job's result fail. */
+static void add_part(struct parts *p, struct slice s) {
+    struct mask *m = p->mask;
+    const size_t before = m->count;
+
+    if (p->error == 0 && !is_plain_word(s) && m->part_count < LINE_PIECES_MAX)
+        p->error = add_pieces(m, s, /* ordinary= */ true);
+    m->part_count += m->count - before;
+    m->form_count += m->count - before;
+}
+
+/* Adds @s with its percent-encoding removed, if it has any. */
+static void add_decoded_part(struct parts *p, struct slice s) {
+    uint8_t decoded[PIECE_BYTES];
+    size_t len = 0, at = 0;
+
+    while (at < s.len && len < sizeof(decoded)) {
+        const int high = s.data[at] == '%' && at + 2 < s.len ? hex_digit(s.data[at + 1]) : -1;
+        const int low = high >= 0 ? hex_digit(s.data[at + 2]) : -1;
+
+        decoded[len++] = low >= 0 ? (uint8_t) (high * 16 + low) : s.data[at];
+        at += low >= 0 ? 3 : 1;
+    }
+    if (len < at)
+        add_part(p, slice_of(decoded, len));
+    explicit_bzero(decoded, len);
+}
+
+/* Adds a password inside a value, in the forms in which a program prints it after parsing the
+ * value. In a connection string, it ends at ";". In JSON, a private key has escaped line breaks. */
+static void add_inner_password(void *arg, size_t start, size_t end) {
+    struct parts *p = arg;
+    struct slice s = slice_of(p->value.data + start, end - start);
+    const uint8_t *stop = memchr(s.data, ';', s.len);
+
+    add_part(p, s);
+    add_decoded_part(p, s);
+    if (stop)
+        add_part(p, slice_of(s.data, (size_t) (stop - s.data)));
+    while ((stop = memmem(s.data, s.len, "\\n", 2))) {
+        const size_t len = (size_t) (stop - s.data);
+
+        add_part(p, slice_of(s.data, len));
+        s = slice_of(stop + 2, s.len - len - 2);
+    }
+    if (s.len < end - start)
+        add_part(p, s);
+}
+
+/* Adds the passwords inside a URL, a connection string, a document or a header's value. */
+static int add_inner_passwords(struct mask *m, struct slice value) {
+    struct parts p = {.mask = m, .value = value};
+
+    if (slice_starts_with(value, "Bearer "))
+        add_inner_password(&p, strlen("Bearer "), value.len);
+    (void) credentials_find(value, CREDENTIALS_ALL, MASK_BYTES_MIN, add_inner_password, &p);
+    return p.error;
+}
+
 int mask_add(struct mask **mask, struct slice value) {
     struct slice rest = trim(value);
     struct mask *m;
@@ -256,6 +368,8 @@ int mask_add(struct mask **mask, struct slice value) {
     r = add_pieces(m, value, /* ordinary= */ false);
     if (r == 0)
         r = add_forms(m, value);
+    if (r == 0)
+        r = add_inner_passwords(m, value);
     if (rest.len == 0 || !memchr(rest.data, '\n', rest.len))
         return r;
     while (r == 0 && rest.len > 0 && m->count - m->form_count < LINE_PIECES_MAX) {

@@ -4,8 +4,9 @@
  * value with other line breaks or indentation. Values and lines of fewer than MASK_BYTES_MIN bytes
  * are not masked, because they would match unrelated output. The result does not depend on how the
  * stream is split: bytes that may be the start of a value are held back until more arrive. A
- * value of up to 4 KiB is also recognized with the escapes of common JSON encoders and in the
- * quoting of `set -x`, but in no other encoding. Pure. Thread: any. */
+ * value of up to 4 KiB is also recognized with the escapes of common JSON and URL encoders and in
+ * the quoting of `set -x`, but in no other encoding. A password inside a value, such as that of a
+ * URL, is also masked alone. Pure. Thread: any. */
 #pragma once
 
 #include "base/bytes.h"

@@ -145,8 +145,12 @@ def test_masking(c, w):
             w.output('cat "$F"; sed -n "2s/^/> /p" "$F"', "--secret-file", "F=pem"), "***\n> ***\n")
     c.equal("the trace of a shell is masked",
             w.output("""bash -xc ': "$V"'""", "--secret", "V=db"), "+ : '***'\n")
+    w.cli("secret", "set", "url", stdin=b"pg://app:S3cret-pw@db/shop")
+    c.equal("the password of a URL is masked alone",
+            w.output('echo "${V#*://}"', "--secret", "V=url"), "app:***@db/shop\n")
+    w.cli("secret", "delete", "url")
     code, _, err = w.run("secret", "set", "short", stdin=b"abc")
-    c.check("a short value causes a warning", code == 0 and "not masked" in err, err)
+    c.check("a short value causes a warning", code == 0 and "not masked" in err and "get no output" in err, err)
     c.equal("and is not masked", w.output('echo "$V"', "--secret", "V=short"), "abc\n")
 
 

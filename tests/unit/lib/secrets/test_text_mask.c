@@ -27,6 +27,11 @@ static void test_forms(void **state) {
         {"{'password': 'two words'}", "{'password': '*********'}"},
         {"\"{\\\"apiKey\\\":\\\"abcdefgh\\\"}\"", "\"{\\\"apiKey\\\":\\\"********\\\"}\""},
         {"> Authorization: Bearer abcdefgh", "> Authorization: Bearer ********"},
+        {"https://hooks.slack.com/services/T1/B2/aB3d.",
+         "https://hooks.slack.com/services/**********."},
+        {"https://api.telegram.org/bot12:aB3-d_e/send",
+         "https://api.telegram.org/bot**********/send"},
+        {"https://example.com/services/T1/B2/aB3d", NULL},
         {"Unexpected token: identifier", NULL},
         {"token=short password=/etc/shop/password", NULL},
         {"{\"next_page_token\":\"0123456789\",\"token\":1234567890}", NULL},
@@ -71,6 +76,28 @@ static void test_json_stays_valid(void **state) {
     assert_string_equal(masked_text("[\"password='a\",1]", &arena), MASKED_JSON);
 }
 
+/* A definition with a masked URL can be stored again, and keeps its key. */
+static void test_chat_urls(void **state) {
+    char line[] =
+        "curl https://discord.com/api/webhooks/12/aB3-d; "
+        "curl https://discord.com/api/webhooks/$KEY";
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = LARGE_BYTES};
+    Chronos__V1__JobSpec stored = CHRONOS__V1__JOB_SPEC__INIT, shown;
+    struct errtext why;
+
+    (void) state;
+    stored.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+    stored.shell = line;
+    shown = stored;
+    assert_int_equal(masked_hide(&shown, &arena), 0);
+    assert_string_equal(shown.shell,
+                        "curl https://discord.com/api/webhooks/(hidden); "
+                        "curl https://discord.com/api/webhooks/$KEY");
+    assert_true(masked_any(&shown));
+    assert_int_equal(masked_restore(&shown, &stored, &why), 0);
+    assert_string_equal(shown.shell, line);
+}
+
 /* With quadratic time, this would take hours. */
 static void test_time_is_linear(void **state) {
     static const char *const units[] = {":", "://a", "token:", "token: a", "token=\"", "\\", "a"};
@@ -91,7 +118,8 @@ static void test_time_is_linear(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_forms), cmocka_unit_test(test_settings),
-        cmocka_unit_test(test_json_stays_valid), cmocka_unit_test(test_time_is_linear)};
+        cmocka_unit_test(test_chat_urls), cmocka_unit_test(test_json_stays_valid),
+        cmocka_unit_test(test_time_is_linear)};
 
     return cmocka_run_group_tests_name("text_mask", tests, NULL, NULL);
 }

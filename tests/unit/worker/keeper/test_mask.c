@@ -56,6 +56,14 @@ static void test_examples(void **state) {
         {"pa'ss''word'", "+ x 'pa'\"'\"'ss'\"''\"'word'\"'\"", "+ x '***\""},
         {"päss\\wo\trd", "$'p\\303\\244ss\\\\wo\\trd' $'päss\\\\wo\\trd'", "$'***' $'***'"},
         {"kind: Config\nuser: x", "kind: ConfigMap", "***Map"},
+        {"p@ss w/rd!", "p%40ss%20w%2Frd%21 p%40ss%20w/rd%21 p%40ss+w%2Frd%21", "*** *** ***"},
+        {"pg://app:S3cr%40t-pw@db/app", "app:S3cr%40t-pw@db S3cr@t-pw", "app:***@db ***"},
+        {"postgres://app:postgres@db", "OWNER TO postgres", "OWNER TO postgres"},
+        {"Server=db;Password=S3cret-pw;Uid=sa", "db S3cret-pw sa", "db *** sa"},
+        {"{\"user\":\"somebody\",\"token\":\"S3cret-pw\"}", "somebody S3cret-pw", "somebody ***"},
+        {"{\"private_key\":\"First-Line\\nLast-Line\"}", "First-Line\nLast-Line", "***\n***"},
+        {"A=1\nURL=pg://app:S3cret-pw@db", "S3cret-pw", "***"},
+        {"Bearer S3cret-pw", "invalid: S3cret-pw", "invalid: ***"},
         {"binary\"\xff", "[binary\"\xff] binary\\\"", "[***] binary\\\""},
     };
 
@@ -146,11 +154,13 @@ static void test_finds(void **state) {
 
     (void) state;
     assert_int_equal(mask_add(&m, slice_of_text("pass\"word")), 0);
+    assert_int_equal(mask_add(&m, slice_of_text("db://app:Shop-2027@db")), 0);
     assert_int_equal(mask_write(m, slice_of_text("pass"), false, collect, NULL), 0);
     assert_true(mask_finds(m, slice_of_text("pass\"word")));
     assert_true(mask_finds(m, slice_of_text("[\"a pass\\\"word\"]")));
     assert_false(mask_finds(m, slice_of_text("a pass\"wor")));
     assert_false(mask_finds(m, slice_of_text("\"word")));
+    assert_false(mask_finds(m, slice_of_text("Shop-2027")));
     expect(m, slice_of_text("\"word!"), 1, slice_of_text("***!"));
 }
 
