@@ -7,6 +7,7 @@
 #include <string.h>
 #include <strings.h>
 
+#define MATTERMOST_KEY_BYTES 26
 #define NAME_BYTES_MAX 32
 #define ESCAPES_MAX 7
 #define KEY_BYTES_MIN 20
@@ -130,6 +131,21 @@ static struct range url_password(struct slice text, size_t at) {
     return v.end > v.start ? (struct range){v.start, v.end - 1} : (struct range){0};
 }
 
+/* Returns the key of a Mattermost URL, whose authority starts at @at. The service runs on any host,
+ * so only the length and the alphabet of the key identify it. */
+static struct range mattermost_key(struct slice text, size_t at) {
+    const size_t path = skip_until(text, at, VALUE_ENDS "/");
+    struct range v = {path + strlen("/hooks/"), path + strlen("/hooks/")};
+
+    if (!has_at(text, path, "/hooks/"))
+        return (struct range){0};
+    if (has_at(text, v.start, MASKED_VALUE))
+        return (struct range){v.start, v.start + strlen(MASKED_VALUE)};
+    while (v.end < text.len && (islower(text.data[v.end]) || isdigit(text.data[v.end])))
+        v.end++;
+    return v.end - v.start == MATTERMOST_KEY_BYTES ? v : (struct range){0};
+}
+
 /* Returns the key in the path of a chat service's URL, whose authority starts at @at. Everyone who
  * knows such a URL can post to the channel. */
 static struct range webhook_key(struct slice text, size_t at) {
@@ -154,7 +170,7 @@ static struct range webhook_key(struct slice text, size_t at) {
             v.end++;
         return v;
     }
-    return (struct range){0};
+    return mattermost_key(text, at);
 }
 
 /* Celery's transport stores a message, with the arguments that argsrepr hides, in this form. */
@@ -169,9 +185,9 @@ static struct range password_at(struct slice text, size_t at, enum credentials_f
     bool is_quoted;
 
     if (has_at(text, at, "://")) {
-        const struct range key = webhook_key(text, at + 3);
+        const struct range password = url_password(text, at + 3);
 
-        return key.end == 0 && forms == CREDENTIALS_ALL ? url_password(text, at + 3) : key;
+        return password.end > 0 && forms == CREDENTIALS_ALL ? password : webhook_key(text, at + 3);
     }
     name = name_before(text, at, &is_quoted);
     if (name.len < 3 || isdigit(name.data[name.len - 1]) ||
