@@ -82,10 +82,15 @@ def stored(value: Any) -> Any:
     return [stored(item) for item in value] if isinstance(value, list) else value
 
 
+def still_computed(name: str, recorded: Any) -> Any:
+    """Omits the one warning of an approval that release 0.9.0 computed for each response, and never stored."""
+    return [x for x in recorded if x["code"] != "earlier_decision"] if name == "warnings" else recorded
+
+
 def differences(where: str, got: Any, want: Any) -> Iterator[str]:
     if isinstance(want, dict) and isinstance(got, dict):
         for name, field in want.items():
-            yield from differences(f"{where}.{name}", got.get(name), field)
+            yield from differences(f"{where}.{name}", got.get(name), still_computed(name, field))
     elif isinstance(want, list) and isinstance(got, list) and len(got) == len(want):
         for i, pair in enumerate(zip(got, want)):
             yield from differences(f"{where}[{i}]", *pair)
