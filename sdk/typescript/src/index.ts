@@ -17,7 +17,7 @@ export {
   WaitTimeout,
 } from './common/errors';
 export type { StopCause } from './common/errors';
-export type { Job, ResumeOptions, WaitOptions } from './client/job';
+export type { Job, JobWaitOptions, ResumeOptions, WaitOptions } from './client/job';
 export type { Hook, Middleware } from './common/middleware';
 export { useOpenTelemetry } from './opentelemetry';
 export { Outbox, type OutboxConnection, type OutboxOptions } from './outbox/outbox';

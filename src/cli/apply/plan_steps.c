@@ -3,7 +3,6 @@
 
 #include "cli/apply/owner_edits.h"
 #include "cli/call/job_level.h"
-#include "cli/call/job_level.h"
 #include "cli/must.h"
 #include "lib/schedule/covered.h"
 #include "lib/secrets/masked.h"

@@ -292,18 +292,15 @@ struct wait_values {
 static int run_wait(void *values, char **rest, _unused_ size_t rest_count) {
     const struct wait_values *v = values;
     _cleanup_(client_freep) struct client *c = NULL;
-    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *reply = NULL;
     _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *run = NULL;
     int r = cli_connect(&v->common, &c);
 
     if (r == 0 && !v->first_step)
-        r = cli_job_fetch(c, rest[0], &reply);
-    if (r == 0 && reply && strcmp(reply->job->id, reply->job->run_id) == 0)
-        r = workflow_fetch(c, reply->job->id, &run);
+        r = workflow_fetch_if_run(c, rest[0], &run);
     if (r != 0)
         return r;
-    return run && run->run->n_steps > 1 ? workflow_follow(c, run->run->id, v->common.output)
-                                        : cli_job_wait_end(c, rest[0], v->common.output);
+    return run ? workflow_follow(c, run->run->id, v->common.output)
+               : cli_job_wait_end(c, rest[0], v->common.output);
 }
 
 static const struct arg_option wait_options[] = {

@@ -2,6 +2,8 @@
 #include "cli/job/cli_job.h"
 #include "cli/job/job_filter.h"
 #include "cli/must.h"
+#include "cli/workflow/cli_workflow.h"
+#include "base/array.h"
 #include "lib/job/job_id.h"
 
 #include <errno.h>
@@ -10,6 +12,7 @@
 #include <string.h>
 
 #define WATCH_IDS_MAX 1000
+#define IDS_BYTES_MAX (16UL * 1024 * 1024)
 
 struct watch_values {
     struct cli_common common;
@@ -17,6 +20,7 @@ struct watch_values {
     struct arg_list queues;
     bool from_start;
     bool follow;
+    bool first_step;
 };
 
 enum watched { WATCHED_LIVE, WATCHED_ENDED_BEFORE, WATCHED_SHOWN };
@@ -146,22 +150,52 @@ static int watch(struct client *c, struct watcher *w, const struct watch_values 
     return cli_fail("watch", &e);
 }
 
+struct id_list {
+    struct arena texts;
+    char **items; /* owned; the strings are in texts */
+    size_t count, cap;
+};
+
+static void id_list_done(struct id_list *l) {
+    arena_done(&l->texts);
+    free(l->items);
+}
+
+static void id_list_add(struct id_list *l, const char *id) {
+    must_do(ARRAY_RESERVE(l->items, l->cap, l->count + 1));
+    l->items[l->count++] = must_have(arena_strdup(&l->texts, id));
+}
+
+/* Adds the job @id to @l, or all steps if @id names a run. Returns 0 or the exit code. */
+static int add_watched(struct client *c, const char *id, bool first_step, struct id_list *l) {
+    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
+    const int r = first_step ? 0 : workflow_fetch_if_run(c, id, &res);
+
+    if (!res)
+        id_list_add(l, id);
+    for (size_t i = 0; res && i < res->run->n_steps; i++)
+        id_list_add(l, res->run->steps[i]->job_id);
+    return r;
+}
+
 static int run(void *values, char **rest, size_t rest_count) {
     const struct watch_values *v = values;
-    struct watcher w = {.output = v->common.output,
-                        .index = v->after,
-                        .ids = rest,
-                        .ids_count = v->follow ? 0 : rest_count};
+    struct watcher w = {.output = v->common.output, .index = v->after};
+    _cleanup_(id_list_done) struct id_list ids = {.texts.max_bytes = IDS_BYTES_MAX};
     _cleanup_(client_freep) struct client *c = NULL;
     int r;
 
     if (rest_count > 0 && v->queues.count > 0)
         return cli_usage("job ids cannot be combined with --queue");
     r = cli_connect(&v->common, &c);
+    for (size_t i = 0; r == 0 && i < rest_count; i++)
+        r = add_watched(c, rest[i], v->first_step, &ids);
+    w.ids = ids.items;
+    w.ids_count = v->follow ? 0 : ids.count;
     if (r == 0 && w.ids_count > 0)
         r = look_first(c, &w, v);
     if (r == 0 && !all_shown(&w))
-        r = watch(c, &w, v, rest, rest_count);
+        r = watch(c, &w, v, ids.items, ids.count);
     free(w.watched);
     return r;
 }
@@ -175,6 +209,8 @@ static const struct arg_option options[] = {
                 "keep running after all named jobs have finished"),
     FLAG_OPTION("from-start", 0, offsetof(struct watch_values, from_start),
                 "start with the oldest event that the node retains"),
+    FLAG_OPTION("first-step", 0, offsetof(struct watch_values, first_step),
+                "if ID names a run of a workflow, watch only its first step"),
     CLI_COMMON_OPTIONS,
 };
 
@@ -185,7 +221,7 @@ const struct arg_command cmd_job_watch = {
     .details =
         "With ids, the command exits when all those jobs have finished. Otherwise it runs\n"
         "until interrupted. If its node fails, it resumes on another node without missing an\n"
-        "event. With --output json, each line is one event.",
+        "event. With --output json, each line is one event. The id of a run means all its steps.",
     .examples =
         "  chronos job watch\n"
         "  chronos job watch j21a\n"

@@ -90,9 +90,7 @@ static int run_one(struct lost_values *v, struct client *c, const struct lost_re
     req.dry_run = v->dry_run;
     req.idempotency_key = (char *) (uintptr_t) cli_key(NULL, key);
     (void) fflush(stdout);
-    if (x->still_stopped)
-        text_warn("%s: its lost ticks were not run: %s", x->name, omitted);
-    else if (omitted[0])
+    if (omitted[0])
         code = cli_error("%s: its lost ticks were not run: %s", x->name, omitted);
     else
         code = cli_call(c, x->name, &req.base, &res);
@@ -205,8 +203,8 @@ const struct arg_command cmd_schedule_run_lost = {
     .details =
         "Runs the ticks that \"chronos schedule lost\" lists, oldest first. Each runs once, so\n"
         "the command is safe to repeat. The ticks of a schedule run one at a time, under every\n"
-        "overlap policy. The command does not wait for them. A schedule that is still stopped is\n"
-        "omitted with a warning. The exit code is 1 if the ticks of another schedule cannot run.",
+        "overlap policy. The command does not wait for them. If it omits a schedule, such as one\n"
+        "that is still stopped, it runs the others and exits with 1.",
     .examples =
         "  chronos schedule run-lost --all --from 6h\n"
         "  chronos schedule run-lost --host web1 --from 6h --until 1h\n"

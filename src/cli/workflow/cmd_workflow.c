@@ -3,6 +3,7 @@
 
 #include "cli/call/schedule_calls.h"
 #include "cli/commands.h"
+#include "cli/job/cli_job.h"
 #include "cli/view/job_view.h"
 #include "cli/view/run_view.h"
 
@@ -49,6 +50,18 @@ static bool is_more_useful(const Chronos__V1__RunStep *a, const Chronos__V1__Run
     if (b->state == STATE(RUNNING) || a->state == STATE(RUNNING))
         return b->state != STATE(RUNNING);
     return a->started_at_ms > 0 && a->started_at_ms >= b->started_at_ms;
+}
+
+int workflow_fetch_if_run(struct client *c, const char *id, Chronos__V1__RunResponse **ret) {
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *job = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
+    int r = cli_job_fetch(c, id, &job);
+
+    if (r == 0 && strcmp(job->job->id, job->job->run_id) == 0)
+        r = workflow_fetch(c, job->job->id, &res);
+    if (r == 0 && res && res->run->n_steps > 1)
+        *ret = TAKE_PTR(res);
+    return r;
 }
 
 int workflow_find_job(struct client *c, const char *name, const char *step,
@@ -141,8 +154,26 @@ static const struct arg_command cmd_follow = {
 struct rerun_values {
     struct cli_common common;
     struct arg_list from;
-    bool current, ignore_overlap, follow;
+    bool current, ignore_overlap, skip_dependents, follow;
 };
+
+/* Reports the retries of the run's dependent jobs. Returns EXIT_CODE_FAILED if one was rejected. */
+static int report_dependents(const Chronos__V1__RunResponse *res) {
+    int code = EXIT_CODE_OK;
+
+    for (size_t i = 0; i < res->n_dependents; i++) {
+        const Chronos__V1__DependentRetry *d = res->dependents[i];
+
+        if (d->result && d->result->code == RPC_OK)
+            fprintf(stderr, "The dependent job %s is retried as %s.\n", d->retry_of,
+                    d->result->job_id);
+        else
+            code = EXIT_CODE_FAILED;
+    }
+    for (size_t i = 0; i < res->n_warnings; i++)
+        text_warn("%s", res->warnings[i]);
+    return code;
+}
 
 static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
     const struct rerun_values *v = values;
@@ -164,6 +195,7 @@ static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
     req.from = (char **) (uintptr_t) v->from.items; /* packing only reads them */
     req.n_from = v->from.count;
     req.ignore_overlap = v->ignore_overlap;
+    req.skip_dependents = v->skip_dependents;
     if (try_call(c, &req.base, &res, &e) != 0)
         return cli_fail(req.id, &e);
     if (res->existing && !client_maybe_done(c))
@@ -185,12 +217,13 @@ static int run_rerun(void *values, char **rest, _unused_ size_t rest_count) {
         if (s->approval && !s->reused && v->common.output == CLI_TABLE && !v->follow)
             text_warn("%s: the rerun needs a decision on step %s", res->run->id, s->name);
     }
+    r = report_dependents(res);
     if (v->follow)
-        return workflow_follow(c, res->run->id, v->common.output);
+        return cli_combine(r, workflow_follow(c, res->run->id, v->common.output));
     if (v->common.output == CLI_JSON)
-        return cli_print_message(&res->base);
+        return cli_combine(r, cli_print_message(&res->base));
     printf("%s\n", res->run->id);
-    return EXIT_CODE_OK;
+    return r;
 }
 
 #define AT(field) offsetof(struct rerun_values, field)
@@ -200,6 +233,8 @@ static const struct arg_option rerun_options[] = {
                 "use the current definition of the workflow instead of the original one"),
     LIST_OPTION("from", 0, "STEP", AT(from), "also run this step and its downstream steps again"),
     FLAG_OPTION("ignore-overlap", 0, AT(ignore_overlap), "start even if another run is unfinished"),
+    FLAG_OPTION("skip-dependents", 0, AT(skip_dependents),
+                "do not retry the jobs that were cancelled because the run did not complete"),
     FLAG_OPTION("follow", 'f', AT(follow),
                 "show the new run until it finishes; exit with 0 only if it completed"),
     CLI_COMMON_OPTIONS,
@@ -213,7 +248,8 @@ static const struct arg_command cmd_rerun = {
         "Starts a new run with the same tick and parameters, and prints its id. It repeats the\n"
         "failed and cancelled steps and all steps downstream of them, and reuses the results\n"
         "of the other steps. Each run is rerun at most once, so the command is safe to repeat\n"
-        "with the id of a run.",
+        "with the id of a run. Jobs that were cancelled because the run did not complete are\n"
+        "retried, and wait for the new run. If one of those is rejected, the exit code is 1.",
     .examples =
         "  chronos workflow rerun nightly --follow\n"
         "  chronos workflow rerun j21a --current --from dump\n"

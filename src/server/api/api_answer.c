@@ -122,6 +122,14 @@ static void finish_rpc(struct rpc_call *rpc, enum rpc_code code, const char *mes
 
 static void end(struct api_call *call, enum rpc_code code, const char *message,
                 const struct rpc_metadata *md, size_t count) {
+    if (code != RPC_OK && call->has_changed) {
+        call->has_changed = false;
+        api_fail_because(call, RPC_UNAVAILABLE, RPC_REASON_UNCONFIRMED,
+                         "outcome unknown: a part of the request has taken effect; repeat it for "
+                         "the rest (%s)",
+                         message ? message : "internal error");
+        return;
+    }
     /* A batch is recorded once, however many of its jobs are denied. */
     if (code == RPC_UNAUTHENTICATED || (code == RPC_PERMISSION_DENIED && !call->was_denied))
         refused_note(call, message);

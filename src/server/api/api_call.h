@@ -65,12 +65,16 @@ struct api_call {
     bool is_machine;     /* authenticated by a certificate instead of a token */
     bool begun;          /* the handler has been called */
     /* For the handler: */
+    bool has_changed;              /* a command has taken effect, so no later error is definite */
     bool lists_own;                /* a host lists its own crontab entries, so no value is masked */
     uint64_t index;                /* after api_read(): the log index that the response reflects */
     uint64_t seq;                  /* the job that the call refers to */
     unsigned tries;                /* failed attempts so far */
     void *data;                    /* private state of the handler */
     void (*data_free)(void *data); /* if set, frees `data` */
+    struct {
+        bool skips_dependents, existed;
+    } rerun; /* for RerunWorkflow, whose retries occupy `data` */
     /* Events that the handler may subscribe to. A client stream must set on_message. */
     void (*on_message)(struct api_call *call, struct slice message, bool end);
     void (*on_writable)(struct api_call *call);

@@ -308,6 +308,7 @@ struct jm_job {
     bool start_waived;     /* as in JobRecord */
     bool own_values;       /* as in JobRecord */
     uint64_t needed_by;    /* likewise */
+    bool lost_upstream;    /* it was cancelled because an upstream job did not complete */
     bool has_last_input;   /* it has the rule "replace", and may be retried */
     bool old_retry;        /* it, or a job that it repeats, is a retry from below level 4 */
     uint64_t repeated_run; /* for a retry: the job of a schedule that it ultimately repeats */

@@ -227,6 +227,7 @@ static void decide(struct job_model *m, struct jm_job *j) {
             m->stats[v == NEVER ? SIM_STAT_STEPS_UPSTREAM_FAILED : SIM_STAT_STEPS_NOT_NEEDED]++;
         }
         jm_batch_note_dependent(m, j);
+        j->lost_upstream = !j->run && j->leaders->when == RULE(ALL_SUCCESS);
         j->cancel = true;
         jm_move(m, j, JM_STATE(CANCELLED), false);
         m->stats[SIM_STAT_FOLLOWERS_CANCELLED]++;

@@ -139,7 +139,9 @@ static bool may_run_go(struct job_model *m, const struct jm_job *j, const struct
 static bool may_go(struct job_model *m, const struct jm_job *j) {
     const struct jm_definition *d = u64map_get(&m->definitions, j->schedule_seq);
     const struct jm_queue *q = jm_find_queue(m, j->queue_hash);
-    int64_t stay_ms = j->state == (int) JM_STATE(FAILED) ? m->rules.failed_ms : m->rules.ended_ms;
+    const bool is_failure =
+        j->state == (int) JM_STATE(FAILED) || (j->lost_upstream && m->level >= JM_SAME_WORK_LEVEL);
+    int64_t stay_ms = is_failure ? m->rules.failed_ms : m->rules.ended_ms;
 
     if (j->item_of) /* its run has been removed */
         return true;
@@ -152,8 +154,7 @@ static bool may_go(struct job_model *m, const struct jm_job *j) {
         return true;
     if (q && is_too_large(m, j, q->counted_index, q->bytes_max))
         return true;
-    if (j->state != (int) JM_STATE(FAILED) && !(q && q->stay_ms != 0) &&
-        is_old(m, j, j->spec.times.keep_ms))
+    if (!is_failure && !(q && q->stay_ms != 0) && is_old(m, j, j->spec.times.keep_ms))
         return true;
     return is_too_many(m) || is_old(m, j, q && q->stay_ms != 0 ? q->stay_ms : stay_ms);
 }

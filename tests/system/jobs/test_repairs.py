@@ -4,6 +4,7 @@
 Goal: the rules for dependents, filters, webhook-ids, the ids of runs and unique keys in docs/reference/job-rules.md.
 Method: real jobs on one node. They fail until the test creates a file, and HTTP jobs call a receiver in this process.
 """
+import concurrent.futures
 import http.client
 import http.server
 import json
@@ -208,6 +209,67 @@ def test_run_ids(c: checks.Checks, w: Repairs) -> None:
     c.check("but not for a finished run", advice not in w.cluster.cli("job", "cancel", run)[2])
 
 
+def test_waits_for_runs(c: checks.Checks, w: Repairs) -> None:
+    def wait(query: str) -> tuple[int, str, str]:
+        status, response = w.post(f"/v1/GetJob?{query}", {"job_id": run})
+        return status, response["job"]["step"], response["job"]["state"].removeprefix("JOB_STATE_")
+
+    w.workflow("release", {"name": "build", "job": {"shell": "true"}},
+               {"name": "ok", "after": "build", "approval": {}},
+               {"name": "test", "after": "ok", "job": {"shell": w.needs("release")}})
+    run = w.trigger("release")
+    c.equal("a wait over HTTP outlasts the first step, unless it selects that step",
+            [wait("wait=50ms"), wait("wait=20s&first_step=true")],
+            [(202, "build", "RUNNING"), (200, "build", "COMPLETED")])
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        waited, watched = pool.submit(wait, "wait=50s"), pool.submit(w.cli, "job", "watch", run, "--from-start")
+        w.cli("workflow", "approve", run)
+        c.equal("it returns the step that has failed", waited.result(), (200, "test", "FAILED"))
+        c.check("job watch shows that step", "-> Failed" in watched.result(), watched.result())
+    c.check("unless it selects the first", "Failed" not in w.cli("job", "watch", run, "--from-start", "--first-step"))
+    (w.dir / "release").touch()
+    run = w.cli("workflow", "rerun", run).strip()
+    w.cli("workflow", "approve", run)
+    c.equal("the wait for a rerun returns its own first step", wait("wait=50s"), (200, "ok", "COMPLETED"))
+
+
+def test_rerun_dependents(c: checks.Checks, w: Repairs) -> None:
+    w.workflow("load", {"name": "fetch", "job": {"shell": "true"}},
+               {"name": "store", "after": "fetch", "job": {"shell": w.needs("load")}})
+    run = w.trigger("load")
+    direct = w.submit(rpc.noop(after=[run]))
+    indirect = w.wait(w.submit(rpc.noop(after=[direct]))).id
+    run = w.cli("workflow", "rerun", run, "--skip-dependents").strip()
+    w.cluster.cli("job", "wait", run)
+    c.equal("--skip-dependents leaves the dependents of a run cancelled", w.retried(direct), None)
+    run = w.cli("workflow", "rerun", run).strip()
+    direct, indirect = w.retried(direct), w.retried(indirect)
+    c.equal("a rerun retries the dependents of earlier runs, and they depend on it",
+            (direct.state, indirect.state), (rpc.CANCELLED, rpc.CANCELLED))
+    of_step = w.run(rpc.noop(after=[run], first_step=True)).id
+    (w.dir / "load").touch()
+    code, _, err = w.cluster.cli("workflow", "rerun", run)
+    c.equal("they run when a rerun completes", (w.retried(direct.id).state, w.retried(indirect.id).state),
+            (rpc.COMPLETED, rpc.COMPLETED))
+    c.check("the dependent of a single step is reported", code == 1 and f"{of_step} stays cancelled" in err, err)
+    w.cluster.cli("workflow", "rerun", run)
+    c.equal("a repeated rerun runs nothing twice", w.retried(w.retried(direct.id).id), None)
+
+
+def test_webhook_ids_after_approvals(c: checks.Checks, w: Repairs) -> None:
+    Receiver.ids.clear()
+    w.workflow("pay", {"name": "ok", "approval": {}},
+               {"name": "charge", "after": "ok", "job": {"http": f"{w.url}/charge", "http_send_inputs": True}})
+    run = w.cli("schedule", "trigger", "pay").strip()
+    for number, value in enumerate(("1", "1", "", "1", "2", "2")):
+        decision = ("approve", run, "--value", value) if value else ("reject", run)
+        w.cli("workflow", *decision, "--reason", f"decision {number}")
+        w.cluster.cli("job", "wait", run)
+        run = w.cli("workflow", "rerun", run).strip()
+    c.equal("a step that sends its inputs keeps the id, unless the approval has another value",
+            [Receiver.ids.index(x) for x in Receiver.ids], [0, 0, 0, 3, 3])
+
+
 def test_unique_keys(c: checks.Checks, w: Repairs) -> None:
     for rule in ("existing", "replace"):
         submit = ("job", "submit", "--unique", rule, "--unique-conflict", rule)
@@ -232,4 +294,5 @@ def test_zero_retries(c: checks.Checks, w: Repairs) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(Repairs(), test_dependents, test_many_dependents, test_approvals, test_outdated_runs,
-                            test_time_of_failure, test_webhook_ids, test_run_ids, test_unique_keys, test_zero_retries))
+                            test_time_of_failure, test_webhook_ids, test_webhook_ids_after_approvals, test_run_ids,
+                            test_waits_for_runs, test_rerun_dependents, test_unique_keys, test_zero_retries))

@@ -378,6 +378,12 @@ def workflows(c, s):
             (run["jobs"]["make_it"], {**expected, "run_id": third}))
     c.equal("another job has empty values", s.result(s.submit("step")),
             {"inputs": {}, "params": {}, "step": "", "run_id": ""})
+    s.client.call("workflow", name="flow", steps=[{"name": "one", "job": s.job("add", {"a": 1, "b": 2})},
+                                                  {"name": "two", "after": ["one"], "job": s.job("final")}])
+    failing = s.client.call("trigger", name="flow", params={})
+    c.equal("the job handle of a run reports a later step's failure, unless it selects the first step",
+            (s.client.error("result", id=failing, timeout_ms=60000)[0],
+             s.client.call("result", id=failing, timeout_ms=60000, first_step=True)), ("JOB_FAILED", 3))
     parts = [{"name": f"part{i}", "job": s.job("big", {"bytes": 65000})} for i in range(16)]
     s.client.call("workflow", name="flow", steps=[*parts, {"name": "join", "after": [p["name"] for p in parts],
                                                            "job": s.job("add", {"a": 1, "b": 2})}])

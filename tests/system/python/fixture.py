@@ -422,7 +422,7 @@ async def perform(client, op, queue="", **fields):
     if op == "submit_unserializable":
         return (await value_of(client.submit(sdk.JobRequest.task("echo", {"value": {1}}, queue=queue)))).id
     if op == "result":
-        return await value_of(job.result(fields["timeout_ms"] / 1000))
+        return await value_of(job.result(fields["timeout_ms"] / 1000, first_step=fields.get("first_step", False)))
     if op == "get":
         info = await value_of(job.info())
         return {"state": info.state, "progress": info.progress and vars(info.progress)}

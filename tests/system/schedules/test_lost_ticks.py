@@ -75,10 +75,10 @@ class World(Fixture):
         lines = (self.dir / name).read_text().split() if (self.dir / name).exists() else []
         return [int(datetime.datetime.fromisoformat(line).timestamp()) // 3600 for line in lines]
 
-    def shell(self, command):
+    def shell(self, command, expected=0):
         env = os.environ | {"CHRONOS_ADDRESS": self.cluster.addresses}
         code, out, err = processes.run(["sh", "-c", f'chronos() {{ {BIN} "$@"; }}; {command}'], seconds=60, env=env)
-        if code != 0:
+        if code != expected:
             raise checks.Abort(f"{command}: {code} {out} {err}")
         return out + err
 
@@ -114,10 +114,10 @@ def test_cluster_pause(c: Checks, w: World) -> None:
     c.check("the resume names the schedules", "plain: 4 ticks" in out and "flow: 4 ticks" in out
             and re.search("off: 4 ticks.*still paused", out), out)
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        outputs = list(pool.map(w.shell, [command_in(out)] * 4))
+        outputs = list(pool.map(w.shell, [command_in(out)] * 4, [1] * 4))
     c.equal("concurrent commands run each tick once, in order", [w.ran("plain"), w.ran("flow")], [hours] * 2)
-    c.check("a paused schedule is omitted with a warning", not w.ran("off") and "off: its lost" in outputs[0], outputs)
-    w.shell(command_in(out))
+    c.check("a paused schedule is omitted and named", not w.ran("off") and "off: its lost" in outputs[0], outputs)
+    w.shell(command_in(out), expected=1)
     c.equal("a repetition runs nothing", w.ran("plain"), hours)
     c.equal("the tick of the first pause is still listed", counts(w.json("schedule", "lost", "plain")), {"plain": 1})
     status, body = post(w.node.address, "schedules/off/backfill",

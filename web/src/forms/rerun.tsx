@@ -36,7 +36,10 @@ export function RerunDialog({ run, step, onClose }: { run: Run; step: string; on
       ignore_overlap,
     });
     location.hash = link('runs', response.run.id);
-    tell(response.existing ? `Run ${run.id} had already been rerun as ${response.run.id}.` : `Created run ${response.run.id}.`);
+    const text = response.existing
+      ? `Run ${run.id} had already been rerun as ${response.run.id}.`
+      : `Created run ${response.run.id}.`;
+    tell(text, { warnings: response.warnings });
   };
   const choice = (value: boolean, label: string) => (
     <label class="check">

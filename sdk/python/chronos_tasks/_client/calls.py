@@ -341,14 +341,16 @@ class Calls:
     def get(self, job_id: str) -> Call[JobInfo]:
         return parse_job((yield from self._send("POST", "/v1/GetJob", to_json({"job_id": job_id})))["job"])
 
-    def wait(self, job_id: str, timeout: float | None) -> Call[JobInfo]:
+    def wait(self, job_id: str, timeout: float | None, first_step: bool = False) -> Call[JobInfo]:
+        options: dict[str, Any] = {"first_step": True} if first_step else {}
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
         longest = EXPLAIN_AFTER
         with _waiting():
             while True:
                 wait = min(max(deadline - time.monotonic(), 0.001), longest)
                 path = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms"
-                response = yield from self._send("POST", path, to_json({"job_id": job_id}), wait, deadline + WAIT_SLACK)
+                body = to_json({"job_id": job_id, **options})
+                response = yield from self._send("POST", path, body, wait, deadline + WAIT_SLACK)
                 job = parse_job(response["job"])
                 if job.finished:
                     return job
@@ -570,11 +572,15 @@ class Calls:
             if not (job := (yield from self.get(run_id))).raw["schedule"] or job.raw.get("step"):
                 raise
             return run_of_job((yield from self.cancel(run_id)) if method == "CancelRun" else job)
+        for warning in response.get("warnings", ()):
+            log.warning("rerun of %s: %s", run_id, warning)
         return parse_run(response["run"])
 
-    def rerun(self, run_id: str, current: bool, steps: Sequence[str], ignore_overlap: bool) -> Call[RunInfo]:
+    def rerun(self, run_id: str, current: bool, steps: Sequence[str], ignore_overlap: bool,
+              skip_dependents: bool) -> Call[RunInfo]:
+        options = {"skip_dependents": True} if skip_dependents else {}
         return self.run("RerunWorkflow", run_id, math.inf, current_definition=current, ignore_overlap=ignore_overlap,
-                        **{"from": strings(steps)})
+                        **{"from": strings(steps)}, **options)
 
     def approvals(self, schedule: str, token: str) -> Call[tuple[list[ApprovalInfo], str]]:
         page = yield from self._send("POST", "/v1/ListApprovals", to_json({"schedule": schedule, "page_token": token}))

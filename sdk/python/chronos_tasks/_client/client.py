@@ -211,13 +211,17 @@ class Job(Generic[R]):
         """Returns the job's current state."""
         return self._client._run(self._client._calls.get(self.id))
 
-    def wait(self, timeout: float | None = None) -> JobInfo:
-        """Waits until the job or its replacement has finished. Raises WaitTimeout after `timeout` seconds."""
-        return self._client._run(self._client._calls.wait(self.id, timeout))
+    def wait(self, timeout: float | None = None, *, first_step: bool = False) -> JobInfo:
+        """Waits until the job or its replacement has finished. Raises WaitTimeout after `timeout` seconds.
 
-    def result(self, timeout: float | None = None) -> R:
+        The first step of a workflow has the id of its run. Unless `first_step` is true, that id means the whole run,
+        and the method returns the first step that is in the run's final state.
+        """
+        return self._client._run(self._client._calls.wait(self.id, timeout, first_step))
+
+    def result(self, timeout: float | None = None, *, first_step: bool = False) -> R:
         """Waits for the job and returns its result. Raises JobFailed, JobCancelled, ResultUnusable or WaitTimeout."""
-        job = self.wait(timeout)
+        job = self.wait(timeout, first_step=first_step)
         return cast(R, result_of(job, self._decode or self._client._results.of_handle(job)))
 
     def cancel(self) -> JobInfo:
@@ -303,12 +307,13 @@ class Run:
         return self._client._run(self._client._calls.wait_for_run(self.id, timeout))
 
     def rerun(self, *, current_definition: bool = False, from_steps: Sequence[str] = (),
-              ignore_overlap: bool = False) -> Run:
+              ignore_overlap: bool = False, skip_dependents: bool = False) -> Run:
         """Starts a new run that repeats the failed steps, `from_steps`, and the steps after them.
 
-        If the run has already been rerun, that rerun is returned.
+        If the run has already been rerun, that rerun is returned. Jobs that were cancelled because the run did not
+        complete are retried, unless `skip_dependents` is true.
         """
-        call = self._client._calls.rerun(self.id, current_definition, from_steps, ignore_overlap)
+        call = self._client._calls.rerun(self.id, current_definition, from_steps, ignore_overlap, skip_dependents)
         return Run(self._client, self._client._run(call).id)
 
     def cancel(self) -> RunInfo:
@@ -502,13 +507,13 @@ class AsyncJob(Generic[R]):
         """See Job.info."""
         return await self._client._run(self._client._calls.get(self.id))
 
-    async def wait(self, timeout: float | None = None) -> JobInfo:
+    async def wait(self, timeout: float | None = None, *, first_step: bool = False) -> JobInfo:
         """See Job.wait."""
-        return await self._client._run(self._client._calls.wait(self.id, timeout))
+        return await self._client._run(self._client._calls.wait(self.id, timeout, first_step))
 
-    async def result(self, timeout: float | None = None) -> R:
+    async def result(self, timeout: float | None = None, *, first_step: bool = False) -> R:
         """See Job.result."""
-        job = await self.wait(timeout)
+        job = await self.wait(timeout, first_step=first_step)
         return cast(R, result_of(job, self._decode or self._client._results.of_handle(job)))
 
     async def cancel(self) -> JobInfo:
@@ -585,9 +590,9 @@ class AsyncRun:
         return await self._client._run(self._client._calls.wait_for_run(self.id, timeout))
 
     async def rerun(self, *, current_definition: bool = False, from_steps: Sequence[str] = (),
-                    ignore_overlap: bool = False) -> AsyncRun:
+                    ignore_overlap: bool = False, skip_dependents: bool = False) -> AsyncRun:
         """See Run.rerun."""
-        call = self._client._calls.rerun(self.id, current_definition, from_steps, ignore_overlap)
+        call = self._client._calls.rerun(self.id, current_definition, from_steps, ignore_overlap, skip_dependents)
         return AsyncRun(self._client, (await self._client._run(call)).id)
 
     async def cancel(self) -> RunInfo:

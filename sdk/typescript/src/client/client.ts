@@ -17,7 +17,7 @@ import { TaskSchemas } from '../handler/task-schemas';
 import { Batch, type BatchOptions, BatchSubmit, readMembers, upstreamBatch, withBatchKey } from './batch';
 import { Connection, type Interceptor, LAST_RESPONSE_MS } from './connection';
 import { Encoder } from './encoder';
-import { Job, type ResumeOptions, retryRequest, type WaitOptions } from './job';
+import { Job, type JobWaitOptions, type ResumeOptions, retryRequest, type WaitOptions } from './job';
 import { type ApprovalInfo, type ApproveOptions, Run, runOfJob } from './run';
 import { type Params, ScheduleCalls, type ScheduleOptions, type TriggerOptions } from './schedule-calls';
 import { BatchError, Submits } from './submits';
@@ -177,13 +177,13 @@ export class Client {
   }
 
   /** @internal */
-  async wait(id: string, options: WaitOptions = {}): Promise<JobInfo> {
-    return camelCase(await awaited(this.#waits.wait(id, deadlineOf(options), options.signal))) as JobInfo;
+  async wait(id: string, { firstStep, ...options }: JobWaitOptions = {}): Promise<JobInfo> {
+    return camelCase(await awaited(this.#waits.wait(id, deadlineOf(options), options.signal, firstStep))) as JobInfo;
   }
 
   /** @internal */
-  async result<Result = unknown>(id: string, options: WaitOptions = {}): Promise<Result> {
-    const job = await awaited(this.#waits.wait(id, deadlineOf(options), options.signal));
+  async result<Result = unknown>(id: string, { firstStep, ...options }: JobWaitOptions = {}): Promise<Result> {
+    const job = await awaited(this.#waits.wait(id, deadlineOf(options), options.signal, firstStep));
     return this.#resultOf(job, job.spec?.task?.name);
   }
 
@@ -304,7 +304,9 @@ export class Client {
   /** @internal */
   async runCall(method: 'GetRun' | 'RerunWorkflow' | 'CancelRun', request: { id: string }, deadline?: number): Promise<api.Run> {
     try {
-      return (await this.json<api.RunResponse>('POST', `/v1/${method}`, request, deadline)).run;
+      const { run, warnings = [] } = await this.json<api.RunResponse>('POST', `/v1/${method}`, request, deadline);
+      for (const warning of warnings) process.emitWarning(`chronos: the rerun of ${request.id}: ${warning}`);
+      return run;
     } catch (error) {
       if (!hasCode(error, 'FAILED_PRECONDITION') || method === 'RerunWorkflow') throw error;
       const job = await this.info(request.id);

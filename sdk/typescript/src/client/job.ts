@@ -12,6 +12,14 @@ export interface WaitOptions {
   signal?: AbortSignal | undefined;
 }
 
+export interface JobWaitOptions extends WaitOptions {
+  /**
+   * The first step of a workflow has the id of its run. Unless this is true, that id means the whole run, and the wait
+   * returns the first step that is in the run's final state.
+   */
+  firstStep?: boolean | undefined;
+}
+
 /** The options of a manual retry. */
 export interface ResumeOptions {
   /** If true, a task starts without its checkpoint. By default, it resumes from that. */
@@ -27,8 +35,8 @@ export function retryRequest(jobIds: string[], options: ResumeOptions = {}): obj
 /** @internal The methods of the client that a job's handle calls. */
 export interface JobCalls {
   info(id: string): Promise<JobInfo>;
-  wait(id: string, options?: WaitOptions): Promise<JobInfo>;
-  result<Result>(id: string, options?: WaitOptions): Promise<Result>;
+  wait(id: string, options?: JobWaitOptions): Promise<JobInfo>;
+  result<Result>(id: string, options?: JobWaitOptions): Promise<Result>;
   cancel(id: string): Promise<JobInfo>;
   runNow(id: string): Promise<void>;
   retry<Result>(id: string, options?: ResumeOptions): Promise<Job<Result>>;
@@ -58,12 +66,12 @@ export class Job<Result = unknown> {
   }
 
   /** Waits until the job, or the job that replaces it, has completed, failed or been cancelled, and returns it. */
-  wait(options?: WaitOptions): Promise<JobInfo> {
+  wait(options?: JobWaitOptions): Promise<JobInfo> {
     return this.#client.wait(this.id, options);
   }
 
   /** Waits for the job and returns its result. Throws JobFailed, JobCancelled, ResultUnusable or WaitTimeout. */
-  result(options?: WaitOptions): Promise<Result> {
+  result(options?: JobWaitOptions): Promise<Result> {
     return this.#client.result(this.id, options);
   }
 

@@ -17,6 +17,7 @@ export interface RawJob {
   result?: unknown;
   result_error?: string;
   replaced_by?: string;
+  run_id?: string;
 }
 
 /** A waiting request occupies a connection and a watch on the node. Further waits read their job periodically. */
@@ -82,7 +83,8 @@ export class Waits {
       return await this.connection.transport.retry(this.connection.deadline(deadline), signal, async (tryMs, leftMs) => {
         const [wait, waitMs] = waitQuery(deadline, leftMs / 2);
         try {
-          const text = await this.connection.transport.send(method, path + wait, body, Math.min(waitMs + tryMs, leftMs), signal);
+          const url = path + (path.includes('?') ? wait.replace('?', '&') : wait);
+          const text = await this.connection.transport.send(method, url, body, Math.min(waitMs + tryMs, leftMs), signal);
           const response = decode(text) as { job?: RawJob; job_id: string };
           return response.job ?? response.job_id;
         } catch (error) {
@@ -115,7 +117,8 @@ export class Waits {
   }
 
   /** Returns the job, or the job that replaces it, when it has finished. */
-  async wait(id: string, deadline: number, signal: AbortSignal | undefined): Promise<RawJob> {
+  async wait(id: string, deadline: number, signal: AbortSignal | undefined, firstStep = false): Promise<RawJob> {
+    const query = firstStep ? '?first_step=true' : '';
     let path = jobPath(id);
     const explainAt = performance.now() + WAIT_SLICE_MS;
     for (let reads = 1; ; reads++) {
@@ -127,7 +130,11 @@ export class Waits {
       try {
         const read = async (url: string): Promise<RawJob> =>
           (decode(await this.connection.send('GET', url, '', this.connection.deadline(deadline), signal)) as { job: RawJob }).job;
-        let found = await (this.mayWait() ? this.request('GET', path, '', deadline, signal) : read(path));
+        let found = await (this.mayWait() ? this.request('GET', path + query, '', deadline, signal) : read(path));
+        // Only a request that waits reports the whole run.
+        if (!firstStep && typeof found !== 'string' && found.run_id === id && found.id === id && isFinished(found)) {
+          found = await read(`${path}?wait=1ms`);
+        }
         // A request that waits follows replacements itself.
         while (typeof found !== 'string' && found.replaced_by) {
           found = await read(`${jobPath(found.replaced_by)}?follow_replacements=true`);

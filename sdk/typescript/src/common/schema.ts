@@ -1057,6 +1057,8 @@ export interface RerunWorkflowRequest {
   from: string[];
   /** If true, the rerun starts even if another run is open. By default, the call then fails with FAILED_PRECONDITION, unless the overlap policy is ALLOW. */
   ignoreOverlap: boolean;
+  /** If true, the jobs that were cancelled because the run did not complete stay cancelled. */
+  skipDependents?: boolean;
 }
 
 /** ApprovalWarning is a circumstance that bears on the decision about an approval step. */
@@ -1215,6 +1217,40 @@ export interface Run {
   lastCompletedTickMs?: number;
 }
 
+/** SubmitJobResult is the result for one job of SubmitJobs or RetryJobs. */
+export interface SubmitJobResult {
+  /** This is a gRPC status code. 0 means that the job was accepted. */
+  code: number;
+  /** If code is not 0, this message names the field and the problem. */
+  message: string;
+  /** This is the id of the job. It is empty if code is not 0. */
+  jobId: string;
+  /** This is true if jobId is an existing job and no job was created. */
+  existing: boolean;
+  /** If RUN_ON_EACH created several jobs, these are their ids, ordered by worker id. */
+  jobIds: string[];
+  /** This field is set only by RetryJobs. If true, jobId is an unfinished job that holds the same unique key. */
+  uniqueKeyHeld: boolean;
+  /** In SubmitJobs, this is the "chronos-reason" with which SubmitJob would fail, such as "queue-full", or empty. */
+  reason: string;
+  /** With reason, the job may be submitted again after this many milliseconds. */
+  retryAfterMs: number;
+  /** If the job was rejected because of its unique key, this job holds the key. It is empty if the caller may not see it. */
+  holderId: string;
+  /** If the idempotency key was already used with a different request, that request created this job. */
+  existingJobId: string;
+  /** In SubmitJobs, these are the job's warnings. That an option has no effect is reported only for the first accepted job of the call to which the same text applies. */
+  warnings: string[];
+}
+
+/** DependentRetry is the result for a job that was cancelled because a retried job did not complete. */
+export interface DependentRetry {
+  /** This is the id of the cancelled job. */
+  retryOf?: string;
+  /** This is the result of its retry. After RESOURCE_EXHAUSTED, repeat the call to retry the remaining dependents. */
+  result?: SubmitJobResult;
+}
+
 /** RunResponse contains one run of a workflow. */
 export interface RunResponse {
   /** This is the run in its current state. */
@@ -1223,6 +1259,10 @@ export interface RunResponse {
   index: number;
   /** After RerunWorkflow, this is true if an earlier call had created the rerun. */
   existing: boolean;
+  /** After RerunWorkflow, these are as in RetryJobsResponse. */
+  dependents?: DependentRetry[];
+  /** After RerunWorkflow, these texts report in English the dependents that stay cancelled. */
+  warnings?: string[];
 }
 
 /** UpstreamFailure describes an upstream job that failed or was cancelled. Skipped steps have none. */
@@ -1277,40 +1317,6 @@ export interface ListMembersResponse {
   nextPageToken: string;
   /** The page reflects the log up to this index. */
   index: number;
-}
-
-/** SubmitJobResult is the result for one job of SubmitJobs or RetryJobs. */
-export interface SubmitJobResult {
-  /** This is a gRPC status code. 0 means that the job was accepted. */
-  code: number;
-  /** If code is not 0, this message names the field and the problem. */
-  message: string;
-  /** This is the id of the job. It is empty if code is not 0. */
-  jobId: string;
-  /** This is true if jobId is an existing job and no job was created. */
-  existing: boolean;
-  /** If RUN_ON_EACH created several jobs, these are their ids, ordered by worker id. */
-  jobIds: string[];
-  /** This field is set only by RetryJobs. If true, jobId is an unfinished job that holds the same unique key. */
-  uniqueKeyHeld: boolean;
-  /** In SubmitJobs, this is the "chronos-reason" with which SubmitJob would fail, such as "queue-full", or empty. */
-  reason: string;
-  /** With reason, the job may be submitted again after this many milliseconds. */
-  retryAfterMs: number;
-  /** If the job was rejected because of its unique key, this job holds the key. It is empty if the caller may not see it. */
-  holderId: string;
-  /** If the idempotency key was already used with a different request, that request created this job. */
-  existingJobId: string;
-  /** In SubmitJobs, these are the job's warnings. That an option has no effect is reported only for the first accepted job of the call to which the same text applies. */
-  warnings: string[];
-}
-
-/** DependentRetry is the result for a job that was cancelled because a retried job did not complete. */
-export interface DependentRetry {
-  /** This is the id of the cancelled job. */
-  retryOf?: string;
-  /** This is the result of its retry. After RESOURCE_EXHAUSTED, repeat the call to retry the remaining dependents. */
-  result?: SubmitJobResult;
 }
 
 /** RetryJobsResponse contains the results of the retries. */

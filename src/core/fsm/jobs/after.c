@@ -307,6 +307,8 @@ static int release(struct fsm *f, struct apply *a, struct fsm_job *j) {
     struct record_job rec;
     int r = jobs_load(f, a, j, &rec, &e);
 
+    if (r == 0)
+        r = webhook_check_inputs(f, &rec);
     if (r < 0)
         return r;
     rec.after_met = true;

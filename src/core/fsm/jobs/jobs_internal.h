@@ -210,3 +210,6 @@ int jobs_skip(struct fsm *f, struct apply *a, struct fsm_job *j, int32_t skip,
 /* If the new job @seq repeats the request of an HTTP job that did not complete, gives @rec the
  * webhook-id of that job. Returns 0 or a negative error. */
 int webhook_inherit(struct fsm *f, uint64_t seq, struct record_job *rec) _must_check_;
+/* Removes the inherited webhook-id from @rec, whose dependency rule has just been met, if the job
+ * will send other inputs than the job that first had the id. Returns 0 or a negative error. */
+int webhook_check_inputs(struct fsm *f, struct record_job *rec) _must_check_;

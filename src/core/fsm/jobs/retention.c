@@ -92,11 +92,19 @@ static uint64_t weight_of(const struct record_job *rec) {
            rec->checkpoint_bytes;
 }
 
+/* Returns true if the finished job @rec has the retention period of a failure. The retry of a
+ * failure can include only those cancelled dependents that still exist. */
+static bool is_kept_as_failure(const struct fsm *f, const struct record_job *rec) {
+    return rec->state == (int32_t) S_FAILED ||
+           (f->feature_level >= FSM_SAME_WORK_LEVEL && rec->after.len > 0 && rec->step.len == 0 &&
+            record_job_lost_upstream(rec));
+}
+
 /* Returns JobSpec.keep_ms if it applies to the finished job @rec, or else 0. */
 static int64_t own_keep_ms(const struct fsm *f, const struct record_job *rec) {
     struct record_job_spec spec;
 
-    if (f->feature_level < FSM_JOB_KEEP_LEVEL || rec->state == (int32_t) S_FAILED ||
+    if (f->feature_level < FSM_JOB_KEEP_LEVEL || is_kept_as_failure(f, rec) ||
         wire_bytes_below(rec->spec, FIELD_JOB_SPEC_KEEP_MS) == rec->spec.len ||
         record_decode(&record_shape_job_spec, rec->spec, &spec, NULL) != 0)
         return 0;
@@ -275,8 +283,7 @@ static struct standing among_runs(const struct fsm *f, const struct record_sched
 static struct standing among_ended(const struct fsm *f, const struct record_job *rec) {
     const struct record_retention *all = &f->retention.rules;
     const struct fsm_queue *q = bytesmap_get(&f->queues, rec->queue);
-    struct standing x = {.age_ms =
-                             rec->state == (int32_t) S_FAILED ? all->failed_ms : all->ended_ms};
+    struct standing x = {.age_ms = is_kept_as_failure(f, rec) ? all->failed_ms : all->ended_ms};
 
     x.age_ms = shorter_age_ms(x.age_ms, own_keep_ms(f, rec));
     if (!q || !q->kept)

@@ -45,9 +45,11 @@ struct web_call {
     struct mono said;     /* the time of the last write */
     struct mono wait_end; /* the deadline of "?wait=", or MONO_NEVER without it */
     enum web_next next;
-    bool submitted; /* the request has created the job for which it waits */
-    bool watches;   /* the running call is the WatchJobs step of "?wait=" */
-    uint64_t index; /* WatchJobs reports the events after this log index */
+    bool submitted;  /* the request has created the job for which it waits */
+    bool first_step; /* as in GetJobRequest */
+    uint64_t step;   /* if job_id names a run: the unfinished step to watch; otherwise 0 */
+    bool watches;    /* the running call is the WatchJobs step of "?wait=" */
+    uint64_t index;  /* WatchJobs reports the events after this log index */
     char job_id[JOB_ID_BYTES_MAX];
     /* If set, web_finish() adds its fields to the problem. Borrowed. */
     const ProtobufCMessage *problem_extension;

@@ -9,6 +9,8 @@
  * submitted a job, a failed step only ends the wait early, with status 202. A client would repeat
  * the submit after an error.
  *
+ * For the id of a run, GetJob reports the whole run, and selects the job to watch (read.c).
+ *
  * Each step is an ordinary API call, and the watch misses no event between the steps. A call can
  * start only after the previous one has finished, so the next step runs from the event loop, in
  * web_on_writable().
@@ -116,8 +118,11 @@ static void look(struct web_call *w, bool locally) {
 
 static void watch(struct web_call *w) {
     Chronos__V1__WatchJobsRequest req = CHRONOS__V1__WATCH_JOBS_REQUEST__INIT;
-    char *id = w->job_id;
+    char step[JOB_ID_BYTES_MAX];
+    char *id = w->step > 0 ? step : w->job_id;
 
+    if (w->step > 0)
+        job_id_format(w->step, step);
     req.after_index = w->index;
     req.job_ids = &id;
     req.n_job_ids = 1;

@@ -2,6 +2,8 @@
  *
  *   check the named jobs -> find their dependents -> sort, and check those -> propose -> respond
  *
+ * After RerunWorkflow, no job is named, and the steps of the run are the failures.
+ *
  * Each phase can take several loop iterations. The jobs are proposed in dependency order, in as
  * many commands as they need. The state machine retries each job at most once, so both the node and
  * the client may safely repeat the request. Thread: the event loop. */
@@ -105,7 +107,7 @@ static char *dependents_warning(const struct retries *x, bool rejected, struct a
         return NULL;
     job_id_format(first->seq, id);
     why = rejected ? first->message
-                   : "another job that it depends on did not complete; retry that job too";
+                   : "another job that it depends on did not complete; retry or rerun that too";
     return count == 1 ? arena_printf(arena, "the dependent job %s stays cancelled: %s", id, why)
                       : arena_printf(arena, "%zu dependent jobs stay cancelled, such as %s: %s",
                                      count, id, why);
@@ -152,9 +154,9 @@ static void respond(struct api_call *call) {
     char *warnings[WARNINGS_MAX];
     bool ok;
 
-    resp.results = arena_alloc(arena, x->named * sizeof(*resp.results));
+    resp.results = arena_alloc(arena, (x->named + 1) * sizeof(*resp.results));
     resp.n_results = x->named;
-    resp.dependents = arena_alloc(arena, x->count * sizeof(*resp.dependents));
+    resp.dependents = arena_alloc(arena, (x->count + 1) * sizeof(*resp.dependents));
     ok = resp.results && resp.dependents;
     for (size_t i = 0; ok && i < x->count; i++)
         ok = add_result(&resp, &x->items[i], arena);
@@ -165,7 +167,11 @@ static void respond(struct api_call *call) {
     resp.index = x->index > 0 ? x->index : replica_applied(call->api->replica);
     resp.warnings = warnings;
     resp.n_warnings = find_warnings(call, warnings);
-    api_answer(call, &resp.base);
+    x->done(call, &resp);
+}
+
+static void send_outcome(struct api_call *call, const Chronos__V1__RetryJobsResponse *outcome) {
+    api_answer(call, &outcome->base);
 }
 
 /* ---- the commands ---------------------------------------------------------------------------- */
@@ -229,6 +235,7 @@ static void on_done(struct api_call *call, const struct replica_proposed *res) {
     struct retries *x = call->data;
 
     x->index = res->index;
+    call->has_changed = true;
     for (; result < end && result->code != FSM_PARTIAL; x->next++) {
         ASSERT(x->next < x->count);
         if (is_accepted(&x->items[x->next]) &&
@@ -245,7 +252,7 @@ static void propose(struct api_call *call) {
     Chronos__Internal__V1__SubmitJob body = CHRONOS__INTERNAL__V1__SUBMIT_JOB__INIT;
     Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SUBMIT_JOB, submit_job, &body);
     const struct retries *x = call->data;
-    const size_t most = MIN(x->count, (size_t) FSM_ITEMS_MAX);
+    const size_t most = MIN(x->count + 1, (size_t) FSM_ITEMS_MAX);
     Chronos__Internal__V1__SubmitJobItem *item =
         arena_alloc(&call->api->scratch, most * sizeof(*item));
 
@@ -322,9 +329,8 @@ static int check_dependent(struct api_call *call, struct retry_item *item) {
 
     if (r < 0 || item->code != RPC_OK)
         return r;
-    r = retry_awaits_other(call, &rec);
-    item->awaits_other = r > 0;
-    return r != 0 ? MIN(r, 0) : u64map_put(&x->planned, item->seq, x);
+    r = retry_check_upstream(call, item, &rec);
+    return r < 0 || !is_accepted(item) ? r : u64map_put(&x->planned, item->seq, x);
 }
 
 /* Returns true if the phase @then has to stop, because of the error @r or to let other work run. */
@@ -372,7 +378,8 @@ static void find_dependents(struct api_call *call, void *request) {
         if (api_await_store(call, request, find_dependents) ||
             stops(call, retry_find_dependents(call), request, find_dependents))
             return;
-    qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
+    if (x->count > 1)
+        qsort(x->items, x->count, sizeof(x->items[0]), by_origin);
     x->next = 0;
     check_dependents(call, request);
 }
@@ -384,6 +391,29 @@ static void check_all_named(struct api_call *call, void *request) {
         if (stops(call, check_named(call, &x->items[x->next++]), request, check_all_named))
             return;
     find_dependents(call, request);
+}
+
+static void note_runs(struct api_call *call, void *request) {
+    const struct retries *x = call->data;
+
+    while (x->run > 0)
+        if (stops(call, retry_note_run(call), request, note_runs))
+            return;
+    find_dependents(call, request);
+}
+
+void retry_after_rerun(struct api_call *call, uint64_t run, uint64_t index, retry_done_fn *done) {
+    struct retries *x = malloc(sizeof(*x));
+
+    if (!x) {
+        api_fail_memory(call);
+        return;
+    }
+    *x = (struct retries){
+        .texts.max_bytes = TEXTS_BYTES_MAX, .index = index, .run = run, .done = done};
+    call->data = x;
+    call->data_free = retries_free;
+    api_yield(call, /* request= */ NULL, note_runs);
 }
 
 /* ---- the request ----------------------------------------------------------------------------- */
@@ -407,7 +437,8 @@ static bool parse(struct api_call *call, const Chronos__V1__RetryJobsRequest *re
                           .ignore_overlap = req->ignore_overlap,
                           .skip_dependents = req->skip_dependents,
                           .only_current_runs = req->only_current_runs,
-                          .from_start = req->from_start};
+                          .from_start = req->from_start,
+                          .done = send_outcome};
     call->data = x;
     call->data_free = retries_free;
     if (!x->items)

@@ -3,6 +3,7 @@
 
 #include "base/map.h"
 #include "server/api/api_impl.h"
+#include "server/api/jobs/retry.h"
 
 #define RETRY_RECORD_BYTES_MAX (32UL * 1024 * 1024) /* enough to decode a job and its schedule */
 #define RETRY_DEPENDENTS_MAX 10000                  /* in one call */
@@ -36,6 +37,8 @@ struct retries {
     struct u64map failed, planned;
     uint64_t scan_seq; /* the search for dependents continues at this job; 0 if there is none */
     bool has_hidden;   /* a dependent is outside the caller's scope */
+    uint64_t run;      /* after a rerun: the next run whose steps count as failures, or 0 */
+    retry_done_fn *done;
 };
 
 /* Sets the result of @item. Returns 0 or -ENOMEM. */
@@ -52,9 +55,13 @@ int retry_find_outdated(struct api_call *call, const struct record_job *rec, str
  * Returns 0 or a negative error. */
 int retry_note_failure(struct api_call *call, uint64_t seq,
                        const struct record_job *rec) _must_check_;
+/* Includes the dependents of retries.run in the search, and moves that member to the run that it
+ * repeats. Returns 0 or a negative error. */
+int retry_note_run(struct api_call *call) _must_check_;
 /* Continues the search for dependents for one slice, and appends them to the items. Returns 0 or a
  * negative error. */
 int retry_find_dependents(struct api_call *call) _must_check_;
-/* Returns 1 if an upstream job of @rec has not completed and is not in retries.planned, 0 if there
- * is none, or a negative error. */
-int retry_awaits_other(struct api_call *call, const struct record_job *rec) _must_check_;
+/* Sets awaits_other or a rejection in the dependent @item, if an upstream job of its record @rec
+ * has not completed and is not in retries.planned. Returns 0 or a negative error. */
+int retry_check_upstream(struct api_call *call, struct retry_item *item,
+                         const struct record_job *rec) _must_check_;

@@ -89,13 +89,17 @@ static bool next_upstream(struct wire_reader *ids, uint64_t *ret) {
     return job_id_parse(id, ret) == 0;
 }
 
+static int add_failure(struct retries *x, uint64_t seq) {
+    x->scan_seq = x->scan_seq == 0 ? seq + 1 : MIN(x->scan_seq, seq + 1);
+    return u64map_put(&x->failed, seq, x);
+}
+
 int retry_note_failure(struct api_call *call, uint64_t seq, const struct record_job *rec) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = RETRY_RECORD_BYTES_MAX};
     const uint64_t origin = record_job_origin(seq, rec);
     struct retries *x = call->data;
-    int r = u64map_put(&x->failed, origin, x);
+    int r = add_failure(x, origin);
 
-    x->scan_seq = x->scan_seq == 0 ? origin + 1 : MIN(x->scan_seq, origin + 1);
     for (size_t i = 0; r == 0 && seq > origin && i < CHAIN_MAX; i++) {
         struct record_job earlier;
 
@@ -104,6 +108,27 @@ int retry_note_failure(struct api_call *call, uint64_t seq, const struct record_
         if (r == 0)
             r = fsm_read_job_flat(replica_fsm(call->api->replica), seq, &own, &earlier);
         seq = r == 0 ? earlier.retry_of : 0;
+    }
+    return MIN(r, 0);
+}
+
+int retry_note_run(struct api_call *call) {
+    _cleanup_(arena_done) struct arena own = {.max_bytes = RETRY_RECORD_BYTES_MAX};
+    struct fsm *f = replica_fsm(call->api->replica);
+    struct retries *x = call->data;
+    struct fsm_run_jobs run;
+    int r = fsm_read_run_jobs(f, x->run, &run);
+
+    x->run = 0;
+    for (size_t i = 0; r == 0 && i < run.count; i++) {
+        struct record_job step;
+
+        arena_clear(&own);
+        r = fsm_read_job_flat(f, run.seqs[i], &own, &step);
+        if (r == 0 && run.seqs[i] == run.first)
+            x->run = step.rerun_of;
+        if (r == 0 && step.state != STATE(COMPLETED))
+            r = add_failure(x, run.seqs[i]);
     }
     return MIN(r, 0);
 }
@@ -164,9 +189,10 @@ static bool blocks(const struct record_job *upstream, bool for_run) {
     return upstream->state == STATE(FAILED) || upstream->state == STATE(CANCELLED);
 }
 
-int retry_awaits_other(struct api_call *call, const struct record_job *rec) {
+int retry_check_upstream(struct api_call *call, struct retry_item *item,
+                         const struct record_job *rec) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = RETRY_RECORD_BYTES_MAX};
-    const struct retries *x = call->data;
+    struct retries *x = call->data;
     struct wire_reader ids = wire_reader_of(rec->after);
     uint64_t seq;
 
@@ -182,8 +208,14 @@ int retry_awaits_other(struct api_call *call, const struct record_job *rec) {
             if (r < 0)
                 return r;
             seq = r == 0 ? upstream.retried_as : 0;
-            if (r == 0 && seq == 0 && blocks(&upstream, i < rec->after_run_jobs))
-                return 1;
+            if (r != 0 || seq > 0 || !blocks(&upstream, i < rec->after_run_jobs))
+                continue;
+            if (upstream.step.len > 0 && i >= rec->after_run_jobs)
+                return retry_reject(x, item, RPC_FAILED_PRECONDITION,
+                                    "it depends on a single step that did not complete, and a "
+                                    "rerun gives that step a new job; submit it again");
+            item->awaits_other = true;
+            return 0;
         }
     }
     return 0;

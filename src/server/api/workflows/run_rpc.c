@@ -7,6 +7,7 @@
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
+#include "server/api/jobs/retry.h"
 #include "server/api/validate/validate_params.h"
 #include "server/api/workflows/run_view.h"
 
@@ -28,16 +29,13 @@ static Chronos__V1__Run *read_run(struct api_call *call, struct run_record *ret)
     return run;
 }
 
-/* Responds with the run that created the job call->seq. */
-static void respond(struct api_call *call, uint64_t index, bool existing) {
-    Chronos__V1__RunResponse resp = CHRONOS__V1__RUN_RESPONSE__INIT;
+/* Responds with @resp, after adding the run that created the job call->seq. */
+static void respond(struct api_call *call, Chronos__V1__RunResponse *resp) {
     struct run_record run;
 
-    resp.run = read_run(call, &run);
-    resp.index = index;
-    resp.existing = existing;
-    if (resp.run)
-        api_answer(call, &resp.base);
+    resp->run = read_run(call, &run);
+    if (resp->run)
+        api_answer(call, &resp->base);
 }
 
 /* ---- GetRun ---------------------------------------------------------------------------------- */
@@ -75,9 +73,11 @@ static bool find_newest(struct api_call *call, const char *name) {
 
 static void get(struct api_call *call, void *request) {
     const Chronos__V1__GetRunRequest *req = request;
+    Chronos__V1__RunResponse resp = CHRONOS__V1__RUN_RESPONSE__INIT;
 
+    resp.index = call->index;
     if (req->id[0] != '\0' || find_newest(call, req->schedule))
-        respond(call, call->index, /* existing= */ false);
+        respond(call, &resp);
 }
 
 void handle_get_run(struct api_call *call, void *request) {
@@ -220,14 +220,30 @@ static bool update_params(struct api_call *call, const struct run_record *run,
 
 static api_handler rerun;
 
+static void respond_to_rerun(struct api_call *call, const Chronos__V1__RetryJobsResponse *retries) {
+    Chronos__V1__RunResponse resp = CHRONOS__V1__RUN_RESPONSE__INIT;
+
+    resp.index = retries->index;
+    resp.existing = call->rerun.existed;
+    resp.dependents = retries->dependents;
+    resp.n_dependents = retries->n_dependents;
+    resp.warnings = retries->warnings;
+    resp.n_warnings = retries->n_warnings;
+    respond(call, &resp);
+}
+
 static void on_rerun(struct api_call *call, const struct replica_proposed *res) {
     const struct fsm_result *result = api_result(call, res);
 
     if (!result)
         return;
     if (result->code == FSM_OK || result->code == FSM_EXISTING) {
+        const uint64_t failed = call->rerun.skips_dependents ? 0 : call->seq;
+
         call->seq = result->job_seq;
-        respond(call, res->index, result->code == FSM_EXISTING);
+        call->rerun.existed = result->code == FSM_EXISTING;
+        call->has_changed = true;
+        retry_after_rerun(call, failed, res->index, respond_to_rerun);
     } else if (result->code == FSM_VERSION_MISMATCH && call->tries < RERUN_TRIES_MAX) {
         call->tries++;
         api_read(call, LINEARIZABLE, NULL, rerun);
@@ -256,13 +272,16 @@ static void rerun(struct api_call *call, void *request) {
     body.current_definition = req->current_definition;
     body.from = from;
     body.ignore_overlap = req->ignore_overlap;
+    call->rerun.skips_dependents = req->skip_dependents;
     api_propose(call, &cmd, REPLICA_RETRY_SAFE, on_rerun); /* a run can be rerun only once */
 }
 
 void handle_rerun_workflow(struct api_call *call, void *request) {
     const Chronos__V1__RerunWorkflowRequest *req = request;
 
-    if (run_view_take_id(call, req->id))
+    if (api_keep_request(call) < 0)
+        api_fail_memory(call);
+    else if (run_view_take_id(call, req->id))
         api_read(call, LINEARIZABLE, request, rerun);
 }
 

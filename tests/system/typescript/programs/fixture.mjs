@@ -193,7 +193,7 @@ async function serve() {
       return app.syncSchedules();
     },
     submit_unserializable: ({ queue }) => client.submit({ task: { name: 'echo', input: { value: globalThis } }, queue }),
-    result: ({ id, timeout_ms }) => client.job(id).result({ timeoutMs: timeout_ms }),
+    result: ({ id, timeout_ms, first_step }) => client.job(id).result({ timeoutMs: timeout_ms, firstStep: first_step }),
     async get({ id }) {
       const { state, progress } = await client.job(id).info();
       return {

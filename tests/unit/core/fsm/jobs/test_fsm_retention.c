@@ -133,6 +133,28 @@ static void test_keep_of_job(void **state) {
     steps_end(&x);
 }
 
+/* The retry of a failure can include only the cancelled dependents that still exist. */
+static void test_dependent_of_failure(void **state) {
+    (void) state;
+    for (uint32_t level = FSM_SAME_WORK_LEVEL - 1; level <= FSM_SAME_WORK_LEVEL; level++) {
+        const int64_t stay_ms = level == FSM_SAME_WORK_LEVEL ? 30 * DAY_MS : 7 * DAY_MS;
+        uint64_t failed, dependent;
+        struct fixture x;
+        int64_t ended_ms;
+
+        steps_begin(&x);
+        fixture_form_cluster(&x, level);
+        fixture_set_level(&x, level);
+        failed = fixture_add_job(&x, JOB(0));
+        dependent = fixture_add_job(&x, JOB(.after = failed));
+        (void) steps_run_to_end(&x, failed, FAILURE);
+        ended_ms = x.now_ms;
+        live_until(&x, ended_ms + stay_ms - 2);
+        check_stay(&x, dependent, ended_ms, stay_ms);
+        steps_end(&x);
+    }
+}
+
 /* A cluster that an older release formed keeps everything until it is told otherwise; then what it
  * has from before goes, too. */
 static void test_older_cluster(void **state) {
@@ -583,7 +605,7 @@ int main(void) {
         cmocka_unit_test(test_look),        cmocka_unit_test(test_forget),
         cmocka_unit_test(test_own_runs),    cmocka_unit_test(test_queue),
         cmocka_unit_test(test_retried),     cmocka_unit_test(test_second_key),
-        cmocka_unit_test(test_keep_of_job),
+        cmocka_unit_test(test_keep_of_job), cmocka_unit_test(test_dependent_of_failure),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);
