@@ -52,7 +52,8 @@ file(GLOB keeper_sources CONFIGURE_DEPENDS worker/keeper/*.c)
 add_library(keeper_objects OBJECT ${keeper_sources} platform/os/clock.c platform/os/files.c
   platform/process/cgroup.c platform/process/descendants.c platform/process/procstat.c platform/process/spawn.c
   base/array.c base/buf.c base/defs.c base/err.c base/words.c lib/codec/json_valid.c lib/codec/mail_body.c
-  lib/job/lease.c platform/os/crash.c base/hex.c base/log.c)
+  lib/job/lease.c platform/os/crash.c base/hex.c base/log.c lib/job/cron_input.c lib/secrets/credentials.c
+  lib/secrets/passwords.c lib/secrets/shell_lexer.c)
 target_link_libraries(keeper_objects PUBLIC chronos_warnings chronos_options)
 target_include_directories(keeper_objects SYSTEM PUBLIC ${CMAKE_BINARY_DIR}/proto) # generated constants only
 add_dependencies(keeper_objects chronos_proto)

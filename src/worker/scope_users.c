@@ -1,6 +1,7 @@
 /* See scope_users.h. src/core/fsm/workers/job_users.c predicts these decisions on the nodes. */
 #include "worker/scope_users.h"
 
+#include "base/log.h"
 #include "base/words.h"
 #include "lib/job/author_scope.h"
 #include "platform/os/files.h"
@@ -62,6 +63,7 @@ void scope_users_init(struct scope_users *ret, const struct worker_options *o, i
         uid = usual.changes ? usual.ids.uid : geteuid();
     *ret = (struct scope_users){
         .rules = &o->users,
+        .log = o->log,
         .data_fd = data_fd,
         .work_path = work_path,
         .default_uid = uid,
@@ -95,7 +97,7 @@ bool scope_users_apply(const struct run_as_rules *rules, const Chronos__V1__JobS
 }
 
 /* Returns 1 if @id belongs to @scope, possibly since this call, 0 if it is taken, or -errno. */
-static int claim(int homes_fd, uint32_t id, const char *scope) {
+static int claim(const struct scope_users *s, int homes_fd, uint32_t id, const char *scope) {
     char link[32], owner[AUTHOR_SCOPE_BYTES] = "";
 
     (void) snprintf(link, sizeof(link), "%" PRIu32 ".scope", id);
@@ -105,7 +107,12 @@ static int claim(int homes_fd, uint32_t id, const char *scope) {
         return -errno;
     if (getpwuid(id) || getgrgid(id))
         return 0;
-    return symlinkat(scope, homes_fd, link) == 0 && fsync(homes_fd) == 0 ? 1 : -errno;
+    if (symlinkat(scope, homes_fd, link) < 0 || fsync(homes_fd) < 0)
+        return -errno;
+    log_warn(s->log, "the jobs of a scope get their own user instead of the default user",
+             "scope=\"%s\" uid=%" PRIu32 " note=\"worker.scope_users assigns an existing account\"",
+             scope, id);
+    return 1;
 }
 
 /* Finds the id of @scope, and creates its home directory. Returns 0 or -errno. */
@@ -123,7 +130,7 @@ static int find_id(const struct scope_users *s, const char *scope, uint32_t *ret
         return -errno;
     for (uint32_t i = 0; r == 0 && i < PROBES_MAX; i++) {
         id = s->first_id + (uint32_t) ((start + i) % s->ids);
-        r = claim(fd, id, scope);
+        r = claim(s, fd, id, scope);
     }
     if (r <= 0)
         return r < 0 ? r : -EUSERS;

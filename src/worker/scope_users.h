@@ -6,12 +6,14 @@
  * link ID.scope, which records the owner of the id. Thread: the loop. */
 #pragma once
 
+#include "base/log.h"
 #include "worker/run_as.h"
 
 #include "chronos/v1/job.pb-c.h"
 
 struct scope_users {
     const struct run_as_rules *rules;
+    const struct logger *log;
     int data_fd;
     const char *work_path;  /* the directory "work" in the data directory */
     uint32_t first_id, ids; /* the range for scopes; it is empty if the worker cannot use any */

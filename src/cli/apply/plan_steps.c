@@ -132,8 +132,8 @@ static const Chronos__V1__ScheduleSpec *as_visible(struct plan *p,
         return spec;
     p->partly_hidden++;
     copy = schedule_spec_copy(spec, p->arena);
-    for (size_t i = 0; hides_values && schedule_spec_job(copy, i); i++)
-        must_do(masked_hide(schedule_spec_job(copy, i), p->arena));
+    if (hides_values)
+        must_do(masked_hide_schedule(copy, p->arena));
     for (size_t i = 0; i < copy->n_after && count_name(copy, MASKED_VALUE) < hidden_names; i++)
         if (count_name(stored, copy->after[i]) == 0 &&
             schedule_list_find(p->wanted, copy->after[i]) == SIZE_MAX)
@@ -228,12 +228,9 @@ static const Chronos__V1__JobSpec *replaced_job(const Chronos__V1__ScheduleSpec 
 /* Replaces the masked values of the step with the values of @stored, which is NULL for a new
  * schedule. The plan then shows no change for them. */
 static int unmask(struct plan *p, struct step *s, const Chronos__V1__ScheduleSpec *stored) {
-    bool any = false;
     struct errtext why;
 
-    for (size_t i = 0; schedule_spec_job(s->spec, i); i++)
-        any = any || masked_any(schedule_spec_job(s->spec, i));
-    if (!any)
+    if (!masked_any_in_schedule(s->spec))
         return 0;
     s->spec = schedule_spec_copy(s->spec, p->arena); /* crontab entries share their variables */
     stored = stored ? schedule_spec_copy(stored, p->arena) : NULL;
@@ -241,6 +238,8 @@ static int unmask(struct plan *p, struct step *s, const Chronos__V1__ScheduleSpe
         if (masked_restore(schedule_spec_job(s->spec, i),
                            stored ? replaced_job(s->spec, i, stored) : NULL, &why) != 0)
             return cli_usage("%s: job.%s", label_of_job(p, s, i), why.s);
+    if (masked_restore_schedule_labels(s->spec, stored, &why) != 0)
+        return cli_usage("%s: %s", s->label, why.s);
     return 0;
 }
 

@@ -188,8 +188,11 @@ static const char *shown_value(const char *key, const char *text, struct arena *
     if (text && (strstr(key, "job.env.") || strstr(key, "job.http_headers.")) &&
         credentials_find_in_setting(slice_of_text(name + 1), slice_of_text(text), NULL, NULL) > 0)
         return MASKED_VALUE;
-    if (!text || strstr(key, "job.shell") || strstr(key, "job.command"))
-        return text; /* payload_text() has masked it */
+    if (text && strstr(key, "labels."))
+        return must_have(masked_label(name + 1, text, arena));
+    if (!text || strstr(key, "job.shell") || strstr(key, "job.command") ||
+        strcmp(key, "params") == 0)
+        return text; /* payload_text() or shown_param() has masked it */
     return must_have((void *) (uintptr_t) masked_text(text, arena));
 }
 
@@ -358,6 +361,14 @@ const char *schedule_param_text(const Chronos__V1__Param *p, struct arena *arena
     return keep_text(&b, arena);
 }
 
+/* Like schedule_param_text(), but masks the passwords in the default. */
+static const char *shown_param(const Chronos__V1__Param *p, struct arena *arena) {
+    Chronos__V1__Param copy = *p;
+
+    copy.default_value = must_have(masked_label(p->name, p->default_value, arena));
+    return schedule_param_text(&copy, arena);
+}
+
 /* Parameters are matched by position, because their order is that of the dashboard's form. */
 static void compare_params(struct comparison *c, const Chronos__V1__ScheduleSpec *a,
                            const Chronos__V1__ScheduleSpec *b) {
@@ -370,7 +381,8 @@ static void compare_params(struct comparison *c, const Chronos__V1__ScheduleSpec
         if (before && after && strcmp(before, after) == 0)
             continue;
         key = key ? key : note_key(c, "", "params");
-        note_change(c, key, before, after);
+        note_change(c, key, before ? shown_param(a->params[i], c->arena) : NULL,
+                    after ? shown_param(b->params[i], c->arena) : NULL);
     }
 }
 

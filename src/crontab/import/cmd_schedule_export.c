@@ -36,8 +36,7 @@ static int export_one(void *arg, const Chronos__V1__Schedule *s) {
         x->pauses_hidden = true;
     if (pause == SCHEDULE_PAUSE_ON && s->paused_until_ms > 0)
         fprintf(stderr, "chronos: %s: the end time of its pause is not exported\n", spec->name);
-    for (size_t i = 0; schedule_spec_job(spec, i); i++)
-        x->values_masked = x->values_masked || masked_any(schedule_spec_job(spec, i));
+    x->values_masked = x->values_masked || masked_any_in_schedule(spec);
     schedule_spec_strip(spec);
     spec->source = (char *) (uintptr_t) "";
     schedule_list_add(&x->list, spec, "", pause, &x->arena);

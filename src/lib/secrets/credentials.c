@@ -1,6 +1,5 @@
 #include "lib/secrets/credentials.h"
 
-#include "lib/secrets/masked.h"
 #include "lib/secrets/shell_lexer.h"
 
 #include <ctype.h>
@@ -10,6 +9,7 @@
 #define NAME_BYTES_MAX 32
 #define ESCAPES_MAX 7
 #define KEY_BYTES_MIN 20
+#define LABEL_BYTES_MIN 4
 #define QUOTES "\"'"
 #define LINE_ENDS "\r\n"
 #define VALUE_ENDS " \t\r\n\"'\\&<>"
@@ -187,12 +187,19 @@ static bool is_token(struct slice s) {
     return has_class(s, isdigit);
 }
 
+static bool is_literal(struct slice value) {
+    return value.len <= 5 && ends_with_any(value, "true false none null");
+}
+
+bool credentials_is_password_label(struct slice name, struct slice value) {
+    return value.len >= LABEL_BYTES_MIN && !is_literal(value) && names_password(name);
+}
+
 static bool is_password(struct slice name, struct slice value) {
     if (value.len >= KEY_BYTES_MIN && is_token(value) && has_class(value, isupper) &&
         has_class(value, islower))
         return true;
-    if (ends_with_any(name, "file path dir name") ||
-        (value.len <= 5 && ends_with_any(value, "true false none null")))
+    if (ends_with_any(name, "file path dir name") || is_literal(value))
         return false;
     return names_password(name) || ends_with_any(name, "cookie credentials") ||
            contains_any(name, "password secret_key") ||

@@ -23,3 +23,7 @@ size_t credentials_find(struct slice text, enum credentials_forms forms, size_t 
 /* Does the same for the @value of the variable or header @name, but the ranges can overlap. */
 size_t credentials_find_in_setting(struct slice name, struct slice value, passwords_fn *fn,
                                    void *arg);
+
+/* Returns true if the whole @value of the label or declared parameter @name is a password. Only the
+ * name decides, because these values are often random ids that viewers and approvers need. */
+bool credentials_is_password_label(struct slice name, struct slice value);

@@ -3,7 +3,6 @@
 #include "lib/codec/json_valid.h"
 #include "lib/job/job_payload.h"
 #include "lib/secrets/credentials.h"
-#include "lib/secrets/passwords.h"
 
 #include <errno.h>
 #include <string.h>
@@ -56,6 +55,35 @@ static bool text_at(const Chronos__V1__JobSpec *job, size_t i, struct maskable *
     return true;
 }
 
+/* Gets label @i of @job, which may be NULL. Returns false if there are no more. */
+static bool job_label_at(const void *message, size_t i, struct maskable *ret) {
+    const Chronos__V1__JobSpec *job = message;
+
+    if (!job || i >= job->n_labels)
+        return false;
+    *ret = (struct maskable){"labels", job->labels[i]->key, &job->labels[i]->value};
+    return true;
+}
+
+/* Does the same for the labels of a schedule, which the defaults of its parameters follow. A
+ * default that is one of the choices is public, like the choices. */
+static bool schedule_label_at(const void *message, size_t i, struct maskable *ret) {
+    const Chronos__V1__ScheduleSpec *s = message;
+
+    if (s && i < s->n_labels) {
+        *ret = (struct maskable){"labels", s->labels[i]->key, &s->labels[i]->value};
+        return true;
+    }
+    for (size_t k = 0, at = s ? s->n_labels : 0; s && k < s->n_params; k++)
+        if (s->params[k]->n_choices == 0 && at++ == i) {
+            *ret = (struct maskable){"params", s->params[k]->name, &s->params[k]->default_value};
+            return true;
+        }
+    return false;
+}
+
+typedef bool label_at_fn(const void *message, size_t i, struct maskable *ret);
+
 struct copy {
     const char *text;
     char *out;
@@ -94,6 +122,13 @@ const char *masked_text(const char *text, struct arena *arena) {
                    !json_is_valid(slice_of_text(hidden), NULL)
                ? MASKED_JSON
                : hidden;
+}
+
+char *masked_label(const char *name, const char *value, struct arena *arena) {
+    /* Packing only reads the result. */
+    return credentials_is_password_label(slice_of_text(name), slice_of_text(value))
+               ? (char *) (uintptr_t) MASKED_VALUE
+               : hide_credentials((char *) (uintptr_t) value, CREDENTIALS_ALL, arena);
 }
 
 char *masked_word(char *const *words, size_t i, struct arena *arena) {
@@ -149,6 +184,63 @@ static bool is_masked_text(const char *text) {
     return s.is_found;
 }
 
+bool masked_label_has_password(const char *name, const char *value) {
+    return credentials_is_password_label(slice_of_text(name), slice_of_text(value)) ||
+           credentials_find(slice_of_text(value), CREDENTIALS_ALL, 1, NULL, NULL) > 0;
+}
+
+bool masked_label_is_placeholder(const char *name, const char *value) {
+    return strstr(value, MASKED_VALUE) && masked_label_has_password(name, value);
+}
+
+static int hide_labels(label_at_fn *at, const void *message, struct arena *arena) {
+    struct maskable x;
+
+    for (size_t i = 0; at(message, i, &x); i++)
+        if (!(*x.value = masked_label(x.name, *x.value, arena)))
+            return -ENOMEM;
+    return 0;
+}
+
+static bool has_masked_label(label_at_fn *at, const void *message) {
+    struct maskable x;
+
+    for (size_t i = 0; at(message, i, &x); i++)
+        if (masked_label_is_placeholder(x.name, *x.value))
+            return true;
+    return false;
+}
+
+bool masked_label_stands_for(const char *name, const char *value, const char *real) {
+    _cleanup_(arena_done) struct arena arena = {.max_bytes = ARENA_BYTES};
+    const char *hidden = masked_label(name, real, &arena);
+
+    return hidden && strcmp(hidden, value) == 0;
+}
+
+static int restore_labels(label_at_fn *at, const void *message, const void *stored,
+                          struct errtext *reterr) {
+    struct maskable x, real;
+
+    for (size_t i = 0; at(message, i, &x); i++) {
+        bool is_found = !masked_label_is_placeholder(x.name, *x.value);
+
+        for (size_t k = 0; !is_found && at(stored, k, &real); k++) {
+            is_found = strcmp(x.field, real.field) == 0 && strcmp(x.name, real.name) == 0 &&
+                       masked_label_stands_for(x.name, *x.value, *real.value);
+            if (is_found)
+                *x.value = *real.value;
+        }
+        if (!is_found)
+            return errtext_fail(reterr, 1,
+                                "%s[%.64s]: " MASKED_VALUE
+                                " is a placeholder for a masked password, and the value is new or "
+                                "has changed; give the real password",
+                                x.field, x.name);
+    }
+    return 0;
+}
+
 bool masked_hides_password(const Chronos__V1__JobSpec *job) {
     char **words;
 
@@ -176,7 +268,7 @@ int masked_hide(Chronos__V1__JobSpec *job, struct arena *arena) {
     for (size_t i = command_words(job, &words); i-- > 0;)
         if (!(words[i] = masked_word(words, i, arena)))
             return -ENOMEM;
-    return 0;
+    return hide_labels(job_label_at, job, arena);
 }
 
 /* A changed command gets no stored password, because it could print the password. */
@@ -239,7 +331,7 @@ bool masked_any(const Chronos__V1__JobSpec *job) {
     for (size_t i = 0; value_at(job, i, &x); i++)
         if (strcmp(*x.value, MASKED_VALUE) == 0)
             return true;
-    return false;
+    return has_masked_label(job_label_at, job);
 }
 
 static char *stored_value(const Chronos__V1__JobSpec *job, const struct maskable *wanted) {
@@ -271,14 +363,29 @@ int masked_restore(Chronos__V1__JobSpec *job, const Chronos__V1__JobSpec *stored
                 x.field, x.name);
         *x.value = value;
     }
-    return restore_texts(job, stored, reterr) != 0 ? 1 : restore_command(job, stored, reterr);
+    return restore_labels(job_label_at, job, stored, reterr) != 0 ||
+           restore_texts(job, stored, reterr) != 0 || restore_command(job, stored, reterr) != 0;
+}
+
+int masked_hide_schedule(Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
+    int r = hide_labels(schedule_label_at, spec, arena);
+
+    for (size_t i = 0; r == 0 && i < spec->n_steps; i++)
+        r = masked_hide(spec->steps[i]->job, arena);
+    return r == 0 ? masked_hide(spec->job, arena) : r;
+}
+
+int masked_restore_schedule_labels(Chronos__V1__ScheduleSpec *spec,
+                                   const Chronos__V1__ScheduleSpec *stored,
+                                   struct errtext *reterr) {
+    return restore_labels(schedule_label_at, spec, stored, reterr);
 }
 
 bool masked_any_in_schedule(const Chronos__V1__ScheduleSpec *spec) {
     for (size_t i = 0; i < spec->n_steps; i++)
         if (masked_any(spec->steps[i]->job))
             return true;
-    return masked_any(spec->job);
+    return masked_any(spec->job) || has_masked_label(schedule_label_at, spec);
 }
 
 static const Chronos__V1__JobSpec *job_of_step(const Chronos__V1__ScheduleSpec *spec,
@@ -301,5 +408,5 @@ int masked_restore_schedule(Chronos__V1__ScheduleSpec *spec,
         if (masked_restore(step->job, job_of_step(stored, step->name), &why) != 0)
             return errtext_fail(reterr, 1, "steps[%zu].job.%.400s", i, why.s);
     }
-    return 0;
+    return masked_restore_schedule_labels(spec, stored, reterr);
 }

@@ -1,7 +1,6 @@
 #include "lib/secrets/passwords.h"
 
 #include "lib/job/cron_input.h"
-#include "lib/secrets/masked.h"
 #include "lib/secrets/shell_lexer.h"
 
 #include <ctype.h>

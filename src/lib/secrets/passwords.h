@@ -4,6 +4,9 @@
 
 #include "base/bytes.h"
 
+#define MASKED_VALUE "(hidden)"
+#define MASKED_JSON "\"" MASKED_VALUE "\""
+
 /* A shell line, or one argument of a command with its program and the preceding argument. */
 struct passwords_word {
     struct slice text, program, previous;

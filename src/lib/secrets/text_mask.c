@@ -72,6 +72,15 @@ void text_mask_add_setting(struct text_mask *m, struct slice name, struct slice 
     (void) credentials_find_in_setting(name, value, add_password, &(struct source){m, value});
 }
 
+void text_mask_add_label(struct text_mask *m, struct slice name, struct slice value) {
+    struct source s = {m, value};
+
+    if (credentials_is_password_label(name, value))
+        add_password(&s, 0, value.len);
+    else
+        (void) credentials_find(value, CREDENTIALS_ALL, PART_BYTES_MIN, add_password, &s);
+}
+
 static void add_text(struct text_mask *m, const char *text, enum credentials_forms forms) {
     struct source s = {m, slice_of_text(text)};
 
@@ -84,12 +93,24 @@ static void add_input(struct text_mask *m, const char *input) {
         add_text(m, input, CREDENTIALS_ALL);
 }
 
+void text_mask_add_command(struct text_mask *m, char *const *words, size_t count) {
+    for (size_t i = 0; i < count; i++) {
+        const struct passwords_word w = passwords_word_of(words, i);
+
+        (void) passwords_find(&w, PASSWORDS_ONLY, add_password, &(struct source){m, w.text});
+        add_text(m, words[i], CREDENTIALS_IN_COMMAND);
+    }
+}
+
 void text_mask_add_job(struct text_mask *m, const Chronos__V1__JobSpec *job) {
-    char *const *words;
+    char *const *words = NULL;
 
     for (size_t i = 0; i < job->n_env; i++)
         text_mask_add_setting(m, slice_of_text(job->env[i]->key),
                               slice_of_text(job->env[i]->value));
+    for (size_t i = 0; i < job->n_labels; i++)
+        text_mask_add_label(m, slice_of_text(job->labels[i]->key),
+                            slice_of_text(job->labels[i]->value));
     if (job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_TASK) {
         add_input(m, job->task->input);
     } else if (job->payload_case == CHRONOS__V1__JOB_SPEC__PAYLOAD_HTTP) {
@@ -99,12 +120,9 @@ void text_mask_add_job(struct text_mask *m, const Chronos__V1__JobSpec *job) {
             text_mask_add_setting(m, slice_of_text(job->http->headers[i]->key),
                                   slice_of_text(job->http->headers[i]->value));
     } else {
-        for (size_t i = job_payload_words(job, &words); i-- > 0;) {
-            const struct passwords_word w = passwords_word_of(words, i);
+        const size_t count = job_payload_words(job, &words);
 
-            (void) passwords_find(&w, PASSWORDS_ONLY, add_password, &(struct source){m, w.text});
-            add_text(m, words[i], CREDENTIALS_IN_COMMAND);
-        }
+        text_mask_add_command(m, words, count);
     }
 }
 
@@ -112,6 +130,20 @@ void text_mask_add_job(struct text_mask *m, const Chronos__V1__JobSpec *job) {
 
 static void overwrite(void *out, size_t start, size_t end) {
     memset((uint8_t *) out + start, '*', end - start);
+}
+
+/* Masks the rest of each UTF-8 character of @text that is partly masked in @out. */
+static void mask_whole_characters(struct slice text, uint8_t *out) {
+    for (size_t start = 0, end; start < text.len; start = end) {
+        bool is_masked = out[start] != text.data[start];
+
+        for (end = start + 1; end < MIN(text.len, start + 4) && text.data[start] >= 0xc0 &&
+                              (text.data[end] & 0xc0) == 0x80;
+             end++)
+            is_masked = is_masked || out[end] != text.data[end];
+        if (is_masked)
+            overwrite(out, start, end);
+    }
 }
 
 bool text_mask_apply(const struct text_mask *m, struct slice text, uint8_t *out) {
@@ -132,5 +164,7 @@ bool text_mask_apply(const struct text_mask *m, struct slice text, uint8_t *out)
             count++;
         }
     }
+    if (count > 0)
+        mask_whole_characters(text, out);
     return count > 0;
 }

@@ -20,9 +20,13 @@ struct text_mask {
 };
 
 void text_mask_done(struct text_mask *m);
-/* Adds the passwords in the value of a variable, a header or a parameter. */
+/* Adds the passwords in the value of a variable or a header. */
 void text_mask_add_setting(struct text_mask *m, struct slice name, struct slice value);
-/* Adds the passwords in the variables, the command, the HTTP request and the input of @job. */
+/* Adds the passwords in the value of a label or a declared parameter. */
+void text_mask_add_label(struct text_mask *m, struct slice name, struct slice value);
+/* Adds the passwords in a shell line, or in the arguments of a command. */
+void text_mask_add_command(struct text_mask *m, char *const *words, size_t count);
+/* Adds the passwords in the variables, labels, command, HTTP request and input of @job. */
 void text_mask_add_job(struct text_mask *m, const Chronos__V1__JobSpec *job);
 
 /* Writes the masked form of @text to the @text.len bytes at @out, which must not overlap it.

@@ -271,6 +271,15 @@ int mask_add(struct mask **mask, struct slice value) {
     return r;
 }
 
+int mask_add_password(struct mask **mask, struct slice value) {
+    const size_t before = *mask ? (*mask)->count : 0;
+    const int r = mask_add(mask, value);
+
+    for (size_t i = before; *mask && i < (*mask)->count; i++)
+        (*mask)->pieces[i].ordinary = true;
+    return r;
+}
+
 struct mask *mask_free(struct mask *m) {
     if (!m)
         return NULL;

@@ -2,7 +2,9 @@
  * program starts. If the job requests something unavailable, keeper.reason gets a message, and the
  * failure is attributed to the job instead of the worker. */
 #include "base/words.h"
+#include "lib/secrets/credentials.h"
 #include "worker/keeper/env_file.h"
+#include "worker/keeper/mask.h"
 #include "worker/keeper/exchange.h"
 #include "worker/keeper/keeper_impl.h"
 #include "worker/keeper/secrets.h"
@@ -106,6 +108,33 @@ static int merge(struct keeper *k) {
     return 0;
 }
 
+struct hiding {
+    struct mask **mask;
+    const char *value;
+    int error;
+};
+
+static void hide_password(void *arg, size_t start, size_t end) {
+    struct hiding *h = arg;
+
+    if (h->error == 0)
+        h->error = mask_add_password(h->mask, slice_of(h->value + start, end - start));
+}
+
+/* Masks the file's passwords in the output. The nodes cannot do that, because they never learn the
+ * values. Returns 0 or -ENOMEM. */
+static int hide_passwords(struct keeper *k) {
+    struct hiding h = {.mask = &k->output.mask};
+    const char *var = k->env_file.memory;
+
+    for (size_t i = 0; i < k->env_file.count; i++, var += strlen(var) + 1) {
+        h.value = strchr(var, '=') + 1;
+        (void) credentials_find_in_setting(slice_of(var, (size_t) (h.value - 1 - var)),
+                                           slice_of_text(h.value), hide_password, &h);
+    }
+    return h.error;
+}
+
 static int read_variables(struct keeper *k) {
     struct errtext why = {.s = ""};
     char *text = NULL;
@@ -120,6 +149,8 @@ static int read_variables(struct keeper *k) {
     if (text)
         explicit_bzero(text, len);
     free(text);
+    if (r == 0)
+        r = hide_passwords(k);
     if (r == 0)
         return merge(k);
     errtext_set(&k->reason, "env_file %.300s: %s", k->plan.env_file, r > 0 ? why.s : err_name(r));

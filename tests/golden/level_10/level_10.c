@@ -4,6 +4,35 @@
  * applied. */
 #include "golden/state_steps.h"
 
+#include "core/fsm/secrets/secrets.h"
+
+/* The first masked text replaces that of the notice about the job @seq, and later ones do not. */
+static void write_masked_notice(struct writer *w, uint64_t seq) {
+    Chronos__Internal__V1__SettleNoticesItem item =
+        CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
+
+    assert_true(failure_notice(w, seq)->needs_masking);
+    item.notifier = fsm_notifier_find(w->x.f, NOTIFIER)->number;
+    item.notice = fsm_notifier_find(w->x.f, NOTIFIER)->first;
+    item.outcome = FSM_NOTICE_MASKED;
+    item.masked = pb_binary("\x92\x01\x03***"); /* the field message */
+    put_ok(w, "mask_notice", COMMAND_OF(SETTLE_NOTICES, SettleNotices, item, w->now_ms));
+    item.masked = pb_binary("\x92\x01\x04late");
+    put_ok(w, "mask_notice_again", COMMAND_OF(SETTLE_NOTICES, SettleNotices, item, w->now_ms));
+    assert_false(failure_notice(w, seq)->needs_masking);
+    assert_string_equal(failure_notice(w, seq)->message, "***");
+}
+
+/* A new secret records its log index. */
+static void write_new_secret(struct writer *w) {
+    const struct fsm_secret *s;
+
+    put_ok(w, "set_secret_at_10",
+           cmd_set_secret("new-at-10", (uint8_t) fsm_secret_key_current(w->x.f)->id, w->now_ms));
+    s = fsm_secret_find(w->x.f, slice_of_text("new-at-10"));
+    assert_int_equal(s->maskable_since, s->version);
+}
+
 /* NOTIFIER replaces the notifier that the rule of QUEUE names, and gets no command. */
 static void write_replaced_notifier(struct writer *w) {
     Chronos__Internal__V1__SetNotifier set = CHRONOS__INTERNAL__V1__SET_NOTIFIER__INIT;
@@ -20,6 +49,7 @@ static void write_replaced_notifier(struct writer *w) {
     seq = put_spec(w, "submit_for_replaced_notifier", spec);
     write_attempt(w, seq, NULL);
     assert_string_equal(failure_notice(w, seq)->command, "");
+    write_masked_notice(w, seq);
     set.rule = pb_binary("");
     put_ok(w, "delete_pattern", COMMAND(SET_NOTIFIER, set, w->now_ms));
 }
@@ -93,5 +123,6 @@ void write_level_10(struct writer *w) {
     w->now_ms -= 1000;
     put_ok(w, "step_clock_back_at_10", cmd_step_clock(-1000, w->now_ms));
     write_replaced_notifier(w);
+    write_new_secret(w);
     write_level_10_approvals(w);
 }

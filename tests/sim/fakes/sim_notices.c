@@ -6,7 +6,6 @@
 #include "sim/checkers/checker_model.h"
 #include "sim/models/schedule_model.h"
 
-#include "lib/codec/json_valid.h"
 #include "lib/job/job_id.h"
 
 #include <stdlib.h>
@@ -152,24 +151,6 @@ static void check_step(struct world *w, struct slice body, const struct jm_messa
                  (unsigned long long) j->run->first, step, text);
 }
 
-/* Returns true if @body agrees with the earlier deliveries of @id. They must be identical, except
- * that the error and the output are withheld once the job or one of its secrets has been removed.
- */
-static bool is_consistent(struct world *w, struct sim_receiver *r, uint64_t id, struct slice body) {
-    const uint8_t *output = find(body, ", \"output\": "), *why = find(body, ", \"why\": \"");
-    const uint8_t *end = output ? output : body.data + body.len;
-    const uint8_t *rest = why ? json_skip_string(why + strlen(", \"why\": ")) : end;
-    const bool is_withheld =
-        (why && find(slice_of(why, (size_t) (rest - why)), "(hidden)")) ||
-        (output && find(slice_of(output, (size_t) (body.data + body.len - output)), "(hidden: "));
-    const uint64_t others = job_model_hash(body.data, (size_t) ((why ? why : end) - body.data)) ^
-                            job_model_hash(rest, (size_t) (end - rest)) << 1;
-
-    return checker_remember(w, &r->by_id, id, others) &&
-           (is_withheld ||
-            checker_remember(w, &r->by_id, ~id, job_model_hash(body.data, body.len)));
-}
-
 static void receive(struct world *w, struct sim_receiver *r, const struct env_message *m) {
     const uint8_t *counted = find(m->body, "\"count\": "), *list = find(m->body, "\"members\": [");
     uint64_t more = counted ? strtoull((const char *) counted + 9, NULL, 10) - 1 : 0;
@@ -184,7 +165,7 @@ static void receive(struct world *w, struct sim_receiver *r, const struct env_me
                    circuit);
     repeated = u64map_get(&r->by_id, x.id) != NULL;
     sim_count(w, repeated ? SIM_STAT_NOTICES_REPEATED : SIM_STAT_NOTICES);
-    if (!is_consistent(w, r, x.id, m->body))
+    if (!checker_remember(w, &r->by_id, x.id, job_model_hash(m->body.data, m->body.len)))
         sim_fail(w, "the id %s has two messages", m->id);
     if (repeated)
         return;

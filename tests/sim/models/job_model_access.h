@@ -14,6 +14,8 @@ struct jm_secret {
     uint64_t version; /* 0 if it does not exist */
     uint64_t key_id;
     uint64_t value; /* a hash */
+    uint64_t maskable_since;
+    bool is_short;
     char queues[JM_SECRET_QUEUES_BYTES];
 };
 

@@ -447,7 +447,8 @@ void jm_settle_notices(struct job_model *m, const Chronos__Internal__V1__SettleN
     }
     for (size_t i = 0; i < x->n_items; i++)
         for (struct jm_notifier *n = m->notifiers; n < m->notifiers + JM_NOTIFIERS; n++) {
-            if (n->created_index != x->items[i]->notifier)
+            if (n->created_index != x->items[i]->notifier ||
+                x->items[i]->outcome == FSM_NOTICE_MASKED)
                 continue;
             n->was_undecryptable |= strstr(x->items[i]->why, "cannot decrypt") != NULL;
             if (x->items[i]->outcome == FSM_NOTICE_GONE ||

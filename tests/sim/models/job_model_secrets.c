@@ -148,7 +148,10 @@ static int set_secret(struct job_model *m, const Chronos__Internal__V1__SetSecre
         (x->sealed.len == 0 ||
          (value_of(x->sealed) == s->value && jm_key_id_of(x->sealed) == s->key_id)))
         return FSM_OK;
+    if (!exists || s->is_short)
+        s->maskable_since = m->level >= FSM_SECRETS_MASKABLE_LEVEL ? m->index : 0;
     if (x->remove || x->sealed.len > 0) {
+        s->is_short = x->sealed.len < VALUE_OFFSET + 8;
         replace_value(m, s, x->remove ? 0 : value_of(x->sealed));
         s->key_id = jm_key_id_of(x->sealed);
     }
@@ -234,7 +237,7 @@ const char *job_model_secrets_differ(const struct job_model *m, const struct fsm
         const struct jm_secret *s = &m->secrets[i];
 
         if (x ? x->version != s->version || x->key_id != s->key_id ||
-                    strcmp(x->queues, s->queues) != 0
+                    x->maskable_since != s->maskable_since || strcmp(x->queues, s->queues) != 0
               : s->version != 0)
             return "a secret differs";
     }

@@ -57,6 +57,7 @@ void sim_secret_change(struct sim_node *n) {
     struct world *w = n->world;
     const struct fsm_secret *old;
     uint64_t dice = rng_below(&w->rng, 100);
+    const uint64_t bits = dice < 88 ? UINT64_MAX : 0xfff; /* some values are too short to mask */
     struct errtext why;
 
     if (!has_key || dice < 15) {
@@ -68,7 +69,7 @@ void sim_secret_change(struct sim_node *n) {
     if (dice >= 40 &&
         sealing_seal(n->replica, SEALING_SECRET, body.name,
                      slice_of_text(sim_format(w, "%s=%llx", body.name,
-                                              (unsigned long long) rng_next(&w->rng))),
+                                              (unsigned long long) rng_next(&w->rng) & bits)),
                      &w->arena, &body.sealed, &why) != 0)
         return;
     if (!body.remove && rng_chance(&w->rng, 700))

@@ -94,6 +94,9 @@ def test_jobs(c: checks.Checks) -> None:
     failed = w.must("job", "submit", "-q", "a.x", "--shell", "id -u; false", token=w.a)
     w.finish(failed)
     w.must("job", "retry", failed)
+    why = w.attempt("why", failed)[1]
+    c.check("the explanation of a failure names the scope's user and the setting",
+            "user of the scope a.*" in why and "worker.scope_users" in why, why)
     c.equal("an admin's retry keeps the user", w.output(w.read("job", "get", failed)["retried_as"]), a)
     spec = w.read("job", "get", failed)["spec"]
     c.equal("the job shows the scope", spec["author_scope"], "a.*")

@@ -1,10 +1,11 @@
 #!/usr/bin/env tools/python
 """A secret or password that a token may not read stays hidden from it everywhere, and an operator gets exact output.
 
-Method: the test plants a random password in each text field of JobSpec that is not listed as public. The seed selects
-how a job prints it. Each such job runs as a submitted job, a run of a schedule, a step before an approval, a member
-of a batch and a job that waits for its retry. Each kind of token then calls every route of /openapi.json with every
-object and option. No response, page, plan, notification, log or metric may contain 8 consecutive bytes of a password.
+Method: the test plants a random password in each text field of JobSpec, ScheduleSpec and a trigger that is not listed
+as public. The seed selects how a job prints it. Each such job runs as a submitted job, a run of a schedule, a step
+before an approval, a member of a batch and a job that waits for its retry. Each kind of token then calls every route of
+/openapi.json with every object and option. No response, page, plan, notification, log or metric may contain 8
+consecutive bytes of a password.
 Set CHRONOS_SEED for other forms.
 """
 import base64
@@ -33,9 +34,13 @@ from tests.system.lib.task_worker import TaskWorker
 Json = dict[str, Any]
 QUEUE = "shop"
 # Names, paths and selectors, which every token that sees the job may read. Any other text field gets a password.
-PUBLIC = set("""name env_file user working_dir mail_to queue limit_key labels require prefer host after after_run
+PUBLIC = set("""name user working_dir mail_to queue limit_key require prefer host after after_run
     in_batch unique.key task.name http.method http.sign_with approval.prompt approval.notify_to container.image
     container.mounts""".split())
+SCHEDULE_PUBLIC = set("""name description cron exclude skip_days after time_zone notify.to notify.when notify.output_to
+    steps.name steps.after steps.for_each params.name params.description params.choices params.min params.max
+    params.chars source trigger.name trigger.idempotency_key""".split())
+ALWAYS_MASKED = {"env_file", "labels", "secrets of 16 bytes", "a URL in a log"}
 TOKENS = {"viewer": "--role viewer", "runner": "--role viewer --allow run", "approver": "--role viewer --allow approve",
           "team-viewer": f"--role viewer --queue {QUEUE}", "other-team": "--role operator --queue other",
           "worker": "--role worker"}
@@ -105,7 +110,7 @@ class World(Fixture):
         self.connection = http.client.HTTPConnection(self.node.address, timeout=60)
 
     def request(self, verb: str, path: str, body: Any = None, token: str = "") -> tuple[int, bytes]:
-        self.connection.request(verb, path, None if body is None else json.dumps(body),
+        self.connection.request(verb, path, None if body is None else json.dumps(body, ensure_ascii=False).encode(),
                                 {"Authorization": f"Bearer {token or self.cluster.token}",
                                  "Content-Type": "application/json"})
         response = self.connection.getresponse()
@@ -129,6 +134,11 @@ class World(Fixture):
                  stdin=self.password(f"{field} of {length} bytes", length).encode())
         return name
 
+    def env_file(self, text: str) -> str:
+        path = self.dir / f"{len(self.passwords)}.env"
+        path.write_text(text)
+        return str(path)
+
     def printer(self) -> str:
         return self.rng.choice(PRINTERS) + "; exit 1"
 
@@ -147,6 +157,8 @@ class World(Fixture):
             "env": lambda: [shell('"$DB_PASSWORD"') | {"env": {"DB_PASSWORD": new()}},
                             shell('"$PGPASSWORD"') | {"env": {"PGPASSWORD": self.password("env of 6 bytes", 6)}},
                             shell('"${DB#*app:}"') | {"env": {"DB": f"postgres://app:{new()}@db/shop"}}],
+            "env_file": lambda: [shell('"$DB_PASSWORD"') | {"env_file": self.env_file(f"DB_PASSWORD={new()}\n")}],
+            "labels": lambda: [{"shell": "exit 1", "labels": {"api_token": new(), "db": f"mysql://app:{new()}@db"}}],
             "shell": lambda: [{"shell": f'API_TOKEN={new()}; set -- "$API_TOKEN"; {self.printer()}'},
                               shell(shlex.quote(json.dumps({"password": new()})))],
             "command.argv": lambda: [{"command": {"argv": ["sh", "-c", f"shift; {self.printer()}", "sh", "--password",
@@ -174,10 +186,35 @@ class World(Fixture):
             value = {name: value}
         return [{"shell": "exit 1"} | value]
 
-    def define(self, spec: Json) -> None:
+    def schedule_carriers(self, field: str) -> list[tuple[Json, Json]]:
+        """Returns parts of a schedule, each with a trigger, that pass a password in this field to a job."""
+        def new() -> str:
+            return self.password(f"{field} of a schedule")
+
+        declared = {"params": [{"name": "API_TOKEN"}]}
+        known: dict[str, Callable[[], list[tuple[Json, Json]]]] = {
+            "labels": lambda: [({"labels": {"deploy-token": new()}}, {})],
+            "params.default_value": lambda: [({"params": [{"name": "API_TOKEN", "default_value": new()}]}, {})],
+            "trigger.params": lambda: [(declared, {"params": {"API_TOKEN": new()}})],
+            "trigger.env": lambda: [(extra, {"env": {"API_TOKEN": new()}}) for extra in ({}, declared)],
+            "trigger.args": lambda: [({}, {"args": ["--password", new()]})]}
+        if field not in known:
+            raise checks.Abort(f"add the field {field} to SCHEDULE_PUBLIC or to schedule_carriers()")
+        return known[field]()
+
+    def define(self, spec: Json, trigger: Json | None = None) -> None:
         self.schedules.append(spec)
         self.call("POST", "schedules", {"spec": spec})
-        self.call("POST", f"schedules/{spec['name']}/trigger", {})
+        self.call("POST", f"schedules/{spec['name']}/trigger", trigger or {})
+
+    def start_schedules(self, extra: Json, trigger: Json) -> None:
+        job = {"queue": QUEUE, "command": {"argv": ["sh", "-c", f'set -- "$API_TOKEN$2"; {self.printer()}', "sh"]}}
+        self.define({"name": f"s{len(self.schedules)}", "cron": ["@manual"], "job": job} | extra, trigger)
+        if "args" not in trigger:  # A workflow takes no arguments.
+            self.define({"name": f"s{len(self.schedules)}", "cron": ["@manual"], "steps": [
+                {"name": "work", "job": job},
+                {"name": "ok", "after": ["work"], "when": "DEPENDENCY_RULE_ALL_DONE",
+                 "job": {"queue": QUEUE, "approval": {}}}]} | extra, trigger)
 
     def start(self, job: Json) -> None:
         """Runs the job in each way."""
@@ -252,6 +289,12 @@ def test_plant(c: Checks, w: World) -> None:
             for job in w.carriers(field):
                 w.start(job | {"queue": QUEUE})
                 w.work(worker)
+        fields = {f for f in text_fields(rpc.schedule_pb.ScheduleSpec.DESCRIPTOR) if "job." not in f}
+        fields |= set(text_fields(rpc.schedules_pb.TriggerScheduleRequest.DESCRIPTOR, "trigger."))
+        c.equal("all public fields of schedules exist", SCHEDULE_PUBLIC - fields, set())
+        for field in sorted(fields - SCHEDULE_PUBLIC):
+            for extra, trigger in w.schedule_carriers(field):
+                w.start_schedules(extra, trigger)
         w.start({"queue": QUEUE, "env": {"API_TOKEN": w.password("a result")},
                  "shell": 'echo "[\\"$API_TOKEN\\"]" > "$CHRONOS_RESULT"'})
         wait_for(lambda: w.work(worker), 60, 0.2)
@@ -324,7 +367,69 @@ def test_searches(c: Checks, w: World) -> None:
                           token=w.tokens["viewer"])
             if page.get("jobs") or page.get("groups"):
                 w.leaks[name].add(field)
+    for name, key in (("labels", "api_token"), ("labels", "deploy-token"), ("params", "API_TOKEN")):
+        def found(token: str) -> list[str]:
+            return [field for password, field in w.passwords.items()
+                    if w.call("GET", f"jobs?{name}[{key}]={password}", token=token).get("jobs")]
+
+        c.check(f"an operator can search by {name}[{key}]", found(w.operator))
+        for field in found(w.tokens["viewer"]):
+            w.leaks[name].add(field)
     w.verdict(c, "no search finds a password")
+
+
+def test_parameters(c: Checks, w: World) -> None:
+    """A form returns the values that it has read, and an approver needs the values that are no passwords."""
+    charge, runner = "ch_3MmlLrLkdIwHu7ix0snN0B15", w.tokens["runner"]
+    w.call("POST", "schedules", {"spec": {
+        "name": "refund", "cron": ["@manual"], "job": {"queue": QUEUE, "shell": 'echo "$CHARGE $API_TOKEN"'},
+        "params": [{"name": "CHARGE", "default_value": charge}, {"name": "DB_PASSWORD", "chars": "printable"},
+                   {"name": "API_TOKEN", "default_value": "stored-default"}]}})
+    read = {p["name"]: p["default_value"] for p in
+            w.call("GET", "schedules/refund", token=runner)["schedule"]["spec"]["params"] if p.get("default_value")}
+    c.equal("a viewer reads an id, and no password", read, {"CHARGE": charge, "API_TOKEN": "(hidden)"})
+    status, text = w.request("POST", "/v1/schedules/refund/trigger", {"params": {"DB_PASSWORD": "(hidden)"}}, runner)
+    c.check("a placeholder is no value", status == 400 and b"placeholder" in text, text)
+    job = w.cli("schedule", "trigger", "refund", *(f"--env={name}={value}" for name, value in read.items()),
+                env={"CHRONOS_TOKEN": runner}).strip()
+    c.equal("a masked default stands for the default", w.cli("job", "logs", "--follow", job).split(),
+            [charge, "stored-default"])
+    c.equal("the output keeps the id", w.cli("job", "logs", job, env={"CHRONOS_TOKEN": runner}).split(),
+            [charge, "*" * len("stored-default")])
+    w.cli("schedule", "delete", "refund")
+
+
+def test_env_file(c: Checks, w: World) -> None:
+    path = w.env_file("API_TOKEN=value-of-the-token\nSTAGE=production\n")
+    job = w.cli("job", "submit", "--env-file", path, "--shell",
+                'echo "$STAGE $API_TOKEN"; echo "\\"$API_TOKEN\\"" > "$CHRONOS_RESULT"').strip()
+    c.equal("only the passwords of a file are masked", w.cli("job", "logs", "--follow", job).strip(), "production ***")
+    c.equal("the result stays exact", w.call("GET", f"jobs/{job}")["job"].get("result"), "value-of-the-token")
+
+
+def test_replaced_secret(c: Checks, w: World) -> None:
+    """The length of today's value says nothing about the value that a job has printed."""
+    def run() -> str:
+        return w.cli("job", "submit", "-q", QUEUE, "--secret", "S=pin", "--shell", 'echo "got $S"').strip()
+
+    def seen(job: str) -> str:
+        return w.cli("job", "logs", "--follow", job, env={"CHRONOS_TOKEN": w.tokens["viewer"]}).strip()
+
+    def replace(value: bytes, deletes: bool = False) -> None:
+        if deletes:
+            w.cli("secret", "delete", "pin")
+        w.cli("secret", "set", "pin", "--queue", QUEUE, stdin=value)
+
+    for deletes in (False, True) if FEATURE_LEVEL >= 10 else ():
+        replace(b"481516")
+        old = run()
+        seen(old)
+        replace(b"a-long-value", deletes)
+        c.check("the output of a short secret stays hidden", seen(old).startswith("(hidden"), seen(old))
+        new = run()
+        seen(new)
+        replace(b"another-long-value")
+        c.equal("the rotation of a long secret hides nothing", seen(new), "got ***")
 
 
 def test_plans(c: Checks, w: World) -> None:
@@ -356,8 +461,59 @@ def test_notifications(c: Checks, w: World) -> None:
     for _, _, text in w.mail.mails:
         w.search("email", text.replace(b"=\r\n", b""))
     c.check("emails were sent", w.mail.mails)
+    if FEATURE_LEVEL < 10:  # Below that level, a notification knows only the passwords that it names itself.
+        w.leaks = collections.defaultdict(set, {place: fields & ALWAYS_MASKED for place, fields in w.leaks.items()
+                                                if fields & ALWAYS_MASKED})
     w.search("the node's log", w.node.log())
     w.verdict(c, "no notification or log contains a password")
+
+
+def test_command(c: Checks, w: World) -> None:
+    """At every feature level, a notification masks the passwords of its own command in the output."""
+    w.cli("job", "submit", "--name", "own-command", "--", "sh", "-c", 'echo "got $2"; exit 1', "sh", "--password",
+          "of-the-command")
+    body = wait_for(lambda: b"".join(r.body for r in w.hooks.requests if b"own-command" in r.body and
+                                     b"got *" in r.body), 20)
+    c.check("the command's password is masked", b"of-the-command" not in body, body)
+
+
+def test_progress(c: Checks, w: World) -> None:
+    """In the text, the last byte that equals the password's is the first byte of another character."""
+    viewer = w.tokens["viewer"]
+    job = w.call("POST", "jobs", {"spec": {"queue": QUEUE, "task": {"name": "copy", "input": {
+        "password": "long-passw\u00f6rd"}}}})["job_id"]
+    with TaskWorker(w.node.address, ["copy"], w.tokens["worker"], queues=[QUEUE]) as worker:
+        wait_for(lambda: worker.poll(no_wait=True) or worker.received, 20)
+        running = [{"attempt": worker.received[0]["attempt"], "progress": {"text": "trying long-passw\u00e4rd"}}]
+        wait_for(lambda: worker.poll(no_wait=True, running=running) or
+                 w.call("GET", f"jobs/{job}", token=viewer)["job"].get("progress", {}).get("text"), 20)
+        shown = [w.call("GET", f"jobs/{job}", token=viewer)["job"],
+                 *w.call("GET", "jobs?task=copy", token=viewer)["jobs"]]
+        c.equal("progress is masked in whole characters", [j["progress"]["text"] for j in shown],
+                ["trying ************rd"] * 2)
+        worker.report(worker.received, "COMPLETED")
+
+
+def test_groups(c: Checks, w: World) -> None:
+    """The later events of a backlog join one notification, with their errors."""
+    if FEATURE_LEVEL < 10:
+        return
+    names = [f"backlog-{i}" for i in range(12)]
+    with TaskWorker(w.node.address, ["login"], w.tokens["worker"], queues=[QUEUE], slots=20) as worker:
+        for name in names:
+            w.define({"name": name, "cron": ["@manual"], "job": {
+                "queue": QUEUE, "task": {"name": "login", "input": {"password": w.password("a member of a group")}}}})
+        wait_for(lambda: worker.poll(no_wait=True) or len(worker.received) >= len(names), 20)
+        w.cli("cluster", "pause")
+        w.work(worker)
+        w.cli("cluster", "resume")
+    wait_for(lambda: all(any(name.encode() in r.body for r in w.hooks.requests if r.path == "/chat")
+                         for name in names), 20)
+    c.check("the events were grouped", any(r.body.count(b"backlog-") > 4 and b"members" in r.body
+                                           for r in w.hooks.requests))
+    for request in w.hooks.requests:
+        w.search("chat" if request.path == "/chat" else "webhook", request.body if b"backlog-" in request.body else "")
+    w.verdict(c, "no group contains a password")
 
 
 def test_other_team(c: Checks, w: World) -> None:
@@ -380,4 +536,5 @@ def test_other_team(c: Checks, w: World) -> None:
 
 if __name__ == "__main__":
     checks.run(*checks.bind(World(), test_plant, test_exact, test_routes, test_searches, test_notifications, test_plans,
-                            test_other_team))
+                            test_parameters, test_env_file, test_replaced_secret, test_command, test_progress,
+                            test_groups, test_other_team))

@@ -229,7 +229,8 @@ static const char *command_of(const notice *x, struct arena *a) {
 
 const char *notice_param(const notice *x, size_t i, struct arena *a) {
     const char *name = x->params->params[i]->key;
-    const char *text = arena_printf(a, "%s=%s", name, x->params->params[i]->value);
+    const char *value = masked_label(name, x->params->params[i]->value, a);
+    const char *text = value ? arena_printf(a, "%s=%s", name, value) : NULL;
 
     text = text ? masked_command_line(text, a) : NULL;
     if (!text)

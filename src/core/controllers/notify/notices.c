@@ -12,6 +12,7 @@
 #include "core/controllers/secrets/sealing.h"
 
 #include "core/fsm/command.h"
+#include "lib/codec/pack.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -26,7 +27,8 @@
  * known but has not been proposed yet.
  *
  *   FREE --send--> SENDING --response--> TOLD --propose--> PROPOSED --applied--> FREE
- *   TOLD, PROPOSED --no longer leader--> FREE */
+ *   TOLD, PROPOSED --no longer leader--> FREE
+ *   FREE --propose the masked text--> PROPOSED --applied or failed--> FREE */
 enum lane_state { LANE_FREE, LANE_SENDING, LANE_TOLD, LANE_PROPOSED };
 
 struct lane {
@@ -58,25 +60,60 @@ static void proposed(void *arg, const struct replica_proposed *res) {
     replica_want_iteration(l->replica);
 }
 
+static int propose(struct lane *l, Chronos__Internal__V1__SettleNoticesItem *item,
+                   void (*done)(void *arg, const struct replica_proposed *res)) {
+    Chronos__Internal__V1__SettleNotices body = CHRONOS__INTERNAL__V1__SETTLE_NOTICES__INIT;
+    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SETTLE_NOTICES, settle_notices, &body);
+
+    item->notifier = l->notifier;
+    item->notice = l->notice;
+    body.n_items = 1;
+    body.items = &item;
+    return replica_propose_own(l->replica, &cmd, REPLICA_OWN_TERM, done, l);
+}
+
 static int settle(struct lane *l) {
     static const int32_t outcomes[] = {[ENV_SENT_OK] = FSM_NOTICE_DELIVERED,
                                        [ENV_SENT_FAILED] = FSM_NOTICE_FAILED,
                                        [ENV_SENT_REFUSED] = FSM_NOTICE_REFUSED,
                                        [ENV_SENT_GONE] = FSM_NOTICE_GONE};
-    Chronos__Internal__V1__SettleNotices body = CHRONOS__INTERNAL__V1__SETTLE_NOTICES__INIT;
-    Chronos__Internal__V1__LogCommand cmd = LOG_COMMAND(SETTLE_NOTICES, settle_notices, &body);
     Chronos__Internal__V1__SettleNoticesItem item =
         CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
-    Chronos__Internal__V1__SettleNoticesItem *items = &item;
 
-    item.notifier = l->notifier;
-    item.notice = l->notice;
     item.outcome = outcomes[l->sent.code];
     item.why = l->sent.why;
     item.retry_after_ms = l->sent.retry_after_ms;
-    body.n_items = 1;
-    body.items = &items;
-    return replica_propose_own(l->replica, &cmd, REPLICA_OWN_TERM, proposed, l);
+    return propose(l, &item, proposed);
+}
+
+static void masked(void *arg, const struct replica_proposed *res) {
+    struct lane *l = arg;
+
+    (void) res; /* if the proposal failed, the notice still needs masking */
+    l->state = LANE_FREE;
+    replica_want_iteration(l->replica);
+}
+
+/* Proposes the masked text of @x. Masking depends on the job and its secrets, which can be removed,
+ * and on the leader's release. Storing the text keeps all deliveries of the notice identical. */
+static int propose_masked(struct lane *l, Chronos__Internal__V1__NoticeRecord *x, struct arena *a) {
+    Chronos__Internal__V1__NoticeRecord text = CHRONOS__INTERNAL__V1__NOTICE_RECORD__INIT;
+    Chronos__Internal__V1__SettleNoticesItem item =
+        CHRONOS__INTERNAL__V1__SETTLE_NOTICES_ITEM__INIT;
+    int r = job_mask_notice(replica_fsm(l->replica), x, a);
+
+    if (r != 0)
+        return r;
+    text.message = x->message;
+    text.output = x->output;
+    text.output_bytes = x->output_bytes;
+    text.members = x->members;
+    item.outcome = FSM_NOTICE_MASKED;
+    item.masked = pack_binary(pack_slice(&text.base, a));
+    r = item.masked.data ? propose(l, &item, masked) : -ENOMEM;
+    if (r == 0)
+        l->state = LANE_PROPOSED;
+    return r;
 }
 
 static void sent(void *arg, const struct env_sent *res) {
@@ -116,8 +153,12 @@ static int deliver(struct replica *r, struct lane *l, const struct fsm_notifier 
     }
     if (rc == 0)
         rc = fsm_read_notice(f, n->number, position, &a, &x);
-    if (rc == 0)
-        rc = job_mask_notice(f, x, &a);
+    if (rc == 0 && x->needs_masking) {
+        *l = (struct lane){.replica = r, .notifier = n->number, .notice = position};
+        return propose_masked(l, x, &a);
+    }
+    if (rc == 0) /* a notice from below feature level 10 has not been masked */
+        rc = job_mask_notice(NULL, x, &a);
     if (rc == 0)
         rc = notice_write(&origin, to, x, now_ms, fsm_clock_steps_ms(f), &a, &m);
     if (rc == 0) {

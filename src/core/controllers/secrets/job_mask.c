@@ -1,7 +1,7 @@
 #include "core/controllers/secrets/job_mask.h"
 
-#include "base/env.h"
 #include "core/fsm/jobs/batch_view.h"
+#include "core/fsm/notify/notices.h"
 #include "core/fsm/secrets/secrets.h"
 #include "lib/codec/pack.h"
 #include "lib/job/job_id.h"
@@ -18,27 +18,24 @@
 /* ---- finding the passwords ------------------------------------------------------------------- */
 
 /* The worker masks secrets, except short ones. The length of a deleted secret is unknown. */
-static int check_secrets(struct fsm *f, struct slice spec, struct text_mask *m,
-                         struct arena *arena) {
-    struct secret_uses uses = secret_uses_of(spec);
+static bool has_maskable_secrets(const struct fsm *f, const struct record_job *rec) {
+    struct secret_uses uses = secret_uses_of(rec->spec);
     struct slice name;
 
-    while (!m->withholds && secret_uses_next(&uses, &name)) {
+    while (secret_uses_next(&uses, &name)) {
         const struct fsm_secret *s = fsm_secret_find(f, name);
-        struct slice sealed = {0};
-        const int r = s ? fsm_read_secret(f, s, arena, &sealed) : 0;
 
-        if (r < 0)
-            return r;
-        m->withholds = sealed.len < FSM_SEALED_ID_BYTES + ENV_SEAL_BYTES + SECRET_MASKED_BYTES_MIN;
+        if (!s || s->is_short || rec->created_index < s->maskable_since)
+            return false;
     }
-    return 0;
+    return true;
 }
 
 static int add_own(struct fsm *f, const struct record_job *rec, struct text_mask *m) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
     const Chronos__V1__JobSpec *spec =
         chronos__v1__job_spec__unpack(arena_pb(&own), rec->spec.len, rec->spec.data);
+    const bool is_declared = record_params_declared(rec->params);
     struct wire_reader params = wire_reader_of(rec->params);
     struct slice entry, name, value;
 
@@ -47,9 +44,10 @@ static int add_own(struct fsm *f, const struct record_job *rec, struct text_mask
     text_mask_add_job(m, spec);
     while (record_next_param(&params, &entry)) {
         record_map_entry(entry, &name, &value);
-        text_mask_add_setting(m, name, value);
+        (is_declared ? text_mask_add_label : text_mask_add_setting)(m, name, value);
     }
-    return check_secrets(f, rec->spec, m, &own);
+    m->withholds = m->withholds || !has_maskable_secrets(f, rec);
+    return 0;
 }
 
 /* Adds the passwords of the members whose errors the message of the batch @seq can quote. */
@@ -222,12 +220,31 @@ static void mask_attempts(struct masking *x, struct record_job *rec) {
     }
 }
 
+int job_mask_params(Chronos__Internal__V1__RunParams *p, struct arena *arena) {
+    for (size_t i = 0; i < p->n_params; i++) {
+        char **value = &p->params[i]->value;
+
+        *value = p->declared ? masked_label(p->params[i]->key, *value, arena)
+                             : string_of(slice_of_text(MASKED_VALUE));
+        if (!*value)
+            return -ENOMEM;
+    }
+    return 0;
+}
+
+static struct slice params_of(struct masking *x, struct slice encoded) {
+    Chronos__Internal__V1__RunParams *p =
+        chronos__internal__v1__run_params__unpack(arena_pb(x->arena), encoded.len, encoded.data);
+
+    return encode(x, p && job_mask_params(p, x->arena) == 0 ? p : NULL);
+}
+
 int job_mask_record(struct fsm *f, uint64_t seq, struct record_job *rec, struct arena *arena) {
     _cleanup_(masking_done) struct masking x = {.arena = arena};
     int r;
 
     if (rec->output_tail.len + rec->failure_message.len + rec->earlier.len + rec->result.len +
-            rec->member_error.len + rec->item.len ==
+            rec->member_error.len + rec->item.len + rec->params.len ==
         0)
         return 0;
     r = job_mask_load(f, seq, rec, &x.mask);
@@ -240,6 +257,8 @@ int job_mask_record(struct fsm *f, uint64_t seq, struct record_job *rec, struct 
     mask_attempts(&x, rec);
     x.mask.withholds = false; /* the job has not produced its item */
     rec->item = json_of(&x, rec->item);
+    if (rec->params.len > 0)
+        rec->params = params_of(&x, rec->params);
     return x.out_of_memory ? -ENOMEM : 0;
 }
 
@@ -274,24 +293,51 @@ int job_mask_checkpoint(struct fsm *f, uint64_t seq, const struct record_job *re
     return x.out_of_memory ? -ENOMEM : 0;
 }
 
-int job_mask_notice(struct fsm *f, Chronos__Internal__V1__NoticeRecord *n, struct arena *arena) {
+/* ---- notifications --------------------------------------------------------------------------- */
+
+typedef Chronos__Internal__V1__NoticeRecord notice;
+
+/* Adds the passwords that @n itself contains. */
+static void add_notice(const notice *n, struct text_mask *m) {
+    text_mask_add_command(m, &n->command, 1);
+    for (size_t i = 0; n->params && i < n->params->n_params; i++)
+        text_mask_add_label(m, slice_of_text(n->params->params[i]->key),
+                            slice_of_text(n->params->params[i]->value));
+}
+
+/* Adds the passwords of the job of @n. If the job has been removed, they are unknown, and only the
+ * text of a task can be shown, because a task has neither variables nor secrets. */
+static int add_job_of_notice(struct fsm *f, const notice *n, bool is_task, struct text_mask *m) {
     _cleanup_(arena_done) struct arena own = {.max_bytes = ARENA_BYTES};
-    _cleanup_(masking_done) struct masking x = {.arena = arena};
     struct record_job rec;
+    int r = fsm_read_job_flat(f, n->job_seq, &own, &rec);
+
+    if (r == 0)
+        r = job_mask_load(f, n->job_seq, &rec, m);
+    m->withholds = m->withholds || (r != 0 && !is_task);
+    /* An unreadable record must not block the notifier's queue. */
+    return r == -ENOMEM ? r : 0;
+}
+
+static int mask_event(struct fsm *f, notice *n, struct arena *arena) {
+    _cleanup_(masking_done) struct masking x = {.arena = arena};
+    const bool is_task = slice_starts_with(slice_of_text(n->command), "task ");
     int r;
 
-    if (n->job_seq == 0 || (n->output.len == 0 && n->failure_reason == 0))
+    if (!fsm_notice_has_job_text(n->job_seq, n->output.len, n->failure_reason))
         return 0;
-    r = fsm_read_job_flat(f, n->job_seq, &own, &rec);
-    if (r == 0)
-        r = job_mask_load(f, n->job_seq, &rec, &x.mask);
-    /* An unreadable record must not block the notifier's queue. */
-    if (r == -ENOMEM)
-        return r;
-    if (r != 0 && !slice_starts_with(slice_of_text(n->command), "task "))
-        x.mask.withholds = true;
+    add_notice(n, &x.mask);
+    r = f ? add_job_of_notice(f, n, is_task, &x.mask) : 0;
     n->output =
         pack_binary(output_of(&x, slice_of(n->output.data, n->output.len), &n->output_bytes));
     n->message = string_of(message_of(&x, slice_of_text(n->message), n->failure_reason));
-    return x.out_of_memory ? -ENOMEM : 0;
+    return x.out_of_memory ? -ENOMEM : r;
+}
+
+int job_mask_notice(struct fsm *f, notice *n, struct arena *arena) {
+    int r = mask_event(f, n, arena);
+
+    for (size_t i = 0; r == 0 && n->members && i < n->members->n_events; i++)
+        r = mask_event(f, n->members->events[i], arena);
+    return r;
 }

@@ -19,8 +19,10 @@
 int job_mask_load(struct fsm *f, uint64_t seq, const struct record_job *rec,
                   struct text_mask *m) _must_check_;
 
-/* Masks the output, the errors, the result and the item of a job. A JSON value is never
- * changed in part: if it contains a password, the string "(hidden)" replaces it. */
+/* Masks the passwords in declared parameters, and all values of undeclared ones. */
+int job_mask_params(Chronos__Internal__V1__RunParams *p, struct arena *arena) _must_check_;
+/* Masks the output, errors, result, item and parameters of a job. A JSON value is never changed in
+ * part: if it contains a password, the string "(hidden)" replaces it. */
 int job_mask_record(struct fsm *f, uint64_t seq, struct record_job *rec,
                     struct arena *arena) _must_check_;
 /* Like fsm_job_result(), but masks the result. */
@@ -29,7 +31,8 @@ int job_mask_result(struct fsm *f, uint64_t seq, const struct record_job *rec, s
 /* Masks the encoded Checkpoint of the job @seq. */
 int job_mask_checkpoint(struct fsm *f, uint64_t seq, const struct record_job *rec,
                         struct slice *checkpoint, struct arena *arena) _must_check_;
-/* Masks the output and the error in @n. If its job has been removed, its passwords are unknown, and
- * the output of a command or an HTTP job is withheld. */
+/* Masks the output and the errors in @n and its members. If a job has been removed, its passwords
+ * are unknown, and the output of a command or an HTTP job is withheld. If @f is NULL, it masks only
+ * the passwords that @n itself reveals, so the result does not change with the state. */
 int job_mask_notice(struct fsm *f, Chronos__Internal__V1__NoticeRecord *n,
                     struct arena *arena) _must_check_;

@@ -147,6 +147,9 @@ int apply_settle_notices(struct fsm *f, struct apply *a, const void *item, struc
         return 0;
     }
     r = notifiers_open(f, a, n, &rec, &e);
+    if (r == 0 && s->outcome == (int32_t) FSM_NOTICE_MASKED &&
+        f->feature_level >= NOTICES_MASKING_LEVEL)
+        return notices_store_masked(f, &rec, s->notice, s->masked);
     if (r == 0)
         r = notices_read(f, &rec, s->notice, &x);
     if (r != 0)
@@ -165,6 +168,7 @@ int apply_settle_notices(struct fsm *f, struct apply *a, const void *item, struc
     case FSM_NOTICE_GONE:
         r = switch_off(f, a, s, &rec);
         break;
+    case FSM_NOTICE_MASKED:
     default:
         res->code = FSM_REFUSED;
         return 0;

@@ -188,6 +188,7 @@ int notice_join_group(struct fsm *f, struct record_notice *group, const struct r
     members->len = (size_t) (end - members->data);
     group->members = slice_of(members->data, members->len);
     group->more++;
+    group->needs_masking = group->needs_masking || x->needs_masking;
     group->newest_ms = x->at_ms - x->clock_steps_ms;
     return 0;
 }

@@ -13,7 +13,8 @@
  * - From level 9 on, the alarm of a queue "steps aside": it is overtaken after any failure.
  *
  * A notice that may have been sent is never modified, because receivers deduplicate by id. That is
- * the oldest one and any that is marked as offered. */
+ * the oldest one and any that is marked as offered. For the same reason, the leader masks the text
+ * of a job once, and stores it in the notice before the first delivery. */
 #include "core/fsm/notify/notices_internal.h"
 
 #include "core/fsm/store.h"
@@ -145,6 +146,25 @@ int notices_remove(struct fsm *f, struct record_notifier *rec, uint64_t at) {
     rec->tries = 0;
     rec->bypass = false;
     return 0;
+}
+
+int notices_store_masked(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                         struct slice masked) {
+    struct record_notice text;
+    struct open_notice o;
+    int r = open_notice(f, rec, at, &o);
+
+    /* If two leaders have masked the notice, the first text may have been sent. */
+    if (r != 0 || !o.x.needs_masking)
+        return r;
+    if (record_decode(&record_shape_notice, masked, &text, NULL) != 0)
+        text = (struct record_notice){0};
+    o.x.message = text.message;
+    o.x.output = text.output;
+    o.x.output_bytes = text.output_bytes;
+    o.x.members = text.members;
+    o.x.needs_masking = false;
+    return put_notice(f, &o);
 }
 
 /* ---- overtaking ------------------------------------------------------------------------------ */
@@ -409,6 +429,8 @@ static int encode(struct fsm *f, struct apply *a, struct record_notice x) {
     x.clock_steps_ms = f->clock_steps_ms;
     x.index = a->index;
     x.ordinal = a->notices++;
+    x.needs_masking = f->feature_level >= NOTICES_MASKING_LEVEL &&
+                      fsm_notice_has_job_text(x.job_seq, x.output.len, x.failure_reason);
     if (f->feature_level >= FSM_NOTICE_GROUPS_LEVEL) {
         x.unique_id = true;
         r = notice_add_command(f, &x, &command);

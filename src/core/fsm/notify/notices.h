@@ -69,7 +69,13 @@ enum fsm_notice_outcome {
     FSM_NOTICE_FAILED,
     FSM_NOTICE_REFUSED,
     FSM_NOTICE_GONE,
+    FSM_NOTICE_MASKED /* no delivery: the leader has masked the text */
 };
+
+/* Returns true if a notice with these fields can quote the output or the error of a job. */
+static inline bool fsm_notice_has_job_text(uint64_t job_seq, size_t output_len, int32_t reason) {
+    return job_seq > 0 && (output_len > 0 || reason != 0);
+}
 
 /* The in-memory part of a notifier. */
 struct fsm_notifier {

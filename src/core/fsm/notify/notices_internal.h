@@ -5,6 +5,7 @@
 #include "core/fsm/notify/notify_shared.h"
 
 #define NOTICES_FALLBACK_LEVEL 10 /* a notifier that replaces a named one gets no output */
+#define NOTICES_MASKING_LEVEL 10  /* the leader stores the masked text before it sends a notice */
 #define NOTIFIERS_KEY 'o'         /* first byte of a notifier record's key */
 #define QUEUE_RULES_KEY "o**"
 #define NOTICES_KEY 'x'
@@ -86,6 +87,9 @@ int notices_read(struct fsm *f, const struct record_notifier *rec, uint64_t at,
                  struct record_notice *ret) _must_check_;
 /* Deletes the notice at position @at, which is rec->first or rec->ahead. */
 int notices_remove(struct fsm *f, struct record_notifier *rec, uint64_t at) _must_check_;
+/* Replaces the text of the notice at @at with that of @masked, unless it has been replaced. */
+int notices_store_masked(struct fsm *f, const struct record_notifier *rec, uint64_t at,
+                         struct slice masked) _must_check_;
 /* Counts the events in the notice @x as lost, in the notifier record @rec. */
 void notices_count_lost(const struct fsm *f, const struct apply *a, struct record_notifier *rec,
                         const struct record_notice *x);

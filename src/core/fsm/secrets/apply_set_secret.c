@@ -78,6 +78,8 @@ static int put(struct fsm *f, struct apply *a, const struct item_set_secret *s,
                       (s->sealed.len == 0 || slice_equal(rec.sealed, s->sealed));
     if (a->asked_before)
         return 0;
+    if (f->feature_level >= FSM_SECRETS_MASKABLE_LEVEL && (!old || old->is_short))
+        rec.maskable_since = a->index;
     if (s->sealed.len > 0)
         rec.sealed = s->sealed;
     rec.queues = queues;

@@ -4,6 +4,7 @@
 
 #include "base/chain.h"
 #include "base/crc32c.h"
+#include "base/env.h"
 #include "base/patterns.h"
 #include "core/fsm/store.h"
 #include "lib/secrets/secret_uses.h"
@@ -139,6 +140,8 @@ static int remember(struct fsm *f, struct slice name, const struct record_secret
     s->updated_by = text_place(&texts, rec->updated_by);
     s->key_id = fsm_sealed_key_id(rec->sealed);
     s->version = rec->version;
+    s->maskable_since = rec->maskable_since;
+    s->is_short = rec->sealed.len < FSM_SEALED_ID_BYTES + ENV_SEAL_BYTES + SECRET_MASKED_BYTES_MIN;
     s->created_at_ms = rec->created_at_ms;
     s->updated_at_ms = rec->updated_at_ms;
     forget(f, name);
@@ -206,5 +209,5 @@ bool secrets_match(const struct fsm *f, struct slice key, struct slice value) {
     return s && decode(f, name, value, &rec) && slice_is(rec.queues, s->queues) &&
            slice_is(rec.updated_by, s->updated_by) && s->key_id == fsm_sealed_key_id(rec.sealed) &&
            s->version == rec.version && s->created_at_ms == rec.created_at_ms &&
-           s->updated_at_ms == rec.updated_at_ms;
+           s->updated_at_ms == rec.updated_at_ms && s->maskable_since == rec.maskable_since;
 }

@@ -9,6 +9,7 @@
 #include "core/fsm/fsm.h"
 
 #define FSM_SECRETS_LEVEL 4
+#define FSM_SECRETS_MASKABLE_LEVEL 10
 #define FSM_SECRETS_MAX 2000
 #define FSM_SECRET_NAME_BYTES_MAX 128
 #define FSM_SECRET_QUEUES_BYTES_MAX 4096
@@ -26,6 +27,8 @@ struct fsm_secret {
     const char *updated_by;
     uint64_t key_id;
     uint64_t version;
+    uint64_t maskable_since; /* as in SecretRecord */
+    bool is_short;           /* a worker cannot mask the value */
     int64_t created_at_ms, updated_at_ms;
     struct fsm_secret *next; /* sorted by name */
 };

@@ -3,6 +3,7 @@
 #include "base/patterns.h"
 #include "core/controllers/credential_expiry.h"
 #include "core/controllers/secrets/job_mask.h"
+#include "core/controllers/workers/progress.h"
 #include "core/fsm/calendars/calendars.h"
 #include "core/fsm/record.h"
 #include "core/fsm/schedules/schedule_health.h"
@@ -217,6 +218,25 @@ int redact_last_line(struct api_call *call, uint64_t seq, struct slice *line, st
     return masked.len == 0 || line->data ? 0 : -ENOMEM;
 }
 
+int redact_progress(struct api_call *call, uint64_t seq, const struct record_job *rec,
+                    const struct job_progress **progress, struct arena *arena) {
+    _cleanup_(text_mask_done) struct text_mask mask = {0};
+    struct job_progress *copy;
+    int r;
+
+    if (!*progress || access_sees_values(access_token(call)))
+        return 0;
+    copy = arena_memdup(arena, *progress, sizeof(*copy));
+    r = copy ? job_mask_load(replica_fsm(call->api->replica), seq, rec, &mask) : -ENOMEM;
+    if (r < 0 || !copy)
+        return r;
+    (void) text_mask_apply(&mask, slice_of_text((*progress)->text), (uint8_t *) copy->text);
+    if (mask.withholds)
+        copy->text[0] = '\0';
+    *progress = copy;
+    return 0;
+}
+
 int redact_job(struct api_call *call, uint64_t seq, struct record_job *rec, struct arena *arena) {
     int r = mask_values(call, seq, rec, arena);
 
@@ -248,14 +268,10 @@ void redact_upstreams(struct api_call *call, Chronos__V1__ScheduleSpec *spec) {
 }
 
 int redact_definition(struct api_call *call, Chronos__V1__ScheduleSpec *spec, struct arena *arena) {
-    int r = 0;
-
     redact_upstreams(call, spec);
-    if (call->lists_own || access_sees_values(access_token(call)))
-        return 0;
-    for (size_t i = 0; r == 0 && i < spec->n_steps; i++)
-        r = masked_hide(spec->steps[i]->job, arena);
-    return r == 0 ? masked_hide(spec->job, arena) : r;
+    return call->lists_own || access_sees_values(access_token(call))
+               ? 0
+               : masked_hide_schedule(spec, arena);
 }
 
 void redact_tick(struct api_call *call, Chronos__V1__TickOutcome *tick) {

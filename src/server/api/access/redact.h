@@ -13,6 +13,7 @@
 #include "chronos/v1/cluster_service.pb-c.h"
 #include "chronos/v1/schedule.pb-c.h"
 
+struct job_progress;
 struct record_job;
 
 /* Hides the upstream jobs and the run of the job @seq. If the caller may not see values, it also
@@ -31,6 +32,11 @@ int redact_read_job(struct api_call *call, uint64_t seq, struct arena *arena,
  * caller may see. That is empty if the job has been removed. Returns 0 or a negative error. */
 int redact_last_line(struct api_call *call, uint64_t seq, struct slice *line,
                      struct arena *arena) _must_check_;
+
+/* Replaces *@progress, which may be NULL, with the form that the caller may see. @rec must not have
+ * been redacted. Returns 0 or a negative error. */
+int redact_progress(struct api_call *call, uint64_t seq, const struct record_job *rec,
+                    const struct job_progress **progress, struct arena *arena) _must_check_;
 
 /* Hides the upstream schedules of @spec. */
 void redact_upstreams(struct api_call *call, Chronos__V1__ScheduleSpec *spec);

@@ -327,6 +327,8 @@ void convert_reply_job(struct api_call *call, struct record_job *rec, uint64_t i
         r = job_mask_checkpoint(replica_fsm(a->replica), call->seq, rec, &facts.checkpoint,
                                 &a->scratch);
     if (r == 0)
+        r = redact_progress(call, call->seq, rec, &facts.progress, &a->scratch);
+    if (r == 0)
         r = redact_job(call, call->seq, rec, &a->scratch);
     if (r == 0)
         r = convert_job(call->seq, rec, facts, &a->scratch, &job);

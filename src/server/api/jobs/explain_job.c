@@ -7,6 +7,7 @@
 #include "core/controllers/workers/progress.h"
 #include "core/fsm/access/hosts.h"
 #include "lib/job/job_path.h"
+#include "core/fsm/workers/job_users.h"
 #include "lib/job/job_payload.h"
 #include "lib/job/script.h"
 #include "lib/schedule/cron_entry.h"
@@ -295,14 +296,21 @@ static void add_environment(struct explanation *x, const Chronos__Internal__V1__
     const bool lacks_program = rec->failure_reason == REASON(START)
                                    ? lacks_file && mentions(rec, ": execute: ")
                                    : rec->exit_code == EXIT_NOT_FOUND;
+    const struct job_author author = {slice_of_text(spec->author_scope),
+                                      job_users_kind(spec->user[0] != '\0', false)};
     char user[128];
 
     if (lacks_program && has_default_path(rec, spec, &x->call->api->scratch))
         explain_detail(x, "It does not inherit the variables of a shell, and its " JOB_PATH_HINT);
     if ((lacks_program || lacks_file) && !spec->working_dir[0])
         explain_detail(x, "It started in an empty private directory; --cwd selects another one");
-    if (!spec->user[0] && w && words_value(w->abilities, "as:", user, sizeof(user)) &&
-        (mentions(rec, "Permission denied") || mentions(rec, "Operation not permitted")))
+    if (w && !job_users_are_equal(w, author, (struct job_author){.scope = slice_of_text("")}))
+        explain_detail(x,
+                       "Worker %s runs it as the user of the scope %s, and not as the default "
+                       "user; worker.scope_users selects that user",
+                       w->id, spec->author_scope);
+    else if (!spec->user[0] && w && words_value(w->abilities, "as:", user, sizeof(user)) &&
+             (mentions(rec, "Permission denied") || mentions(rec, "Operation not permitted")))
         explain_detail(x, "Worker %s runs jobs as the user %s; --user selects another one", w->id,
                        user);
 }

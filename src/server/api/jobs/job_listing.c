@@ -2,6 +2,7 @@
 
 #include "core/fsm/index/find.h"
 #include "core/fsm/jobs/batch_view.h"
+#include "lib/secrets/masked.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
 #include "server/api/page_token.h"
@@ -32,6 +33,13 @@ void job_listing_token(const struct listing *base, char ret[LISTING_TOKEN_TEXT_B
                           ret);
 }
 
+static bool has_password(const struct fsm_label *labels, size_t count) {
+    for (size_t i = 0; i < count; i++)
+        if (masked_label_has_password(labels[i].key, labels[i].value))
+            return true;
+    return false;
+}
+
 /* Returns 1 if the job @seq, which the filter has selected, also matches in the form that the
  * caller sees. Otherwise a search could confirm the guess of a password. Returns 0 if it does not
  * match, or a negative error. */
@@ -42,7 +50,8 @@ static int matches_masked(const struct job_listing *l, uint64_t seq, struct reco
     int r;
 
     if (access_sees_values(l->token) ||
-        (!f.command_contains && !f.error_contains && !f.input_matches))
+        (!f.command_contains && !f.error_contains && !f.input_matches &&
+         !has_password(f.labels, f.labels_count) && !has_password(f.params, f.params_count)))
         return 1;
     f.cause = 0; /* masking can change the cause */
     r = redact_job(l->base.call, seq, &rec, &own);

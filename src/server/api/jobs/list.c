@@ -43,6 +43,8 @@ static int add_job(struct job_listing *jobs, uint64_t seq, const struct record_j
     const struct record_job whole = shown;
 
     facts.with_output = &whole;
+    if (r == 0)
+        r = redact_progress(jobs->base.call, seq, rec, &facts.progress, &a->scratch);
     if (r == 0 && !l->with_output)
         r = omit_output(&shown, &a->scratch);
     if (r < 0)

@@ -8,6 +8,7 @@
 #include "lib/cron/civil.h"
 #include "lib/job/job_payload.h"
 #include "lib/schedule/cron_entry.h"
+#include "lib/secrets/masked.h"
 
 #include "chronos/generated/schema_limits.h"
 
@@ -218,6 +219,14 @@ int validate_params_values(const Chronos__V1__ScheduleSpec *spec, param_value *c
                 append(&why, k == 0, spec->params[k]->name);
         } else if (values[at]) {
             errtext_set(&why, "is given twice; give each parameter once");
+        } else if (masked_label_is_placeholder(given[i]->key, given[i]->value)) {
+            /* A form can return the default as a viewer has read it. */
+            values[at] = spec->params[at]->default_value;
+            if (masked_label_stands_for(given[i]->key, given[i]->value, values[at]))
+                continue;
+            errtext_set(&why, MASKED_VALUE
+                        " is a placeholder for a masked password; give the real "
+                        "password");
         } else if (is_valid(spec->params[at], given[i]->value, &why)) {
             values[at] = given[i]->value;
             continue;

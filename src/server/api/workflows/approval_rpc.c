@@ -6,11 +6,11 @@
 
 #include "base/hex.h"
 #include "base/patterns.h"
+#include "core/controllers/secrets/job_mask.h"
 #include "core/controllers/workers/inputs.h"
 #include "core/fsm/workflows/approval.h"
 #include "lib/job/job_payload.h"
 #include "lib/schedule/step_graph.h"
-#include "lib/secrets/masked.h"
 #include "platform/crypto/digest.h"
 #include "server/api/access/access.h"
 #include "server/api/message_check.h"
@@ -65,7 +65,7 @@ static Chronos__V1__ApprovalState state_of(const struct record_job *job) {
 }
 
 /* Sets the parameters of @out, or its variables if the workflow declared no parameters. */
-static void set_values(const struct fsm_token *t, const Chronos__Internal__V1__RunParams *p,
+static void set_values(const Chronos__Internal__V1__RunParams *p,
                        Chronos__V1__ApprovalStatus *out) {
     /* protobuf-c gives the entries of all string maps the same layout. */
     if (p->declared) {
@@ -73,8 +73,6 @@ static void set_values(const struct fsm_token *t, const Chronos__Internal__V1__R
         out->n_params = p->n_params;
         return;
     }
-    for (size_t i = 0; !access_sees_values(t) && i < p->n_params; i++)
-        p->params[i]->value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
     out->env = (Chronos__V1__ApprovalStatus__EnvEntry **) (void *) p->params;
     out->n_env = p->n_params;
 }
@@ -158,10 +156,10 @@ Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t s
     const struct record_approval x = fsm_approval_of(job);
     struct arena *arena = &call->api->scratch;
     Chronos__V1__ApprovalStatus *out = arena_alloc(arena, sizeof(*out));
-    const Chronos__Internal__V1__RunParams *p = chronos__internal__v1__run_params__unpack(
+    Chronos__Internal__V1__RunParams *p = chronos__internal__v1__run_params__unpack(
         arena_pb(arena), job->params.len, job->params.data);
 
-    if (!out || !p)
+    if (!out || !p || (!access_sees_values(access_token(call)) && job_mask_params(p, arena) < 0))
         return NULL;
     chronos__v1__approval_status__init(out);
     out->state = state_of(job);
@@ -184,7 +182,7 @@ Chronos__V1__ApprovalStatus *run_view_approval(struct api_call *call, uint64_t s
     out->can_decide = can_decide(access_token(call), job);
     out->started_by = message_text(job->submitted_by, arena);
     out->rerun_of = rerun_of(call, seq, job);
-    set_values(access_token(call), p, out);
+    set_values(p, out);
     if (set_rules(call, job, out) < 0)
         return NULL;
     return out->run_id && out->step && out->job_id && out->schedule && out->queue && out->prompt &&

@@ -1,7 +1,7 @@
 #include "server/api/workflows/run_view.h"
 
 #include "core/fsm/workflows/approval.h"
-#include "lib/secrets/masked.h"
+#include "core/controllers/secrets/job_mask.h"
 #include "lib/schedule/step_graph.h"
 #include "server/api/access/access.h"
 #include "server/api/access/redact.h"
@@ -247,8 +247,8 @@ static int build_params(struct building *b, Chronos__V1__Run *out) {
 
     if (!p)
         return -ENOMEM;
-    for (size_t i = 0; masked && !p->declared && i < p->n_params; i++)
-        p->params[i]->value = (char *) (uintptr_t) MASKED_VALUE; /* packing only reads it */
+    if (masked && job_mask_params(p, b->arena) < 0)
+        return -ENOMEM;
     /* protobuf-c gives the entries of all string maps the same layout. */
     out->params = (Chronos__V1__Run__ParamsEntry **) (void *) p->params;
     out->n_params = p->n_params;
