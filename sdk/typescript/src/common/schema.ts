@@ -663,7 +663,7 @@ export interface Step {
   forEach: string;
 }
 
-/** Param declares a value that a trigger may set. Every viewer of a run can see its values. */
+/** Param declares a value that a trigger may set. Every viewer of a run can see its values, except passwords. */
 export interface Param {
   /** A command receives the value in the environment variable of this name. Names that control programs, such as PATH, LD_PRELOAD and CHRONOS_JOB_ID, are rejected. Limits: at most 64 bytes; only the characters `A-Za-z0-9_`. */
   name: string;

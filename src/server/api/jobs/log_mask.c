@@ -2,10 +2,10 @@
 
 #include "core/controllers/secrets/job_mask.h"
 
-#define HELD_BYTES_MAX 1024UL /* of a long line; the @ of a URL must follow within this many */
-#define CONTEXT_BYTES_MAX                                                                          \
-    8192UL /* the name of a password must precede its end within this many                         \
-            */
+/* In a long line, the @ of a URL must follow its password within this many bytes. */
+#define HELD_BYTES_MAX 1024UL
+/* The name of a password must precede its end within this many bytes. */
+#define CONTEXT_BYTES_MAX 8192UL
 #define BUFFER_BYTES_MAX ((size_t) 16 * 1024 * 1024)
 
 uint64_t log_mask_start(struct log_mask *m, uint64_t offset) {
