@@ -59,7 +59,7 @@ struct jm_rollup {
 struct jm_notifier {
     uint64_t created_index; /* 0 if it does not exist */
     bool only_named, signs, off;
-    bool was_undecryptable; /* a delivery has failed without reaching the receiver */
+    bool was_undecryptable;                /* a delivery has failed without reaching the receiver */
     uint64_t url_key, secret_key, old_key; /* the data keys of its sealed values, or 0 */
     uint64_t sealed_index;
     uint64_t excused_index; /* state changes up to this entry may have been dropped */

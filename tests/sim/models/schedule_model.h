@@ -230,7 +230,7 @@ struct model_schedule {
     uint64_t revision;                                /* starts at 1 */
     struct model_revision revisions[MODEL_REVISIONS]; /* by number */
     const struct jm_run *decided;                     /* the run with the latest decision */
-    struct jm_person author; /* of the current revision */
+    struct jm_person author;                          /* of the current revision */
     bool revised;                                     /* they have not been compared yet */
     char name[16];
     struct rule rule;
