@@ -218,7 +218,7 @@ class Runner(Recorder):
                 and job.raw["state"] in (filters.get("states") or [job.raw["state"]])
                 and filters.get("labels", {}).items() <= (job.raw["spec"].get("labels") or {}).items()], ""
 
-    def wait(self, job_id: str, timeout: float | None) -> Call[JobInfo]:
+    def wait(self, job_id: str, timeout: float | None, first_step: bool = False) -> Call[JobInfo]:
         while (job := (yield from self.get(job_id))).replaced_by:
             job_id = job.replaced_by or ""
         if not job.finished:
