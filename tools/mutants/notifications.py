@@ -4,6 +4,7 @@ QUEUE = "src/core/fsm/notify/notice_queue.c"
 GROUP = "src/core/fsm/notify/notice_group.c"
 ROLLUP = "src/core/fsm/notify/notice_rollup.c"
 SETTLE = "src/core/fsm/notify/apply_settle_notices.c"
+DELIVERY = "src/core/controllers/notify/notices.c"
 ALARMS = "src/core/controllers/notify/alarms.c"
 
 
@@ -62,4 +63,7 @@ MUTANTS = [
     ("notify-alarm-is-never-cleared", ALARMS,
      "return differs && (x->reported || wanted) &&", "return differs && !x->reported && wanted &&",
      unit("test_node_alarms")),
+    ("notify-each-delivery-is-masked-again", DELIVERY,
+     "job_mask_notice(NULL, x, &a)", "job_mask_notice(f, x, &a)",
+     workload("has two messages")),
 ]
