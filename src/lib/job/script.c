@@ -31,6 +31,12 @@ bool script_has_several_lines(const char *text) {
     return memchr(start, '\n', trimmed_length(start, strlen(start)));
 }
 
+bool script_has_windows_line_ends(const char *text) {
+    const char *start = text + strspn(text, SPACE), *end = strchr(start, '\n');
+
+    return end && end[-1] == '\r';
+}
+
 bool script_is_one(const char *text, bool like_cron) {
     if (like_cron || cron_input_skip(text) != text)
         return script_has_several_lines(text) && script_has_interpreter(text);

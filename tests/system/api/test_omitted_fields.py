@@ -304,7 +304,8 @@ def test_explicit_requests(c: checks.Checks, w: World) -> None:
         status, changed = w.effect(verb, "/v1/" + path, body)
         c.check(f"{path} {body} changes {fact[1]}", status == 200 and fact in changed, (status, changed))
     for path, body in (("cluster/pause", {"on": None}), ("schedules/pause", {"name": "one", "all": True}),
-                       ("schedules/pause", {"name": None}), ("PauseSchedule", {}), ("SetWorkPause", {})):
+                       ("schedules/pause", {"name": None}), ("PauseSchedule", {}), ("SetWorkPause", {}),
+                       ("schedules/pause?all=", {}), ("cluster/pause?on=", {})):
         c.equal(f"{path} rejects {body}", w.effect("POST", "/v1/" + path, body), (400, set()))
 
 

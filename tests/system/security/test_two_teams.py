@@ -337,6 +337,7 @@ def test_revocation(c: checks.Checks, w: World) -> None:
                 spec=billing.job(task={"name": "late"}, queue="billing.other", max_attempts=1))["job_id"]
     w.wait(task, "RUNNING")
     w.cluster.must("worker", "limit", billing.host, "--queue", billing.queue)
+    w.admin.get(task)  # Node 1 has then applied the limit, and does not interrupt the poll.
     c.equal("a task that was assigned before a limit is not delivered after it",
             must(renewed[0], "PollTasks", tasks=["late"], cursor=cursor, no_wait=True).get("assignments"), None)
     w.wait(task, "PENDING")

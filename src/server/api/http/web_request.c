@@ -29,6 +29,7 @@ struct reading {
     struct arena arena; /* holds the tree and the text of the parameters */
     struct json_node *fields;
     bool as_protobuf; /* the body is protobuf's standard JSON */
+    bool empty_is_true;
     struct errtext *why;
 };
 
@@ -85,9 +86,11 @@ static unsigned put(struct reading *r, struct json_node *message, const Protobuf
                     const char *shown, const char *text) {
     struct json_node *old;
 
-    /* A parameter without a value, as in "?follow", means true. */
-    if (f->type == PROTOBUF_C_TYPE_BOOL && text[0] == '\0')
+    if (f->type == PROTOBUF_C_TYPE_BOOL && text[0] == '\0') {
+        if (!r->empty_is_true)
+            return refuse(r, 400, shown, "is empty; write true or false");
         text = "true";
+    }
     if (f->label == PROTOBUF_C_LABEL_REPEATED) {
         old = member(r, message, f, JSON_KIND_ARRAY);
         if (old && old->kind != JSON_KIND_ARRAY)
@@ -193,7 +196,7 @@ static unsigned read_parameter(struct reading *r, const char *name, const char *
     return set(r, name, value);
 }
 
-static unsigned read_query(struct reading *r, const char *query) {
+static unsigned read_query(struct reading *r, const char *query, bool is_read) {
     char name[TEXT_BYTES_MAX + 1], value[TEXT_BYTES_MAX + 1];
     unsigned status = 0;
 
@@ -205,6 +208,9 @@ static unsigned read_query(struct reading *r, const char *query) {
             !routes_decode(slice_of(query + from, len - from), true, value))
             return refuse(r, 400, "query string",
                           "has a parameter that is too long or has invalid percent-encoding");
+        /* A parameter without a value, as in "?follow", means true. In a write, "?all=" does not,
+         * because an unset shell variable produces it. */
+        r->empty_is_true = is_read || name_len == len;
         if (name[0] != '\0')
             status = read_parameter(r, name, value);
         query += len + (query[len] == '&');
@@ -520,7 +526,7 @@ unsigned web_request_read(struct web_call *w, const struct http_request *q,
     if (status == 0)
         status = read_path(&r, m);
     if (status == 0)
-        status = read_query(&r, q->query);
+        status = read_query(&r, q->query, strcmp(q->method, "GET") == 0);
     if (status == 0)
         status = read_headers(&r, q);
     if (status == 0)

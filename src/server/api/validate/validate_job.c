@@ -48,6 +48,10 @@ static int check_shell(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
         return bad(reterr, "shell",
                    "is only a #! line, so it would run nothing; put the commands on the following "
                    "lines, and in YAML write \"shell: |\" to keep the line breaks");
+    if (script_has_windows_line_ends(s->shell))
+        return bad(reterr, "shell",
+                   "has Windows line endings (CR LF), which a shell would read as a part of each "
+                   "command; save the script with LF");
     /* With "set -e", the exit code does not show whether the script has reached its end. */
     if (s->n_ok_exit_codes > 0 && !script_has_interpreter(s->shell))
         return bad(
