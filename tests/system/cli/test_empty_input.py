@@ -26,7 +26,7 @@ MAY_BE_EMPTY = {
     "schedule update": {"--description", "--job-name"}, "schedule list": {"--prefix"},
     "schedule pause": {"--reason"}, "queue pause": {"--reason"}, "cluster pause": {"--reason"},
     "worker": {"--users", "--default-user", "--cgroup", "--http-allow", "--http-ca", "--container-images",
-               "--container-mounts", "--forward-output"}, "setup first": {"--users"},
+               "--container-mounts", "--forward-output", "--scope-users"}, "setup first": {"--users"},
     "setup node": {"--users"}, "setup worker": {"--users"}, "setup restore": {"--users"}}
 # Nearly all commands share the declaration of these options, so one command represents them.
 COMMON_OPTIONS = {"--address", "--output", "--timeout", "--call-timeout"}

@@ -439,8 +439,9 @@ def test_reinstall(c, w):
         lambda: "the cluster has mirrored schedules" in w.cron("status")[1], 30), w.cron("status"))
     code, out, err = w.cron("enable", "--yes")
     c.check("a reinstalled host reports the earlier entries", code == 0 and "earlier installation" in out, (out, err))
-    c.check("and they can be exported",
-            f"{R} later" in w.cluster.cli("schedule", "export", "--crontab", "--user-column")[1])
+    _, out, err = w.cluster.cli("schedule", "export", "--crontab", "--user-column",
+                                env={"CHRONOS_TOKEN": w.cluster.token})
+    c.check("and they can be exported", f"{R} later" in out, (out, err))
     c.equal("only the files' entries run", w.minute(lambda r: r["chronos"]), {"chronos": ["root system"]})
 
 

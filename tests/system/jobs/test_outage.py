@@ -78,7 +78,7 @@ def unreachable(w, worker_id, **fields):
 
 def test_shown(c, w):
     client = w.nodes[0].client
-    job_id = unreachable(w, "web1", max_attempts=1)
+    job_id = unreachable(w, "web1", max_attempts=1, run_timeout_ms=300_000)
     job = client.get(job_id)
     c.check("shown: the job runs, out of reach", job.state == rpc.RUNNING and
             job.unreachable_since_ms > 0, job)
