@@ -32,8 +32,10 @@ bool script_has_several_lines(const char *text) {
 }
 
 bool script_has_windows_line_ends(const char *text) {
-    const char *start = text + strspn(text, SPACE), *end = strchr(start, '\n');
+    const char *end = strchr(text + strspn(text, SPACE), '\n');
 
+    if (end && script_has_interpreter(text))
+        end = strchr(end + 1, '\n');
     return end && end[-1] == '\r';
 }
 

@@ -11,7 +11,7 @@
 bool script_is_one(const char *text, bool like_cron);
 /* Returns true if @text has several lines, apart from blank ones at its start and end. */
 bool script_has_several_lines(const char *text);
-/* Returns true if the first line that is not blank ends with CR LF. */
+/* Returns true if the first line of commands ends with CR LF. */
 bool script_has_windows_line_ends(const char *text);
 /* Returns true if the script @text selects its interpreter with "#!". */
 bool script_has_interpreter(const char *text);

@@ -73,6 +73,7 @@ def test_incomplete_scripts(c: checks.Checks, w: Cluster) -> None:
     for command in (("job", "submit"), ("schedule", "create", "incomplete", "--cron", "@manual")):
         for args, remedy in ((("--shell", "#!/bin/bash echo a\n"), "shell: |"),
                              (("--shell", "echo a\r\necho b\r\n"), "Windows line endings"),
+                             (("--shell", "#!/bin/sh\r\necho b\r\n"), "Windows line endings"),
                              (("--ok-exit", "24", "--shell", "(exit 24)\necho b"), "COMMAND || [ $? = 24 ]")):
             code, _, err = w.cli(*command, *args)
             c.check(f"{command} rejects {args}", code == 2 and remedy in err, err)
