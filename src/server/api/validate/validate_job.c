@@ -401,13 +401,13 @@ static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *aren
         errtext_set(reterr, "spec: is missing");
         return VALIDATE_BAD;
     }
-    spec->author_scope = (char *) (uintptr_t) ""; /* a copy of a job has its own author */
     if (field_rules_check(&rules_job_spec, &spec->base, "spec.", reterr) != 0 ||
         check_payload(spec, is_step, reterr) != 0 || check_process(spec, reterr) != 0 ||
         check_secrets(spec, reterr) != 0 || check_placement(spec, reterr) != 0 ||
         check_timing(spec, reterr) != 0 || check_conflict_rule(spec, reterr) != 0 ||
         check_member(spec, reterr) != 0)
         return VALIDATE_BAD;
+    spec->author_scope = (char *) (uintptr_t) ""; /* a copy of a job has its own author */
     if (is_unlimited) /* the schema's default is that of other jobs */
         spec->run_timeout_ms = 0;
     if (spec->container) /* it is stored as pulls_latest */
