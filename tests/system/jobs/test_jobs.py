@@ -13,7 +13,7 @@ import time
 import grpc
 
 from tests.system.lib import checks, processes, rpc
-from tests.system.lib.cluster import BIN, cli
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, cli
 from tests.system.lib.fixture import Fixture
 
 SLOTS = 4
@@ -244,7 +244,7 @@ def test_fields(c, w):
     c.equal("defaults are filled in", (defaults.queue, defaults.run_timeout_ms,
                                        defaults.kill_grace_ms, defaults.output_limit_bytes,
                                        defaults.max_attempts),
-            ("default", 0, 10000, 1 << 20, 3))
+            ("default", 0 if FEATURE_LEVEL >= 10 else 300000, 10000, 1 << 20, 3))
     ids = [w.submit(rpc.noop()) for _ in range(30)]
     c.check("ids ascend with creation", ids == sorted(ids, key=lambda i: (len(i), i)) and
             len(set(ids)) == 30, ids[:5])

@@ -19,7 +19,7 @@ import subprocess
 import time
 
 from tests.system.lib import checks
-from tests.system.lib.cluster import BIN, Cluster, cli, temporary_directory
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, cli, temporary_directory
 
 
 def preview(*args):
@@ -606,7 +606,8 @@ def test_repository(c, world):
         return world.cli("schedule", "apply", "--source=test", "-", "--prune", "-l", "repo=one",
                          stdin=text.encode())
     applied(KEPT)
-    c.equal("export: the pause and the block", world.cli("schedule", "export", "kept")[1], KEPT)
+    limit, line = ("no limit", "") if FEATURE_LEVEL >= 10 else ("5m", "      run_timeout: 5m\n")
+    c.equal("export: the pause and the block", world.cli("schedule", "export", "kept")[1], KEPT + line)
     as_json = world.cli("schedule", "export", "kept", "-o", "json")[1]
     c.check("export -o json: apply reads it", json.loads(as_json)["schedules"][0]["paused"] and
             "1 unchanged" in applied(as_json)[1], as_json)
@@ -627,7 +628,7 @@ def test_repository(c, world):
         c.check(f"a replacement with {fault} deletes nothing", code == 2 and not out and
                 get(world, "kept"), (code, out, err))
     _, out, _ = world.cli("schedule", "update", "kept", "--timeout", "1h")
-    c.check("update says what it changed", out.endswith("\n    job.run_timeout: no limit -> 1h\n"), out)
+    c.check("update says what it changed", out.endswith(f"\n    job.run_timeout: {limit} -> 1h\n"), out)
     c.equal("delete -o json", json.loads(world.cli("schedule", "delete", "kept", "-o", "json")[1]),
             {"deleted": "kept"})
 
