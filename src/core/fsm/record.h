@@ -64,6 +64,13 @@ static inline bool record_job_lost_upstream(const struct record_job *rec) {
            rec->after_when == CHRONOS__V1__DEPENDENCY_RULE__DEPENDENCY_RULE_ALL_SUCCESS;
 }
 
+/* Returns true if the retry of an upstream job also retries this job. A replaced job was cancelled
+ * for its successor. A step runs again only in a rerun, which applies the rules of approvals. */
+static inline bool record_job_returns_with_upstream(const struct record_job *rec) {
+    return record_job_lost_upstream(rec) && rec->after.len > 0 && rec->replaced_by == 0 &&
+           rec->step.len == 0;
+}
+
 /* Returns true if the job is a batch or an approval step, which are not work for their queue. */
 static inline bool record_job_needs_no_worker(const struct record_job *rec) {
     return rec->batch.len + rec->approval.len > 0;

@@ -96,8 +96,7 @@ static uint64_t weight_of(const struct record_job *rec) {
  * failure can include only those cancelled dependents that still exist. */
 static bool is_kept_as_failure(const struct fsm *f, const struct record_job *rec) {
     return rec->state == (int32_t) S_FAILED ||
-           (f->feature_level >= FSM_SAME_WORK_LEVEL && rec->after.len > 0 && rec->step.len == 0 &&
-            record_job_lost_upstream(rec));
+           (f->feature_level >= FSM_SAME_WORK_LEVEL && record_job_returns_with_upstream(rec));
 }
 
 /* Returns JobSpec.keep_ms if it applies to the finished job @rec, or else 0. */

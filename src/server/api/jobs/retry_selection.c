@@ -154,9 +154,7 @@ static int on_cancelled(void *arg, uint64_t seq, const struct record_job *rec) {
     int r = 0;
 
     x->scan_seq = seq + 1;
-    /* A step runs again only in a rerun, which applies the rules of approvals. */
-    while (!depends && record_job_lost_upstream(rec) && rec->step.len == 0 &&
-           next_upstream(&ids, &upstream))
+    while (!depends && record_job_returns_with_upstream(rec) && next_upstream(&ids, &upstream))
         depends = u64map_get(&x->failed, upstream) != NULL;
     if (depends)
         r = u64map_put(&x->failed, seq, x);
