@@ -567,7 +567,7 @@ SAME_NAME(secret_next, struct fsm_secret, next, name)
 #define SHAPE_TYPE struct fsm_secret
 SHAPE(secret_shape,
     TEXT(name), TEXT(queues), TEXT(updated_by), SAME(key_id), SAME(version), SAME(created_at_ms),
-    SAME(updated_at_ms), CUSTOM(next, secret_next));
+    SAME(updated_at_ms), SAME(maskable_since), SAME(is_short), CUSTOM(next, secret_next));
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct fsm_secret_key
