@@ -3,6 +3,8 @@
 
 #include "cli/view/job_view.h"
 
+#include "chronos/v1/schedule_service.pb-c.h"
+
 extern const struct arg_command cmd_job_submit;
 extern const struct arg_command cmd_job_get;
 extern const struct arg_command cmd_job_list;
@@ -28,6 +30,10 @@ int cli_job_fetch(struct client *c, const char *id, Chronos__V1__GetJobResponse 
  * that on standard error. */
 int cli_job_fetch_newest(struct client *c, const char *id,
                          Chronos__V1__GetJobResponse **ret) _must_check_;
+/* Like workflow_fetch() if the job @id has the id of a run with several steps. Otherwise, leaves
+ * *ret NULL. */
+int cli_job_fetch_if_run(struct client *c, const char *id,
+                         Chronos__V1__RunResponse **ret) _must_check_;
 /* Prints up to @limit groups for @req, which has group_by_error set. Returns the exit code. */
 int cli_job_list_groups(struct client *c, Chronos__V1__ListJobsRequest *req, uint64_t limit,
                         uint32_t output) _must_check_;

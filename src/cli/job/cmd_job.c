@@ -2,6 +2,7 @@
 #include "cli/job/cli_job.h"
 
 #include "cli/commands.h"
+#include "cli/workflow/cli_workflow.h"
 #include "lib/job/job_id.h"
 #include "lib/schedule/cron_entry.h"
 
@@ -54,6 +55,18 @@ int cli_job_fetch_newest(struct client *c, const char *id, Chronos__V1__GetJobRe
                 reply->job->id);
     *ret = TAKE_PTR(reply);
     return EXIT_CODE_OK;
+}
+
+int cli_job_fetch_if_run(struct client *c, const char *id, Chronos__V1__RunResponse **ret) {
+    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *job = NULL;
+    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
+    int r = cli_job_fetch(c, id, &job);
+
+    if (r == 0 && strcmp(job->job->id, job->job->run_id) == 0)
+        r = workflow_fetch(c, job->job->id, &res);
+    if (r == 0 && res && res->run->n_steps > 1)
+        *ret = TAKE_PTR(res);
+    return r;
 }
 
 char *cli_job_why_pending(struct client *c, const Chronos__V1__Job *j) {

@@ -296,7 +296,7 @@ static int run_wait(void *values, char **rest, _unused_ size_t rest_count) {
     int r = cli_connect(&v->common, &c);
 
     if (r == 0 && !v->first_step)
-        r = workflow_fetch_if_run(c, rest[0], &run);
+        r = cli_job_fetch_if_run(c, rest[0], &run);
     if (r != 0)
         return r;
     return run ? workflow_follow(c, run->run->id, v->common.output)

@@ -169,7 +169,7 @@ static void id_list_add(struct id_list *l, const char *id) {
 /* Adds the job @id to @l, or all steps if @id names a run. Returns 0 or the exit code. */
 static int add_watched(struct client *c, const char *id, bool first_step, struct id_list *l) {
     _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
-    const int r = first_step ? 0 : workflow_fetch_if_run(c, id, &res);
+    const int r = first_step ? 0 : cli_job_fetch_if_run(c, id, &res);
 
     if (!res)
         id_list_add(l, id);

@@ -10,10 +10,6 @@
 
 /* Reads a run. The caller owns *ret, which has a run with at most STEP_GRAPH_MAX steps. */
 int workflow_fetch(struct client *c, const char *name, Chronos__V1__RunResponse **ret) _must_check_;
-/* Like workflow_fetch() if the job @id has the id of a run with several steps. Otherwise, leaves
- * *ret NULL. */
-int workflow_fetch_if_run(struct client *c, const char *id,
-                          Chronos__V1__RunResponse **ret) _must_check_;
 
 /* Finds the job of @step. If @step is NULL, it chooses the step whose output is the most useful,
  * and names it on standard error. */

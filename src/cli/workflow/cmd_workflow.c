@@ -3,7 +3,6 @@
 
 #include "cli/call/schedule_calls.h"
 #include "cli/commands.h"
-#include "cli/job/cli_job.h"
 #include "cli/view/job_view.h"
 #include "cli/view/run_view.h"
 
@@ -50,18 +49,6 @@ static bool is_more_useful(const Chronos__V1__RunStep *a, const Chronos__V1__Run
     if (b->state == STATE(RUNNING) || a->state == STATE(RUNNING))
         return b->state != STATE(RUNNING);
     return a->started_at_ms > 0 && a->started_at_ms >= b->started_at_ms;
-}
-
-int workflow_fetch_if_run(struct client *c, const char *id, Chronos__V1__RunResponse **ret) {
-    _cleanup_(cli_reply_freep) Chronos__V1__GetJobResponse *job = NULL;
-    _cleanup_(cli_reply_freep) Chronos__V1__RunResponse *res = NULL;
-    int r = cli_job_fetch(c, id, &job);
-
-    if (r == 0 && strcmp(job->job->id, job->job->run_id) == 0)
-        r = workflow_fetch(c, job->job->id, &res);
-    if (r == 0 && res && res->run->n_steps > 1)
-        *ret = TAKE_PTR(res);
-    return r;
 }
 
 int workflow_find_job(struct client *c, const char *name, const char *step,
