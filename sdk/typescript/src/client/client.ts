@@ -177,13 +177,15 @@ export class Client {
   }
 
   /** @internal */
-  async wait(id: string, { firstStep, ...options }: JobWaitOptions = {}): Promise<JobInfo> {
-    return camelCase(await awaited(this.#waits.wait(id, deadlineOf(options), options.signal, firstStep))) as JobInfo;
+  async wait(id: string, options: JobWaitOptions = {}): Promise<JobInfo> {
+    const deadline = deadlineOf(options, 'firstStep');
+    return camelCase(await awaited(this.#waits.wait(id, deadline, options.signal, options.firstStep))) as JobInfo;
   }
 
   /** @internal */
-  async result<Result = unknown>(id: string, { firstStep, ...options }: JobWaitOptions = {}): Promise<Result> {
-    const job = await awaited(this.#waits.wait(id, deadlineOf(options), options.signal, firstStep));
+  async result<Result = unknown>(id: string, options: JobWaitOptions = {}): Promise<Result> {
+    const deadline = deadlineOf(options, 'firstStep');
+    const job = await awaited(this.#waits.wait(id, deadline, options.signal, options.firstStep));
     return this.#resultOf(job, job.spec?.task?.name);
   }
 

@@ -52,8 +52,8 @@ export function jobPath(id: string): string {
   return `/v1/jobs/${id}`;
 }
 
-export function deadlineOf(options: WaitOptions): number {
-  checkOptions('a wait', options, ['timeoutMs', 'signal']);
+export function deadlineOf<Options extends WaitOptions>(options: Options, ...otherKeys: (keyof Options)[]): number {
+  checkOptions('a wait', options, ['timeoutMs', 'signal', ...otherKeys]);
   return performance.now() + (options.timeoutMs ?? Infinity);
 }
 

@@ -408,7 +408,7 @@ static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *aren
         check_member(spec, reterr) != 0)
         return VALIDATE_BAD;
     spec->author_scope = (char *) (uintptr_t) ""; /* a copy of a job has its own author */
-    if (is_unlimited) /* the schema's default is that of other jobs */
+    if (is_unlimited)                             /* the schema's default is that of other jobs */
         spec->run_timeout_ms = 0;
     if (spec->container) /* it is stored as pulls_latest */
         spec->container->pull_is_explicit = false;
