@@ -20,49 +20,50 @@ import pathlib
 import sys
 from collections.abc import Iterator
 
-import peers
 import sync_delay
+from bench_ratios import ROUNDS, Figures, Sample, in_turns, run_comparisons
+from bench_servers import Servers, TASKS, load, start_chronos, start_rabbitmq, start_redis
 from sync_delay import DELAY
 
 
-def measure(options: argparse.Namespace, runs: list[tuple[str, str]]) -> Iterator[list[peers.Figures]]:
+def measure(options: argparse.Namespace, runs: list[tuple[str, str]]) -> Iterator[list[Figures]]:
     """Yields the figures of each round, for each pair of a broker's URL and a mode of celery_load.py."""
-    return peers.in_turns(options.rounds, [
-        functools.partial(peers.load, options.prefix / "bin/python", peers.TASKS / "celery_load.py", url, mode,
-                          options.processes, options.tasks) for url, mode in runs])
+    return in_turns(options.rounds, [
+        functools.partial(load, options.prefix / "bin/python", TASKS / "celery_load.py", url, mode,
+                    options.processes, options.tasks) for url, mode in runs])
 
 
-def compare_brokers(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
-    with peers.Servers(options) as redis, peers.Servers(options) as rabbitmq:
-        urls = (chronos, f"redis://{peers.start_redis(redis, 'always' if DELAY.ms else 'everysec')}",
-                f"amqp://{peers.start_rabbitmq(rabbitmq, f'{options.prefix}/lib/rabbitmq/sbin')}")
+def compare_brokers(options: argparse.Namespace, chronos: str) -> Iterator[Sample]:
+    with Servers(options) as redis, Servers(options) as rabbitmq:
+        urls = (chronos, f"redis://{start_redis(redis, 'always' if DELAY.ms else 'everysec')}",
+                f"amqp://{start_rabbitmq(rabbitmq, f'{options.prefix}/lib/rabbitmq/sbin')}")
         for mode in "early", "late":
             for ours, *others in measure(options, [(url, mode) for url in urls]):
                 for peer, target, theirs in zip(("Redis", "RabbitMQ"), (0.8, 1.0), others):
                     for what, key in (f"Run, {mode} acknowledgement", "run_per_s"), ("Send", "send_per_s"):
-                        yield peers.Sample(what, peer, None if what == "Send" else target, {"per_s": ours[key]},
-                                           {"per_s": theirs[key]})
+                        yield Sample(what, peer, None if what == "Send" else target, {"per_s": ours[key]},
+                                     {"per_s": theirs[key]})
 
 
-def compare_fsync(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
-    with peers.Servers(options) as redis:
-        urls = chronos, f"redis://{peers.start_redis(redis, 'always')}"
+def compare_fsync(options: argparse.Namespace, chronos: str) -> Iterator[Sample]:
+    with Servers(options) as redis:
+        urls = chronos, f"redis://{start_redis(redis, 'always')}"
         for figures in measure(options, [(url, "send") for url in urls]):
-            yield peers.Sample("Send", "Redis, always", None, *({"per_s": side["send_per_s"]} for side in figures))
+            yield Sample("Send", "Redis, always", None, *({"per_s": side["send_per_s"]} for side in figures))
 
 
-def compare_monitor(options: argparse.Namespace, chronos: str) -> Iterator[peers.Sample]:
+def compare_monitor(options: argparse.Namespace, chronos: str) -> Iterator[Sample]:
     for plain, *others in measure(options, [(chronos, mode) for mode in ("early", "unmonitored", "monitored")]):
         for what, target, ours in zip(("Run, without a monitor", "Run, with a monitor"), (None, 0.85), others):
-            yield peers.Sample(what, "no events", target, {"per_s": ours["run_per_s"]}, {"per_s": plain["run_per_s"]})
+            yield Sample(what, "no events", target, {"per_s": ours["run_per_s"]}, {"per_s": plain["run_per_s"]})
 
 
 COMPARISONS = {"brokers": compare_brokers, "fsync": compare_fsync, "monitor": compare_monitor}
 
 
-def compare(name: str, options: argparse.Namespace) -> Iterator[peers.Sample]:
-    with peers.Servers(options) as servers:
-        url = f"chronos_tasks.celery.Transport+http://{peers.start_chronos(servers, options)}?{options.query}"
+def compare(name: str, options: argparse.Namespace) -> Iterator[Sample]:
+    with Servers(options) as servers:
+        url = f"chronos_tasks.celery.Transport+http://{start_chronos(servers, options)}?{options.query}"
         yield from COMPARISONS[name](options, url)
 
 
@@ -71,7 +72,7 @@ def main() -> int:
     parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
     parser.add_argument("prefix", type=lambda path: pathlib.Path(path).resolve(), help="the conda environment")
     parser.add_argument("--only", action="append", choices=COMPARISONS, help="run only these comparisons")
-    parser.add_argument("--rounds", type=int, default=peers.ROUNDS, help="the number of rounds")
+    parser.add_argument("--rounds", type=int, default=help="the number of rounds")
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
     parser.add_argument("--query", default="", help="the options in the broker URL of Chronos")
@@ -81,8 +82,8 @@ def main() -> int:
     options = parser.parse_args(namespace=argparse.Namespace(follower=False))
     os.environ["PATH"] = f"{options.prefix}/bin:{os.environ['PATH']}"
     DELAY.start(options.sync_delay)
-    return peers.run_comparisons({name: functools.partial(compare, name, options)
-                                  for name in options.only or COMPARISONS}, options.json)
+    return run_comparisons({name: functools.partial(compare, name, options)
+                            for name in options.only or COMPARISONS}, options.json)
 
 
 if __name__ == "__main__":

@@ -15,7 +15,8 @@ import sys
 import time
 
 import peers
-from peers import Figures
+from bench_ratios import Figures, in_turns
+from bench_servers import ROOT, Servers, TASKS, load, output_of, resident_mib, start_chronos, status_of, wait_for
 
 STARTS = 100
 TASK_JOBS, PYTHON_JOBS = 80_000, 40_000
@@ -43,7 +44,7 @@ def cpu_s(process: "subprocess.Popen[bytes]") -> float:
 def python_costs(options: argparse.Namespace, program: pathlib.Path, sdk: pathlib.Path) -> Figures:
     """Measures the producer and the worker of the comparison with Celery. The nodes' CPU time is not included."""
     cluster = peers.chronos(argparse.Namespace(binary=program, follower=False))
-    spent = cluster.measure(options, [peers.TASKS / "python_load.py"], peers.PROCESSES, PYTHON_JOBS, sdk)
+    spent = cluster.measure(options, [TASKS / "python_load.py"], peers.PROCESSES, PYTHON_JOBS, sdk)
     return {"CPU time of a task in a Python producer, µs": spent["producer_us"],
             "CPU time of a task in a Python worker, µs": spent["parent_us"] + spent["children_us"]}
 
@@ -53,22 +54,22 @@ def costs_of(options: argparse.Namespace, program: pathlib.Path, sdk: pathlib.Pa
     costs = {"Start of a command, ms": start_ms(program)}
     own = argparse.Namespace(binary=program, follower=False)
     for name, title in {**LOADS, **({"task": "a task from the SDK"} if options.tasks else {})}.items():
-        with peers.Servers(options) as servers:
-            addresses = peers.start_chronos(servers, own)
+        with Servers(options) as servers:
+            addresses = start_chronos(servers, own)
             if name.startswith("e2e"):
                 servers.start("worker", [program, "worker", "--node", addresses, "--data-dir", servers.directory / "w",
                                          "--slots", 96 if name == "e2e_exec" else 4096], env={})
-                peers.wait_for("the worker", lambda a=addresses: peers.status_of(a)["workers"])  # type: ignore[misc]
-                costs["Idle node, MiB"] = max(peers.resident_mib(p.pid) for p in servers.processes[:-1])
-                costs["Idle worker, MiB"] = peers.resident_mib(servers.processes[-1].pid)
+                wait_for("the worker", lambda a=addresses: status_of(a)["workers"])  # type: ignore[misc]
+                costs["Idle node, MiB"] = max(resident_mib(p.pid) for p in servers.processes[:-1])
+                costs["Idle worker, MiB"] = resident_mib(servers.processes[-1].pid)
             before = sum(map(cpu_s, servers.processes))
             if name == "task":
-                peers.load(*peers.NODE_LOAD, "chronos", addresses, 256, TASK_JOBS)
+                load(*peers.NODE_LOAD, "chronos", addresses, 256, TASK_JOBS)
             else:
-                peers.output_of(options.binary, "bench", name, "--quick", "--address", addresses, "--concurrency", 256,
-                                "--payload", f"{peers.VALUE_BYTES}B", "--duration", "3s")
+                output_of(options.binary, "bench", name, "--quick", "--address", addresses, "--concurrency", 256,
+                          "--payload", f"{peers.VALUE_BYTES}B", "--duration", "3s")
             spent = sum(map(cpu_s, servers.processes)) - before
-            status = peers.status_of(addresses)
+            status = status_of(addresses)
             jobs = status["jobs_pending"] + status["jobs_running"] + status["jobs_completed"]
             costs[f"CPU time of {title}, µs"] = spent / jobs * 1e6
     return {**costs, **(python_costs(options, program, sdk) if options.tasks else {})}
@@ -93,10 +94,10 @@ def main() -> int:
         if not other_sdk:
             parser.error(f"cannot find the Python SDK of {options.other_binary}; pass its sdk/python with --other-sdk")
         print(f"The other Python SDK is {other_sdk}.", file=sys.stderr)
-        peers.output_of(peers.ROOT / "sdk/typescript/build.sh")
+        output_of(ROOT / "sdk/typescript/build.sh")
     measure = functools.partial(python_costs if options.python else costs_of, options)
-    rounds = list(peers.in_turns(options.rounds, [lambda: measure(options.binary, peers.ROOT / "sdk/python"),
-                                                  lambda: measure(options.other_binary, other_sdk)]))
+    rounds = list(in_turns(options.rounds, [lambda: measure(options.binary, ROOT / "sdk/python"),
+                                            lambda: measure(options.other_binary, other_sdk)]))
     print(f"{'':44}{'THIS':>8}{'OTHER':>8}{'RATIO':>7}  RANGE")
     worst = 0.0
     for name in rounds[0][0]:

@@ -12,8 +12,9 @@ import select
 import subprocess
 import sys
 
-import peers
-from peers import Figures
+from bench_ratios import Figures
+from bench_servers import (NODES, ROOT, Servers, TASKS, clean_environment, fail, output_of, resident_mib, start_chronos,
+                           status_of)
 
 MIB = 1 << 20
 CPU_PERIODS = 3  # The CPU time is compared between the first and the last so many periods after the warm-up.
@@ -30,7 +31,7 @@ def disk_mib(directory: pathlib.Path) -> float:
     return total / MIB
 
 
-def cpu_us(servers: peers.Servers) -> float:
+def cpu_us(servers: Servers) -> float:
     """Returns the CPU time that all threads of all nodes have used, including the time in the kernel."""
     ticks = 0
     for node in servers.processes:
@@ -43,36 +44,36 @@ def cpu_us_per_job(periods: list[Figures]) -> float:
     return float(sum(p["cpu_us"] for p in periods) / sum(p["jobs"] for p in periods))
 
 
-def measure(servers: peers.Servers, addresses: str, options: argparse.Namespace) -> list[Figures]:
+def measure(servers: Servers, addresses: str, options: argparse.Namespace) -> list[Figures]:
     """Runs the load and prints each period. Memory and disk are the peaks of any node in that period."""
     periods: list[Figures] = []
     memory = disk = 0.0
     cpu = cpu_us(servers)
-    command = ["node", str(peers.TASKS / "node_steady.mjs"), addresses, str(options.periods), str(options.seconds)]
+    command = ["node", str(TASKS / "node_steady.mjs"), addresses, str(options.periods), str(options.seconds)]
     print("PERIOD  JOBS PER S  CPU US PER JOB  P99 MS  MEMORY MIB  DISK MIB  STORED JOBS  TICKS  LATEST TICK MS  TERM")
-    with subprocess.Popen(command, env=peers.clean_environment(), stdout=subprocess.PIPE, bufsize=0) as load:
+    with subprocess.Popen(command, env=clean_environment(), stdout=subprocess.PIPE, bufsize=0) as load:
         assert load.stdout
         while True:
-            memory = max(memory, *(peers.resident_mib(node.pid) for node in servers.processes))
-            disk = max(disk, *(disk_mib(servers.directory / f"n{i}") for i in range(peers.NODES)))
+            memory = max(memory, *(resident_mib(node.pid) for node in servers.processes))
+            disk = max(disk, *(disk_mib(servers.directory / f"n{i}") for i in range(NODES)))
             if not select.select([load.stdout], [], [], 1)[0]:
                 continue
             if not (line := load.stdout.readline()):
                 break
             cpu_before, cpu = cpu, cpu_us(servers)
-            status = peers.status_of(addresses)
+            status = status_of(addresses)
             p = {**json.loads(line), "memory_mib": memory, "disk_mib": disk, "term": status["term"],
                  "stored": status["jobs_completed"], "cpu_us": cpu - cpu_before}
             if p["jobs"] == 0:
                 load.kill()
-                peers.fail(f"no job has run in period {len(periods) + 1}")
+                fail(f"no job has run in period {len(periods) + 1}")
             periods.append(p)
             memory = disk = 0
             print(f"{len(periods):6}{p['per_s']:12,.0f}{cpu_us_per_job([p]):16.1f}{p['p99_ms']:8}"
                   f"{p['memory_mib']:12.0f}{p['disk_mib']:10.0f}{p['stored']:13,}{p['ticks']:7}{p['late_ms']:16}"
                   f"{p['term']:6}", flush=True)
     if load.returncode != 0:
-        peers.fail("the load has failed")
+        fail("the load has failed")
     return periods
 
 
@@ -103,11 +104,11 @@ def main() -> int:
     options = parser.parse_args()
     if options.periods <= 2 * CPU_PERIODS:
         parser.error(f"--periods must be at least {2 * CPU_PERIODS + 1}, so that the compared periods do not overlap")
-    peers.output_of(peers.ROOT / "sdk/typescript/build.sh")
-    with peers.Servers(options) as servers:
-        addresses = peers.start_chronos(servers, options)
-        peers.output_of(options.binary, "cluster", "retention", "--address", addresses, "--max-jobs", options.max_jobs)
-        term = peers.status_of(addresses)["term"]
+    output_of(ROOT / "sdk/typescript/build.sh")
+    with Servers(options) as servers:
+        addresses = start_chronos(servers, options)
+        output_of(options.binary, "cluster", "retention", "--address", addresses, "--max-jobs", options.max_jobs)
+        term = status_of(addresses)["term"]
         return 0 if judge(measure(servers, addresses, options), term) else 1
 
 
