@@ -72,7 +72,7 @@ def main() -> int:
     parser.add_argument("binary", type=lambda path: pathlib.Path(path).resolve(), help="build/release/chronos")
     parser.add_argument("prefix", type=lambda path: pathlib.Path(path).resolve(), help="the conda environment")
     parser.add_argument("--only", action="append", choices=COMPARISONS, help="run only these comparisons")
-    parser.add_argument("--rounds", type=int, default=help="the number of rounds")
+    parser.add_argument("--rounds", type=int, default=ROUNDS, help="the number of rounds")
     parser.add_argument("--tasks", type=int, default=4000, help="the number of tasks in one measurement")
     parser.add_argument("--processes", type=int, default=4, help="the concurrency of the worker")
     parser.add_argument("--query", default="", help="the options in the broker URL of Chronos")
