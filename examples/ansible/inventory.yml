@@ -12,7 +12,5 @@ all:
   vars:
     chronos_package: chronos_0.10.0_amd64.deb
     chronos_replace_cron: true
-    chronos_stopped_entries_fatal: true
-    chronos_patch_keeps_release: true
     chronos_notifiers:
       ops: {webhook: "https://example.com/hooks/chronos"}

@@ -22,7 +22,6 @@
                 content: "Package: chronos\nPin: version *\nPin-Priority: -1\n"
                 dest: /etc/apt/preferences.d/chronos-patch
                 mode: "0644"
-              when: chronos_patch_keeps_release | bool
 
             - name: Upgrade the system's packages
               ansible.builtin.apt:

@@ -4,6 +4,7 @@
 Method: ansible-playbook runs the example's playbooks with a program that always fails in place of ssh. A host that
 passes the checks is therefore reported as unreachable. tests/package/test_ansible.py runs the role on booted hosts.
 """
+import itertools
 import json
 import os
 import pathlib
@@ -50,8 +51,8 @@ def run(plays, nodes, *options):
                  "ANSIBLE_ROLES_PATH": str(ROLE.parent), "ANSIBLE_SSH_EXECUTABLE": shutil.which("false"),
                  "ANSIBLE_PYTHON_INTERPRETER": "/usr/bin/python3"})
     outcomes = {}
-    for line in done.stdout.splitlines():
-        if line.startswith("fatal: ["):
+    for line, following in itertools.pairwise([*done.stdout.splitlines(), ""]):
+        if line.startswith("fatal: [") and following != "...ignoring":
             host = line.removeprefix("fatal: [").partition("]")[0].split()[0]
             error = ACCEPTED if "UNREACHABLE!" in line else json.loads(line.partition(" => ")[2])["msg"]
             outcomes.setdefault(host, error)
@@ -92,6 +93,11 @@ def test_accepted(c):
     for playbook in "site.yml", "patch.yml":
         c.equal(f"{playbook} accepts every option, and the results of an earlier play",
                 run([earlier, *load(EXAMPLE / playbook)], {"one": options}), {"one": ACCEPTED})
+
+
+def test_patch_keeps_release(c: checks.Checks) -> None:
+    found = run(load(EXAMPLE / "patch.yml"), {"one": {"chronos_patch_keeps_release": False}})
+    c.check("a patch night cannot be told to upgrade Chronos", "with upgrade.yml" in found["one"], found)
 
 
 def test_address(c):
@@ -191,6 +197,14 @@ def test_failed_wait(c):
     c.check("after it has repeated the request", found["one"].endswith(" 2"), found)
 
 
+def test_failing_notifier(c: checks.Checks) -> None:
+    script = """case $2 in create) echo '{"changed": true}';; get) echo '{"notifier": {"error": ""}}';;
+                *) echo 'status 500' >&2; exit 1;; esac"""
+    notifier = {"chronos_seed": "one", "chronos_notifier_name": "ops", "chronos_notifiers": {"ops": {"email": "a@b"}}}
+    found = run_locally("notifier", script, {"one": notifier})
+    c.check("a notifier that cannot deliver stops the run", "ops cannot deliver: status 500" in found["one"], found)
+
+
 def test_older_node(c):
     nodes = {name: {"chronos_surveyed": {"level": level}, "chronos_members": [], "chronos_seed": name}
              for name, level in (("held", 9), ("finalized", 10))}
@@ -211,5 +225,6 @@ def test_upgrade_level(c: checks.Checks) -> None:
 
 
 if __name__ == "__main__":
-    checks.run(test_results, test_misspelled, test_accepted, test_address, test_problems, test_drained_host,
-               test_lost_connection, test_partial_finalize, test_failed_wait, test_older_node, test_upgrade_level)
+    checks.run(test_results, test_misspelled, test_accepted, test_patch_keeps_release, test_address, test_problems,
+               test_drained_host, test_lost_connection, test_partial_finalize, test_failed_wait, test_failing_notifier,
+               test_older_node, test_upgrade_level)

@@ -89,12 +89,12 @@ def test_notifier(c, w):
     w.receiver.answer(path, 500)
     w.variables["chronos_notifiers"]["second"] = {"webhook": w.receiver.url + path}
     command, message = f"{INSTALL} --limit server1", "The notifier second cannot deliver"
+    play = w.play(command, chronos_notifier_test_fatal=False)
+    c.check("on request, a failed test is only reported", play.succeeded and play.reports(message), play)
     play = w.play(command)
-    c.check("a failed test is reported", play.succeeded and play.reports(message), play)
-    play = w.play(command, chronos_notifier_test_fatal=True)
-    c.check("a variable makes it fatal, also in a later run", play.fails_with(message), play)
+    c.check("by default it is fatal, also in a later run", play.fails_with(message), play)
     w.receiver.answer(path, 204)
-    play = w.play(command, chronos_notifier_test_fatal=True)
+    play = w.play(command)
     c.check("the run succeeds once the receiver works", play.succeeded and not play.reports(message), play)
 
 

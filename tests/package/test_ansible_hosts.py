@@ -64,9 +64,10 @@ def test_existing_notifier(c, w):
     w.variables["chronos_settings"] = {"notify": {"allow_addresses": "10.0.0.254"}}
     w.receiver.answer("/new", 500)
     play = w.play(command, chronos_notifiers={"new": {"webhook": f"{w.receiver.url}/new"}})
-    c.require("a new notifier is tested", play.succeeded and play.reports("new cannot deliver"), play)
+    c.require("a new notifier is tested", play.fails_with("new cannot deliver"), play)
     on(1, f"chronos notify create old --webhook {w.receiver.url}/old")
-    play = w.play(command, chronos_notifiers={name: {"webhook": f"{w.receiver.url}/{name}"} for name in ("new", "old")})
+    play = w.play(command, chronos_notifier_test_fatal=False,
+                  chronos_notifiers={name: {"webhook": f"{w.receiver.url}/{name}"} for name in ("new", "old")})
     c.check("a failing one is tested again", play.succeeded and play.reports("new cannot deliver"), play)
     c.equal("an existing one gets no test", w.receiver.of("/old"), [])
     on(1, "chronos notify delete new")
@@ -78,11 +79,11 @@ def test_hold(c, w):
     c.check("a patch night does not end a hold", play.fails_with("are held") and play.changed == {2: 0}, play)
     on(2, "chronos cron release")
     play = w.play(f"{PATCH} --limit server2 --check")
-    c.check("by default, apt may upgrade Chronos", play.succeeded and "Inst chronos " in play.output, play)
+    c.check("after the hold, its checks pass", play.succeeded, play)
 
 
 def test_last_host_unreachable(c, w):
-    play = w.start(PATCH, chronos_patch_keeps_release=True)
+    play = w.start(PATCH)
     checks.wait_for(lambda: "server2 patched" in lines("events") or play.process.poll() is not None, 600, 0.1)
     hosts("kill", 2)
     c.check("the playbook has announced the drain", play.finish().fails_with("server2 is being drained"), play)

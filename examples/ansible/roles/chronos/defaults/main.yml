@@ -16,7 +16,7 @@ chronos_settings: {}
 chronos_notifiers: {}
 
 # If true, a notifier that fails its test stops the run. If false, the failure is only reported.
-chronos_notifier_test_fatal: false
+chronos_notifier_test_fatal: true
 
 # If true, Chronos runs the host's crontabs in place of cron. If false, the role does not change who runs them.
 chronos_replace_cron: false
@@ -30,8 +30,8 @@ chronos_replaces: 0
 # How long a drain lets jobs run before it stops them.
 chronos_drain_timeout: 10m
 
-# If true, a patch night does not upgrade Chronos, even if an apt repository has a newer package.
-chronos_patch_keeps_release: false
+# Only true is accepted. A patch night never upgrades Chronos, even if an apt repository has a newer package.
+chronos_patch_keeps_release: true
 
 # The alarms that do not stop a playbook, such as [task_failing].
 chronos_ignored_alarms: []

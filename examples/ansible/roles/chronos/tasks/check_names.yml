@@ -17,3 +17,12 @@
       chronos_stopped_entries_fatal must not be false, because the role never starts stopped crontab entries. Remove the
       variable.
   any_errors_fatal: true
+
+- name: Check that a patch night is not meant to upgrade Chronos
+  ansible.builtin.assert:
+    quiet: true
+    that: chronos_patch_keeps_release | bool
+    fail_msg: >-
+      chronos_patch_keeps_release must not be false, because a patch night has no backup and no way back. Remove the
+      variable, and upgrade Chronos with upgrade.yml.
+  any_errors_fatal: true

@@ -41,13 +41,11 @@
   when: not ansible_check_mode
 
 # A failed test is repeated in later runs, so that a repetition cannot hide the failure. A test can page someone, so an
-# existing notifier that has never been used is tested only on request.
+# existing notifier that has not failed gets none.
 - name: Test a notifier that is new or failing
   when:
     - not ansible_check_mode
-    - >-
-      chronos_created.changed or chronos_state.error != ''
-      or (chronos_state.delivered_at_ms == 0 and chronos_notifier_test_fatal | bool)
+    - chronos_created.changed or chronos_state.error != ''
   vars:
     chronos_state: "{{ (chronos_found.stdout | from_json).notifier }}"
   block:
