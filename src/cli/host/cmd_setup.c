@@ -9,6 +9,7 @@
 #include "cli/host/setup_files.h"
 #include "cli/host/setup_single.h"
 #include "cli/host/setup_token.h"
+#include "common/client/join.h"
 #include "common/config/config.h"
 #include "platform/os/own_address.h"
 
@@ -274,13 +275,18 @@ static const char *joined_address(const struct config *c, const struct join_toke
     return out;
 }
 
-static void say_node(const struct setup_values *v, const char *data_dir,
-                     const struct join_token *t) {
-    if (setup_data_exists(data_dir))
-        fprintf(stderr,
-                "Warning: %s contains the data of a node, which will ignore the token if it has "
-                "already joined a cluster. To join as a new node, use --reset.\n",
-                data_dir);
+/* Rejects a data directory that belongs to another cluster than the token @t. The node would ignore
+ * the token, and keep running that cluster's jobs. Returns 0 or the exit code. */
+static int check_cluster(const struct setup_values *v, const char *dir,
+                         const struct join_token *t) {
+    char meta[PATH_MAX], pki[PATH_MAX];
+
+    (void) snprintf(meta, sizeof(meta), "%s/meta", dir);
+    (void) snprintf(pki, sizeof(pki), "%s/" CONFIG_PKI_DIR, dir);
+    return access(meta, F_OK) < 0 || join_knows_ca(t, pki) ? 0 : check_data(v, dir);
+}
+
+static void say_node(const struct setup_values *v, const struct join_token *t) {
     if (t->replaces > 0)
         fprintf(cli_prose(v->common.output), "This machine is set up to replace node %u.\n",
                 t->replaces);
@@ -324,8 +330,9 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     setup_token_update(&files[1], v, &t);
     r = setup_files_check_free(v, files, ARRAY_LEN(files));
     changed = !setup_files_are_done(v, files, ARRAY_LEN(files));
-    if (r == 0 && t.parsed.replaces > 0 && changed)
-        r = check_data(v, c.node.data_dir);
+    if (r == 0 && changed)
+        r = t.parsed.replaces > 0 ? check_data(v, c.node.data_dir)
+                                  : check_cluster(v, c.node.data_dir, &t.parsed);
     if (r == 0 && v->reset)
         r = setup_data_set_aside(c.node.data_dir, cli_prose(v->common.output));
     if (r == 0 && v->reset)
@@ -336,7 +343,7 @@ static int run_node(void *values, char **rest, _unused_ size_t rest_count) {
     if (r != 0)
         return r;
     if (changed)
-        say_node(v, c.node.data_dir, &t.parsed);
+        say_node(v, &t.parsed);
     say_next(v, "chronos chronos-worker",
              "chronos server --join TOKEN --config " SETUP_CONFIG_DIR "/chronos.yaml", "https",
              joined_address(&c, &t.parsed, address), changed);

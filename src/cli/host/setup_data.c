@@ -13,6 +13,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fts.h>
+#include <libgen.h>
 #include <limits.h>
 #include <pwd.h>
 #include <stdlib.h>
@@ -20,6 +21,8 @@
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
+
+#define ASIDE_INFIX ".old-"
 
 bool setup_data_exists(const char *dir) {
     _cleanup_(closedirp) DIR *d = opendir(dir);
@@ -44,7 +47,7 @@ int setup_data_set_aside(const char *dir, FILE *out) {
     (void) strftime(stamp, sizeof(stamp), "%Y%m%dT%H%M%SZ", gmtime_r(&now, &tm));
     /* If @dir is a symbolic link, rename its target and leave an empty directory in its place. */
     r = realpath(dir, real) ? 0 : errno;
-    (void) snprintf(old, sizeof(old), "%s.old-%s", r == 0 ? real : dir, stamp);
+    (void) snprintf(old, sizeof(old), "%s" ASIDE_INFIX "%s", r == 0 ? real : dir, stamp);
     if (r == 0 && (rename(real, old) < 0 || mkdir(real, 0700) < 0))
         r = errno;
     lock = disk_posix_close(lock);
@@ -54,6 +57,25 @@ int setup_data_set_aside(const char *dir, FILE *out) {
             "the command",
             dir, old, strerror(r));
     fprintf(out, "The previous data directory is now %s.\n", old);
+    return 0;
+}
+
+int setup_data_check_none_aside(const char *dir, const char *command) {
+    _cleanup_(closedirp) DIR *d = NULL;
+    char real[PATH_MAX], prefix[PATH_MAX + sizeof(ASIDE_INFIX)];
+    const char *parent;
+
+    if (!realpath(dir, real))
+        (void) snprintf(real, sizeof(real), "%s", dir);
+    (void) snprintf(prefix, sizeof(prefix), "%s" ASIDE_INFIX, basename(real));
+    parent = dirname(real);
+    d = opendir(parent);
+    for (const char *name; (name = files_next_content(d));)
+        if (strncmp(name, prefix, strlen(prefix)) == 0)
+            return cli_error(
+                "%s: %s/%s is an earlier data directory, which can contain keys; nothing was "
+                "changed. Delete it, or move it to another machine",
+                command, parent, name);
     return 0;
 }
 

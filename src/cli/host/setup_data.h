@@ -12,6 +12,9 @@ bool setup_data_exists(const char *dir);
 /* Renames @dir to DIR.old-TIME if it contains anything, and reports the new name on @out. Fails if
  * a node is using the directory. */
 int setup_data_set_aside(const char *dir, FILE *out) _must_check_;
+/* Fails if setup_data_set_aside() has left a renamed copy of @dir, because that contains keys. The
+ * error starts with @command. */
+int setup_data_check_none_aside(const char *dir, const char *command) _must_check_;
 /* Prepares a restored directory that has a new CA. The node will listen on @host unless its
  * settings give an address, and will require tokens and create an admin token, as a new cluster
  * does. */

@@ -240,7 +240,10 @@ static int run_prepare(void *values, _unused_ char **rest, _unused_ size_t rest_
     const char *node_data;
     int r = look(&h, "host prepare-image");
 
-    if (r != 0 || (r = check_directories(&h)) != 0 || (r = check_stops(&h, v)) != 0)
+    if (r != 0 || (r = check_directories(&h)) != 0 ||
+        (r = setup_data_check_none_aside(h.config.node.data_dir, h.command)) != 0 ||
+        (r = setup_data_check_none_aside(h.config.worker.data_dir, h.command)) != 0 ||
+        (r = check_stops(&h, v)) != 0)
         return r;
     /* The host name does not decide this, because a copy has the same one at first. */
     is_own = h.origin.is_same_machine || has_new_id(&h);

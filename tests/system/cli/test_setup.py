@@ -195,6 +195,20 @@ def test_single_server(c, w):
             "kept" in w.run(5, "chronos schedule list")[1] and "slots: 3" in settings.read_text())
 
 
+def test_data_of_another_cluster(c, w):
+    """A node with data ignores its join token, so it would stay in its own cluster."""
+    def files(host):
+        return {p.name: p.read_bytes() for p in w.etc(host).iterdir()}
+
+    w.type(2, "chronos cluster join-token")
+    before = files(5)
+    code, _, err = w.type(5, "chronos setup node TOKEN --replace")
+    c.check("the setup is rejected, with the remedy", code == 1 and "--reset" in err, (code, err))
+    c.equal("nothing has changed", files(5), before)
+    code, _, err = w.type(3, "chronos setup node TOKEN --replace")
+    c.equal("a node of the token's cluster can get new files", (code, err), (0, ""))
+
+
 def test_lost_data(c, w):
     """The service creates a cluster in an emptied directory only on request."""
     def lose_data():
@@ -223,4 +237,4 @@ if __name__ == "__main__":
     WORLD = Servers(5)
     checks.run(*checks.bind(WORLD, test_unknown, test_written, test_users, test_plain_text, test_login_string,
                             test_worker_settings, test_new_address, test_again, test_replace_first, test_single_server,
-                            test_lost_data))
+                            test_data_of_another_cluster, test_lost_data))

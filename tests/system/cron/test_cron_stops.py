@@ -167,6 +167,10 @@ def test_removal_and_image(c: checks.Checks, machine: Machine) -> None:
     (STATE / "bin/chronos").symlink_to(BIN)
     remove = ["sh", "-ec", f'. {ROOT}/packaging/lifecycle.sh; PREFIX={STATE}; services() {{ echo "services $1"; }}; '
               "before_removal"]
+    for directory in "/var/lib/chronos", WORKER_DIR:
+        os.mkdir(old := f"{directory}.old-20270101T000000Z")
+        rejects(c, w, f"an image must not contain the keys in {old}", "host prepare-image --yes", old)
+        os.rmdir(old)
     perform(w, "hold")
     code, output = run(w, remove)
     c.check("a hold fails the removal", code == 1 and "held" in output and "services stop" not in output, output)
