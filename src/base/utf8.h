@@ -68,12 +68,52 @@ static inline bool utf8_is_control(uint32_t code) {
            (code >= 0x2028 && code <= 0x202e) || (code >= 0x2066 && code <= 0x2069);
 }
 
+#define UTF8_BLOCK_BYTES 32
+
+/* Returns true if each byte of the block at @p is not NUL, and may follow the three bytes before
+ * it. The loops have no branches, so that the compiler vectorizes them. */
+static inline bool utf8_block_is_text(const uint8_t *p) {
+    uint8_t wrong = 0;
+
+    for (int i = 0; i < UTF8_BLOCK_BYTES; i++) {
+        const uint8_t c = p[i], previous = p[i - 1];
+        const bool must_continue = (previous >= 0xc0) | (p[i - 2] >= 0xe0) | (p[i - 3] >= 0xf0);
+
+        wrong |= (must_continue != utf8_is_continuation(c)) | (c == 0) | (c >= 0xf5) |
+                 ((c & 0xfe) == 0xc0) | ((previous == 0xe0) & (c < 0xa0)) |
+                 ((previous == 0xed) & (c >= 0xa0)) | ((previous == 0xf0) & (c < 0x90)) |
+                 ((previous == 0xf4) & (c >= 0x90));
+    }
+    return wrong == 0;
+}
+
+/* Returns the length of a prefix of @s that is ASCII without NUL. It is within 8 bytes of the
+ * longest one. */
+static inline size_t utf8_ascii_bytes(struct slice s) {
+    size_t at = 0;
+
+    for (uint64_t word; s.len - at >= sizeof(word); at += sizeof(word)) {
+        memcpy(&word, s.data + at, sizeof(word));
+        if ((word | (word - 0x0101010101010101)) & 0x8080808080808080)
+            break;
+    }
+    return at;
+}
+
 /* Returns the length of the longest prefix of @s that is valid UTF-8 and contains no NUL. */
 static inline size_t utf8_text_bytes(struct slice s) {
-    size_t at = 0, n;
+    size_t at = utf8_ascii_bytes(s), n;
 
-    while (at < s.len && s.data[at] != 0 && (n = utf8_decode(s.data + at, s.len - at, NULL)) > 0)
+    while (at < s.len && s.data[at] != 0 && (n = utf8_decode(s.data + at, s.len - at, NULL)) > 0) {
         at += n;
+        if (at < 3)
+            continue;
+        n = at;
+        while (s.len - at >= UTF8_BLOCK_BYTES && utf8_block_is_text(s.data + at))
+            at += UTF8_BLOCK_BYTES;
+        if (at > n) /* the last block can end inside a character */
+            at = utf8_cut(s, at - 1);
+    }
     return at;
 }
 

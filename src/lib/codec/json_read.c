@@ -225,7 +225,7 @@ static int string(struct reader *r, const ProtobufCFieldDescriptor *f, const str
     if (n->kind != JSON_KIND_STRING && !json_is_embedded(f))
         return reject(r, n, "must be a string");
     /* The text of a parameter has not been checked, so it cannot be compacted yet. */
-    if (n->kind == JSON_KIND_STRING || n->is_parameter)
+    if (n->kind == JSON_KIND_STRING || n->is_compact || n->is_parameter)
         return put_text(r->out, f, n->text);
     e = put_head(r->out, f, WIRE_LEN, 0);
     at = r->out->len;

@@ -119,22 +119,18 @@ const uint8_t *json_read_escape(const uint8_t *p, uint32_t *ret_code) {
 }
 
 static int parse_string(struct parser *s, struct slice *ret) {
-    const uint8_t *start = s->p + 1, *p = start, *end;
+    const uint8_t *start = s->p + 1, *end = json_skip_string(s->p) - 1;
     uint8_t *copy, *out;
 
-    while (*p != '"' && *p != '\\')
-        p++;
-    if (*p == '"') {
-        s->p = p + 1;
-        *ret = slice_of(start, (size_t) (p - start));
+    s->p = end + 1;
+    if (!memchr(start, '\\', (size_t) (end - start))) {
+        *ret = slice_of(start, (size_t) (end - start));
         return 0;
     }
-    s->p = json_skip_string(s->p);
-    end = s->p - 1;
     copy = out = arena_alloc(s->arena, (size_t) (end - start));
     if (!copy)
         return -ENOMEM;
-    for (p = start; p < end;) {
+    for (const uint8_t *p = start; p < end;) {
         const uint8_t *escape = p;
         uint32_t code;
 
@@ -167,23 +163,28 @@ static inline void skip_space(struct parser *s) {
         s->p++;
 }
 
-/* Moves past the value at the current position, and returns its text. */
-static struct slice skip_value(struct parser *s) {
-    const uint8_t *start = s->p, *p = start;
+/* Moves past the value at the current position, and stores its text in @n. */
+static void take_value(struct parser *s, struct json_node *n) {
+    const uint8_t *p = s->p;
+    bool is_compact = true;
     size_t depth = 0;
 
     if (*p != '"' && *p != '{' && *p != '[') {
-        while (p<s->end && * p> ' ' && *p != ',' && *p != '}' && *p != ']')
+        while (s->end > p && *p > ' ' && *p != ',' && *p != '}' && *p != ']')
             p++;
     } else {
         do {
-            depth += *p == '{' || *p == '[';
-            depth -= *p == '}' || *p == ']';
-            p = *p == '"' ? json_skip_string(p) : p + 1;
+            const uint8_t c = *p;
+
+            p = c == '"' ? json_skip_string(p) : p + 1;
+            depth += c == '{' || c == '[';
+            depth -= c == '}' || c == ']';
+            is_compact &= c > ' ';
         } while (depth > 0);
     }
+    n->text = slice_of(s->p, (size_t) (p - s->p));
+    n->is_compact = is_compact;
     s->p = p;
-    return slice_of(start, (size_t) (p - start));
 }
 
 /* Moves past the bracket or comma before the next child of a container, and returns true. If there
@@ -227,7 +228,7 @@ static int parse_leaf(struct parser *s, struct json_node *n, bool is_embedded) {
               : is_embedded || c == '{' || c == '[' ? JSON_KIND_OPAQUE
               : c == 't' || c == 'f'                ? JSON_KIND_BOOL
                                                     : JSON_KIND_NUMBER;
-    n->text = skip_value(s);
+    take_value(s, n);
     return 0;
 }
 
@@ -253,7 +254,7 @@ static int parse_job(struct parser *s, struct json_node *n, const ProtobufCField
         return e;
     s->p = start;
     n->kind = JSON_KIND_OPAQUE;
-    n->text = skip_value(s);
+    take_value(s, n);
     n->first = n->last = NULL;
     return 0;
 }
@@ -347,7 +348,7 @@ static int parse_message(struct parser *s, struct json_node *n,
         f = name.field;
         /* Two unknown members are enough for any error, and searches stay short. */
         if (e == 0 && !f && ++unknown > 2) {
-            (void) skip_value(s);
+            take_value(s, &(struct json_node){});
             continue;
         }
         if (e == 0)

@@ -28,6 +28,7 @@ enum json_kind {
 struct json_node {
     enum json_kind kind;
     bool is_parameter;                     /* it does not come from the parsed text */
+    bool is_compact;                       /* @text is known to have no space between tokens */
     const ProtobufCFieldDescriptor *field; /* for a member of a message; NULL if it is unknown */
     struct slice key;                      /* for a member of an object, without escapes */
     struct slice text; /* a string without quotes and escapes, or the JSON text of another leaf */

@@ -6,6 +6,8 @@
 
 #include "base/buf.h"
 
+#include <string.h>
+
 /* The most arrays and objects that a value may have inside each other. */
 #define JSON_DEPTH_MAX 128
 
@@ -22,6 +24,9 @@ const char *json_problem(struct slice text, size_t *ret_offset);
 const char *json_problem_deep(struct slice text, uint8_t *stack, size_t stack_bytes,
                               size_t *ret_offset);
 
+/* Like json_problem(), but also compacts the *@io_len bytes at @text in place if they are valid. */
+const char *json_check_and_compact(void *text, size_t *io_len, size_t *ret_offset);
+
 /* Copies the valid JSON @text to @out without the white space between its tokens, and returns the
  * new length. @out needs space for @text.len bytes, and may be @text.data. */
 size_t json_compact(struct slice text, void *out);
@@ -32,8 +37,13 @@ int json_indent(struct buf *out, struct slice text) _must_check_;
 
 /* Returns the position after the string that starts at @p, which is part of valid JSON. */
 static inline const uint8_t *json_skip_string(const uint8_t *p) {
-    for (p++; *p != '"'; p++)
-        p += *p == '\\';
+    ptrdiff_t backslashes;
+
+    do {
+        p = rawmemchr(p + 1, '"');
+        for (backslashes = 0; p[-1 - backslashes] == '\\';)
+            backslashes++;
+    } while (backslashes % 2 != 0);
     return p + 1;
 }
 

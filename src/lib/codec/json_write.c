@@ -97,6 +97,8 @@ static void put_embedded(struct writer *w, struct slice s) {
         put_text(w, "null");
     } else if (!w->trusts && json_problem_deep(s, stack, sizeof(stack), NULL)) {
         put_string(w, s);
+    } else if (w->trusts && !memchr(s.data, '\n', s.len)) { /* a node compacts what it stores */
+        put(w, s.data, s.len);
     } else {
         p = reserve(w, s.len);
         w->out->len += p ? json_compact(s, p) : 0;

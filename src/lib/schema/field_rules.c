@@ -137,13 +137,12 @@ static int check_text(const struct field_rule *rule, const char *s, struct errte
 /* Checks a @json field, and gives it the form that it would have after a request over HTTP. */
 static int check_json(char *s, struct errtext *e) {
     const struct slice text = slice_of_text(s);
-    size_t offset = 0, len;
-    const char *problem = json_problem(text, &offset);
+    size_t offset = 0, len = text.len;
+    const char *problem = json_check_and_compact(s, &len, &offset);
 
     if (problem)
         return errtext_fail(e, FIELD_RULES_BAD, ": is not valid JSON: at byte offset %zu: %s",
                             offset, problem);
-    len = json_compact(text, s);
     if (slice_is(slice_of(s, len), "null"))
         len = 0;
     if (len < text.len)

@@ -1,6 +1,5 @@
 #include "server/api/message_check.h"
 
-#include "base/codec.h"
 #include "lib/codec/wire.h"
 #include "base/utf8.h"
 #include "server/api/plain_unpack.h"
@@ -23,30 +22,7 @@ static size_t utf8_sequence(const uint8_t *p, size_t left) {
 }
 
 bool message_check_text(struct slice s) {
-    const uint8_t *p = s.data, *end;
-
-    if (s.len == 0)
-        return true;
-    end = p + s.len;
-    while (p < end) {
-        size_t n;
-
-        if (end - p >= 8) {
-            uint64_t v = get_le64(p);
-            uint64_t zero = (v - 0x0101010101010101ULL) & ~v;
-
-            /* Eight plain ASCII bytes, none of them NUL. */
-            if (((v | zero) & 0x8080808080808080ULL) == 0) {
-                p += 8;
-                continue;
-            }
-        }
-        n = utf8_sequence(p, (size_t) (end - p));
-        if (n == 0)
-            return false;
-        p += n;
-    }
-    return true;
+    return utf8_text_bytes(s) == s.len;
 }
 
 char *message_text(struct slice s, struct arena *arena) {

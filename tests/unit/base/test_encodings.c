@@ -3,6 +3,7 @@
 #include "base/array.h"
 #include "base/base64.h"
 #include "base/hex.h"
+#include "base/rand.h"
 #include "base/utf8.h"
 
 #include <errno.h>
@@ -38,6 +39,44 @@ static void test_utf8_accepts_only_shortest_forms(void **state) {
     assert_int_equal(utf8_decode((const uint8_t *) "\x80", 1, NULL), 0);
     assert_int_equal(utf8_cut(slice_of_text("a\xe2\x82\xacz"), 3), 1);
     assert_int_equal(utf8_cut(slice_of_text("a\xe2\x82\xacz"), 4), 4);
+}
+
+/* Appends a character, or rarely an invalid sequence, to the @len bytes at @text. */
+static size_t append_random(struct rng *rng, uint32_t ascii_permille, uint8_t *text, size_t len) {
+    static const uint32_t limits[] = {0, 0x80, 0x800, 0x10000, 0x110000};
+    static const uint32_t edges[] = {0,      0x7f,   0x7ff,  0xd7ff,   0xd800,
+                                     0xdfff, 0xe000, 0xffff, 0x110000, 0x140000};
+    const size_t n = rng_chance(rng, ascii_permille) ? 1 : rng_range(rng, 2, 4);
+    uint32_t code = (uint32_t) rng_range(rng, limits[n - 1], limits[n] - 1);
+
+    if (rng_chance(rng, 5))
+        code = edges[rng_below(rng, ARRAY_LEN(edges))];
+    encode_in(code, n, text + len);
+    if (rng_chance(rng, 3))
+        text[len + rng_below(rng, n)] = (uint8_t) rng_next(rng);
+    return len + n;
+}
+
+/* Compares the search by blocks with one that decodes each character. */
+static void test_utf8_text_bytes(void **state) {
+    struct rng rng = rng_seed(1);
+
+    (void) state;
+    for (int round = 0; round < 100000; round++) {
+        const uint32_t ascii_permille = (uint32_t) rng_below(&rng, 1100);
+        const size_t size = rng_range(&rng, 1, 300);
+        _cleanup_(freep) uint8_t *exact = malloc(size); /* for the sanitizers */
+        size_t expected = 0, n;
+        uint8_t text[304] = {};
+
+        for (size_t len = 0; len < size;)
+            len = append_random(&rng, ascii_permille, text, len);
+        while (expected < size && text[expected] != 0 &&
+               (n = utf8_decode(text + expected, size - expected, NULL)) > 0)
+            expected += n;
+        assert_non_null(exact);
+        assert_int_equal(utf8_text_bytes(slice_of(memcpy(exact, text, size), size)), expected);
+    }
 }
 
 static void test_base64(void **state) {
@@ -94,6 +133,7 @@ static void test_array_keeps_items(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_utf8_accepts_only_shortest_forms),
+        cmocka_unit_test(test_utf8_text_bytes),
         cmocka_unit_test(test_base64),
         cmocka_unit_test(test_hex),
         cmocka_unit_test(test_array_keeps_items),

@@ -189,8 +189,8 @@ static void move_runs(struct resolver *x, Chronos__V1__JobSpec *spec) {
     spec->n_after = kept;
 }
 
-static void resolve_spec(struct resolver *x, Chronos__V1__JobSpec *spec, bool has_aliases) {
-    if (has_aliases)
+static void resolve_spec(struct resolver *x, Chronos__V1__JobSpec *spec) {
+    if (spec && (spec->n_after > 0 || spec->n_after_run > 0 || spec->in_batch[0] != '\0'))
         resolve_fields(x, (ProtobufCMessage *) spec);
     if (x->verdict == ACCESS_YES)
         move_runs(x, spec);
@@ -200,16 +200,14 @@ enum access_verdict job_aliases_resolve(struct api_call *call, ProtobufCMessage 
     const Chronos__V1__SubmitJobsRequest *many = (const void *) request;
     const Chronos__V1__SubmitJobRequest *one = (const void *) request;
     struct resolver x = {.call = call, .verdict = ACCESS_YES};
-    const bool has_aliases = slice_contains(call->request, JOB_WEBHOOK_ID_PREFIX "j") ||
-                             slice_contains(call->request, CRON_RUN_PREFIX);
     struct bytes *encoded;
 
     if (request->descriptor == &chronos__v1__submit_jobs_request__descriptor) {
         for (size_t i = 0; i < many->n_jobs; i++)
-            resolve_spec(&x, many->jobs[i]->spec, has_aliases);
+            resolve_spec(&x, many->jobs[i]->spec);
     } else if (request->descriptor == &chronos__v1__submit_job_request__descriptor) {
-        resolve_spec(&x, one->spec, has_aliases);
-    } else if (has_aliases) {
+        resolve_spec(&x, one->spec);
+    } else {
         resolve_fields(&x, request);
     }
     u64map_done(&x.plain);
