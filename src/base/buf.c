@@ -54,19 +54,22 @@ int buf_append_str(struct buf *b, const char *s) {
 }
 
 int buf_printf(struct buf *b, const char *fmt, ...) {
+    const size_t spare = b->cap - b->len;
     va_list ap;
     int n, r;
 
     va_start(ap, fmt);
-    n = vsnprintf(NULL, 0, fmt, ap);
+    n = vsnprintf(spare > 0 ? (char *) b->data + b->len : NULL, spare, fmt, ap);
     va_end(ap);
     ASSERT(n >= 0);
     r = buf_reserve(b, (size_t) n + 1); /* vsnprintf wants room for its NUL */
     if (r < 0)
         return r;
-    va_start(ap, fmt);
-    (void) vsnprintf((char *) b->data + b->len, (size_t) n + 1, fmt, ap);
-    va_end(ap);
+    if ((size_t) n >= spare) {
+        va_start(ap, fmt);
+        (void) vsnprintf((char *) b->data + b->len, (size_t) n + 1, fmt, ap);
+        va_end(ap);
+    }
     b->len += (size_t) n;
     return 0;
 }

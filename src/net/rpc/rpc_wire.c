@@ -189,7 +189,7 @@ const char *rpc_wire_find_pair(const struct buf *pairs, const char *key) {
     size_t pos = 0;
 
     while (rpc_wire_next_pair(pairs, &pos, &md)) {
-        if (strcmp(md.key, key) == 0)
+        if (md.key[0] == key[0] && strcmp(md.key, key) == 0)
             return md.value;
     }
     return NULL;

@@ -199,6 +199,13 @@ static void test_buf(void **state) {
     buf_consume(&b, b.len);
     assert_int_equal(b.len, 0);
     buf_done(&b);
+    for (int width = 50; width < 80; width++) { /* the text crosses the first capacity */
+        assert_int_equal(buf_append_str(&b, "head "), 0);
+        assert_int_equal(buf_printf(&b, "%*s", width, "tail"), 0);
+        assert_int_equal(b.len, 5 + width);
+        assert_string_equal((char *) b.data + b.len - 5, " tail");
+        buf_done(&b);
+    }
 }
 
 /* Goal: an arena gives aligned, separate pieces, keeps to its ceiling, and is reusable. */

@@ -146,8 +146,6 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     jobs_began(f, &rec);
     unique_started(f, a, j, &rec);
     lost_timeout_set(f, a, s, w, &rec);
-    if (w->tasks)
-        rec.attempt_until_ms = task_deadline(f, a, &rec);
     j->attempt = rec.attempt;
     j->fencing_token = rec.fencing_token;
     j->worker = w;

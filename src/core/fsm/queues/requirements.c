@@ -256,6 +256,7 @@ int fsm_waitlist_park(struct fsm *f, size_t list, const struct fsm_job *j) {
 }
 
 size_t fsm_waitlist_next(const struct fsm *f, size_t list) {
+#pragma GCC unroll 8 /* it runs for each assignment, and usually all lists are empty */
     while (list < FSM_WAITLISTS && !f->requirements.waitlists[list].first)
         list++;
     return list;

@@ -35,12 +35,19 @@ bool fsm_job_is_unlimited(const struct record_job *rec) {
            fsm_spec_is_unlimited(&spec);
 }
 
+struct limits {
+    int64_t run_timeout_ms, kill_grace_ms, lost_after_ms;
+};
+
 /* Returns the time limits of @rec. Specs come from validated requests; an undecodable one gets the
  * defaults. */
-static struct record_job_spec limits_of(const struct fsm *f, const struct record_job *rec) {
-    struct record_job_spec l = fsm_job_spec(rec);
+static struct limits limits_of(const struct fsm *f, const struct record_job *rec) {
+    const struct record_job_spec spec = fsm_job_spec(rec);
+    struct limits l = {.run_timeout_ms = spec.run_timeout_ms,
+                       .kill_grace_ms = spec.kill_grace_ms,
+                       .lost_after_ms = spec.lost_after_ms};
 
-    if (f->feature_level >= FSM_UNLIMITED_LEVEL && fsm_spec_is_unlimited(&l))
+    if (f->feature_level >= FSM_UNLIMITED_LEVEL && fsm_spec_is_unlimited(&spec))
         l.run_timeout_ms = -1;
     if (l.run_timeout_ms == 0)
         l.run_timeout_ms = SCHEMA_JOB_SPEC_RUN_TIMEOUT_MS_DEFAULT;
@@ -55,28 +62,37 @@ static struct record_job_spec limits_of(const struct fsm *f, const struct record
 /* Returns the maximum time from assignment until all processes of the attempt are gone, or 0 if
  * there is no time limit. The margin covers delivery to the worker, process termination and clock
  * differences. */
-static int64_t longest_life_ms(const struct record_job_spec *l) {
+static int64_t longest_life_ms(const struct limits *l) {
     return l->run_timeout_ms < 0 ? 0 : l->run_timeout_ms + l->kill_grace_ms + FSM_LIMIT_MARGIN_MS;
 }
 
-static int64_t not_before(const struct fsm *f, const struct apply *a,
-                          const struct record_job_spec *l) {
+static int64_t not_before(const struct fsm *f, const struct apply *a, const struct limits *l) {
     int64_t life_ms = longest_life_ms(l);
 
     return life_ms == 0 ? -1 : MAX(a->now_ms - f->clock_steps_ms + life_ms, 1);
 }
 
+static int64_t deadline_of(const struct fsm *f, const struct apply *a, const struct record_job *rec,
+                           const struct limits *l) {
+    int64_t stop_ms = MAX(a->now_ms - f->clock_steps_ms + l->kill_grace_ms + FSM_TASK_MARGIN_MS, 1);
+
+    if (!rec->cancel_requested)
+        return l->run_timeout_ms < 0 ? 0 : stop_ms + l->run_timeout_ms;
+    return rec->attempt_until_ms == 0 ? stop_ms : MIN(stop_ms, rec->attempt_until_ms);
+}
+
 void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct item_assign *s,
                       const struct fsm_worker *w, struct record_job *rec) {
-    struct record_job_spec l;
+    const struct limits l = limits_of(f, rec);
 
     ASSERT((Chronos__V1__JobState) rec->state == S_PENDING);
+    if (w->tasks)
+        rec->attempt_until_ms = deadline_of(f, a, rec, &l);
     rec->lost_after_ms = rec->lost_not_before_ms = 0;
     /* The attempt gets no timeout of its own if the assignment specifies none (feature level 1), or
      * if the worker kills its jobs when it is disconnected. */
     if (s->lost_after_ms <= 0 || !w->tells_gone)
         return;
-    l = limits_of(f, rec);
     if (l.lost_after_ms > 0)
         rec->lost_after_ms = l.lost_after_ms;
     else if (!w->tasks || f->feature_level >= FSM_COMPAT_LEVEL)
@@ -93,16 +109,13 @@ void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct i
 }
 
 int64_t task_deadline(const struct fsm *f, const struct apply *a, const struct record_job *rec) {
-    struct record_job_spec l = limits_of(f, rec);
-    int64_t stop_ms = MAX(a->now_ms - f->clock_steps_ms + l.kill_grace_ms + FSM_TASK_MARGIN_MS, 1);
+    const struct limits l = limits_of(f, rec);
 
-    if (!rec->cancel_requested)
-        return l.run_timeout_ms < 0 ? 0 : stop_ms + l.run_timeout_ms;
-    return rec->attempt_until_ms == 0 ? stop_ms : MIN(stop_ms, rec->attempt_until_ms);
+    return deadline_of(f, a, rec, &l);
 }
 
 void lost_timeout_renew(const struct fsm *f, const struct apply *a, struct record_job *rec) {
-    struct record_job_spec l = limits_of(f, rec);
+    const struct limits l = limits_of(f, rec);
 
     if (rec->lost_not_before_ms > 0)
         rec->lost_not_before_ms = not_before(f, a, &l);
@@ -150,7 +163,7 @@ int64_t fsm_job_stop_after_ms(const struct fsm_job *j, const struct record_job *
 }
 
 bool fsm_task_is_late(const struct fsm *f, const struct record_job *rec, int64_t now_ms) {
-    const struct record_job_spec l = limits_of(f, rec);
+    const struct limits l = limits_of(f, rec);
     const int64_t needed_ms = l.run_timeout_ms + l.kill_grace_ms + FSM_TASK_MARGIN_MS / 2;
 
     return f->feature_level >= FSM_COMPAT_LEVEL && rec->attempt_until_ms != 0 &&

@@ -54,9 +54,9 @@ int task_options_inherit(struct fsm *f, const struct fsm_worker *w, const struct
 /* ---- lost_timeout.c -------------------- */
 
 /* Returns the steady time at which the cluster ends the running attempt of the task @rec, or 0 if
- * there is none. Call this when the attempt is assigned, and when it is asked to stop. */
+ * there is none. Call this when the attempt is asked to stop, or starts again. */
 int64_t task_deadline(const struct fsm *f, const struct apply *a, const struct record_job *rec);
-/* Sets the lost-worker timeouts in @rec, which @s is assigning to @w. */
+/* Sets the lost-worker timeouts and a task's deadline in @rec, which @s is assigning to @w. */
 void lost_timeout_set(const struct fsm *f, const struct apply *a, const struct item_assign *s,
                       const struct fsm_worker *w, struct record_job *rec);
 /* Recomputes the earliest time at which the attempt can be lost, because it starts only now. */

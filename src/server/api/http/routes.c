@@ -66,19 +66,17 @@ static void find_by_name(const char *verb, const char *path, struct route_match 
 
 /* The first match wins. The table lists literal paths before paths with parameters. */
 void routes_find(const char *verb, const char *path, struct route_match *ret) {
-    struct route_match m = {0};
-
-    *ret = m;
+    *ret = (struct route_match){0};
     for (size_t i = 0; i < routes_count; i++) {
-        if (!fits(routes[i].path, path, &m))
-            continue;
-        add_verb(ret, routes[i].verb);
-        if (ret->route || strcmp(routes[i].verb, verb) != 0)
-            continue;
-        ret->route = &routes[i];
-        memcpy(ret->fields, m.fields, sizeof(m.fields));
-        ret->fields_count = m.fields_count;
+        if (fits(routes[i].path, path, ret) && strcmp(routes[i].verb, verb) == 0) {
+            ret->route = &routes[i];
+            return;
+        }
     }
+    for (size_t i = 0; i < routes_count; i++)
+        if (fits(routes[i].path, path, ret))
+            add_verb(ret, routes[i].verb);
+    ret->fields_count = 0;
     if (ret->verbs[0] == '\0')
         find_by_name(verb, path, ret);
 }

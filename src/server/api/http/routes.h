@@ -41,7 +41,7 @@ struct route_match {
     const struct route *route; /* NULL if no route matches */
     struct route_field fields[ROUTE_FIELDS_MAX];
     size_t fields_count;
-    char verbs[ROUTE_VERBS_BYTES_MAX]; /* allowed for the path: "GET, POST"; "" if unknown */
+    char verbs[ROUTE_VERBS_BYTES_MAX]; /* without a route: "GET, POST", or "" for an unknown path */
 };
 
 void routes_find(const char *verb, const char *path, struct route_match *ret);

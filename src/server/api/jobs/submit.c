@@ -23,7 +23,6 @@
 #include "lib/job/bulk_key.h"
 #include "lib/job/job_id.h"
 #include "lib/job/job_payload.h"
-#include "lib/codec/sparse.h"
 #include "lib/codec/wire.h"
 
 #include "chronos/generated/field_numbers.h"
@@ -274,6 +273,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
                       struct errtext *reterr) {
     struct api *a = call->api;
     const struct fsm_worker *host;
+    struct slice packed;
     int r;
 
     if (req->spec)
@@ -282,7 +282,7 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
         command_defaults_apply(req->spec, /* stored= */ NULL, api_is_old_client(call));
     else
         command_defaults_revert(req->spec);
-    r = validate_job(req->spec, &a->scratch, &ret->spec_bytes, reterr);
+    r = validate_and_pack_job(req->spec, &a->scratch, &packed, reterr);
     if (r != 0)
         return r;
     if (validate_job_level(req->spec, fsm_feature_level(replica_fsm(a->replica)), reterr) != 0)
@@ -306,7 +306,8 @@ static int check_item(struct api_call *call, const Chronos__V1__SubmitJobRequest
         (r = is_repeated(call, key, req->spec)) <= 0)
         return r < 0 ? r : api_look_again(call) ? LOOKS_AGAIN : LACKS_WORKER;
     ret->spec = req->spec;
-    ret->packed = NULL;
+    ret->spec_bytes = packed.len;
+    ret->packed = packed.data; /* if the arena is full, submit_encode() packs the item */
     ret->key = key;
     ret->key_in_any_scope = false;
     ret->trace = trace_context_accept(req->traceparent, req->tracestate);
@@ -594,7 +595,6 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
     const char *key = req->jobs[i]->idempotency_key;
     const struct item_error *known = call->web ? item_errors_get(&call->web->invalid, i) : NULL;
     struct errtext e;
-    uint8_t *packed;
     int r;
 
     known = known ? known : item_errors_get(&call->denied, i);
@@ -617,11 +617,6 @@ static int bulk_check_next(struct api_call *call, const Chronos__V1__SubmitJobsR
     b->submitted++;
     b->jobs[i].note = unique_note_of(item->spec);
     b->jobs[i].unused = unused_option_of_job(item->spec);
-    /* If the arena is full, submit_encode() packs the item. */
-    packed = arena_alloc(&call->api->scratch, item->spec_bytes);
-    if (packed)
-        (void) sparse_pack(&item->spec->base, packed);
-    item->packed = packed;
     return 0;
 }
 

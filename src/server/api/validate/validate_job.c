@@ -390,15 +390,14 @@ static int check_timing(const Chronos__V1__JobSpec *s, struct errtext *reterr) {
 
 /* ---- the whole specification ----------------------------------------------------------------- */
 
+/* Checks everything but the size. */
 static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *arena,
-                    size_t *ret_bytes, struct errtext *reterr) {
+                    struct errtext *reterr) {
     const bool is_unlimited = spec && job_payload_is_process(spec) && spec->run_timeout_ms == 0;
     int64_t run_timeout_ms, kill_grace_ms;
     uint32_t max_attempts;
-    size_t bytes;
 
     ASSERT(arena);
-    ASSERT(ret_bytes);
     if (!spec) {
         errtext_set(reterr, "spec: is missing");
         return VALIDATE_BAD;
@@ -422,9 +421,12 @@ static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *aren
     }
     if (spec->container) /* it is stored as pulls_latest */
         spec->container->pull_is_explicit = false;
-    if (field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0)
-        return -ENOMEM;
-    bytes = sparse_size(&spec->base);
+    return field_rules_sort_maps(&rules_job_spec, &spec->base, arena) < 0 ? -ENOMEM : 0;
+}
+
+static int check_size(const Chronos__V1__JobSpec *spec, size_t *ret_bytes, struct errtext *reterr) {
+    const size_t bytes = sparse_size(&spec->base);
+
     if (bytes > SCHEMA_JOB_SPEC_BYTES_MAX) {
         errtext_set(reterr, "spec: must be at most %d bytes when encoded, but is %zu",
                     SCHEMA_JOB_SPEC_BYTES_MAX, bytes);
@@ -436,12 +438,37 @@ static int validate(Chronos__V1__JobSpec *spec, bool is_step, struct arena *aren
 
 int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
                  struct errtext *reterr) {
-    return validate(spec, /* is_step= */ false, arena, ret_bytes, reterr);
+    const int r = validate(spec, /* is_step= */ false, arena, reterr);
+
+    return r != 0 ? r : check_size(spec, ret_bytes, reterr);
+}
+
+int validate_and_pack_job(Chronos__V1__JobSpec *spec, struct arena *arena, struct slice *ret,
+                          struct errtext *reterr) {
+    int r = validate(spec, /* is_step= */ false, arena, reterr);
+    uint8_t small[1024], *packed;
+    const uint8_t *end;
+
+    if (r != 0)
+        return r;
+    end = sparse_try_pack(&spec->base, small, sizeof(small));
+    if (end) {
+        ret->len = (size_t) (end - small);
+        ret->data = arena_memdup(arena, small, ret->len);
+        return 0;
+    }
+    r = check_size(spec, &ret->len, reterr);
+    ret->data = packed = r == 0 ? arena_alloc(arena, ret->len) : NULL;
+    if (packed)
+        (void) sparse_pack(&spec->base, packed);
+    return r;
 }
 
 int validate_job_of_step(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
                          struct errtext *reterr) {
-    return validate(spec, /* is_step= */ true, arena, ret_bytes, reterr);
+    const int r = validate(spec, /* is_step= */ true, arena, reterr);
+
+    return r != 0 ? r : check_size(spec, ret_bytes, reterr);
 }
 
 int validate_job_level(const Chronos__V1__JobSpec *spec, uint32_t level, struct errtext *reterr) {

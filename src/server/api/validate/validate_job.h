@@ -28,7 +28,11 @@ size_t validate_job_place(const char *text);
  * -ENOMEM, or VALIDATE_BAD with "spec.field: problem"; @spec may then be partly changed. */
 int validate_job(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
                  struct errtext *reterr) _must_check_;
-/* Does the same for the job of a workflow's step, which may be an approval. */
+/* Does the same, and also returns the encoding of @spec in @arena. Its data is NULL if the arena is
+ * full. For a small spec, this is faster than measuring and then encoding it. */
+int validate_and_pack_job(Chronos__V1__JobSpec *spec, struct arena *arena, struct slice *ret,
+                          struct errtext *reterr) _must_check_;
+/* Does the same as validate_job() for the job of a workflow's step, which may be an approval. */
 int validate_job_of_step(Chronos__V1__JobSpec *spec, struct arena *arena, size_t *ret_bytes,
                          struct errtext *reterr) _must_check_;
 

@@ -25,14 +25,16 @@ static void test_paths(void **state) {
     static const struct {
         const char *verb, *path, *method, *field, *verbs;
     } rows[] = {
-        {"GET", "/v1/jobs", "ListJobs", "", "GET, POST"},
-        {"POST", "/v1/jobs", "SubmitJob", "", "GET, POST"},
-        {"GET", "/v1/jobs/events", "WatchJobs", "", "GET"},
-        {"GET", "/v1/jobs/j1", "GetJob", "job_id=j1", "GET"},
+        {"GET", "/v1/jobs", "ListJobs", "", NULL},
+        {"POST", "/v1/jobs", "SubmitJob", "", NULL},
+        {"PUT", "/v1/jobs", NULL, "", "GET, POST"},
+        {"GET", "/v1/jobs/events", "WatchJobs", "", NULL},
+        {"GET", "/v1/jobs/j1", "GetJob", "job_id=j1", NULL},
         {"DELETE", "/v1/jobs/j1", NULL, "", "GET"},
-        {"PUT", "/v1/schedules/a%2Fb", "UpdateSchedule", "spec.name=a%2Fb", "GET, PUT, DELETE"},
-        {"POST", "/v1/GetJob", "GetJob", "", "POST"},
-        {"GET", "/v1/GetJobLogs", "GetJobLogs", "", "GET"},
+        {"PUT", "/v1/schedules/a%2Fb", "UpdateSchedule", "spec.name=a%2Fb", NULL},
+        {"POST", "/v1/schedules/a%2Fb", NULL, "", "GET, PUT, DELETE"},
+        {"POST", "/v1/GetJob", "GetJob", "", NULL},
+        {"GET", "/v1/GetJobLogs", "GetJobLogs", "", NULL},
         {"GET", "/v1/GetJob", NULL, "", "POST"},
         {"POST", "/v1/Session", NULL, "", ""},
         {"GET", "/v1/jobs/", NULL, "", ""},
@@ -54,8 +56,9 @@ static void test_paths(void **state) {
         assert_int_equal(m.route != NULL, rows[i].method != NULL);
         if (m.route)
             assert_string_equal(m.route->method, rows[i].method);
+        else
+            assert_string_equal(m.verbs, rows[i].verbs);
         assert_string_equal(field, rows[i].field);
-        assert_string_equal(m.verbs, rows[i].verbs);
     }
 }
 

@@ -650,6 +650,30 @@ static void test_missing_and_memory(void **state) {
     world_free(w);
 }
 
+/* Goal: a spec of any size is packed as protobuf-c packs it, and a full arena is no error. */
+static void test_packing(void **state) {
+    static char line[2000];
+    struct arena full = {0};
+    uint8_t expected[2200];
+
+    (void) state;
+    for (size_t len = 900; len < 1100; len++) {
+        Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
+        struct world *w = world_new();
+        struct slice packed;
+
+        spec.payload_case = CHRONOS__V1__JOB_SPEC__PAYLOAD_SHELL;
+        spec.shell = memset(line, 'x', len);
+        assert_int_equal(validate_and_pack_job(&spec, &w->arena, &packed, NULL), 0);
+        assert_int_equal(packed.len, chronos__v1__job_spec__pack(&spec, expected));
+        assert_memory_equal(packed.data, expected, packed.len);
+        assert_int_equal(validate_and_pack_job(&spec, &full, &packed, NULL), 0);
+        assert_null(packed.data);
+        assert_int_equal(packed.len, chronos__v1__job_spec__get_packed_size(&spec));
+        world_free(w);
+    }
+}
+
 /* Goal: idempotency keys at their edges. */
 static int check_key(const char *key, struct errtext *e) {
     Chronos__V1__SubmitJobRequest req = CHRONOS__V1__SUBMIT_JOB_REQUEST__INIT;
@@ -681,6 +705,7 @@ int main(void) {
         cmocka_unit_test(test_unknown_fields_are_dropped),
         cmocka_unit_test(test_level),
         cmocka_unit_test(test_missing_and_memory),
+        cmocka_unit_test(test_packing),
         cmocka_unit_test(test_keys),
     };
 
