@@ -15,7 +15,7 @@ import ssl
 import threading
 import time
 import urllib.parse
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, NamedTuple, cast
 
 from .credentials import Path, has_saved_login, tls_files, tls_source, token_source
@@ -123,7 +123,7 @@ class Endpoints:
                 f"{preference}Content-Length: {len(request.body)}\r\n\r\n").encode() + request.body
 
 
-def _parse_json(data: bytearray) -> Any:
+def parse_json(data: bytes | bytearray) -> Any:
     try:
         return json.loads(data)
     except ValueError:
@@ -190,10 +190,10 @@ class Response:
         self.reusable = False
         return closed
 
-    def value(self, node: Node) -> dict[str, Any]:
+    def value(self, node: Node, parse: Callable[[bytearray], Any] = parse_json) -> dict[str, Any]:
         """Returns the decoded body of a response from `node`. Raises ApiError for an error response."""
         try:
-            value = _parse_json(self.body)
+            value = parse(self.body)
         except ValueError:
             value = None
         if isinstance(value, dict):

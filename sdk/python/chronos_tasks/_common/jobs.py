@@ -58,6 +58,7 @@ def _reject(value: object) -> NoReturn:
 
 
 _encode = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=_reject).encode
+_EXACT_SCALARS = frozenset((int, bool, type(None)))  # JSON can represent each of their values.
 _CONVERT_ADVICE = ("unless its conversion is off, a task accepts and returns types such as datetime, Decimal, UUID and "
                    "dataclasses, as its annotations declare")
 
@@ -106,6 +107,32 @@ def _copy(value: Any) -> Any:
         items = [item if type(item) in JSON_SCALARS else _copy(item) for item in value]
         return items if isinstance(value, list) else tuple(items)
     return value
+
+
+def plain_copy(value: Any) -> Any:
+    """Returns a snapshot of a value that consists of the exact types of JSON, and therefore arrives unchanged.
+
+    Otherwise it raises TypeError, ValueError or RecursionError. It is much faster than a round trip through JSON.
+    """
+    kind = type(value)
+    if kind is dict:
+        "".join(value).encode()  # It fails for a lone surrogate, and for a key that is not a string.
+        items = value.items()
+    elif kind is list:
+        items = enumerate(value)
+    elif kind is float and math.isfinite(value) or kind in _EXACT_SCALARS:
+        return value
+    elif kind is str:
+        value.encode()
+        return value
+    else:
+        raise ValueError("the value is not plain JSON")
+    copy = value.copy()
+    for key, item in items:
+        kind = type(item)
+        if not (item.isascii() if kind is str else kind in _EXACT_SCALARS):
+            copy[key] = plain_copy(item)
+    return copy
 
 
 def qualified(prefix: str, key: Any) -> Any:

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, Union, cast, overload
 
 from .._common.errors import CheckpointError, ChronosError, InvalidStage
 from .._common.frames import is_own
+from .._common.http import parse_json
 from .._common.jobs import Duration, optional_time, to_ms
 from .._stages.checkpoint import ENDED, checked_name
 from .._stages.protocols import Conversion, Conversions, Store
@@ -237,7 +238,9 @@ class Context:
     @property
     def input(self) -> Any:
         """The job's input as plain JSON."""
-        return self._assignment.get("input")
+        if isinstance(value := self._assignment.get("input"), bytes):  # The worker has not parsed it.
+            value = self._assignment["input"] = parse_json(value)
+        return value
 
     @property
     def inputs(self) -> dict[str, Any]:

@@ -67,7 +67,7 @@ def _accepts(task: Executable, arguments: dict[str, Any]) -> bool:
 
 def _named_input(task: Executable, context: Context) -> dict[str, Any]:
     """Returns the handler's arguments as JSON."""
-    arguments = context._assignment.get("input")
+    arguments = context.input
     if context._assignment.get("member_of") and context.step:  # The item is the input, unless the step has its own.
         if not task._signature.parameters:
             return {}

@@ -10,6 +10,7 @@ the JSON form of a value, and any container for another. In strict mode, it chec
 from __future__ import annotations
 
 import ast
+import contextlib
 import dataclasses
 import enum
 import functools
@@ -28,7 +29,7 @@ from typing import Any, NamedTuple, Union
 from uuid import UUID
 
 from .._common.errors import CheckpointError, InvalidStage
-from .._common.jobs import JSON_SCALARS, Handle, JobInfo, snapshot, to_json
+from .._common.jobs import JSON_SCALARS, Handle, JobInfo, plain_copy, snapshot, to_json
 from .context import Final
 from .signatures import annotations_of, signature_of
 
@@ -414,6 +415,9 @@ def decode(hint: Any, value: Any) -> Any:
 
 def _encode_unchanged(hint: Any, value: Any, name: str, forms: list[_Form], strict: bool) -> tuple[Any, str]:
     """Returns the JSON form of a value and "", or else None and the reason why it would not arrive as it is."""
+    if hint is None:
+        with contextlib.suppress(TypeError, ValueError, RecursionError):  # The code below explains a problem.
+            return plain_copy(value), ""
     for form in forms:
         try:
             if hint is None:  # Conversion is on, so the default advice would mislead.

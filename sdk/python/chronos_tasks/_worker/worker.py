@@ -38,6 +38,7 @@ from .lifeline import Lifelines
 from .live_output import LiveOutput
 from .pool import Pool
 from .process import LOST, SHUT_DOWN, Kind, Program
+from .response import parse_response
 from .saver import Saver
 from .shared_pool import SharedPool
 from .system import lease_time, restoring_terminal
@@ -63,6 +64,7 @@ EXPLANATIONS_MAX = 10
 REPORT_WAIT_MS = 20  # The poll with the last report waits this long for the next job, which saves a request.
 EXPIRY_SLACK = 0.25  # An assignment can arrive this late, which delays the worker's estimate of its total timeout.
 MINIMAL_SLOTS = 32  # With this many slots, responses are large, and the worker requests their minimal form.
+MINIMAL_BYTES = 16384  # It also does so after a response of this size.
 FATAL = ("PERMISSION_DENIED", "INVALID_ARGUMENT")
 # Neither an assignment nor the response to a release shows whether max_attempts lets the job start again. A further
 # report about an attempt that has ended changes nothing, and is stale unless the job has ended as it describes.
@@ -140,6 +142,7 @@ class Session:
         pool.ended, pool.changed = self._ended, self._arm
         self.error: ChronosError | None = None
         self._endpoints = endpoints
+        self._had_large_response = False
         self._transport = AsyncTransport(endpoints)
         self._saver = Saver(endpoints, self._post, self._save_was_stale, self._saves_settled)
         pool.save = self._saver.add
@@ -376,9 +379,11 @@ class Session:
 
     async def _send(self, request: Request) -> dict[str, Any]:
         try:
-            return (await self._transport.send(request)).value(request.node)
+            response = await self._transport.send(request)
         except OSError as error:
             raise connection_error(request.node, error) from None
+        self._had_large_response |= len(response.body) > MINIMAL_BYTES
+        return response.value(request.node, parse_response)
 
     async def _post(self, fields: bytes, timeout: float = 0) -> dict[str, Any]:
         """Sends saves or live output, independently of the polls. Raises ApiError."""
@@ -391,8 +396,9 @@ class Session:
         reports = b",".join([self._reports[key][1] for key in keys])
         body = b'%b,"reports":[%b]}' % (to_json({**request, "cursor": self._cursor})[:-1], reports)
         node, credentials = self._endpoints.current, self._endpoints.credentials()
+        minimal = self._slots >= MINIMAL_SLOTS or self._had_large_response
         try:
-            response = await self._send(Request(node, "POST", path, body, self._timeout, self._slots >= MINIMAL_SLOTS))
+            response = await self._send(Request(node, "POST", path, body, self._timeout, minimal))
             if path == POLL:
                 check_level(response)
         except ApiError as error:

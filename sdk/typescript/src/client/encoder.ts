@@ -1,7 +1,7 @@
 // Converts a job to the text of its submit. This checks its input, and adds generated defaults and a trace context.
 import { current } from '../common/current';
 import { encode, isPlain } from '../common/json';
-import { checkInput, encodeSpec, type JobRequest, type TraceContext } from '../common/request';
+import { checkInputSize, checkLosses, encodeSpec, type JobRequest, type TraceContext } from '../common/request';
 import { inputOf } from '../common/snapshot';
 import { checkExact, sendable, type Sending } from '../common/values';
 import type { TaskSchemas } from '../handler/task-schemas';
@@ -54,7 +54,8 @@ export class Encoder {
 
   checkInput(input: unknown, json: string, hasSchema: boolean): void {
     if (this.schemas.isStrict && !hasSchema) checkExact(input, 'the input');
-    checkInput(input, json, hasSchema);
+    else checkLosses(input, json, hasSchema);
+    checkInputSize(input, json);
   }
 
   sending(task = ''): Sending {

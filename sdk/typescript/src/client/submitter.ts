@@ -259,7 +259,10 @@ export class Submitter {
 
   private async exchange(requests: readonly string[], deadline: number): Promise<Submitted[]> {
     if (requests.length === 1 && !this.keysInAnyScope) return [JSON.parse(await this.post('/v1/jobs', requests.join(), deadline)) as Accepted];
-    const text = await this.post('/v1/jobs/batch', `{${this.keysInAnyScope ? '"keys_in_any_scope":true,' : ''}"jobs":[${requests.join()}]}`, deadline);
+    // The brackets are added before the join, because V8 would otherwise copy the whole text again.
+    const parts = requests.with(0, `{${this.keysInAnyScope ? '"keys_in_any_scope":true,' : ''}"jobs":[${requests[0] ?? ''}`);
+    parts.push(`${parts.pop() ?? ''}]}`);
+    const text = await this.post('/v1/jobs/batch', parts.join(), deadline);
     const { results } = JSON.parse(text) as { results: BulkResult[] };
     if (results.length !== requests.length) throw new Error('the response does not have a result for each job');
     return results.map(submittedOf);

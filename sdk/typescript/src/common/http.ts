@@ -17,12 +17,21 @@ export interface Response {
   status: number;
   /** The status line and the headers, in lower case. */
   head: string;
-  body: string;
+  /**
+   * The body, in parts that end at line breaks. V8 allocates and collects a few long strings much more slowly than many
+   * short ones, and stores a whole string with two bytes for each character if one character needs that.
+   */
+  parts: string[];
 }
 
 const HEAD_BYTES_MAX = 65536;
 /** All unencrypted connections of a thread read into this buffer, which bypasses the stream of the socket. */
 const READ_BUFFER = Buffer.allocUnsafeSlow(256 * 1024);
+/** A part of a body ends at the first line break after this many bytes. */
+export const PART_BYTES = 8192;
+/** A longer body of a request is encoded into a buffer that is reused. */
+const JOINED_CHARACTERS_MAX = 65536;
+const SPARE_BYTES_MAX = 8 << 20;
 const IDLE_CONNECTIONS_MAX = 128;
 const IDLE_MS_MAX = 30_000;
 
@@ -30,6 +39,31 @@ const IDLE_MS_MAX = 30_000;
 export function header(head: string, name: string): string | undefined {
   const start = head.indexOf(`\r\n${name}:`);
   return start < 0 ? undefined : head.slice(start + name.length + 3, head.indexOf('\r\n', start + 2)).trim();
+}
+
+/** The thread keeps one buffer for large bodies, because new ones cause page faults and full garbage collections. */
+let spare: Buffer | undefined;
+
+/** Returns a buffer of at least this size, which belongs to the caller until it calls `releaseBuffer`. */
+function acquireBuffer(bytes: number): Buffer {
+  const found = spare;
+  if (!found || found.length < bytes) return Buffer.allocUnsafeSlow(2 ** Math.ceil(Math.log2(bytes)));
+  spare = undefined;
+  return found;
+}
+
+function releaseBuffer(buffer: Buffer): void {
+  if (buffer.length > (spare?.length ?? 0) && buffer.length <= SPARE_BYTES_MAX) spare = buffer;
+}
+
+function partsOf(body: Buffer): string[] {
+  if (body.length <= PART_BYTES) return [body.toString()];
+  const parts: string[] = [];
+  for (let start = 0, end; start < body.length; start = end) {
+    end = body.indexOf(10, start + PART_BYTES) + 1 || body.length;
+    parts.push(body.toString('utf8', start, end));
+  }
+  return parts;
 }
 
 /** Parses one response incrementally. */
@@ -41,32 +75,28 @@ export class Parser {
   private remaining = 0;
   private inTrailer = false;
   private partialLine: Buffer | undefined;
-  private readonly parts: Buffer[] = [];
-
-  /** Consumes data, which the caller may then overwrite. Returns the response if it is complete, and throws if it is malformed. */
-  push(input: Buffer): Response | undefined {
-    const known = this.parts.length;
-    const response = this.parse(input);
-    if (!response) for (const part of this.parts.splice(known)) this.parts.push(Buffer.from(part));
-    return response;
-  }
+  /** If the body does not arrive in one piece, the first `length` bytes of this buffer collect it. */
+  private buffer: Buffer | undefined;
+  private length = 0;
 
   /** Returns the response if the end of the connection completes it. */
   close(): Response | undefined {
-    return this.head && this.framing === 'close' ? this.response() : undefined;
+    return this.head && this.framing === 'close' ? this.collected() : undefined;
   }
 
-  private parse(input: Buffer): Response | undefined {
+  /** Consumes data, which the caller may then overwrite. Returns the response if it is complete, and throws if it is malformed. */
+  push(input: Buffer): Response | undefined {
     const data = this.partialLine ? Buffer.concat([this.partialLine, input]) : input;
     let at = 0;
     this.partialLine = undefined;
     for (;;) {
       const end = Math.min(data.length, at + this.remaining);
-      if (end > at) this.parts.push(data.subarray(at, end));
+      if (this.framing === 'length' && !this.buffer && end - at === this.remaining) return this.response(data.subarray(at, end));
+      if (end > at) this.collect(data.subarray(at, end));
       this.remaining -= end - at;
       at = end;
       if (this.remaining > 0) return undefined;
-      if (this.framing === 'length') return this.response();
+      if (this.framing === 'length') return this.collected();
 
       const lineEnd = data.indexOf(this.head ? '\r\n' : '\r\n\r\n', at, 'latin1');
       if (lineEnd < 0) {
@@ -78,7 +108,7 @@ export class Parser {
       at = lineEnd + (this.head ? 2 : 4);
       if (!this.head) this.readHead(line);
       else if (line && !this.inTrailer) this.readChunkSize(line);
-      else if (!line && this.inTrailer) return this.response();
+      else if (!line && this.inTrailer) return this.collected();
     }
   }
 
@@ -100,9 +130,25 @@ export class Parser {
     this.inTrailer = this.remaining === 0;
   }
 
-  private response(): Response {
-    const body = (this.parts.length === 1 ? this.parts[0] : undefined) ?? Buffer.concat(this.parts);
-    return { status: this.status, head: this.head, body: body.toString() };
+  private collect(data: Buffer): void {
+    if (!this.buffer || this.buffer.length - this.length < data.length) {
+      const larger = acquireBuffer(this.length + data.length);
+      this.buffer?.copy(larger, 0, 0, this.length);
+      this.buffer = larger;
+    }
+    this.length += data.copy(this.buffer, this.length);
+  }
+
+  private collected(): Response {
+    const { buffer = Buffer.alloc(0), length } = this;
+    const response = this.response(buffer.subarray(0, length));
+    [this.buffer, this.length] = [undefined, 0];
+    releaseBuffer(buffer);
+    return response;
+  }
+
+  private response(body: Buffer): Response {
+    return { status: this.status, head: this.head, parts: partsOf(body) };
   }
 }
 
@@ -131,7 +177,7 @@ class Connection {
     });
   }
 
-  exchange(request: string, timeoutMs: number, signal: AbortSignal | undefined): Promise<Response> {
+  exchange(write: (socket: net.Socket) => void, timeoutMs: number, signal: AbortSignal | undefined): Promise<Response> {
     return new Promise((resolve, reject) => {
       const abort = (): void => {
         finish(new Error('the request was aborted'));
@@ -146,7 +192,7 @@ class Connection {
         else resolve(outcome);
       };
       this.finish = finish;
-      this.socket.write(request);
+      write(this.socket);
       this.parser = new Parser();
       this.timeoutMs = timeoutMs;
       this.deadline = performance.now() + timeoutMs;
@@ -207,17 +253,27 @@ export class Pool {
     signal?: AbortSignal,
   ): Promise<Response> {
     const connection = this.take();
-    const response = await connection.exchange(this.format(method, path, body), timeoutMs, signal);
+    const response = await connection.exchange(this.write.bind(this, method, path, body), timeoutMs, signal);
     connection.idleSince = performance.now();
     if (this.idle.push(connection) > IDLE_CONNECTIONS_MAX) this.idle.shift()?.socket.destroy();
     if (this.isRetired) this.close();
     return response;
   }
 
-  /** Returns the text of a request. */
-  format(method: string, path: string, body: string): string {
-    const content = body && `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\n`;
-    return `${method} ${this.address.prefix}${path}${this.headers}${content}\r\n${body}`;
+  /** Writes a request to a connection. */
+  write(method: string, path: string, body: string, socket: net.Socket): void {
+    if (body.length <= JOINED_CHARACTERS_MAX) {
+      socket.write(this.head(method, path, Buffer.byteLength(body)) + body);
+      return;
+    }
+    const buffer = acquireBuffer(3 * body.length); // A character needs at most three bytes.
+    const bytes = buffer.write(body);
+    socket.cork();
+    socket.write(this.head(method, path, bytes));
+    socket.write(buffer.subarray(0, bytes), (error) => {
+      if (!error) releaseBuffer(buffer);
+    });
+    socket.uncork();
   }
 
   /** Opens a connection, which belongs to the caller. With TLS, `onread` is ignored. */
@@ -237,6 +293,11 @@ export class Pool {
   /** Closes the idle connections. */
   close(): void {
     for (const connection of this.idle.splice(0)) connection.socket.destroy();
+  }
+
+  private head(method: string, path: string, bodyBytes: number): string {
+    const content = bodyBytes > 0 ? `Content-Type: application/json\r\nContent-Length: ${bodyBytes}\r\n` : '';
+    return `${method} ${this.address.prefix}${path}${this.headers}${content}\r\n`;
   }
 
   private take(): Connection {

@@ -25,7 +25,7 @@ export function required<Value>(value: Value | undefined, field: string): Value 
  * than the handler's, where a newer node would ignore the parents.
  */
 export function withoutParents(body: string, response: string): string | undefined {
-  if (!body.includes('"parent":') || !response.includes('parent: is not a field of SubmitJobRequest')) return undefined;
+  if (!response.includes('parent: is not a field of SubmitJobRequest') || !body.includes('"parent":')) return undefined;
   const request = decode(body) as { parent?: unknown; jobs?: { parent?: unknown }[] };
   const children = (request.jobs ?? [request]).filter((job) => job.parent);
   for (const job of children) delete job.parent;

@@ -164,12 +164,16 @@ export function replacedKey(job: JobOptions | undefined): string | undefined {
   return rule === 'UNIQUE_CONFLICT_REPLACE' || rule === 'replace' ? job?.unique?.key : undefined;
 }
 
-/** Throws if the JSON text of a job has lost a part of its input, or is too large to be worth sending. */
-export function checkInput(input: unknown, json: string, hasSchema: boolean): void {
+/** Throws if the JSON text of a job has lost a part of its input. */
+export function checkLosses(input: unknown, json: string, hasSchema: boolean): void {
   const lost = lostCollection(input, json);
   if (lost) throw invalid(`the input has a ${lost}, which JSON lacks; pass an array`);
   const number = !hasSchema && lostNumber(input, json); // A schema has its own check.
   if (number) throw invalid(`the input has ${number}, which JSON lacks; pass null instead`);
+}
+
+/** Throws INVALID_ARGUMENT for an input that is far above the limit. `json` contains its text. */
+export function checkInputSize(input: unknown, json: string): void {
   const bytes = json.length > 2 * INPUT_BYTES_MAX ? Buffer.byteLength(encode(input, 'the input')) : 0;
   if (bytes <= INPUT_BYTES_MAX) return;
   const remedy = 'store it elsewhere and pass a reference';

@@ -75,7 +75,8 @@ function expiryAdvice(code: string): string {
   return code.endsWith('ALERT_CERTIFICATE_EXPIRED') ? "; renew this client's certificate" : '';
 }
 
-function errorOf({ status, head, body }: Response, address: Address): ChronosError {
+function errorOf({ status, head, parts }: Response, address: Address): ChronosError {
+  const body = parts.join('');
   let problem: Partial<Record<'code' | 'detail' | 'reason' | 'job_id' | 'holder_id' | 'existing_job_id', string>> = {};
   try {
     if (header(head, 'content-type')?.includes('json')) problem = { ...(JSON.parse(body) as object) };
@@ -128,6 +129,11 @@ export class Transport {
 
   /** Sends a request once and returns the body of the response. After a failure, the next request uses another node. */
   async send(method: string, path: string, body: string, timeoutMs: number, signal?: AbortSignal): Promise<string> {
+    return (await this.sendForParts(method, path, body, timeoutMs, signal)).join('');
+  }
+
+  /** Does the same as `send`, but returns `Response.parts`. */
+  async sendForParts(method: string, path: string, body: string, timeoutMs: number, signal?: AbortSignal): Promise<string[]> {
     signal?.throwIfAborted();
     const pool = this.pool(this.current);
     const { current: index, version } = this;
@@ -135,7 +141,7 @@ export class Transport {
     let error: ChronosError;
     try {
       const response = await pool.request(method, path, body, timeoutMs, signal);
-      if (response.status < 300 && response.body.startsWith('{')) return response.body;
+      if (response.status < 300 && response.parts[0]?.startsWith('{')) return response.parts;
       error = errorOf(response, pool.address);
     } catch (cause) {
       signal?.throwIfAborted();
@@ -148,7 +154,7 @@ export class Transport {
       // The token may have been replaced and revoked since its file was last read.
       this.credentials.refresh(true);
       const leftMs = timeoutMs - (performance.now() - startedAt);
-      if (version !== this.credentials.version) return this.send(method, path, body, leftMs, signal);
+      if (version !== this.credentials.version) return this.sendForParts(method, path, body, leftMs, signal);
     }
     if (error.status === 401 && !this.credentials.token && hasSavedLogin()) {
       error = new ChronosError(error.code, error.message + LOGIN_ADVICE, error.reason, error.status);

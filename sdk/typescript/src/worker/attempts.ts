@@ -5,7 +5,7 @@ import { STOP_MESSAGES, type StopCause } from '../common/errors';
 import { monotonicMs, SHORT_GRACE_MS, stageMs } from '../common/time';
 import { killGroup, killIsolated } from './kill';
 import { Log, outputFields } from './output';
-import { type Kill, refOf, refText } from './response';
+import { arraysOf, type Kill, refOf, refText } from './response';
 import { Saves } from './saves';
 import type { PollerOptions, Shared, StopRequest, ToMain } from './threads';
 
@@ -142,8 +142,8 @@ export class Attempts {
   }
 
   /** Passes the assignments of a poll response to the main thread, which may start them for `validMs`. */
-  add(assignments: string[], response: string, now: number, validMs: number): void {
-    this.toMain({ type: 'assign', serial: this.nextSerial, response, expiresAtS: process.uptime() + validMs / 1000 });
+  add(assignments: string[], level: number, now: number, validMs: number): void {
+    this.toMain({ type: 'assign', serial: this.nextSerial, level, arrays: arraysOf(assignments), expiresAtS: process.uptime() + validMs / 1000 });
     for (const assignment of assignments) {
       const serial = this.nextSerial++;
       this.held.set(serial, {

@@ -44,14 +44,14 @@ export class Lifelines {
     this.sockets.add(socket);
     socket.on('connect', () => {
       const body = JSON.stringify({ cursor: this.cursor, port: socket.localPort });
-      socket.setKeepAlive(true, KEEPALIVE_MS).write(pool.format('POST', '/v1/workers/lifeline', body));
+      pool.write('POST', '/v1/workers/lifeline', body, socket.setKeepAlive(true, KEEPALIVE_MS));
     });
     socket.on('data', (data: Buffer) => {
       try {
         const response = parser?.push(data);
         if (!response) return;
         if (response.status !== 200) delayMs = UNSUPPORTED_MS;
-        else isDeclined = !(JSON.parse(response.body) as { accepted?: boolean }).accepted;
+        else isDeclined = !(JSON.parse(response.parts.join('')) as { accepted?: boolean }).accepted;
       } catch {
         delayMs = UNSUPPORTED_MS; // The response is not from a node.
       }

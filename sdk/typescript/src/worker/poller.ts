@@ -471,11 +471,11 @@ class Poller {
     const { signal } = this.interrupt;
     try {
       const timeoutMs = this.requestMs() + (waits ? this.heartbeatMs : lingers ? REPORT_WAIT_MS : 0);
-      const text = await this.transport.send('POST', '/v1/workers/poll', `${body}}`, timeoutMs, waits ? signal : undefined);
-      const response = leaves ? undefined : readResponse(text);
+      const parts = await this.transport.sendForParts('POST', '/v1/workers/poll', `${body}}`, timeoutMs, waits ? signal : undefined);
+      const response = leaves ? undefined : readResponse(parts);
       if (response) checkLevel(response.level);
-      this.announceStored(reports, text);
-      if (response) this.accept(response, text, sentAt, slots);
+      this.announceStored(reports, ...parts);
+      if (response) this.accept(response, sentAt, slots);
       else this.left();
       // An assignment that was on its way would have arrived while this poll was waiting.
       if (mayBeLast && this.isEmpty()) this.drainEnd ??= performance.now();
@@ -491,7 +491,7 @@ class Poller {
     this.step();
   }
 
-  private accept({ assignments, kill = [], drained = false, ...response }: PollResponse, text: string, sentAt: number, slots: number): void {
+  private accept({ assignments, kill = [], drained = false, ...response }: PollResponse, sentAt: number, slots: number): void {
     const now = performance.now();
     if (typeof response.cursor !== 'string') throw new Error('the response has no cursor');
     // The first poll only returns a cursor. The second one registers the worker.
@@ -520,8 +520,8 @@ class Poller {
         // The response was delayed or the process was suspended, and other workers may soon have these jobs.
         this.attempts.decline(assignments, 'the assignment arrived too late in the lease');
       } else {
-        if (response.no_prefetch) ({ assignments, text } = this.declinePrefetched(assignments, text));
-        this.attempts.add(assignments, text, now, validMs);
+        if (response.no_prefetch) assignments = this.declinePrefetched(assignments);
+        this.attempts.add(assignments, this.level, now, validMs);
         this.window.wasFull ||= this.attempts.count + this.attempts.reports.length >= slots;
         this.linger = setTimeout(() => {
           this.linger = undefined;
@@ -532,14 +532,13 @@ class Poller {
     if (kill.length > 0) this.attempts.kill(kill, now);
   }
 
-  /** Releases the jobs that would lose an attempt if the worker died before they start. Returns the others, and their response. */
-  private declinePrefetched(assignments: string[], text: string): { assignments: string[]; text: string } {
-    const others = assignments.filter((assignment) => {
+  /** Releases the jobs that would lose an attempt if the worker died before they start. Returns the others. */
+  private declinePrefetched(assignments: string[]): string[] {
+    return assignments.filter((assignment) => {
       const isUnsafe = assignment.includes('"awaits_receipt":true') && (JSON.parse(assignment) as Assignment).awaits_receipt;
       if (isUnsafe) this.attempts.decline([assignment], 'the job must not be prefetched');
       return !isUnsafe;
     });
-    return { assignments: others, text: others.length < assignments.length ? `{"level":${this.level},"assignments":[${others.join()}]}` : text };
   }
 
   private left(): void {
@@ -619,9 +618,9 @@ class Poller {
   }
 
   /** Starts the success hooks for the reports that a response has accepted. */
-  private announceStored(reports: Report[], response: string): void {
+  private announceStored(reports: Report[], ...response: string[]): void {
     if (this.options.successTasks.length === 0 || !reports.some(({ stored }) => stored)) return;
-    const stale = staleRefs(response);
+    const stale = staleRefs(response.join(''));
     for (const { ref, stored } of reports) if (stored && !stale.has(refText(JSON.parse(ref) as AttemptRef))) this.post(stored);
   }
 

@@ -3,6 +3,7 @@
 // The main thread parses them for the handlers. The poller needs only each attempt's reference, unless the attempt runs
 // long enough to be checked against its time limits.
 import type { Assignment, AttemptRef } from '../common/assignment';
+import { PART_BYTES } from '../common/http';
 
 export interface Kill {
   attempt: AttemptRef;
@@ -23,7 +24,7 @@ export interface PollResponse {
   level?: number;
 }
 
-const LIST_START = '"assignments":[\n';
+const LIST_START = '"assignments":[';
 const REF_START = '{"attempt":'.length;
 
 export function refText({ job_id, attempt, fencing_token }: AttemptRef): string {
@@ -35,17 +36,28 @@ export function refOf(assignment: string): string {
   return assignment.slice(REF_START, assignment.indexOf('}') + 1);
 }
 
-export function readResponse(text: string): PollResponse {
+export function readResponse(parts: string[]): PollResponse {
   // A minimal response has one assignment on each line. A JSON string cannot contain a line break.
-  const start = text.indexOf(LIST_START + '{"attempt":{') + LIST_START.length;
-  if (start >= LIST_START.length) {
-    const end = text.indexOf('\n]', start);
-    const others = JSON.parse(text.slice(0, start) + text.slice(end)) as PollResponse;
-    return { ...others, assignments: text.slice(start, end).split(',\n') };
+  const lines = parts.flatMap((part) => part.trimEnd().split('\n'));
+  const start = lines.findIndex((line) => line.endsWith(LIST_START)) + 1;
+  if (start > 0 && lines[start]?.startsWith('{"attempt":{')) {
+    const end = lines.findIndex((line, i) => i > start && line.startsWith(']'));
+    const assignments = lines.splice(start, end - start).map((line, i) => (start + i + 1 < end ? line.slice(0, -1) : line));
+    return { ...(JSON.parse(lines.join('')) as PollResponse), assignments };
   }
-  const response = JSON.parse(text) as Omit<PollResponse, 'assignments'> & { assignments?: Assignment[] };
+  const response = JSON.parse(lines.join('')) as Omit<PollResponse, 'assignments'> & { assignments?: Assignment[] };
   const assignments = (response.assignments ?? []).map(({ attempt, ...fields }) => JSON.stringify({ attempt, ...fields }));
   return { ...response, assignments };
+}
+
+/** Joins assignments into JSON arrays, which are short for the same reasons as `Response.parts`. */
+export function arraysOf(assignments: string[]): string[] {
+  const arrays: string[] = [];
+  for (let start = 0, end = 0; end < assignments.length; start = end) {
+    for (let size = 0; end < assignments.length && size < PART_BYTES; end++) size += assignments[end]?.length ?? 0;
+    arrays.push(`[${assignments.slice(start, end).join()}]`);
+  }
+  return arrays;
 }
 
 /** Returns the references, as `refText` formats them, of the reports that a response rejects as stale. */

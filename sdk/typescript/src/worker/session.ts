@@ -243,10 +243,10 @@ export class Session {
 
   #receive(message: ToMain): void {
     if (message.type === 'assign') {
-      const { assignments, level } = decode(message.response) as { assignments: Assignment[]; level: number };
+      const assignments = message.arrays.flatMap((text) => decode(text) as Assignment[]);
       for (const assignment of assignments) {
         this.#complete(assignment);
-        assignment.level = level;
+        assignment.level = message.level;
         if (assignment.paged_results?.length) assignment.paging = { cursor: this.#cursor, settings: this.#settings };
       }
       this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });

@@ -52,7 +52,7 @@ export type ToMain =
    * `response` is the text of a poll response, whose first assignment has the number `serial`. No assignment may start
    * after `expiresAtS`, which is a value of `process.uptime`.
    */
-  | { type: 'assign'; serial: number; response: string; expiresAtS: number }
+  | { type: 'assign'; serial: number; level: number; arrays: string[]; expiresAtS: number }
   | { type: 'saved'; replies: SaveReply[] }
   /** The handler did not stop within its grace period, and its report waits for the message "abandoned". */
   | { type: 'abandon'; serial: number; cause: StopCause }
