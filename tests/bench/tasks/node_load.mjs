@@ -4,7 +4,10 @@
 //     node_load.mjs SYSTEM ADDRESSES start|result                      prints {"p50_us": ...} for each block
 //
 // SYSTEM is chronos, bullmq or graphile. Each job adds two numbers, and must run exactly once. By default, an additional
-// quarter of the jobs runs first and is not measured. The variable INPUT_BYTES adds that much text to each input.
+// quarter of the jobs runs first and is not measured.
+//
+// The variable INPUT_FILE names a JSON array, whose elements are added to the inputs in turn. The output then includes the time
+// to encode and decode one of them.
 //
 // The variable PRODUCERS is the number of outstanding bulk submits, and WORKER_OPTIONS a JSON object with further options
 // of the Chronos worker. With chronos:DIRECTORY as SYSTEM, the SDK in that directory is used, without these options.
@@ -14,7 +17,6 @@
 // The second form measures the time from a submit to the start of the handler or to the result, for one job at a time.
 // Each line of its standard input has the number of jobs in a block, and the milliseconds to wait before each start.
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import https from 'node:https';
@@ -24,7 +26,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 
 const BATCH_JOBS = 500;
 const PRODUCERS = Number(process.env.PRODUCERS ?? 1);
-const pad = process.env.INPUT_BYTES && randomBytes(process.env.INPUT_BYTES / 2).toString('hex');
+const pads = process.env.INPUT_FILE && JSON.parse(readFileSync(process.env.INPUT_FILE, 'utf8'));
 
 /** Counts events, and wakes one waiting caller at a given count. */
 class Counter {
@@ -43,7 +45,7 @@ class Counter {
 
 const handled = new Counter();
 const runs = []; // The handler has run this many times for each job.
-const nextInput = () => ({ a: runs.push(0) - 1, b: 1, pad });
+const nextInput = () => ({ a: runs.push(0) - 1, b: 1, pad: pads?.[runs.length % pads.length] });
 
 async function add({ a, b }) {
   runs[a]++;
@@ -155,7 +157,14 @@ async function throughput(system, jobs, warmUpJobs) {
   await run(warmUpJobs);
   const per_s = await run(jobs);
   verify();
-  return { per_s };
+  return { per_s, round_trip_us: pads && roundTripUs() };
+}
+
+function roundTripUs() {
+  const start = process.threadCpuUsage();
+  for (const pad of pads) JSON.parse(Buffer.from(JSON.stringify(pad)).toString());
+  const { user, system } = process.threadCpuUsage(start);
+  return (user + system) / pads.length;
 }
 
 // Each function runs one job, and returns its latency in milliseconds.

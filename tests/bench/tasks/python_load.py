@@ -6,7 +6,10 @@
 This process submits the jobs, and a forked worker runs them in PROCESSES processes. Each job adds two numbers and
 appends its own number to a file, which must show that it ran exactly once. An additional quarter of the jobs runs first
 and is not measured. The output is a JSON object with the rate, and with the CPU time for each job of the producer, the
-worker's parent process and its children."""
+worker's parent process and its children.
+
+The variable INPUT_FILE names a JSON array, whose elements are added to the inputs of Chronos in turn. The output then
+includes the time to encode and decode one of them."""
 import array
 import json
 import multiprocessing
@@ -21,11 +24,23 @@ SDK = pathlib.Path(__file__).resolve().parents[3] / "sdk/python"
 BATCH_JOBS = 500
 NUMBER_BYTES = 4
 HANDLED = tempfile.TemporaryFile("a+b", buffering=0)
+PADS = json.loads(pathlib.Path(os.environ["INPUT_FILE"]).read_bytes()) if "INPUT_FILE" in os.environ else []
 
 
-def add(a, b):
+def add(a, b, pad=None):  # pylint: disable=unused-argument
     HANDLED.write(a.to_bytes(NUMBER_BYTES, sys.byteorder))
     return a + b
+
+
+def pad_of(a):
+    return (PADS[a % len(PADS)],) if PADS else ()
+
+
+def round_trip_us():
+    start = time.thread_time()
+    for pad in PADS:
+        json.loads(json.dumps(pad).encode())
+    return (time.thread_time() - start) * 1e6 / len(PADS)
 
 
 class Chronos:
@@ -44,7 +59,7 @@ class Chronos:
         self.app.run(processes=processes)
 
     def submit(self, numbers):
-        self.app.client.submit_many([self.add.request(a, 1) for a in numbers])
+        self.app.client.submit_many([self.add.request(a, 1, *pad_of(a)) for a in numbers])
 
     def acknowledged(self, count):
         return self.completed() >= self.before + count
@@ -92,7 +107,7 @@ def run(system, worker, start, end):
     numbers = array.array("I", os.pread(HANDLED.fileno(), (end + 1) * NUMBER_BYTES, 0))
     costs = {role: (spent - before[role]) / (end - start) for role, spent in cpu_us(worker).items()}
     assert sorted(numbers) == list(range(end)), "each job must run exactly once"
-    return {"per_s": rate, **costs}
+    return {"per_s": rate, **costs, **({"round_trip_us": round_trip_us()} if PADS else {})}
 
 
 def main():
