@@ -73,6 +73,12 @@ def test_generated_values(c):
         c.check(f"{python}: every value arrives equal or is rejected: {counts}", min(map(int, counts.values())) > 0)
 
 
+def test_long_lists(c):
+    for python in having("pydantic"):
+        code, output, errors = processes.run([python, str(HERE / "long_lists.py")], WAIT_S, env=ENV)
+        c.check(f"{python} converts long lists as it converts their items", code == 0, output + errors)
+
+
 def test_sentry(c):
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), SentryServer)
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -109,4 +115,4 @@ def test_opentelemetry(c):
                  for task in ("crash", "fail", "fail_async", "hang", "snooze", "snooze", "stubborn")])
 
 
-checks.run(test_types, test_generated_values, test_sentry, test_opentelemetry)
+checks.run(test_types, test_generated_values, test_long_lists, test_sentry, test_opentelemetry)

@@ -6,6 +6,9 @@ are evaluated at their first use, so they can name classes that are defined late
 
 The sender decodes each converted value as the receiver will, and rejects it if it has changed. By default, it accepts
 the JSON form of a value, and any container for another. In strict mode, it checks all values and requires equality.
+
+A long list of records of one class is processed field by field, with the same outcome as record by record. Each field
+is a *column*, whose types are tested and whose values are compared in C.
 """
 from __future__ import annotations
 
@@ -17,12 +20,13 @@ import functools
 import inspect
 import json
 import logging
+import operator
 import re
 import sys
 import types
 import typing
 from collections import abc
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, NamedTuple, Union
@@ -41,6 +45,8 @@ _NONE = type(None)
 # These are the errors of pydantic 2 and 1 that correspond to UnknownMember.
 _UNKNOWN_TO_MODEL = {"extra_forbidden", "enum", "literal_error", "union_tag_invalid", "value_error.extra",
                      "type_error.enum", "value_error.const", "value_error.discriminated_union.invalid_discriminator"}
+_PRIVATE = "__pydantic_private__"
+_COLUMN_MIN = 8  # A shorter list is faster item by item.
 _log = logging.getLogger("chronos_tasks")
 _stage_hints: dict[tuple[str, object], Any] = {}  # The evaluated annotations of stages, by their text and module.
 
@@ -126,6 +132,52 @@ def _is_record(kind: type) -> bool:
     return dataclasses.is_dataclass(kind) or _is_model(kind)
 
 
+def _record_class(values: Sequence[Any]) -> Any:
+    """Returns the class if the values are records of one class that is nothing but a record, and otherwise None."""
+    kinds = set(map(type, values))
+    if len(kinds) != 1 or issubclass(kind := kinds.pop(), (*_SCALARS, str, int, float, abc.Collection)):
+        return None
+    return kind if _is_record(kind) else None
+
+
+def _has_own(kind: type, method: str) -> bool:
+    """Returns True unless a model has the method, and has inherited it from pydantic's BaseModel."""
+    owner = next((base for base in kind.__mro__ if method in vars(base)), None)
+    return not (owner and owner.__module__ == "pydantic.main" and owner.__name__ == "BaseModel")
+
+
+@functools.lru_cache(maxsize=1024)
+def _list_adapter(kind: Any) -> Any:
+    """Returns the TypeAdapter of pydantic 2 for a list of models."""
+    return sys.modules["pydantic"].TypeAdapter(list[kind])
+
+
+def _attribute(records: Sequence[Any], name: str) -> list[Any]:
+    """Returns an attribute of each record, or None for a record that lacks it."""
+    try:
+        return list(map(operator.attrgetter(name), records))
+    except AttributeError:
+        return [getattr(record, name, None) for record in records]
+
+
+def _columns(rows: Sequence[dict[str, Any]]) -> dict[str, list[Any]] | None:
+    """Returns the values of each key, or None if the rows have different keys."""
+    if len(set(map(len, rows))) != 1:
+        return None
+    try:
+        return {name: list(map(operator.itemgetter(name), rows)) for name in rows[0]}
+    except KeyError:
+        return None
+
+
+def _rows(columns: dict[str, list[Any]], count: int) -> list[dict[str, Any]]:
+    rows: list[dict[str, Any]] = [{} for _ in range(count)]
+    for name, column in columns.items():
+        for row, item in zip(rows, column):
+            row[name] = item
+    return rows
+
+
 def _is_numeric(hint: Any) -> bool:
     """Returns True if the hint allows only numbers, booleans and None, which become strings as keys in JSON."""
     kind, arguments = _split(hint)
@@ -155,29 +207,66 @@ def _is_json_scalar(hint: Any) -> bool:
     return isinstance(kind, type) and kind in _FITTING
 
 
-def _unset(value: Any, form: _Form) -> dict[Any, Any]:
-    """Returns the fields of a model that were not set and have a constant default, in the form of `exclude`."""
-    found: dict[Any, Any] = {}
-    if _is_model(kind := type(value)):
-        is_current = hasattr(kind, "model_dump_json")
-        given = value.model_fields_set if is_current else value.__fields_set__
-        for name, field in (kind.model_fields if is_current else kind.__fields__).items():
-            default = field.default_factory() if field.default_factory in (list, dict, set) else field.default
-            item = getattr(value, name, None)
-            is_constant = field.default_factory in (None, list, dict, set)
-            is_kept = form.literals and _split(field.annotation if is_current else field.type_)[0] is typing.Literal
-            found[name] = name not in given and is_constant and item == default and not is_kept or _unset(item, form)
-    elif isinstance(value, (list, tuple, dict)):
-        items = value.items() if isinstance(value, dict) else enumerate(value)
-        found = {key: _unset(item, form) for key, item in items}
-    return {key: fields for key, fields in found.items() if fields}
+def _unset(values: Sequence[Any], form: _Form) -> dict[int, dict[Any, Any]]:
+    """Returns the fields of models that were not set and have a constant default, in the form of `exclude`.
+
+    The keys are positions in `values`. A value without such fields has no entry.
+    """
+    found: dict[int, dict[Any, Any]] = {}
+    for kind in (kinds := set(map(type, values))) - JSON_SCALARS:
+        positions = range(len(values)) if len(kinds) == 1 else [i for i, v in enumerate(values) if type(v) is kind]
+        if _is_model(kind):
+            models = values if len(kinds) == 1 else [values[i] for i in positions]
+            found.update((positions[i], fields) for i, fields in _unset_of_models(kind, models, form).items())
+        elif issubclass(kind, (list, tuple, dict)):
+            for i in positions:
+                keys, items = (list(values[i]), list(values[i].values())) if issubclass(kind, dict) else (
+                    range(len(values[i])), values[i])
+                if inner := _unset(items, form):
+                    found[i] = {keys[k]: fields for k, fields in inner.items()}
+    return found
+
+
+def _unset_of_models(kind: Any, models: Sequence[Any], form: _Form) -> dict[int, dict[Any, Any]]:
+    is_current = hasattr(kind, "model_dump_json")
+    given = _attribute(models, "__pydantic_fields_set__" if is_current else "__fields_set__")
+    always_given = given[0] if given.count(given[0]) == len(given) else given[0].intersection(*given)
+    found: dict[int, dict[Any, Any]] = {}
+    for name, field in (kind.model_fields if is_current else kind.__fields__).items():
+        column = _attribute(models, name)
+        excluded: dict[int, Any] = _unset(column, form)
+        if name not in always_given and field.default_factory in (None, list, dict, set) and not (
+                form.literals and _split(field.annotation if is_current else field.type_)[0] is typing.Literal):
+            default = field.default_factory() if field.default_factory else field.default
+            excluded.update((i, True) for i, item in enumerate(column) if name not in given[i] and item == default)
+        for i, fields in excluded.items():
+            found.setdefault(i, {})[name] = fields
+    return found
+
+
+def _encode_all(values: list[Any], form: _Form) -> list[Any]:
+    """Returns the JSON form of each value."""
+    if JSON_SCALARS.issuperset(map(type, values)):
+        return list(values)
+    kind = len(values) >= _COLUMN_MIN and _record_class(values)
+    if kind and _is_model(kind):
+        # Some of the options for JSON apply only if the model is the outermost value.
+        if not (_has_own(kind, "model_dump_json") or any(name.startswith("ser_json") for name in kind.model_config)):
+            exclude = None if form.unset else _unset(values, form) or None
+            return list(json.loads(_list_adapter(kind).dump_json(values, by_alias=True, exclude=exclude,
+                                                                 round_trip=True)))
+    elif kind and (columns := _field_columns(kind, values, form.derived)) is not None:
+        return _rows({name: _encode_all(column, form) for name, column in columns.items()}, len(values))
+    return [encode(value, form) for value in values]
 
 
 def encode(value: Any, form: _Form = _USUAL) -> Any:
     """Returns a copy of a value, with all supported types replaced by their JSON forms."""
+    if type(value) in JSON_SCALARS:
+        return value
     if isinstance(value, enum.Enum):
         return encode(value.value)
-    if value is None or isinstance(value, (str, int, float)):
+    if isinstance(value, (str, int, float)):
         return value
     if isinstance(value, (date, time)):
         return value.isoformat()
@@ -186,11 +275,11 @@ def encode(value: Any, form: _Form = _USUAL) -> Any:
     if isinstance(value, abc.Mapping):
         return {encode(key): encode(item, form) for key, item in value.items()}
     if isinstance(value, (list, tuple)):
-        return [encode(item, form) for item in value]
+        return _encode_all(value if type(value) is list else list(value), form)
     if isinstance(value, abc.Set):  # A repeated idempotency key needs the same order in every process.
         return sorted((encode(item, form) for item in value), key=repr)
     if _is_model(type(value)):
-        options = {"by_alias": True, "exclude": None if form.unset else _unset(value, form) or None}
+        options = {"by_alias": True, "exclude": None if form.unset else _unset([value], form).get(0)}
         if hasattr(value, "model_dump_json"):
             return json.loads(value.model_dump_json(round_trip=True, **options))
         return json.loads(value.json(  # This is pydantic 1, which would round a Decimal to a float.
@@ -215,6 +304,22 @@ def _fields(record: Any, derived: bool) -> dict[str, Any]:
             if field.init or derived and field.compare and hasattr(record, field.name)}
 
 
+def _field_columns(kind: Any, records: Sequence[Any], derived: bool) -> dict[str, list[Any]] | None:
+    """Returns the columns of _fields() for records of one class, or None if they have different fields."""
+    if _is_model(kind):
+        columns = _columns(list(map(vars, records)))
+        # Pydantic 2 iterates over the public attributes and the extra fields.
+        if (columns is None or any(name.startswith("_") for name in columns) or _has_own(kind, "__iter__")
+                or any(_attribute(records, "__pydantic_extra__"))):
+            return _columns(list(map(dict, records)))
+        return columns
+    try:
+        return {field.name: list(map(operator.attrgetter(field.name), records)) for field in dataclasses.fields(kind)
+                if field.init or derived and field.compare}
+    except AttributeError:
+        return None
+
+
 def _is_same_scalar(sent: Any, received: Any, strict: bool) -> bool:
     if isinstance(sent, enum.Enum) and isinstance(received, enum.Enum):
         return sent is received or not strict and bool(sent == received)
@@ -227,6 +332,25 @@ def _is_same_scalar(sent: Any, received: Any, strict: bool) -> bool:
     return isinstance(sent, type(received)) and (encode(sent) == encode(received) or sent == received)
 
 
+def _first_change(sent: Sequence[Any], received: Sequence[Any], path: Callable[[int], str], strict: bool) -> str:
+    """Does the same as _change() for each pair of items. `path` describes a position."""
+    if len(sent) >= _COLUMN_MIN and (kinds := list(map(type, sent))) == list(map(type, received)):
+        if JSON_SCALARS.issuperset(kinds) and all(map(operator.eq, sent, received)):
+            return ""
+        if (kind := _record_class(sent)) and not (
+                strict and _attribute(sent, _PRIVATE) != _attribute(received, _PRIVATE)):
+            ours, theirs = _field_columns(kind, sent, strict), _field_columns(kind, received, strict)
+            if ours is not None and theirs is not None and ours.keys() == theirs.keys():
+                changes = (_first_change(column, theirs[name], functools.partial(_field_path, path, name), strict)
+                           for name, column in ours.items())
+                return next(filter(None, changes), "")
+    return next(filter(None, (_change(a, b, path(i), strict) for i, (a, b) in enumerate(zip(sent, received)))), "")
+
+
+def _field_path(path: Callable[[int], str], name: str, position: int) -> str:
+    return f"{path(position)}.{name}"
+
+
 def _change(sent: Any, received: Any, path: str, strict: bool) -> str:
     """Describes the first part of a value that arrives changed, without its content. Returns "" if there is none."""
     if type(sent) in JSON_SCALARS and type(sent) is type(received) and sent == received:
@@ -237,7 +361,7 @@ def _change(sent: Any, received: Any, path: str, strict: bool) -> str:
     if _is_record(type(sent)):
         if type(sent) is not type(received):
             return problem
-        if strict and getattr(sent, "__pydantic_private__", None) != getattr(received, "__pydantic_private__", None):
+        if strict and getattr(sent, _PRIVATE, None) != getattr(received, _PRIVATE, None):
             return f"{path} would arrive without its private attributes"
         fields = _fields(received, strict)
         parts = [(item, fields.get(name), f"{path}.{name}") for name, item in _fields(sent, strict).items()]
@@ -256,7 +380,7 @@ def _change(sent: Any, received: Any, path: str, strict: bool) -> str:
             return problem
         if isinstance(sent, abc.Set) or isinstance(received, abc.Set):
             sent, received = (sorted(items, key=lambda item: repr(encode(item))) for items in (sent, received))
-        parts = [(a, b, f"{path}[{i}]") for i, (a, b) in enumerate(zip(sent, received))]
+        return _first_change(list(sent), list(received), lambda i: f"{path}[{i}]", strict)
     else:
         return "" if _is_same_scalar(sent, received, strict) else problem
     return next(filter(None, (_change(*part, strict) for part in parts)), "")
@@ -335,7 +459,7 @@ def _decode_container(kind: type, arguments: tuple[Any, ...], value: Any) -> Any
         if len(_expect(value, list)) != len(arguments):
             raise ValueError(f"expected {len(arguments)} items, but got {len(value)}")
         return tuple(map(decode, arguments, value))
-    decoded = [decode(arguments[0] if arguments else Any, item) for item in _expect(value, list)]
+    decoded = _decode_all(arguments[0] if arguments else Any, _expect(value, list))
     if issubclass(kind, abc.Set):
         return frozenset(decoded) if kind is frozenset else set(decoded)
     return tuple(decoded) if kind is tuple else decoded
@@ -366,6 +490,41 @@ def _decode_model(kind: Any, value: Any) -> Any:
         if any(item["type"] in _UNKNOWN_TO_MODEL for item in getattr(error, "errors", list)()):
             raise UnknownMember(str(error)) from error
         raise
+
+
+def _decode_all(hint: Any, values: list[Any]) -> list[Any]:
+    """Returns a new list with each JSON value as the hinted type."""
+    if len(values) >= _COLUMN_MIN:
+        (kind, arguments), kinds = _split(hint), set(map(type, values))
+        if kind in _UNIONS and len(arguments) == 2 and _NONE in arguments:
+            kind = _split(arguments[arguments[0] is _NONE])[0]
+        if kind is Any or isinstance(kind, type) and kinds <= {*_FITTING.get(kind, ()), _NONE}:
+            return list(values)
+        if isinstance(kind, type) and kinds == {dict} and (records := _decode_records(kind, values)) is not None:
+            return records
+    return [decode(hint, value) for value in values]
+
+
+def _decode_records(kind: Any, rows: list[dict[str, Any]]) -> list[Any] | None:
+    """Returns the rows as models or dataclasses, or None if they must be decoded one by one."""
+    if issubclass(kind, (*_SCALARS, abc.Collection)):
+        return None
+    if _is_model(kind):
+        if _has_own(kind, "model_validate_json") or not kind.__pydantic_complete__:
+            return None
+        try:
+            return list(_list_adapter(kind).validate_json(json.dumps(rows)))
+        except ValueError:  # The model itself reports the error, because it may be configured to hide its input.
+            return None
+    if not dataclasses.is_dataclass(kind) or (columns := _columns(rows)) is None:
+        return None
+    hints, declared = _field_types(kind), kind.__dataclass_fields__
+    if not all(name in hints and declared[name].init for name in columns):
+        return None
+    decoded = {name: _decode_all(hints[name], column) for name, column in columns.items()}
+    is_same = all(all(map(operator.is_, decoded[name], column)) for name, column in columns.items())
+    target: Any = kind
+    return [target(**fields) for fields in (rows if is_same else _rows(decoded, len(rows)))]
 
 
 def decode(hint: Any, value: Any) -> Any:
@@ -489,7 +648,8 @@ class TaskTypes:
         try:
             decoded = decode(hint, value)
             # By default, a model drops a field that a newer version of the program has added.
-            if self.strict and (name := _ignored_field(value, json.loads(to_json(encode(decoded, self._forms[-1]))))):
+            if self.strict and (kept := encode(decoded, self._forms[-1])) != value and (
+                    name := _ignored_field(value, json.loads(to_json(kept)))):
                 raise UnknownMember(f"it has the unknown field {name}")
             return decoded
         except (TypeError, ValueError, ArithmeticError, RecursionError) as error:
