@@ -29,6 +29,7 @@ class HttpProxy:
         self.rename = (b"", b"")  # In each request, the second text replaces the first. Their lengths must be equal.
         self.rewrite = None  # A regular expression and its replacement, for the body of each response.
         self.requests = 0
+        self.connections = 0  # The number of accepted connections.
         self._holds = []
         self._connections = [self._listener]
         threading.Thread(target=self._accept, daemon=True).start()
@@ -71,6 +72,7 @@ class HttpProxy:
         with contextlib.suppress(OSError):
             while True:
                 threading.Thread(target=self._serve, args=(self._listener.accept()[0],), daemon=True).start()
+                self.connections += 1
 
     def _serve(self, client):
         with contextlib.suppress(OSError), client, client.makefile("rb") as requests, contextlib.ExitStack() as stack:

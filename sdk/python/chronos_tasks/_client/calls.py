@@ -1,13 +1,16 @@
 """The logic of every client call, without I/O.
 
-A call is a generator. It yields a Request to send, a number of seconds to sleep or a LocalStep, and receives the
-Response or the OSError. Client and AsyncClient run the same generators. Every request here is safe
-to repeat. The timeout applies to each request of a bulk submit, and of a call that stores schedules.
+A call is a generator. It yields a Request to send, a number of seconds to sleep, a Watch or a LocalStep. For a Request,
+it receives the Response, the OSError, or None if it has waited for a connection and must yield a new Request.
+
+Client and AsyncClient run the same generators. Every request here is safe to repeat.
+The timeout applies to each request of a bulk submit, and of a call that stores schedules.
 The requests of any other call share one deadline.
 """
 from __future__ import annotations
 
 import contextlib
+import itertools
 import math
 import random
 import secrets
@@ -38,8 +41,19 @@ class LocalStep(NamedTuple):
     run_async: Callable[[], Awaitable[None]]
 
 
+class Watch(NamedTuple):
+    """Precedes a request that would wait on the node. The call receives NoConnection if it must only read instead."""
+
+    interval: float  # The call may be held for this many seconds, or longer if many calls are waiting.
+    seconds_max: float
+
+
+class NoConnection(TimeoutError):
+    """The other calls of an AsyncClient have occupied its connections."""
+
+
 T = TypeVar("T")
-Call = Generator[Union[Request, float, LocalStep], Union[Response, OSError, None], T]
+Call = Generator[Union[Request, float, Watch, LocalStep], Union[Response, OSError, None], T]
 Params = Mapping[str, Union[str, int, bool, date]]
 TraceHook = Callable[[dict[str, str]], object]
 
@@ -53,6 +67,8 @@ STEP_RESULTS_BYTES = 256 << 20  # The paged results of one step are kept in memo
 # A database can store JSON with a lone surrogate or with deep nesting, and encoding it again raises these errors.
 STORED_JSON_ERRORS = (UnicodeEncodeError, RecursionError)
 CANCEL_LIST_MAX = 1000  # The limit of CancelJobListRequest.job_ids.
+_BULK_PATH = "/v1/jobs/batch"
+_NO_CONNECTION = "no-connection"
 _CODES = ("OK CANCELLED UNKNOWN INVALID_ARGUMENT DEADLINE_EXCEEDED NOT_FOUND ALREADY_EXISTS PERMISSION_DENIED "
           "RESOURCE_EXHAUSTED FAILED_PRECONDITION ABORTED OUT_OF_RANGE UNIMPLEMENTED INTERNAL UNAVAILABLE DATA_LOSS "
           "UNAUTHENTICATED").split()
@@ -105,7 +121,10 @@ def _encode(request: JobRequest[Any], key: str, trace: dict[str, str]) -> bytes:
 
 
 def _outcome(result: dict[str, Any]) -> dict[str, Any] | ApiError:
-    return error_of(result) if result["code"] else result
+    if result.get("code"):
+        return error_of(result)
+    result.setdefault("existing", False)  # A minimal response omits it.
+    return result
 
 
 def error_of(result: Mapping[str, Any]) -> ApiError:
@@ -206,11 +225,18 @@ class Calls:
         repeated_start.check_request(path, body)
         deadline = min(self._deadline() + wait, limit)
         per_try = min(TRY_TIMEOUT, max(self._timeout / len(self._endpoints.nodes), 1.0)) + wait
-        failures, last_response = 0, ""
+        failures, last_response, has_waited = 0, "", False
         while True:
             node, credentials = self._endpoints.current, self._endpoints.credentials()
-            response = yield Request(node, method, path, body, max(min(deadline - time.monotonic(), per_try), 0.001))
-            assert response is not None
+            timeout = max(min(deadline - time.monotonic(), per_try), 0.001)
+            if (response := (yield Request(node, method, path, body, timeout, path == _BULK_PATH, deadline))) is None:
+                has_waited = True
+                continue
+            if isinstance(response, NoConnection) or (
+                    has_waited and isinstance(response, TimeoutError) and timeout < per_try):
+                suffix = f"; the last response was: {last_response}" if last_response else ""
+                raise Unavailable("UNAVAILABLE", "the call timed out, after the client's other calls had occupied all "
+                                  f"its connections to {node.authority}{suffix}", _NO_CONNECTION)
             failures += 1
             delay = backoff(failures, len(self._endpoints.nodes))
             try:
@@ -245,6 +271,8 @@ class Calls:
     def _trace_context(self) -> dict[str, str]:
         """Returns the caller's trace context: that of the hook, or else that of the running job."""
         carrier: dict[str, str] = {}
+        if not (self._trace or current.get(None)):
+            return carrier
         if self._trace:
             self._trace(carrier)
             if carrier.keys() - {"traceparent", "tracestate", "baggage"} and "traceparent" not in carrier:
@@ -257,13 +285,24 @@ class Calls:
     def submit(self, request: JobRequest[Any]) -> Call[dict[str, Any]]:
         if repeated_start.is_active():
             return repeated_start.recall_job(request.spec)
-        check_thread([request.fields.get("idempotency_key")])
-        deadline, (key,) = self._deadline(), _keys([request])
-        body = _encode(request, key, self._trace_context())
+        deadline = self._deadline()
+        key, body = self.prepare(request, f"{_new_key()}0/0")
+        return self.accepted(request, (yield from self.post_job(key, body, deadline)))
+
+    def prepare(self, request: JobRequest[Any], automatic_key: str) -> tuple[str, bytes]:
+        """Returns the idempotency key and the SubmitJobRequest of one job. It must run in the caller's context."""
+        check_thread((own_key := request.fields.get("idempotency_key"),))
+        key = own_key or automatic_key
+        return key, _encode(request, key, self._trace_context())
+
+    def post_job(self, key: str, body: bytes, deadline: float) -> Call[dict[str, Any]]:
         try:
-            response = yield from self._send("POST", "/v1/jobs", body, limit=deadline)
+            return (yield from self._send("POST", "/v1/jobs", body, limit=deadline))
         except ApiError as error:
             raise _with_key(error, key) from None
+
+    def accepted(self, request: JobRequest[Any], response: dict[str, Any]) -> dict[str, Any]:
+        """Logs the warnings of one job and remembers its id. Returns the response."""
         if response.get("warnings"):
             self._log_warnings(request, response["warnings"])
         repeated_start.record(request.spec, response["job_id"])
@@ -335,14 +374,19 @@ class Calls:
         A node rejects a whole body that it cannot parse. Raises ApiError for an error that no other request would
         avoid.
         """
-        body = b'{%b"jobs":[%b]}' % (b'"keys_in_any_scope":true,' * keys_in_any_scope, b",".join(items))
         try:
-            response = yield from self._send("POST", "/v1/jobs/batch", body)
+            return (yield from self.post_bulk(items, keys_in_any_scope))
         except ApiError as error:
             if error.code not in ("INVALID_ARGUMENT", "RESOURCE_EXHAUSTED") or error.reason == "guessing" or (
                     not divisible):
                 raise
             return [error] if len(items) == 1 else None
+
+    def post_bulk(self, items: list[bytes], keys_in_any_scope: bool = False,
+                  limit: float = math.inf) -> Call[list[dict[str, Any] | ApiError]]:
+        """Sends one bulk submit, and returns the outcome of each job."""
+        body = b'{%b"jobs":[%b]}' % (b'"keys_in_any_scope":true,' * keys_in_any_scope, b",".join(items))
+        response = yield from self._send("POST", _BULK_PATH, body, limit=limit)
         return list(map(_outcome, response["results"]))
 
     def _tolerate(self, code: str, path: str, request: object,
@@ -361,26 +405,37 @@ class Calls:
     def wait(self, job_id: str, timeout: float | None, first_step: bool = False) -> Call[JobInfo]:
         options: dict[str, Any] = {"first_step": True} if first_step else {}
         deadline = time.monotonic() + (math.inf if timeout is None else timeout)
-        longest = EXPLAIN_AFTER
+        explain_at = time.monotonic() + EXPLAIN_AFTER
         with _waiting():
-            while True:
-                wait = min(max(deadline - time.monotonic(), 0.001), longest)
+            for reads in itertools.count():
+                may_wait = not (yield Watch(backoff(reads + 2, 1), deadline - time.monotonic()))
+                now = time.monotonic()
+                wait = max(min(min(deadline, explain_at) - now, WAIT_MAX) if may_wait else 0, 0.001)
+                is_explained = now + wait >= explain_at - 0.001
                 path = f"/v1/GetJob?wait={math.ceil(wait * 1000)}ms"
                 body = to_json({"job_id": job_id, **options})
-                response = yield from self._send("POST", path, body, wait, deadline + WAIT_SLACK)
+                try:
+                    response = yield from self._send("POST", path, body, wait, deadline + WAIT_SLACK)
+                except Unavailable as error:
+                    if error.reason != _NO_CONNECTION or time.monotonic() < deadline:
+                        raise
+                    break
                 job = parse_job(response["job"])
                 if job.finished:
                     return job
                 job_id = job.id  # The node follows replacements, and keeps a replaced job only for an hour.
                 is_late = time.monotonic() >= deadline
                 why, situation = "", ""
-                if job.state == "pending" and (is_late or longest == EXPLAIN_AFTER):
+                if job.state == "pending" and (is_late or is_explained):
                     why, situation = yield from self._why(job_id, deadline + WAIT_SLACK)
                 if is_late:
                     raise WaitTimeout(f"job {job_id} is still {job.state} after {timeout} seconds{why}")
                 if situation == "SITUATION_NO_WORKER":
                     self._warn_once(job.task or "", situation, f"still waiting for job {job_id}{why}")
-                longest = WAIT_MAX
+                if is_explained:
+                    explain_at = math.inf
+        raise WaitTimeout(f"job {job_id} could not be read within {timeout} seconds, because the client's other calls "
+                          "occupied all its connections")
 
     def _why(self, job_id: str, limit: float) -> Call[tuple[str, str]]:
         """Returns the cluster's explanation of a job as the suffix of a message, and its Situation. Both can be ""."""

@@ -2,19 +2,21 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import ssl
 import time
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, cast
 
+from .._common import repeated_start
 from .._common.advice import check_task_filter
 from .._common.approvals import ApprovalInfo
 from .._common.credentials import Path
 from .._common.errors import ApiError, BatchError, BatchValueError, Unavailable
 from .._common.http import AsyncTransport, Endpoints, Request, Response, Transport
-from .._common.jobs import (Handle, JobInfo, JobRequest, State, WaitReason, awaited_key, qualified, replaced_key,
-                            with_bulk_key)
+from .._common.jobs import (Handle, JobInfo, JobRequest, State, WaitReason, awaited_key, check_request, qualified,
+                            replaced_key, with_bulk_key)
 from .._common.runs import RunInfo, Step
 from .._common.schedules import Namespace, Overlap, ScheduleChanges, ScheduleInfo, ScheduleRequest
 from .._handler.children import Linking, linking, parent_of
@@ -25,7 +27,9 @@ from . import batches as _batches
 from . import deployment as _deployment
 from . import schedules as _schedules
 from .batches import BatchProgress, Member
-from .calls import STORED_JSON_ERRORS, Call, Calls, LocalStep, Params, TraceHook, list_filter, result_of
+from .calls import STORED_JSON_ERRORS, Call, Calls, LocalStep, Params, TraceHook, Watch, list_filter, result_of
+from .runner import REQUESTS_MAX, WATCHES_MAX, Runner
+from .submitter import Submitter
 
 R = TypeVar("R")
 T = TypeVar("T")
@@ -100,6 +104,8 @@ class Client:
                     reply = error
             elif isinstance(step, LocalStep):
                 step.run()
+            elif isinstance(step, Watch):
+                reply = None  # Each thread has its own connection.
             else:
                 time.sleep(step)
 
@@ -416,8 +422,20 @@ class Run:
         return self._client._run(self._client._calls.decide("RejectStep", self.id, step, reason))
 
 
+def _ordered_keys(requests: Iterable[JobRequest[Any]]) -> set[str]:
+    return {key for request in requests if (key := replaced_key(request) or awaited_key(request))}
+
+
+class _LoopState(NamedTuple):
+    """The part of an AsyncClient that belongs to one event loop."""
+
+    runner: Runner
+    submitter: Submitter
+    last_submits: dict[str, asyncio.Future[None]]  # The end of the latest submit that replaces or awaits each key.
+
+
 class AsyncClient:
-    """A client for asyncio, with the arguments and methods of Client."""
+    """A client for asyncio, with the arguments and methods of Client. Its number of connections is bounded."""
 
     def __init__(self, address: str | Sequence[str] | None = None, *, token: str | None = None,
                  token_file: Path | None = None, tls: ssl.SSLContext | None = None, timeout: float = 30,
@@ -429,57 +447,66 @@ class AsyncClient:
         self._strict = False
         self._results = ResultTypes()
         self._calls = Calls(endpoints, timeout, trace)
-        self._transport = AsyncTransport(endpoints)
-        self._last_submits: dict[tuple[asyncio.AbstractEventLoop, str], asyncio.Future[None]] = {}
+        self._transport = AsyncTransport(endpoints, REQUESTS_MAX + WATCHES_MAX)
+        self._loops: dict[asyncio.AbstractEventLoop, _LoopState] = {}
 
-    async def _run_in_order(self, requests: Sequence[JobRequest[Any]], call: Call[T]) -> T:
-        """Runs a submit after the loop's earlier submits that replace or await the same keys, including retries."""
-        loop = asyncio.get_running_loop()
-        if not (keys := {(loop, key) for each in requests if (key := replaced_key(each) or awaited_key(each))}):
-            return await self._run(call)
-        earlier = {self._last_submits[key] for key in keys if key in self._last_submits}
-        done = loop.create_future()
-        self._last_submits.update(dict.fromkeys(keys, done))
+    def _state(self) -> _LoopState:
+        if not (state := self._loops.get(loop := asyncio.get_running_loop())):
+            for other in list(self._loops):
+                if other.is_closed():
+                    self._loops.pop(other, None)
+            runner = Runner(self._transport)
+            state = self._loops[loop] = _LoopState(runner, Submitter(loop, runner), {})
+        return state
+
+    def _run(self, call: Call[T]) -> Coroutine[Any, Any, T]:
+        return self._state().runner.run(call)
+
+    @contextlib.asynccontextmanager
+    async def _in_order(self, keys: set[str]) -> AsyncIterator[set[asyncio.Future[None]]]:
+        """Runs a submit after the loop's earlier submits that replace or await the same keys, including retries.
+
+        It yields a set of futures, for which the later submits wait in addition to the block.
+        """
+        last_submits = self._state().last_submits
+        earlier = {last_submits[key] for key in keys if key in last_submits}
+        done = asyncio.get_running_loop().create_future()
+        last_submits.update(dict.fromkeys(keys, done))
 
         def finish(_: object = None) -> None:
             done.set_result(None)
             for key in keys:
-                if self._last_submits.get(key) is done:
-                    del self._last_submits[key]
+                if last_submits.get(key) is done:
+                    del last_submits[key]
 
         try:
             # Inside testing.capture(), the timeout is 0.
             if earlier and (await asyncio.wait(earlier, timeout=self._calls._timeout or None))[1]:
                 raise Unavailable("UNAVAILABLE", "the call timed out while it waited for earlier submits with the same "
                                   "unique key, and submitted nothing")
-            return await self._run(call)
+            yield earlier
         finally:
             if all(future.done() for future in earlier):
                 finish()
             else:
                 asyncio.gather(*earlier).add_done_callback(finish)
 
-    async def _run(self, call: Call[T]) -> T:
-        reply: Response | OSError | None = None
-        while True:
-            try:
-                step = call.send(reply)
-            except StopIteration as end:
-                return cast(T, end.value)
-            if isinstance(step, Request):
-                try:
-                    reply = await self._transport.send(step)
-                except OSError as error:
-                    reply = error
-            elif isinstance(step, LocalStep):
-                await step.run_async()
-            else:
-                await asyncio.sleep(step)
+    def _submit(self, request: JobRequest[Any],
+                abandoned: set[asyncio.Future[None]] | None = None) -> Coroutine[Any, Any, dict[str, Any]]:
+        calls = self._calls
+        if calls.recorder or repeated_start.is_active():
+            return self._run(calls.submit(request))
+        # The testing helpers choose the calls by the caller's context, which a shared request does not have.
+        return self._state().submitter.submit(getattr(calls, "cluster", calls), request, abandoned)
 
     async def submit(self, request: JobRequest[R]) -> AsyncJob[R]:
-        """See Client.submit."""
+        """See Client.submit. Concurrent calls share requests, but each has its own outcome."""
+        check_request(request)
+        if not (self._middleware or "unique" in request.spec or parent_of(self._calls.recorder)):
+            return _handle(AsyncJob, self, request, await self._submit(request))  # The blocks below would do nothing.
         with submitting(self._middleware, [request]) as prepared, linking(self._calls.recorder, prepared) as call:
-            response, call.failed = await self._run_in_order(prepared, self._calls.submit(call.requests[0])), ()
+            async with self._in_order(_ordered_keys(prepared)) as abandoned:
+                response, call.failed = await self._submit(call.requests[0], abandoned), ()
         return _handle(AsyncJob, self, request, response)
 
     async def submit_many(self, requests: Iterable[JobRequest[R]], *, idempotency_key: str | None = None,
@@ -488,7 +515,8 @@ class AsyncClient:
         key = qualified(self._prefix, idempotency_key)
         with submitting(self._middleware, with_bulk_key(requests, key)) as prepared, \
                 linking(self._calls.recorder, prepared) as call:
-            results = await self._run_in_order(prepared, self._calls.submit_many(call.requests, partial=partial))
+            async with self._in_order(_ordered_keys(prepared)):
+                results = await self._run(self._calls.submit_many(call.requests, partial=partial))
             return _handles(call, results, AsyncJob, self)
 
     async def submit_batch(self, members: Iterable[JobRequest[Any]], callback: JobRequest[R] | None = None, *,

@@ -60,6 +60,7 @@ class Request(NamedTuple):
     body: bytes
     timeout: float
     minimal: bool = False  # If it is true, the response may omit the fields that are empty, 0 or false.
+    deadline: float = 0  # A client's request may wait for a free connection until this time.
 
 
 def parse_address(address: str, tls: bool) -> Node:
@@ -365,8 +366,8 @@ class _Connection(asyncio.Protocol):
 class AsyncTransport:
     """Connections for asyncio. Each event loop gets its own."""
 
-    def __init__(self, endpoints: Endpoints) -> None:
-        self._endpoints = endpoints
+    def __init__(self, endpoints: Endpoints, idle_max: int = IDLE_MAX) -> None:
+        self._endpoints, self._idle_max = endpoints, idle_max
         self._idle: dict[tuple[asyncio.AbstractEventLoop, Node], list[_Connection]] = {}
 
     async def send(self, request: Request) -> Response:
@@ -390,7 +391,7 @@ class AsyncTransport:
         finally:
             timer.cancel()
             connection.waiter = None
-        if response.reusable and len(idle) < IDLE_MAX:
+        if response.reusable and len(idle) < self._idle_max:
             idle.append(connection)
         else:
             connection.transport.abort()
