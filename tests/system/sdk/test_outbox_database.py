@@ -91,6 +91,26 @@ def mixed_keys(c, w):
             [])
 
 
+def full_pages(c, w):
+    """Each key has a row in two successive pages, of which the second is read while the first is being submitted."""
+    keys, rejected = 1000, range(0, 1000, 7)
+
+    def prepare(name):
+        with w.connect() as connection:
+            connection.cursor().executemany(f"INSERT INTO {name} (spec, unique_key) VALUES (%s, %s)", [
+                *[(spec(f"{name}_other", 0), None)] * 700,  # The pages grow meanwhile.
+                *(("{}" if i - keys in rejected else replacing(name, i, i % keys), f"{name}:{i % keys}")
+                  for i in range(4 * keys))])
+
+    with relays(c, w, "full", prepare) as names:
+        for name in names:
+            c.require(f"{name}: only the rejected rows and their successors stay",
+                      poll_for(lambda: count(w, name) == 3 * len(rejected), WAIT_S, 0.2), count(w, name))
+            c.check(f"{name}: the other rows have one job each, in the order of each key",
+                    sorted(w.values(name), key=lambda value: value % keys) ==
+                    [i for key in range(keys) for i in range(key, keys if key in rejected else 4 * keys, keys)])
+
+
 def late_commit(c, w):
     with relays(c, w, "late") as names:
         for name in names:
@@ -171,5 +191,5 @@ def new_primary(c, w):
         c.check("they continue when their address leads to the primary", follow(w.postgres, "third"))
 
 
-checks.run(*checks.bind(world := World(1), busy_key, blocked_backlog, mixed_keys, late_commit, reset_sequence,
-                        insert_only, pgbouncer, new_primary), on_failure=world.print_logs)
+checks.run(*checks.bind(world := World(1), busy_key, blocked_backlog, mixed_keys, full_pages, late_commit,
+                        reset_sequence, insert_only, pgbouncer, new_primary), on_failure=world.print_logs)

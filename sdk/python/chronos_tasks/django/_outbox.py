@@ -8,9 +8,11 @@ import contextlib
 import functools
 import math
 import os
+import re
 import socket
 import threading
 import time
+import uuid
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any, Literal, NamedTuple, Union, cast
@@ -18,8 +20,9 @@ from typing import Any, Literal, NamedTuple, Union, cast
 from django.apps import apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import Error, connections, reset_queries, router, transaction
-from django.db.models import Q
-from django.db.models.functions import Left
+from django.db.models import BooleanField, Q, TextField
+from django.db.models.expressions import RawSQL
+from django.db.models.functions import Cast, Left
 from django.utils import timezone
 
 from .._app import App
@@ -38,6 +41,7 @@ EARLIER_ROWS = 100  # A committing process submits at most this many rows of oth
 SLOW_LOOKUP = 0.01  # A search for the earlier rows of a key that takes this many seconds is not repeated at once.
 LOOKUP_SPACING = 100  # The time until the next complete search is this multiple of its duration.
 FLOORS_MAX = 1000
+_KEY_TEXT = Cast("key", TextField())  # This avoids the construction of a UUID for each row.
 
 Guard = Callable[[], contextlib.AbstractContextManager[Any]]
 Results = dict[str, Union[_rows.Outcome, ApiError]]  # The keys are those of the rows.
@@ -114,9 +118,33 @@ class AgeReports:
                     log.error("%s", problem)
 
 
-def _among(rows: Sequence[Any]) -> Q:
+def _one_of(alias: str, column: str, literals: Sequence[str], quote: str = "") -> Q:
+    """Selects the rows with one of the values. Django and psycopg would need microseconds for each parameter."""
+    if not literals:
+        return Q(id__in=[])
+    database = connections[alias]
+    if database.vendor == "postgresql":  # It parses an array much faster than a list.
+        values = f"= ANY ('{{{','.join(literals)}}}')"
+    else:
+        values = f"IN ({quote}{f'{quote},{quote}'.join(literals)}{quote})"
+    return Q(RawSQL(f"{database.ops.quote_name(column)} {values}", (), BooleanField()))
+
+
+def _with_ids(alias: str, rows: Sequence[Any]) -> Q:
+    return _one_of(alias, "id", [f"{row.id:d}" for row in rows])
+
+
+def _among(alias: str, rows: Sequence[Any]) -> Q:
+    keys = [str(row.key).replace("-", "") for row in rows]  # Every database accepts this form of a UUID.
+    if not re.fullmatch("[0-9a-f]*", "".join(keys)):
+        raise ValueError("the key of an outbox row is not a UUID")
     # Only the id has an index, but another row can have it after the table was emptied or restored.
-    return Q(id__in=[row.id for row in rows], key__in=[row.key for row in rows])
+    return _with_ids(alias, rows) & _one_of(alias, "key", keys, "'")
+
+
+def _key_of(text: str) -> str:
+    """Returns the usual form of a key that was read as _KEY_TEXT. Some databases store it without hyphens."""
+    return text if len(text) == 36 else str(uuid.UUID(text))
 
 
 def _pages(rows: Sequence[Any]) -> Iterator[Sequence[Any]]:
@@ -136,12 +164,12 @@ class _Table:
             Q(request__startswith=_rows.prefix_of(project)) | ~Q(request__startswith=_rows.PROJECT_PREFIX))
 
     def _select(self, entries: Sequence[Any]) -> Any:
-        return self._rows.filter(_among(entries))
+        return self._rows.filter(_among(self._rows.db, entries))
 
     def entries(self, condition: Q, limit: int, order: Sequence[str] = ("id",)) -> list[Entry]:
         with self._guard():
             rows = list(self._rows.filter(self._own, condition).order_by(*order).values_list(
-                "id", "key", "unique_key", Left("error", ERROR_PREFIX), "retry_at")[:limit])
+                "id", _KEY_TEXT, "unique_key", Left("error", ERROR_PREFIX), "retry_at")[:limit])
         now: datetime = timezone.now()
 
         def wait(error: str, retry_at: datetime | None) -> float:
@@ -149,17 +177,19 @@ class _Table:
                 return math.inf if error else 0
             return 0 if self._is_eager else (retry_at - now).total_seconds()
 
-        return [Entry(row_id, str(key), unique_key, error or None, wait(error, retry_at))
+        return [Entry(row_id, _key_of(key), unique_key, error or None, wait(error, retry_at))
                 for row_id, key, unique_key, error, retry_at in rows]
 
     async def scan(self, limit: int) -> list[Entry]:
         return self.entries(Q(), limit)
 
     async def read(self, entries: Sequence[Entry]) -> dict[str, Row]:
-        with self._guard():
-            rows = list(self._select(entries).values_list("key", "request", "unique_key"))
+        with self._guard():  # The relay ignores a row that has the id of an entry, but another key.
+            rows = list(self._rows.filter(_with_ids(self._rows.db, entries)).values_list(
+                _KEY_TEXT, "request", "unique_key"))
         # The relay only passes the content of a row on to _sender().
-        return {str(key): Row(cast(Submit, _rows.decode(key, text)), unique_key) for key, text, unique_key in rows}
+        return {(key := _key_of(key_text)): Row(cast(Submit, _rows.decode(key, text)), unique_key, len(text))
+                for key_text, text, unique_key in rows}
 
     async def delete(self, entries: Sequence[Entry]) -> None:
         with self._guard():
@@ -228,7 +258,7 @@ def submit_committed(app: App, calls: Calls, alias: str, rows: Sequence[Any],
     for page in _pages(rows):
         plain = [row for row in page if row.unique_key is None]
         entries = ([Entry(row.id, str(row.key), None, None, 0) for row in plain] if which == "new"
-                   else table.entries(_among(plain), len(plain)))
+                   else table.entries(_among(alias, plain), len(plain)))
         keyed = [row for row in page if row.unique_key is not None]
         ordered, until = _search_keys(table, alias, keyed) if keyed else ([], 0)
         errors = finish(relay.submit(sorted(entries + ordered, key=lambda entry: entry.id)))
@@ -244,7 +274,8 @@ def submit_committed(app: App, calls: Calls, alias: str, rows: Sequence[Any],
 def existing(alias: str, rows: Sequence[Any]) -> set[str]:
     """Returns the keys of those of the rows that are in the table."""
     table = model().objects.using(alias)
-    return {str(key) for page in _pages(rows) for key in table.filter(_among(page)).values_list("key", flat=True)}
+    return {str(key) for page in _pages(rows)
+            for key in table.filter(_among(alias, page)).values_list("key", flat=True)}
 
 
 def take(alias: str, rows: Sequence[Any]) -> set[str]:

@@ -21,7 +21,7 @@ from .._client.calls import Call, Calls
 from .._common.errors import ApiError
 from .._common.jobs import JobRequest, bulk_key, to_json
 from .._common.log import log
-from ..outbox._rows import Submit, invalid_row, submit_of, submit_rows
+from ..outbox._rows import Submit, invalid_row, parse, submit_of, submit_rows
 
 PROJECT_PREFIX = '{"project":'
 # The cluster stores the idempotency keys of a group as one key. It rewrites the group for each job, and the group's 24
@@ -118,13 +118,13 @@ class StoredCall(NamedTuple):
 
 
 def _submit_of(row_key: object, content: Mapping[str, Any]) -> Submit:
-    submit = submit_of(row_key, to_json(content["spec"]).decode(), content["fields"])
-    return submit._replace(has_row_key=True) if content.get("has_generated_key") else submit
+    submit = submit_of(row_key, content["spec"], content["fields"])
+    return Submit(submit.request, submit.body, True) if content.get("has_generated_key") else submit
 
 
 def decode(row_key: object, text: str) -> Submit | StoredCall | ApiError:
     try:
-        content = json.loads(text)
+        content = parse(text)
         return StoredCall(text) if "call" in content else _submit_of(row_key, content)
     except Exception as error:  # The table can contain any text, and no row may stop the relay.
         return invalid_row(repr(error))
@@ -133,7 +133,8 @@ def decode(row_key: object, text: str) -> Submit | StoredCall | ApiError:
 def send(calls: Calls, rows: Mapping[str, Any]) -> Call[dict[str, Outcome | ApiError]]:
     """Submits decoded rows, and returns the outcome or the error of each by its key."""
     results = yield from submit_rows(calls, rows)
-    outage = next((error for error in results.values() if getattr(error, "code", "") == "UNAVAILABLE"), None)
+    outage = next((error for error in results.values()
+                   if isinstance(error, ApiError) and error.code == "UNAVAILABLE"), None)
     for key, row in rows.items():
         if isinstance(row, StoredCall):
             try:

@@ -51,14 +51,12 @@ class Plan:
 
     def _is_ready(self, position: int) -> bool:
         entry = self._entries[position]
-        return entry.wait <= 0 and entry.key not in self._skipped and not self._is_held(entry, position)
-
-    def _is_held(self, entry: Entry, position: int) -> bool:
-        return entry.unique_key in self._holds and self._holds[entry.unique_key] <= position
+        return entry.wait <= 0 and entry.key not in self._skipped and not (
+            entry.unique_key in self._holds and self._holds[entry.unique_key] <= position)
 
     def is_held(self, entry: Entry) -> bool:
         """Returns True if a row of a page must wait for the next scan."""
-        return self._is_held(entry, self._positions[entry.key])
+        return entry.unique_key in self._holds and self._holds[entry.unique_key] <= self._positions[entry.key]
 
     def hold(self, entry: Entry, unique_key: str | None) -> None:
         """Records that a row of a page stays in the table, so that the later rows of `unique_key` wait for it."""
@@ -72,17 +70,18 @@ class Plan:
         New rows and rows to retry share a page, so that neither kind can starve the other. The keys take turns.
         """
         rounds: list[list[Entry]] = []
-        depths: collections.Counter[str | None] = collections.Counter()
+        depths: dict[str | None, int] = {}
         count = 0
         while count < limit and len(rounds) < ROUNDS_MAX and (self._new or self._failed):
             position = (self._failed if self._failed and (count % 2 or not self._new) else self._new).popleft()
             if not self._is_ready(position):
                 continue
             entry = self._entries[position]
-            if (depth := depths[entry.unique_key]) == len(rounds):
+            if (depth := depths.get(entry.unique_key, 0)) == len(rounds):
                 rounds.append([])
             rounds[depth].append(entry)
-            depths[entry.unique_key] += entry.unique_key is not None
+            if entry.unique_key is not None:
+                depths[entry.unique_key] = depth + 1
             self._positions[entry.key] = position
             count += 1
             if position in self._successors:

@@ -4,15 +4,21 @@ A relay deletes a row only after the cluster has stored its job. Each row has an
 submitted again, after a crash or by a concurrent relay, creates no second job. A relay therefore takes no lock, keeps
 no state in its session, and has no open transaction while it waits for the cluster. _plan.py chooses the rows.
 
+During a backlog, a thread submits one page while the previous one is deleted and the next one is read. The pages are
+still submitted one at a time.
+
 The code is asynchronous, but it never suspends if the table and the client are blocking.
 """
 from __future__ import annotations
 
+import concurrent.futures
 import math
+import threading
 import time
-from collections.abc import Callable, Container, Sequence
-from typing import NamedTuple, Protocol
+from collections.abc import Callable, Container, Coroutine, Sequence
+from typing import Any, NamedTuple, Protocol
 
+from .._common.drivers import finish
 from .._common.errors import ApiError, ChronosError, Unavailable
 from .._common.log import log
 from .._handler.context import MESSAGE_BYTES, clip
@@ -20,6 +26,8 @@ from ._plan import Entry, Plan, blocked
 from ._rows import Send, Submit
 
 PAGE_ROWS = 500
+# While a page has at most LIGHT_PAGE characters, the next one can have BACKLOG_ROWS rows, and can be read in advance.
+LIGHT_PAGE, BACKLOG_ROWS = 4 << 20, 1000
 SCAN_PAGES = 100  # A scan reads this many pages, in addition to the rows that must wait.
 # A scan is slow if the backlog is large, or if a long transaction keeps the database from removing deleted rows. The
 # time between two scans is this multiple of a scan's duration, so scans take a constant share of the relay's time.
@@ -29,6 +37,7 @@ TEMPORARY_ERRORS = ("UNAVAILABLE", "RESOURCE_EXHAUSTED")  # A row with such an e
 # All times are in seconds.
 POLL_INTERVAL = 0.2
 POLL_MAX = 5.0
+BACKLOG_DELAY = 1.0  # Full pages can delay the next scan by this much.
 RETRY_MIN = 1.0
 RETRY_FULL = 5.0  # While a queue stays full, its rows are tried at this interval.
 RETRY_MAX = 30.0
@@ -42,12 +51,27 @@ Pause = Callable[[float], bool]  # It waits for at most this many seconds, and r
 class Row(NamedTuple):
     submit: Submit | ApiError
     unique_key: str | None
+    size: int  # The number of characters.
 
 
 class Failure(NamedTuple):
     entry: Entry
     error: str
     delay: float | None  # It is None if the row is suspended until an operator resumes it.
+
+
+class _Page(NamedTuple):
+    rounds: list[list[Entry]]
+    rows: dict[str, Row]
+    is_light: bool
+
+
+class _Submitted(NamedTuple):
+    """The outcome of a page."""
+
+    stored: list[Entry]
+    failures: list[Failure]
+    errors: dict[str, ApiError]  # The keys are those of the rows.
 
 
 class Table(Protocol):
@@ -107,6 +131,20 @@ def _log_failures(failures: Sequence[Failure]) -> None:
         log.error("cannot submit outbox rows: %d from row %d: %s", len(ids), min(ids), message)
 
 
+def _in_thread(submit: Coroutine[Any, Any, _Submitted]) -> concurrent.futures.Future[_Submitted]:
+    """Starts a coroutine that never suspends. Unlike a thread of an executor, it cannot delay the process's exit."""
+    future: concurrent.futures.Future[_Submitted] = concurrent.futures.Future()
+
+    def run() -> None:
+        try:
+            future.set_result(finish(submit))
+        except BaseException as error:
+            future.set_exception(error)
+
+    threading.Thread(target=run, name="chronos-outbox", daemon=True).start()
+    return future
+
+
 class Relay:
     """Moves the rows of a table to the cluster. The errors of the database propagate."""
 
@@ -120,24 +158,30 @@ class Relay:
 
     async def _scan(self, skipped: Container[str] = ()) -> tuple[Plan, bool]:
         """Returns a new plan, and True if it covers the whole table. Scans grow until they pass the waiting rows."""
-        limit = self._page_rows * SCAN_PAGES + 2 * self._waiting
+        limit = min(self._page_rows, PAGE_ROWS) * SCAN_PAGES + 2 * self._waiting
         self._entries = await self._table.scan(limit)
         plan = Plan(self._entries, skipped)
         self._waiting = plan.waiting
         return plan, len(self._entries) < limit
 
-    async def _relay_page(self, plan: Plan) -> dict[str, ApiError] | None:
-        """Submits and deletes the rows of the next page. Returns the errors by row key, or None if no page is left."""
+    async def _read_page(self, plan: Plan) -> _Page | None:
+        """Returns the next page, or None if no page is left."""
         if not (rounds := plan.next_page(self._page_rows)):
             return None
-        page = [entry for entries in rounds for entry in entries]
-        rows = await self._table.read(page)
-        for entry in page:
-            # The scan did not show the row's unique key, so only the next scan can find its place in the order.
-            if entry.key in rows and rows[entry.key].unique_key != entry.unique_key:
-                plan.hold(entry, rows.pop(entry.key).unique_key)
-        errors: dict[str, ApiError] = {}
-        stored, failures = [], []
+        rows = await self._table.read([entry for entries in rounds for entry in entries])
+        is_light = sum([row.size for row in rows.values()]) <= LIGHT_PAGE
+        self._page_rows = min(self._page_rows * 8, BACKLOG_ROWS if is_light else PAGE_ROWS)
+        return _Page(rounds, rows, is_light)
+
+    async def _submit_page(self, plan: Plan, page: _Page) -> _Submitted:
+        """Submits the rows of a page, except those that must wait for an earlier row. It does not use the table."""
+        rounds, rows, _ = page
+        for entries in rounds:
+            for entry in entries:
+                # The scan did not show the row's unique key, so only the next scan can find its place in the order.
+                if (row := rows.get(entry.key)) and row.unique_key != entry.unique_key:
+                    plan.hold(entry, rows.pop(entry.key).unique_key)
+        stored, failures, errors = outcome = _Submitted([], [], {})
         for entries in rounds:
             if ready := [entry for entry in entries if entry.key in rows and not plan.is_held(entry)]:
                 errors.update(await self._send({entry.key: rows[entry.key].submit for entry in ready}))
@@ -147,20 +191,50 @@ class Relay:
                 else:
                     plan.hold(entry, entry.unique_key)
                     failures.append(Failure(entry, clip(str(error), MESSAGE_BYTES), _delay(entry, error)))
-        if stored:
-            await self._table.delete(stored)
-        if failures:
-            _log_failures(failures)
-            await self._table.postpone(failures)
-        self._page_rows = min(self._page_rows * 8, PAGE_ROWS)
-        return errors
+        return outcome
+
+    async def _record(self, outcome: _Submitted | None) -> None:
+        """Deletes the stored rows of a page, and postpones the failed ones."""
+        if not outcome:
+            return
+        if outcome.stored:
+            await self._table.delete(outcome.stored)
+        if outcome.failures:
+            _log_failures(outcome.failures)
+            await self._table.postpone(outcome.failures)
 
     async def _relay_plan(self, plan: Plan) -> dict[str, ApiError]:
         errors: dict[str, ApiError] = {}
         self._page_rows = PAGE_ROWS
-        while (failed := await self._relay_page(plan)) is not None:
-            errors.update(failed)
+        while page := await self._read_page(plan):
+            await self._record(outcome := await self._submit_page(plan, page))
+            errors.update(outcome.errors)
         return errors
+
+    async def _relay_until(self, plan: Plan, next_poll: float, pause: Pause) -> bool:
+        """Relays pages until a new scan is due, or the relay must stop. Returns False if the plan has no page.
+
+        A new scan replaces an unfinished plan, so that a backlog of one key does not delay new rows. While a page is
+        one full call, new rows would have to wait in any case, so the plan lasts longer.
+        """
+        if not (page := await self._read_page(plan)):
+            return False
+        unrecorded: _Submitted | None = None
+        while page:
+            if is_full := page.is_light and len(page.rounds[0]) >= PAGE_ROWS:
+                submitted = _in_thread(self._submit_page(plan, page))
+                await self._record(unrecorded)
+                following = await self._read_page(plan)
+                unrecorded = submitted.result()
+            else:
+                await self._record(unrecorded)
+                await self._record(await self._submit_page(plan, page))
+                unrecorded = None
+            if time.monotonic() >= next_poll + is_full * BACKLOG_DELAY or pause(0):
+                break
+            page = following if is_full else await self._read_page(plan)
+        await self._record(unrecorded)
+        return True
 
     async def submit(self, entries: Sequence[Entry]) -> dict[str, ApiError]:
         """Tries these rows, which must include all earlier rows of their unique keys. Returns the errors by row key."""
@@ -176,24 +250,26 @@ class Relay:
             errors.update(await self._relay_plan(plan))
 
     async def poll(self, pause: Pause) -> bool:
-        """Relays rows until the connection must be replaced. Returns True if the relay must stop instead."""
+        """Relays rows until the connection must be replaced. Returns True if the relay must stop instead.
+
+        The client must be blocking.
+        """
         end, wait = time.monotonic() + CONNECTION_AGE, 0.0
         while not pause(wait):
             if (start := time.monotonic()) >= end:
                 return False
-            plan, _ = await self._scan()
+            plan, is_whole = await self._scan()
             now = time.monotonic()
             next_scan = now + (now - start) * SCAN_SPACING
             if now >= self._next_report:
                 self._next_report = now + RETRY_MAX
                 self.report()
-            # A new scan replaces an unfinished plan, so that a backlog of one key does not delay new rows.
-            next_poll, is_idle = max(next_scan, now + POLL_INTERVAL), True
-            while await self._relay_page(plan) is not None:
-                is_idle = False
-                if time.monotonic() >= next_poll or pause(0):
-                    break
-            wait = min(max((next_poll if is_idle else next_scan) - time.monotonic(), 0), POLL_MAX)
+            next_poll = max(next_scan, now + POLL_INTERVAL)
+            if not await self._relay_until(plan, next_poll, pause):
+                next_scan = next_poll
+            elif not is_whole and not plan.waiting:  # The backlog continues, and no row was scanned in vain.
+                next_scan = now
+            wait = min(max(next_scan - time.monotonic(), 0), POLL_MAX)
         return True
 
     def report(self) -> int:

@@ -18,6 +18,8 @@ from .._handler.context import current
 
 ROW_BYTES = 2 << 20  # No valid job is larger, and a node may close the connection instead of rejecting such a request.
 
+_decode_start = json.JSONDecoder().raw_decode
+
 Send = Callable[[Mapping[str, "Submit | ApiError"]], Awaitable[dict[str, ApiError]]]
 
 
@@ -49,20 +51,37 @@ def invalid_row(cause: object) -> ApiError:
     return ApiError("INVALID_ARGUMENT", f"the row is not a valid request: {cause}")
 
 
-def submit_of(row_key: object, spec_text: str, fields: Any) -> Submit:
+def parse(text: str) -> Any:
+    """Does the same as json.loads(), in half of its time for a short object."""
+    if text[:1] == "{":
+        value, end = _decode_start(text)
+        if end == len(text):
+            return value
+    return json.loads(text)
+
+
+def submit_of(row_key: object, spec: Any, fields: Any, spec_text: str | None = None) -> Submit:
     """Returns the submit of a row. Raises an exception of any type if the row is invalid.
 
-    The specification is sent as it is stored. Another spelling of a number would make it a different request.
+    `row_key` is a UUID. `spec_text` is sent as it is stored, because another spelling of a number would make it a
+    different request.
     """
-    if len(text := spec_text.encode()) > ROW_BYTES:
-        raise ValueError("it is larger than 2 MiB; store the input elsewhere and pass a reference")
-    if not isinstance(spec := json.loads(text), dict) or not isinstance(fields, dict) or "spec" in fields:
+    if not isinstance(spec, dict) or not isinstance(fields, dict) or "spec" in fields:
         raise ValueError("spec and fields must be JSON objects, and fields must not contain spec")
-    fields = dict(fields)
-    own_key = fields.pop("idempotencyKey", None) or fields.get("idempotency_key")
-    request: JobRequest[Any] = JobRequest(spec, {**fields, "idempotency_key": own_key or f"outbox:{row_key}"})
-    reject_positions(request)
-    return Submit(request, b'%b,"spec":%b}' % (to_json(request.fields)[:-1], text), not own_key)
+    sent = dict(fields)
+    own_key = sent.pop("idempotencyKey", None) or sent.get("idempotency_key")
+    key = sent["idempotency_key"] = own_key or f"outbox:{row_key}"
+    request: JobRequest[Any] = JobRequest(spec, sent)
+    if "after" in spec:
+        reject_positions(request)
+    if spec_text is None:
+        body = to_json({**sent, "spec": spec})
+    else:
+        start = to_json(sent)[:-1] if fields else f'{{"idempotency_key":"{key}"'.encode()
+        body = b'%b,"spec":%b}' % (start, spec_text.encode())
+    if len(body) > ROW_BYTES:
+        raise ValueError("it is larger than 2 MiB; store the input elsewhere and pass a reference")
+    return Submit(request, body, not own_key)
 
 
 def _send(calls: Calls, submits: list[Submit]) -> Call[list[dict[str, Any] | ApiError]]:

@@ -4,7 +4,6 @@ docs/guide/outbox.md defines the table. The statements of sdk/typescript/src/out
 """
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
@@ -15,7 +14,7 @@ from .._common.jobs import JobRequest, to_json, unique_key
 from .._handler.context import clip
 from ._plan import Entry
 from ._relay import ERROR_PREFIX, Failure, Row
-from ._rows import ROW_BYTES, Submit, invalid_row, submit_of
+from ._rows import ROW_BYTES, Submit, invalid_row, parse, submit_of
 
 KEY_BYTES = 1024  # A longer unique key is invalid, and might not fit into the index.
 HAS_KEY = f"key = ANY (ARRAY(SELECT value::uuid FROM json_array_elements_text({DATA})))"
@@ -27,7 +26,7 @@ def _submit_of(key: str, spec: str | None, fields: str | None) -> Submit | ApiEr
     if spec is None or fields is None:
         return invalid_row("it is larger than 2 MiB; store the input elsewhere and pass a reference")
     try:
-        return submit_of(key, spec, json.loads(fields))
+        return submit_of(key, parse(spec), {} if fields == "{}" else parse(fields), spec)
     except Exception as error:  # The table can contain any JSON, and no row may stop the relay.
         return invalid_row(error)
 
@@ -61,7 +60,7 @@ class PostgresTable:
     async def scan(self, limit: int) -> list[Entry]:
         return [Entry(*row) for row in await self._query(f"""
             SELECT id, key::text, unique_key, left(error, {ERROR_PREFIX}) AS error,
-                date_part('epoch', due) - date_part('epoch', statement_timestamp()) AS wait
+                date_part('epoch', due) - (SELECT date_part('epoch', statement_timestamp())) AS wait
             FROM {self._name} AS job ORDER BY job.id, job.key LIMIT {limit}""", None)]
 
     async def read(self, entries: Sequence[Entry]) -> dict[str, Row]:
@@ -73,10 +72,10 @@ class PostgresTable:
                     CASE WHEN {fits} THEN fields::text END AS fields, unique_key
                 FROM {self._name} WHERE {HAS_KEY}""", [entry.key for entry in entries]):
             submit = _submit_of(key, spec, fields)
-            if value is None and isinstance(submit, Submit) and (
+            if value is None and isinstance(submit, Submit) and "unique" in submit.request.spec and (
                     value := clip(unique_key(submit.request), KEY_BYTES) or None):
                 missing.append({"key": key, "value": value})
-            rows[key] = Row(submit, value)
+            rows[key] = Row(submit, value, len(spec) + len(fields) if spec else 0)
         if missing:
             await self._query(f"""
                 UPDATE {self._name} AS job SET unique_key = item.value

@@ -40,8 +40,8 @@ export class Plan {
   ) {
     const last = new Map<string | null, Planned>();
     const ready: Planned[] = [];
-    entries.forEach((scanned, position) => {
-      const entry = { ...scanned, position };
+    entries.forEach(({ id, key, uniqueKey, error, wait }, position) => {
+      const entry = { id, key, uniqueKey, error, wait, position };
       const previous = last.get(entry.uniqueKey);
       if (previous) previous.successor = entry;
       else if (this.#isReady(entry)) ready.push(entry);

@@ -40,17 +40,20 @@ function isObject(value: unknown): value is Record<string, unknown> {
 /** Throws if the row is invalid. The specification is sent as it is stored, which keeps the spelling of its numbers. */
 function parse(row: StoredRow): Submit {
   if (row.spec === null || row.fields === null) throw new Error('it is larger than 2 MiB; store the input elsewhere and pass a reference');
-  const [spec, fields] = [JSON.parse(row.spec), JSON.parse(row.fields)] as unknown[];
+  const spec: unknown = JSON.parse(row.spec);
+  const fields: unknown = row.fields === '{}' ? {} : JSON.parse(row.fields);
   if (!isObject(spec) || !isObject(fields) || 'spec' in fields) {
     throw new Error('spec and fields must be JSON objects, and fields must not contain spec');
   }
   if (usesPositions(spec)) throw new Error(POSITIONS);
+  const found: unknown = (spec as JobOptions).unique?.key;
+  const uniqueKey = typeof found === 'string' ? clip(found, KEY_BYTES) : '';
+  if (row.fields === '{}') return { text: `"idempotency_key":"outbox:${row.key}","spec":${row.spec}`, uniqueKey, hasRowKey: true };
   const { idempotencyKey, idempotency_key: snakeCaseKey, ...others } = fields;
   const ownKey = [idempotencyKey, snakeCaseKey].find(Boolean);
   const key = `"idempotency_key":${JSON.stringify(ownKey ?? `outbox:${row.key}`)}`;
   const text = [key, JSON.stringify(others).slice(1, -1), `"spec":${row.spec}`].filter(Boolean).join();
-  const uniqueKey: unknown = (spec as JobOptions).unique?.key;
-  return { text, uniqueKey: typeof uniqueKey === 'string' ? clip(uniqueKey, KEY_BYTES) : '', hasRowKey: !ownKey };
+  return { text, uniqueKey, hasRowKey: !ownKey };
 }
 
 /** @internal Returns the submit of a row, or the error if the row is invalid. */
@@ -75,11 +78,11 @@ export async function submitRows(
   signal: AbortSignal | undefined,
 ): Promise<Map<string, ChronosError>> {
   const errors = new Map<string, ChronosError>();
-  const valid = rows.flatMap(({ entry, submit }) => {
-    if (!(submit instanceof ChronosError)) return { entry, ...submit };
-    errors.set(entry.key, submit);
-    return [];
-  });
+  const valid: { entry: Entry; text: string; hasRowKey: boolean }[] = [];
+  for (const { entry, submit } of rows) {
+    if (submit instanceof ChronosError) errors.set(entry.key, submit);
+    else valid.push({ entry, text: submit.text, hasRowKey: submit.hasRowKey });
+  }
   const results = valid.length > 0 ? await send(client, valid.map(({ text }) => text), signal) : [];
   signal?.throwIfAborted();
   valid.forEach(({ entry, hasRowKey }, i) => {

@@ -19,6 +19,8 @@ export type Query = (text: string, values: string[]) => Promise<unknown[]>;
 export interface Row {
   submit: Submit | ChronosError;
   uniqueKey: string | null;
+  /** The number of characters. */
+  size: number;
 }
 
 /** @internal */
@@ -72,7 +74,7 @@ export class Table {
   /** Returns the first rows in the order of id and key. It must use a single statement. */
   async scan(limit: number): Promise<Entry[]> {
     const text = `SELECT id::text, key::text, unique_key, left(error, ${ERROR_PREFIX}) AS error,
-        (date_part('epoch', due) - date_part('epoch', statement_timestamp()))::text AS wait
+        (date_part('epoch', due) - (SELECT date_part('epoch', statement_timestamp())))::text AS wait
       FROM ${this.name} AS job ORDER BY job.id, job.key LIMIT ${limit}`;
     const rows = (await this.query(text, [])) as (Record<'id' | 'key' | 'wait', string> & Record<'unique_key' | 'error', string | null>)[];
     return rows.map(({ id, key, unique_key: uniqueKey, error, wait }) => ({ id, key, uniqueKey, error, wait: Number(wait) }));
@@ -89,7 +91,7 @@ export class Table {
       const submit = submitOf(row);
       const found = row.unique_key === null && !(submit instanceof ChronosError) && submit.uniqueKey;
       if (found) missing.push({ key: row.key, value: found });
-      rows.set(row.key, { submit, uniqueKey: found || row.unique_key });
+      rows.set(row.key, { submit, uniqueKey: found || row.unique_key, size: (row.spec?.length ?? 0) + (row.fields?.length ?? 0) });
     }
     await this.#change(
       `UPDATE ${this.name} AS job SET unique_key = item.value
