@@ -4,7 +4,9 @@
 Method: this process sends the tasks of celery_app.py to stock workers. No case depends on a bound of real time; those
 that do are in test_celery_faults.py.
 """
+import contextlib
 import datetime
+import http.client
 import http.server
 import json
 import os
@@ -542,6 +544,47 @@ def test_unreachable_cluster(c):
     c.check("an unreachable cluster raises Kombu's error", isinstance(error, OperationalError), error)
 
 
+def test_slow_commits(c):
+    """A proxy delays the responses to reports, as a slow disk does."""
+    w, starts, early_starts = World(Cluster(1, workers=False)), [], []
+
+    class Proxy(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            with contextlib.closing(http.client.HTTPConnection(w.cluster.addresses)) as node:
+                node.request("POST", self.path, body, {"Content-Type": "application/json"})
+                response = node.getresponse()
+                content = response.read()
+            if count := body.count(b"ATTEMPT_OUTCOME_STARTED"):
+                time.sleep(0.1)
+                early_starts.append(len(w.ledger("start", "short") + w.ledger("start", "long")) > sum(starts))
+                starts.append(count)
+            with contextlib.suppress(OSError):  # The worker can abandon a poll.
+                self.send_response_only(response.status)
+                self.send_header("Content-Length", str(len(content)))
+                self.send_header("Connection", "close")
+                self.end_headers()
+                self.wfile.write(content)
+
+    def run_short_tasks():
+        results = [w.tasks.early_work.delay("short", 0) for _ in range(32)]
+        return {w.job(result).state for result in results}
+
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        worker = w.start("slow", "-c", "4", "--without-mingle",
+                         APP_BROKER=w.url(addresses=f"127.0.0.1:{proxy.server_port}"))
+        c.check("the starts of all processes share consecutive commits", checks.poll_for(
+            lambda: run_short_tasks() and (4, 4, 4) in zip(starts, starts[1:], starts[2:]), SECONDS), starts)
+        long = w.tasks.early.delay("long")
+        w.await_start("long")
+        c.equal("the other processes do not wait for the end of a long task", run_short_tasks(), {"completed"})
+        w.open("long")
+        c.equal("no task starts before the response to its report", (value(long), any(early_starts)), ("long", False))
+        stop(worker)
+        proxy.shutdown()
+
+
 def test_killed_worker(c):
     # The lifeline moves the jobs after the lease, long before lost_after.
     w = World(Cluster(1, workers=False, flags=["--worker.lease", "3s", "--worker.heartbeat_interval", "1s"]))
@@ -579,5 +622,6 @@ if __name__ == "__main__":
                             test_mingle_errors, test_mingle_timeout, test_warm_shutdown, test_shutdown_without_backend,
                             test_custom_strategy, test_retry_without_binding, test_closed_channel,
                             test_unsupported_settings, test_old_cluster, test_waiting_cluster, test_token),
-               test_killed_greenlet, test_embedded_workers, test_unreachable_cluster, test_killed_worker,
+               test_killed_greenlet, test_embedded_workers, test_unreachable_cluster, test_slow_commits,
+               test_killed_worker,
                on_failure=world.print_logs)

@@ -59,7 +59,7 @@ class Registration:
     lease: float = 0
     confirmed: float = 0  # The last successful poll was sent at this lease_time().
     poll: asyncio.Task[dict[str, Any] | None] | None = None
-    reports: collections.deque[tuple[bytes, Callable[[bool], None] | None]] = dataclasses.field(
+    reports: collections.deque[tuple[bytes, Attempt, Callable[[bool], None] | None]] = dataclasses.field(
         default_factory=collections.deque)
     has_reports: asyncio.Event | None = None
 
@@ -78,6 +78,7 @@ class Attempt:
     started: bool = False  # The task has been passed to the pool.
     is_confirming: bool = False  # The task must not start before its report RECEIVED has been acknowledged.
     once: bool = False  # The task reports STARTED, so no other worker can repeat it.
+    permitted_at: float = 0  # The report STARTED was acknowledged at this time.monotonic().
     cancelled: bool = False  # The cluster has asked to stop it.
     requeued: bool = False  # Celery has rejected the message, and wants it again.
     revocation: str = ""  # This is the job's message if Celery has revoked the task.
@@ -167,6 +168,8 @@ class Session:
         self.on_imbalance: Callable[[], None] | None = None  # Celery's loop calls this, which must call balance().
         self._offer: tuple[list[str], list[str], int] = [], [], 0
         self._is_balancing = self._was_below_limit = False
+        self._commit_time = 0.0  # The latest report has taken this many seconds, but at most TICK.
+        self._task_time = 0.0  # A moving average of the time from `permitted_at` to the end, capped at _commit_time.
         self._broker = broker
         self._endpoints = broker.new_endpoints()
         self._transport = AsyncTransport(self._endpoints)
@@ -254,13 +257,16 @@ class Session:
     def end(self, attempt: Attempt, outcome: str, **fields: object) -> None:
         """Reports the outcome of an attempt, unless it has already ended."""
         if self.held.pop(attempt.tag, None):
+            if attempt.permitted_at:
+                elapsed = min(time.monotonic() - attempt.permitted_at, self._commit_time)
+                self._task_time += (elapsed - self._task_time) / 8
             fields.setdefault("started", attempt.started)
             self.report(attempt, outcome, None, **fields)
 
     def report(self, attempt: Attempt, outcome: str, done: Callable[[bool], None] | None, /, **fields: object) -> None:
         """Sends a report until it is committed. Celery's loop then calls `done`, with False if the report is stale."""
         report = {"attempt": attempt.assignment["attempt"], "outcome": f"ATTEMPT_OUTCOME_{outcome}", **fields}
-        attempt.registration.reports.append((to_json(report), done))
+        attempt.registration.reports.append((to_json(report), attempt, done))
         if not self.expects_start:
             self.send_reports()
 
@@ -394,15 +400,35 @@ class Session:
             if not r.reports:
                 await has_reports.wait()
                 continue
-            reports = [report for report, _ in r.reports.copy()]
+            reports = [report for report, _, _ in r.reports.copy()]
             batch = b",".join(reports[:next(_parts(reports)).stop])
             body = b'{"cursor":%b,"reports":[%b]}' % (to_json(r.cursor), batch)
+            sent = time.monotonic()
             if response := await self._send("/v1/workers/report", body, TRY_TIMEOUT):
+                now, permitted = time.monotonic(), []
+                self._commit_time = min(now - sent, TICK)
                 for result in response["results"]:
-                    if done := r.reports.popleft()[1]:
+                    _, attempt, done = r.reports.popleft()
+                    if done and attempt.once:
+                        attempt.permitted_at = now
+                        permitted.append(attempt)
+                    if done:
                         self.inbox.post(done, not result["stale"])
+                if permitted and self._task_time < (patience := self._commit_time / 2):
+                    await self._await_successors(permitted, has_reports, now + patience)
                 if len(self.held) <= self.reserve:
                     self._needs_refill.set()
+
+    async def _await_successors(self, attempts: list[Attempt], has_reports: asyncio.Event, deadline: float) -> None:
+        """Delays the next report until these short tasks have ended, so that it has the starts of their successors.
+
+        Otherwise the pool divides into two groups, and each waits for the other's commit before its own.
+        """
+        timer = asyncio.get_running_loop().call_later(deadline - time.monotonic(), has_reports.set)
+        while time.monotonic() < deadline and (any(a.tag in self.held for a in attempts) or self.expects_start):
+            has_reports.clear()
+            await has_reports.wait()
+        timer.cancel()
 
     def is_overdue(self, attempt: Attempt) -> bool:
         """Returns True if the cluster may soon give an attempt's job to another worker."""
