@@ -76,9 +76,12 @@ def is_running(pid):
 
 @app.on_process_start
 def count_processes():
+    """Counts the worker's processes that have called their start hooks. test_spares.py counts the others."""
     if "SYSTEM" not in os.environ:
-        parent = os.getppid()
-        note("processes", len(pathlib.Path(f"/proc/{parent}/task/{parent}/children").read_text().split()))
+        note("process", os.getpid())
+        parent, lines = os.getppid(), pathlib.Path("ledger").read_text(encoding="ascii").splitlines()
+        children = pathlib.Path(f"/proc/{parent}/task/{parent}/children").read_text().split()
+        note("processes", sum(f"process {pid}" in lines for pid in children))
 
 
 @app.on_process_start

@@ -6,7 +6,9 @@ attempt, or 0 for a message about the process:
     parent to child    (number, "run", assignments)         attempts with consecutive numbers, which increase
                        (number, "stop", reason)             a request to stop an async handler
                        (0, "saved", [(save, problem)])      the replies to saves; the problem is "" after a commit
-    child to parent    (0, "ready", None)                   the start hooks have run
+                       (0, "start", None)                   a spare child becomes a regular one
+    child to parent    (0, "loaded", None)                  a spare child waits for "start"
+                       (0, "ready", None)                   the start hooks have run
                        (0, "retire", cause)                 the child must be replaced
                        (number, "started", None)            the event loop has started a call of on_success
                        (number, "progress", (milli, text))

@@ -115,9 +115,12 @@ class Child:
         self.attempts: dict[int, Attempt] = {}  # In the order of dispatch.
         self.only_calls_hooks = bool(hooks_timeout)
         self.ready = self.only_calls_hooks
+        self.is_loaded = False  # The process is a spare that waits for promote().
+        self._is_spare = role.is_spare
         self.killed = False
         self.retiring = self.only_calls_hooks  # The process takes no more attempts, and exits after its last one.
         self.born = time.monotonic()
+        self._loading_time = 0.0  # As a spare, the process has spent this many seconds on its start.
         # The deadline limits the start hooks, and later the exit hooks.
         allowance = 2 * pool.start_time if hooks_timeout else 0.0  # The hooks for crashes must wait for the start.
         self.deadline = self.born + allowance + (hooks_timeout or START_TIMEOUT)
@@ -167,6 +170,15 @@ class Child:
     def blocker(self) -> Attempt | None:
         """Returns the attempt that held the event loop at the last call of signal(), if any."""
         return self.attempts.get(STOP.unpack_from(self._stop)[0])
+
+    def promote(self) -> None:
+        """Lets a spare run its start hooks. Its start counts from now."""
+        assert self._is_spare and self.usable, "only a usable spare can be promoted"
+        now = time.monotonic()
+        self._loading_time = self._loading_time or now - self.born
+        self._is_spare = self.is_loaded = False
+        self.born, self.deadline = now, now + START_TIMEOUT
+        self._outbox.post(0, "start", None)
 
     def send(self, attempts: list[Attempt], now: float) -> None:
         """Passes attempts to the process. An attempt gets a new number each time that it is sent."""
@@ -261,6 +273,15 @@ class Child:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self.pid, HURRY_SIGNAL)
 
+    def enforce_deadline(self) -> None:
+        """Kills the process if its start or its exit is overdue."""
+        if not (self.killed or self.pool.program.debug):
+            self.hurry_if_due()
+            if time.monotonic() > self.deadline:
+                log.warning("killing handler process %d, because it did not %s in time", self.pid,
+                            "exit" if self.ready or self.retiring else "start")
+                self.kill()
+
     def kill(self) -> None:
         """Kills the process and the programs that it has started."""
         if not self.killed:
@@ -323,7 +344,10 @@ class Child:
             return True
         if kind == "ready":
             self.ready, self.deadline = True, math.inf
-            self.pool.started(now - self.born)
+            self.pool.started(now - self.born + self._loading_time)
+        elif kind == "loaded":
+            if self._is_spare and self.usable:
+                self.is_loaded, self.deadline, self._loading_time = True, math.inf, now - self.born
         elif kind == "retire":
             self.pool.replace(self, body)
         elif subject := self.attempts.get(number):  # A thread or task can still log after the end of its attempt.

@@ -1,12 +1,15 @@
-"""The pools whose processes run one attempt at a time. They never have more than `size` such processes."""
+"""The pools whose processes run one attempt at a time. Apart from spares, they never have more than `size` of them."""
 from __future__ import annotations
 
 import math
 import time
 
+from .channel import SHUTTING_DOWN
 from .child import Child
+from .launcher import Launcher, Role
 from .pool import Pool
-from .process import Kind
+from .process import Kind, Program
+from .spares import Spares
 
 BUSY_AFTER = 0.005  # A child whose handler has run for this many seconds gets no further attempts.
 
@@ -18,7 +21,38 @@ def _accepts(child: Child, now: float) -> bool:
         first is None or now - first.started < BUSY_AFTER and not first.stop_reason)
 
 
-class SyncPool(Pool):
+class IsolatedPool(Pool):
+    """A pool that replaces a process after each failed attempt, and so keeps spares."""
+
+    def __init__(self, program: Program, size: int, launcher: Launcher) -> None:
+        super().__init__(program, size, launcher)
+        self._spares = Spares(self, Role(self.kind, list(program.tasks)), size)
+        self._noted_number = 0  # maintain() has seen the attempts up to this number.
+
+    def _new_child(self, group: int) -> Child:
+        return (self._spares.take() if self._has_started else None) or super()._new_child(group)
+
+    def _needs_spare(self) -> bool:
+        return self._has_started and self.size > 0 and self._spares.is_short() and not (
+            self._start_failures or self.status[SHUTTING_DOWN] or self.program.debug)
+
+    def is_settled(self) -> bool:
+        return super().is_settled() and not self._needs_spare()
+
+    def maintain(self) -> None:
+        if self.running() or self._number > self._noted_number:
+            self._spares.used_at, self._noted_number = time.monotonic(), self._number
+        self._spares.supervise(bool(self.status[SHUTTING_DOWN]))
+        super().maintain()
+        while self._needs_spare() and self._spares.is_due() and self.launcher.is_ready():
+            self._spares.add()
+
+    async def close(self) -> None:
+        self.children += self._spares.close()
+        await super().close()
+
+
+class SyncPool(IsolatedPool):
     """The processes of the synchronous handlers. While handlers are short, attempts wait in the processes."""
 
     kind = Kind.SYNC
@@ -38,7 +72,7 @@ class SyncPool(Pool):
                     child.send([self.backlog.popleft() for _ in range(count)], now)
 
 
-class IsolatedAsyncPool(Pool):
+class IsolatedAsyncPool(IsolatedPool):
     """The processes of the async handlers that have the option isolate."""
 
     kind = Kind.ISOLATED

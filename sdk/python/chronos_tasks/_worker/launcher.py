@@ -27,8 +27,8 @@ from .._common.log import log
 from .._common.log_thread import LogThread
 from . import fork_safety, reload
 from .async_process import run_async
-from .channel import STATUS_BYTES, STOP, Link
-from .leaving import disown_finalizers, flush_files
+from .channel import STATUS_BYTES, STOP, Link, frame
+from .leaving import Exit, disown_finalizers, flush_files
 from .process import Crash, Kind, Program, report_crashes
 from .programs import TAG_VARIABLE, tie_group
 from .sync_process import run_sync
@@ -36,6 +36,7 @@ from .system import close_terminal_input, detach, has_controlling_terminal, leav
 
 LOG_WAIT = 0.05  # A fork blocks the event loop for at most this many seconds while a record is being written.
 LOG_BLOCKED = 2.0  # After this many seconds, the worker stops waiting for its log, and does without a fork.
+START_BYTES_MAX = 64  # The message "start" is shorter, and the parent sends no other one before "ready".
 REMEDY = "open connections, start threads and register atexit functions only in on_process_start"
 # If one of these packages has called the worker, a repeated start would run far more than the application's import.
 _HOSTS = ("multiprocessing", "_pytest", "unittest", "IPython", "code")
@@ -75,6 +76,7 @@ class Role(NamedTuple):
     kind: Kind
     tasks: Sequence[str]
     crashes: Sequence[Crash] = ()
+    is_spare: bool = False  # The process waits for the parent before its start hooks.
 
 
 class Ends(NamedTuple):
@@ -126,6 +128,10 @@ def _serve(role: Role, program: Program, ends: Ends) -> None:
     program = dataclasses.replace(program, tasks={name: program.tasks[name] for name in role.tasks})
     if not program.debug:
         close_terminal_input()
+    if role.is_spare:
+        channel.sendall(frame(0, "loaded", None))
+        if not channel.recv(START_BYTES_MAX):
+            Exit(ends_programs=False).complete()
     if role.crashes:
         report_crashes(role.crashes, program)
     elif role.kind is Kind.SYNC:
@@ -136,7 +142,8 @@ def _serve(role: Role, program: Program, ends: Ends) -> None:
 
 def take_over(handoff: dict[str, Any], program: Program) -> NoReturn:
     """Turns a program that has repeated its start into a handler process."""
-    role, ends = Role(Kind(handoff["kind"]), handoff["tasks"], handoff["crashes"]), Ends(*handoff["descriptors"])
+    role = Role(Kind(handoff["kind"]), handoff["tasks"], handoff["crashes"], handoff.get("is_spare", False))
+    ends = Ends(*handoff["descriptors"])
     with _never_returning():
         detach(handoff["parent"], (ends.tie,))
         for name in role.tasks:
@@ -149,8 +156,8 @@ def take_over(handoff: dict[str, Any], program: Program) -> NoReturn:
 
 def _host() -> str:
     """Returns the program within which the worker runs, if it is not one that can be started again."""
-    for frame, _ in traceback.walk_stack(sys._getframe()):
-        if (package := str(frame.f_globals.get("__name__")).partition(".")[0]) in _HOSTS:
+    for caller, _ in traceback.walk_stack(sys._getframe()):
+        if (package := str(caller.f_globals.get("__name__")).partition(".")[0]) in _HOSTS:
             return package.lstrip("_")
     return "an interactive or embedded interpreter" if not sys.executable or sys.argv[:1] in ([], [""], ["-"]) else ""
 
@@ -210,7 +217,7 @@ class Launcher:
         handoff = unnamed_file(marshal.dumps({
             "parent": os.getpid(), "kind": role.kind.value, "tasks": list(role.tasks), "crashes": list(role.crashes),
             "descriptors": tuple(ends), "ids": repeated_start.ids, "ports": fork_safety.listening_ports(),
-            "outputs": outputs}))
+            "outputs": outputs, "is_spare": role.is_spare}))
         try:
             # The program may need a file that it has inherited, as after `3<secret` in a shell.
             inherited = [number for number, status in fork_safety.open_descriptors()

@@ -100,22 +100,20 @@ class Pool(abc.ABC):
         for group in self._missing():
             if time.monotonic() >= self._restart_at and self._may_start(group) and self.launcher.is_ready():
                 try:
-                    self.children.append(Child(self, Role(self.kind, list(self.program.tasks)), group))
+                    self.children.append(self._new_child(group))
                 except OSError as error:
                     self._start_failed(f"cannot start a handler process: {error}")
         if self._crashes and not any(child.only_calls_hooks for child in self.children) and self.launcher.is_ready():
             self._report_crashes()
         self.dispatch()
 
+    def _new_child(self, group: int) -> Child:
+        return Child(self, Role(self.kind, list(self.program.tasks)), group)
+
     def _supervise(self, child: Child) -> None:
         """Removes the process if it has exited, and kills it if its hooks are overdue."""
         if (exit_text := child.reap()) is None:
-            if not (child.killed or self.program.debug):
-                child.hurry_if_due()
-                if time.monotonic() > child.deadline:
-                    log.warning("killing handler process %d, because it did not %s in time", child.pid,
-                                "exit" if child.ready else "start")
-                    child.kill()
+            child.enforce_deadline()
             return
         self.children.remove(child)
         self._end_attempts(child, exit_text)
@@ -236,7 +234,7 @@ class Pool(abc.ABC):
                 await asyncio.sleep(0.005)
             self._report_crashes()
             for child in self.children:
-                if child.ready and not child.attempts:
+                if (child.ready or child.is_loaded) and not child.attempts:
                     child.retire()
             while exiting := [c for c in self.children
                               if c.retiring and not (c.killed or c.attempts) and time.monotonic() < c.deadline]:

@@ -12,6 +12,8 @@ import type { StopCause } from '../common/errors';
 
 export const TO_WORKER_FD = 3;
 export const FROM_WORKER_FD = 4;
+/** If this environment variable is not empty, the process is a spare. It sends "loaded", and awaits "start" or "exit". */
+export const SPARE = 'CHRONOS_SPARE_PROCESS';
 /** Before a process exits, its buffered output has this long to be written. */
 export const FLUSH_MS = 5000;
 
@@ -23,6 +25,8 @@ export interface WatchdogOptions {
 }
 
 export type ToProcess =
+  /** A spare calls its start hooks, and then sends "ready". */
+  | { type: 'start' }
   | { type: 'run'; serial: number; assignment: Assignment }
   /** The process calls the success hooks with this JSON text, and then sends "reported". */
   | { type: 'success'; assignment: Assignment; result: string }
@@ -42,6 +46,7 @@ export interface Finished {
 
 export type FromProcess =
   | AttemptEvent
+  | { type: 'loaded' }
   /** A worker of release 0.9.0 sends "drain" only if the process has `knowsDrain`. */
   | { type: 'ready'; tasks: string[]; knowsDrain: true }
   /** The process has received the assignment, and calls its handler next. */

@@ -2,7 +2,8 @@
 //
 // A process gets another attempt only if the last one has completed. Otherwise the process and its programs end before
 // the attempt is reported, so nothing overlaps a retry. A replacement starts after the exit, so there are never more
-// than `size` processes.
+// than `size` processes, apart from the spares. A spare has loaded the script, and waits before its start hooks, so it
+// opens none of their connections until it replaces a process.
 import type { ChildProcess } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import type { Assignment, SaveReply } from '../common/assignment';
@@ -19,7 +20,7 @@ import { describe, outcomeOfError } from '../handler/outcome';
 import type { Registry } from '../handler/registry';
 import { kill, killGroup, killIsolated, newTag } from './kill';
 import { spawnWithLog } from './log-pipes';
-import { type Finished, FLUSH_MS, FROM_WORKER_FD, type FromProcess, markOf, readLines, TO_WORKER_FD, type ToProcess } from './pipes';
+import { type Finished, FLUSH_MS, FROM_WORKER_FD, type FromProcess, markOf, readLines, SPARE, TO_WORKER_FD, type ToProcess } from './pipes';
 import { TAG } from './proc';
 import { isAlive } from './programs';
 import type { Host, Runner } from './runner';
@@ -47,8 +48,9 @@ interface Member {
   readonly child: ChildProcess;
   /** The programs that the process starts inherit this tag. */
   readonly tag: string;
-  /** A process that is `reporting` runs success hooks. One that is `leaving` has been asked to exit. */
-  state: 'starting' | 'idle' | 'busy' | 'reporting' | 'leaving';
+  /** A `loaded` process is a spare. One that is `reporting` runs success hooks, and one that is `leaving` has been asked to exit. */
+  state: 'starting' | 'loaded' | 'idle' | 'busy' | 'reporting' | 'leaving';
+  isSpare: boolean;
   job?: Job | undefined;
   /** The hooks for an abandoned job wait for the process's last message, which shows whether it has called them. */
   abandoned?: { job: Job; error: Stopped };
@@ -60,7 +62,7 @@ interface Member {
   /** These are the values in the last message "drain". */
   isDraining?: boolean;
   isShuttingDown?: boolean;
-  /** This timer kills a process that is too slow to start, to run success hooks or to exit. */
+  /** This timer kills a process that is too slow to start, to run success hooks or to exit. It also ends an old spare. */
   timer: NodeJS.Timeout;
   /** If the pool has killed a process that was starting, this is the reason. */
   problem?: string;
@@ -68,6 +70,16 @@ interface Member {
 
 const START_MS = 60_000;
 const RESTART_DELAY_MS_MAX = 10_000;
+const SPARES_MAX = 4;
+/**
+ * A spare exits after this time, because a server can close the unused connections of its script. The pool gets another one
+ * only if it has started an attempt within that time.
+ */
+const SPARE_LIFETIME_MS = 240_000;
+/** A spare starts this long after the need for it, so that the report and the next attempt precede its start. */
+const SPARE_DELAY_MS = 10;
+/** After a spare has failed, no other one starts for this long. */
+const SPARE_RETRY_MS = 60_000;
 /** A handler process must not compete for the debugger's port, or watch files itself. */
 const WORKER_ONLY_FLAG = /^--(inspect(?!-publish-uid)|watch)/;
 const FLAGS_WITH_VALUE = ['--inspect-port', '--watch-path', '--watch-kill-signal'];
@@ -84,6 +96,11 @@ function killTree(child: ChildProcess): void {
   else kill(-pid);
 }
 
+function endSlowStart(member: Member): void {
+  member.problem = `it was not ready within ${START_MS} ms`;
+  killTree(member.child);
+}
+
 export class Pool implements Runner {
   private readonly members = new Set<Member>();
   private readonly restarts = new Set<NodeJS.Timeout>();
@@ -93,6 +110,12 @@ export class Pool implements Runner {
   private onReported: (() => void) | undefined;
   private wasReady = false;
   private startFailures = 0;
+  /** The pool has one spare, and one more for each replacement within SPARE_LIFETIME_MS that has found none loaded. */
+  private sparesWanted = 1;
+  private missedAt = 0;
+  private usedAt = performance.now();
+  /** While this timer is set, no spare starts. */
+  private spareTimer: NodeJS.Timeout | undefined;
   /** It is set once the pool is closing. */
   private onEmpty: (() => void) | undefined;
 
@@ -121,6 +144,9 @@ export class Pool implements Runner {
     this.host.post({ type: 'process', serial, pid: member.child.pid ?? 0, tag: member.tag });
     this.sendDrain(member);
     this.send(member, { type: 'run', serial, assignment: { ...assignment, sent_at_ms: monotonicMs() } });
+    const now = performance.now();
+    if (now - this.usedAt >= SPARE_LIFETIME_MS) this.addSparesLater();
+    this.usedAt = now;
   }
 
   stop(serial: number, cause: StopCause): void {
@@ -172,9 +198,10 @@ export class Pool implements Runner {
     return new Promise((resolve) => {
       this.onEmpty = resolve;
       this.restarts.forEach(clearTimeout);
+      clearTimeout(this.spareTimer);
       for (const member of this.members) {
         if (member.state === 'starting' || member.state === 'reporting') killTree(member.child);
-        else if (member.state === 'idle') this.retire(member);
+        else if (member.state === 'idle' || member.state === 'loaded') this.retire(member);
       }
       if (this.members.size === 0) resolve();
     });
@@ -201,8 +228,52 @@ export class Pool implements Runner {
     this.host.setCapacity([...this.members].filter(({ state }) => state === 'idle' || state === 'busy').length);
   }
 
-  private add(): void {
+  /** Replaces a process that has exited with the oldest spare, which may still be loading, or else with a new process. */
+  private replace(): void {
+    const spare = this.find(({ isSpare, state, problem, child }) => isSpare && state !== 'leaving' && !problem && isAlive(child));
+    if (spare?.state !== 'loaded') {
+      this.sparesWanted = Math.min(this.sparesWanted + 1, this.options.size, SPARES_MAX);
+      this.missedAt = performance.now();
+    }
+    if (!spare) this.add();
+    else spare.isSpare = false;
+    if (spare?.state === 'loaded') this.loaded(spare);
+    this.addSparesLater();
+  }
+
+  /** Lets a process that was started as a spare wait, or call its start hooks if it is no longer one. */
+  private loaded(member: Member): void {
+    if (member.state === 'leaving') return;
+    clearTimeout(member.timer);
+    member.state = member.isSpare ? 'loaded' : 'starting';
+    member.timer = member.isSpare ? setTimeout(this.retire.bind(this, member), SPARE_LIFETIME_MS) : setTimeout(endSlowStart, START_MS, member);
+    if (!member.isSpare) this.send(member, { type: 'start' });
+  }
+
+  private addSparesLater(delayMs = SPARE_DELAY_MS): void {
+    this.spareTimer ??= setTimeout(this.addSpares.bind(this), delayMs).unref();
+  }
+
+  private addSpares(): void {
+    this.spareTimer = undefined;
+    const now = performance.now();
+    if (now - this.missedAt >= SPARE_LIFETIME_MS) this.sparesWanted = 1;
+    if (now - this.usedAt >= SPARE_LIFETIME_MS || this.startFailures > 0 || this.options.opensInspectors || this.host.isShuttingDown()) return;
+    const count = [...this.members].filter(({ isSpare }) => isSpare).length;
+    for (let i = count; i < this.sparesWanted; i++) this.add(true);
+  }
+
+  private spareFailed(problem: string): void {
+    // A service manager's signal ends a process that is still loading the application.
+    if (!this.host.isShuttingDown()) this.host.log(`a spare handler process failed: ${problem}; starting no other spare for ${SPARE_RETRY_MS} ms`);
+    clearTimeout(this.spareTimer);
+    this.spareTimer = undefined;
+    this.addSparesLater(SPARE_RETRY_MS);
+  }
+
+  private add(isSpare = false): void {
     if (this.onEmpty) return;
+    const failed = isSpare ? this.spareFailed.bind(this) : this.startFailed.bind(this);
     const flags = process.execArgv.filter(
       (flag, i, all) => !WORKER_ONLY_FLAG.test(flag) && !FLAGS_WITH_VALUE.includes(all[i - 1] ?? ''),
     );
@@ -211,25 +282,24 @@ export class Pool implements Runner {
     let child: ChildProcess;
     try {
       child = spawnWithLog([...flags, ...this.options.argv], {
-        env: { ...process.env, ...handoff(), [TAG]: tag, [MARKER]: markOf(this.host.capturesLogs) },
+        env: { ...process.env, ...handoff(), [TAG]: tag, [MARKER]: markOf(this.host.capturesLogs), [SPARE]: isSpare ? 'true' : '' },
         // The process leads a group, so that its subprocesses can be killed after it has crashed.
         detached: true,
       });
     } catch (error) {
-      this.startFailed((error as Error).message);
+      failed((error as Error).message);
       return;
     }
     if (!child.pid) {
       child.on('error', (error) => {
-        this.startFailed(error.message);
+        failed(error.message);
       });
       return;
     }
     const timer = setTimeout(() => {
-      member.problem = `it was not ready within ${START_MS} ms`;
-      killTree(child);
+      endSlowStart(member);
     }, START_MS);
-    const member: Member = { child, tag, state: 'starting', jobs: 0, graceMs: 0, timer };
+    const member: Member = { child, tag, state: 'starting', isSpare, jobs: 0, graceMs: 0, timer };
     this.members.add(member);
     child.stdio[FROM_WORKER_FD]?.on('error', () => undefined); // The process has exited, which is handled below.
     const lastMessage = new Promise<void>((resolve) => {
@@ -255,6 +325,7 @@ export class Pool implements Runner {
     // The handler can end before the poller's own request to stop arrives.
     if (message.type === 'returning' && job) job.hasExpired ??= false;
     if (message.type === 'ready') this.ready(member, message.tasks);
+    else if (message.type === 'loaded') this.loaded(member);
     else if (message.type === 'reported') this.reuse(member, message.rssBytes);
     else if (message.type === 'log') this.host.log(message.message);
     else if (message.type === 'started') member.job &&= { ...member.job, hasStarted: true };
@@ -317,8 +388,9 @@ export class Pool implements Runner {
 
   private ready(member: Member, tasks: string[]): void {
     const missing = this.tasks.filter((task) => !tasks.includes(task));
-    if (missing.length > 0) {
-      member.problem = `its app lacks the tasks ${missing.join(', ')}, so restart the worker if its code has changed`;
+    if (missing.length > 0 || member.isSpare) {
+      const cause = member.isSpare ? 'its SDK is older' : `its app lacks the tasks ${missing.join(', ')}`;
+      member.problem = `${cause}, so restart the worker if its code has changed`;
       killTree(member.child);
       return;
     }
@@ -327,10 +399,12 @@ export class Pool implements Runner {
     this.wasReady = true;
     this.startFailures = 0;
     this.announce();
+    this.addSparesLater();
   }
 
   /** Asks a process to run its exit hooks and to exit. */
   private retire(member: Member): void {
+    clearTimeout(member.timer);
     member.state = 'leaving';
     member.job = undefined;
     const exitMs = EXIT_HOOKS_MS + (member.jobs > 0 ? member.graceMs : 0) + FLUSH_MS + 1000;
@@ -348,10 +422,13 @@ export class Pool implements Runner {
     this.members.delete(member);
     if (this.onEmpty) {
       if (this.members.size === 0) this.onEmpty();
+    } else if (member.isSpare) {
+      if (state === 'leaving') this.addSparesLater();
+      else this.spareFailed(member.problem ?? `it ${how}`);
     } else if (state === 'starting') {
       this.startFailed(member.problem ?? `it ${how}`);
     } else if (state === 'leaving') {
-      this.add();
+      this.replace();
     } else {
       const message = `the handler's process ${how}`;
       const activity = state === 'reporting' ? ` during onSuccess, which may take at most ${SUCCESS_HOOKS_MS} ms` : '';
@@ -361,7 +438,7 @@ export class Pool implements Runner {
       const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
       if (job?.hasStarted) this.host.finish(job.serial, outcome, true);
       else if (job) this.host.post({ type: 'unstarted', serial: job.serial });
-      this.add();
+      this.replace();
     }
   }
 

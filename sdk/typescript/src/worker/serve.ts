@@ -1,4 +1,5 @@
 // The main thread of a handler process. It runs one attempt at a time for the isolated worker that started it.
+import { once } from 'node:events';
 import { writeSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
@@ -11,7 +12,7 @@ import type { Registry } from '../handler/registry';
 import { BackgroundWork } from './background';
 import { captureStreams } from './capture';
 import { killDescendants, ownTag } from './kill';
-import { FLUSH_MS, type FromProcess, markOf, TO_WORKER_FD, type ToProcess, type WatchdogOptions } from './pipes';
+import { FLUSH_MS, type FromProcess, markOf, SPARE, TO_WORKER_FD, type ToProcess, type WatchdogOptions } from './pipes';
 import { StopSignal } from './programs';
 import { NO_SERIAL } from './threads';
 import { handleUncaughtErrors } from './uncaught';
@@ -37,8 +38,8 @@ function residentBytes(): number {
 }
 
 /** Runs the exit hooks, waits for the work and the output of completed jobs, and ends the process with its programs. */
-async function exit(registry: Registry, background: BackgroundWork): Promise<never> {
-  await runExitHooks([...registry.flushes, ...registry.exitHooks], log);
+async function exit(hooks: Registry['exitHooks'], background: BackgroundWork): Promise<never> {
+  await runExitHooks(hooks, log);
   await background.finish(log);
   const streams = [process.stdout, process.stderr].filter((stream) => stream.writableLength > 0);
   await settlesWithin(Promise.all(streams.map((stream) => new Promise((resolve) => stream.write('', resolve)))), FLUSH_MS);
@@ -87,7 +88,7 @@ export async function serve(registry: Registry): Promise<never> {
         send({ type: 'reported', rssBytes: residentBytes() });
       });
     } else {
-      void exit(registry, background);
+      void exit([...registry.flushes, ...registry.exitHooks], background);
     }
   };
   const link: Link = {
@@ -106,6 +107,13 @@ export async function serve(registry: Registry): Promise<never> {
     isShuttingDown: () => isShuttingDown,
   };
 
+  const isSpare = Boolean(process.env[SPARE]);
+  Reflect.deleteProperty(process.env, SPARE);
+  if (isSpare) {
+    send({ type: 'loaded' });
+    const [line] = (await once(port, 'message')) as [string];
+    if ((decode(line) as ToProcess).type !== 'start') return exit([...registry.flushes], background);
+  }
   for (const hook of registry.startHooks) await hook();
   port.on('message', receive);
   send({ type: 'ready', tasks: [...registry.tasks.keys()], knowsDrain: true });

@@ -176,8 +176,8 @@ describe('workers', { concurrency: 4 }, () => {
     const worker = launch(['faulty.mjs'], { isolate: true, concurrency: 2, maxJobs: 1 }, { EXIT_GATE: queue });
     const children = () => readFileSync(`/proc/${worker.child.pid}/task/${worker.child.pid}/children`, 'ascii').match(/\d+/g) ?? [];
     const jobs = await remote('pid').submitMany(Array(4).fill(null));
-    await until(() => pidsAfter('exiting', worker).length >= 2);
-    assert.equal(children().length, 2);
+    await until(() => pidsAfter('exiting', worker).length >= 2 && children().length >= 3);
+    assert.deepEqual([pidsAfter('started', worker).length, children().length], [2, 3]); // The third process is the spare.
     writeFileSync(queue, '');
     assert.equal(new Set(await Promise.all(jobs.map((job) => job.result()))).size, 4);
   });
