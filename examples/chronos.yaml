@@ -69,7 +69,7 @@ backup:
 
 worker:
   enabled: true
-  slots: 0                       # 0 = four per CPU
+  slots: 0                       # 0 = four per CPU, and 100 more for HTTP jobs
   # labels: {zone: a}
   # queues: default,reports      # run only the jobs of these queues
   heartbeat_interval: 5s

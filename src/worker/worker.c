@@ -543,8 +543,10 @@ static int set_up(struct worker *w, struct errtext *reterr) {
     if (getrandom(&w->incarnation, sizeof(w->incarnation), 0) != sizeof(w->incarnation) ||
         getrandom(&seed, sizeof(seed), 0) != sizeof(seed))
         return -errno;
-    reports_init(&w->reports, (size_t) w->o.slots * 2 + REPORTS_EXTRA);
-    w->queue = calloc(w->o.slots, sizeof(struct held *));
+    ASSERT(w->o.http_slots == 0 || w->o.http_slots >= w->o.slots);
+    w->queue_cap = (size_t) w->o.slots + w->o.http_slots;
+    reports_init(&w->reports, w->queue_cap * 2 + REPORTS_EXTRA);
+    w->queue = calloc(w->queue_cap, sizeof(struct held *));
     r = w->queue ? copy_labels(w) : -ENOMEM;
     if (r == 0)
         r = worker_open_directory(w, reterr);
@@ -613,8 +615,9 @@ int worker_new(uv_loop_t *loop, const struct worker_options *o, struct worker **
     w->o.nodes = NULL;
     w->o.labels = NULL;
     w->o.data_dir = NULL;
-    log_info(w->log, "worker started", "worker=%s slots=%" PRIu32 " reports=%zu", w->id, w->o.slots,
-             reports_count(&w->reports));
+    log_info(w->log, "worker started",
+             "worker=%s slots=%" PRIu32 " http_slots=%" PRIu32 " reports=%zu", w->id, w->o.slots,
+             w->o.http_slots, reports_count(&w->reports));
     warn_unknown_users(w);
     session_set_token_file(w->session, o->token_file);
     session_set_node_dir(w->session, o->node_dir);

@@ -42,6 +42,9 @@ struct worker_options {
     const char *id;     /* at most 64 bytes of [A-Za-z0-9._-] */
     bool id_is_default; /* it comes from identity_default(), and is to be recorded */
     uint32_t slots;     /* 1 to WORKER_SLOTS_MAX */
+    /* Separate slots for HTTP jobs, or 0 if they use `slots`. Below feature level 10, the cluster
+     * assigns up to `slots` HTTP jobs, so a nonzero value is at least that. */
+    uint32_t http_slots;
     const struct worker_label *labels;
     size_t labels_count;
     const char *queues;       /* "a,b"; NULL allows all. It outlives the worker */

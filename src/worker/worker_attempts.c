@@ -5,6 +5,7 @@
 #include "worker/worker_impl.h"
 #include "base/patterns.h"
 #include "lib/schedule/cron_entry.h"
+#include "worker/http/http.h"
 #include "worker/keeper/exchange.h"
 #include "worker/keeper/secrets.h"
 #include "worker/scope_users.h"
@@ -82,6 +83,10 @@ struct held *worker_find(const struct worker *w, const struct ref *ref) {
     return (struct held *) bytesmap_get(&w->by_ref, ref_key(ref));
 }
 
+static bool uses_http_slot(const struct worker *w, const struct attempt *a) {
+    return w->o.http_slots > 0 && a->executor == &http_executor && !cron_run_is_name(a->ref.job_id);
+}
+
 /* Takes @a, also when it fails. */
 static int held_add(struct worker *w, struct attempt *a, struct held **ret) {
     struct held *h = calloc(1, sizeof(*h));
@@ -101,6 +106,7 @@ static int held_add(struct worker *w, struct attempt *a, struct held **ret) {
     CHAIN_APPEND(w->first, w->last, h);
     w->transient_count += !a->executor->survives_restart;
     w->local_count += cron_run_is_name(a->ref.job_id);
+    w->http_count += uses_http_slot(w, a);
     *ret = h;
     return 0;
 }
@@ -116,8 +122,8 @@ int worker_on_adopted(void *arg, struct attempt *a) {
 }
 
 static void start_later(struct worker *w, struct held *h) {
-    ASSERT(w->queue_count < w->o.slots);
-    w->queue[(w->queue_head + w->queue_count) % w->o.slots] = h;
+    ASSERT(w->queue_count < w->queue_cap);
+    w->queue[(w->queue_head + w->queue_count) % w->queue_cap] = h;
     w->queue_count++;
     if (!uv_is_active((uv_handle_t *) &w->starter))
         (void) uv_idle_start(&w->starter, worker_on_starter);
@@ -128,10 +134,10 @@ static void queue_remove(struct worker *w, const struct held *h) {
     size_t kept = 0;
 
     for (size_t i = 0; i < w->queue_count; i++) {
-        struct held *x = w->queue[(w->queue_head + i) % w->o.slots];
+        struct held *x = w->queue[(w->queue_head + i) % w->queue_cap];
 
         if (x != h)
-            w->queue[(w->queue_head + kept++) % w->o.slots] = x;
+            w->queue[(w->queue_head + kept++) % w->queue_cap] = x;
     }
     w->queue_count = kept;
 }
@@ -146,6 +152,7 @@ void worker_held_free(struct worker *w, struct held *h) {
     h->spool = spool_free(h->spool);
     w->transient_count -= !h->attempt->executor->survives_restart;
     w->local_count -= cron_run_is_name(h->attempt->ref.job_id);
+    w->http_count -= uses_http_slot(w, h->attempt);
     CHAIN_REMOVE_OF(w->first, w->last, h);
     h->attempt->executor->free(h->attempt);
     free(h);
@@ -279,14 +286,16 @@ static const char *entry_label(const Chronos__V1__Assignment *a) {
 
 static void assign_to_executor(struct worker *w, const struct ref *ref,
                                const Chronos__V1__Assignment *a) {
+    const bool http = w->o.http_slots > 0 && http_executor.accepts(a->spec);
+    const uint32_t slots = http ? w->o.http_slots : w->o.slots;
     Chronos__V1__Assignment checked = *a;
     struct attempt *attempt;
     struct held *h;
     int r;
 
-    if (w->by_ref.count - w->local_count >= w->o.slots) {
+    if ((http ? w->http_count : w->by_ref.count - w->local_count - w->http_count) >= slots) {
         log_error(w->log, "released a job: all slots are in use", "job=%s slots=%" PRIu32,
-                  ref->job_id, w->o.slots);
+                  ref->job_id, slots);
         report_released(w, ref, "the worker has no free slot");
         return;
     }
@@ -472,7 +481,7 @@ void worker_on_starter(uv_idle_t *t) {
     for (int i = 0; i < WORKER_STARTS_PER_TURN && w->queue_count > 0; i++) {
         struct held *h = w->queue[w->queue_head];
 
-        w->queue_head = (w->queue_head + 1) % w->o.slots;
+        w->queue_head = (w->queue_head + 1) % w->queue_cap;
         w->queue_count--;
         h->queued = false;
         start_one(w, h);

@@ -119,11 +119,13 @@ struct worker {
     struct bytesmap by_ref; /* struct held by its attempt's ref */
     struct held *first;     /* all of them, oldest first */
     struct held *last;
-    struct held **queue; /* owned ring of slots entries: STARTING, not yet spawned */
+    struct held **queue; /* owned ring with an entry for each slot: STARTING, not yet spawned */
+    size_t queue_cap;
     size_t queue_head;
     size_t queue_count;
     size_t transient_count; /* the attempts that would not survive a restart */
     size_t local_count;     /* the runs that the worker has started itself; they take no slot */
+    size_t http_count;      /* the attempts in options.http_slots */
     struct reports reports;
     bool blocked; /* the stream is above its bound: no reports until it is writable */
     struct seen seen;

@@ -29,6 +29,7 @@
 #include <xxhash.h>
 
 #define SLOTS_PER_CORE 4
+#define HTTP_SLOTS 100U /* ADR-0175 */
 #define LABEL_KEY_BYTES_MAX 63
 #define LABEL_VALUE_BYTES_MAX 255
 
@@ -184,6 +185,7 @@ static void set_own(struct main_options *o, const struct worker_values *v) {
     o->w.id_is_default = !v->id;
     o->w.id = v->id ? v->id : o->id;
     o->w.slots = (uint32_t) MIN(slots, (uint64_t) WORKER_SLOTS_MAX);
+    o->w.http_slots = v->slots > 0 ? 0 : MAX(o->w.slots, HTTP_SLOTS);
     o->w.ephemeral = v->ephemeral || v->exit_when_idle_ms > 0 || v->max_jobs > 0;
     o->w.exit_when_idle_ms = v->exit_when_idle_ms;
     o->w.max_jobs = (uint32_t) v->max_jobs;
@@ -472,8 +474,9 @@ static const struct arg_option options[] = {
         "id", 0, "NAME", AT(id),
         "id of letters, digits, '.', '_' and '-' (default: worker-HOSTNAME at the first start)"),
     {"slots", 0, ARG_UINT, "N",
-     "maximum number of concurrent jobs, 1 to 10000 (default: 4 per core)", NULL, NULL, AT(slots),
-     1, WORKER_SLOTS_MAX},
+     "maximum number of concurrent jobs, 1 to 10000 (default: 4 per core, and at least 100 more "
+     "for HTTP jobs)",
+     NULL, NULL, AT(slots), 1, WORKER_SLOTS_MAX},
     LIST_OPTION("label", 0, "KEY=VALUE", AT(labels),
                 "label that jobs can select with --require and --prefer"),
     {"data-dir", 0, ARG_STRING, "DIR",

@@ -40,7 +40,7 @@ NOTES = {
                        "backups](../operations/backup-and-restore.md#scheduled-backups).",
     "backup.dir": "It must exist, be writable and lie outside the data directory.",
     "worker.enabled": "Its id is `node<id>`.",
-    "worker.slots": "The automatic value is 4 for each CPU.",
+    "worker.slots": "The automatic value is 4 for each CPU, and HTTP jobs then have at least 100 separate slots.",
     "worker.labels": "In the file, `worker.labels` is a mapping. A worker has at most 32 labels.",
     "worker.heartbeat_interval": "The node sends this value to every worker that connects to it.",
     "worker.lease": "It must be at least twice `worker.heartbeat_interval`. The node sends it to every worker that "

@@ -6,7 +6,7 @@ MUTANTS = [
      "if (!j || j->state != S_PENDING || j->holds != 0) {", "if (!j || (j->state != S_PENDING && j->attempt > 1) || j->holds != 0) {",
      {"says": "test_assign_refusals", "else": ["test_fsm"]}),
     ("fsm-assign-no-slot", "src/core/fsm/jobs/apply_assign_job.c",
-     "        fsm_worker_slots_used(w) >= w->slots || w->reg", "        w->reg",
+     "        fsm_worker_is_full(w, http) || w->reg", "        w->reg",
      {"says": "test_assign_refusals", "else": ["test_fsm"]}),
     ("fsm-stale-token-accepted", "src/core/fsm/jobs/apply_update_job_status.c",
      "if (j->state != S_RUNNING || j->fencing_token != s->fencing_token ||", "if (j->state != S_RUNNING ||",

@@ -11,7 +11,7 @@ def differs(field: str, *tests: str) -> dict[str, object]:
 
 MUTANTS = [
     ("reopen-without-worker-abilities", OPEN,
-     "workers_set_abilities(w, rec.abilities);", "0;", differs("abilities")),
+     "workers_set_abilities(l->f, w, rec.abilities);", "0;", differs("abilities")),
     ("reopen-without-node-feature-level", OPEN,
      "    n->feature_max = rec.feature_max;\n", "", differs("feature_max")),
     ("reopen-running-job-loses-unique-key", OPEN,

@@ -56,7 +56,7 @@ MUTANTS = [
      {"says": "waiting beside a free worker|test_lost_plan", "else": ["test_sched"]}),
     # Who is first in line is a plan of the leader, which no entry of the log records.
     ("sched-freed-slot-wakes-no-parked-job", "src/core/scheduler/worker_loads.c",
-     "        t->blocked = false;\n        fsm_requirements_slot_freed(f);\n", "        t->blocked = false;\n",
+     "    t->blocked[http] = false;\n    fsm_requirements_slot_freed(s->fsm);\n", "    t->blocked[http] = false;\n",
      {"says": "test_busy_host|test_matches|test_fair|test_behind", "by": ["test_placement"]}),
     ("sched-new-worker-wakes-no-unmatched-job", "src/core/fsm/queues/requirements.c",
      "all->unmatched.first->at < (int64_t) all->generation", "all->unmatched.first->at < 0",

@@ -106,7 +106,11 @@ static void worker_row(struct table *t, const Chronos__V1__WorkerStatus *w) {
     table_add(t, NULL, "%s%s", w->stopped ? "stopped" : or_dash(w->state),
               w->ephemeral ? ",ephemeral" : "");
     table_add(t, w->is_alive ? "32" : "31", "%s", w->is_alive ? "yes" : "no");
-    table_add(t, NULL, "%u/%u", w->running, w->slots);
+    if (w->http_running > 0)
+        table_add(t, NULL, "%u/%u,http:%u/%u", w->running - w->http_running, w->slots,
+                  w->http_running, w->http_slots);
+    else
+        table_add(t, NULL, "%u/%u", w->running, w->slots);
     table_add(t, NULL, "%s", ago(w->last_heartbeat_ms, heartbeat));
     table_add(t, NULL, "%s", labels);
 }

@@ -69,6 +69,7 @@
 #define FSM_MISSED_LEVEL 10       /* missed work is reported by default (ADR-0149) */
 #define FSM_UNDELETE_LEVEL 10     /* a deleted schedule can be restored (ADR-0161) */
 #define FSM_KEY_PAGES_LEVEL 10   /* idempotency keys need no memory, and have no limit (ADR-0170) */
+#define FSM_HTTP_SLOTS_LEVEL 10  /* a worker can have separate slots for HTTP jobs (ADR-0175) */
 #define FSM_LISTED_DAYS_LEVEL 10 /* a calendar records where its listed dates end */
 #define FSM_RESULTS_LEVEL 10     /* large results, and large steps with for_each (ADR-0168) */
 #define FSM_LATE_REPORT_MS 1000  /* a report is late if its attempt ended at least this long ago */

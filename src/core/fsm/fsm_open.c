@@ -275,7 +275,7 @@ static int load_worker(struct loader *l, struct slice key, struct slice value) {
     if (r == 0)
         r = task_options_set(w, rec.task_options);
     if (r == 0)
-        r = workers_set_abilities(w, rec.abilities);
+        r = workers_set_abilities(l->f, w, rec.abilities);
     workers_refresh_drain(l->f, w); /* nodes are loaded before */
     return r;
 }

@@ -195,6 +195,7 @@ struct requirements {
     uint64_t generation;  /* increases when the workers change */
     int64_t sweep;        /* increases when a worker gains a free slot */
     uint64_t last_number;
+    size_t http;    /* the requirements in by_key that belong to HTTP jobs */
     struct buf key; /* scratch space */
 };
 

@@ -20,6 +20,7 @@ struct plan_item {
     uint64_t schedule_seq; /* 0 if the job has no schedule */
     struct worker_load *entry;
     bool is_trial;
+    bool http; /* it takes an HTTP slot */
 };
 
 struct plan {
@@ -29,11 +30,12 @@ struct plan {
     struct plan_item items[];
 };
 
-/* The reports of one worker in one log entry. */
+/* Consecutive reports of one worker in one log entry, for one kind of slot. */
 struct finishing {
     uint64_t index;
     struct worker_load *entry;
     uint32_t count;
+    bool http;
 };
 
 struct sched {
@@ -65,6 +67,7 @@ static void return_plan(struct sched *s, struct plan *p) {
     for (size_t i = 0; i < p->items_count; i++) {
         ASSERT(p->items[i].entry->in_flight > 0);
         p->items[i].entry->in_flight--;
+        p->items[i].entry->http_in_flight -= p->items[i].http;
         fsm_slot_use_remove(&p->items[i].entry->scheduled, p->items[i].schedule_seq);
         p->items[i].entry = NULL;
     }
@@ -132,27 +135,35 @@ int sched_expect_completion(struct sched *s, const struct fsm *f, uint64_t index
                             uint64_t fencing_token) {
     const struct fsm_job *j = fsm_job_find(f, job_seq);
     struct finishing *last = s->finishing_count > 0 ? &s->finishing[s->finishing_count - 1] : NULL;
+    bool http;
 
     if (!j || !j->worker || j->fencing_token != fencing_token || affects_order(f, j))
         return 0;
-    if (!last || last->index != index || strcmp(last->entry->id, j->worker->id) != 0) {
+    http = fsm_uses_http_slot(j->worker, j);
+    if (!last || last->index != index || last->http != http ||
+        strcmp(last->entry->id, j->worker->id) != 0) {
         struct worker_load *t = worker_loads_of(&s->loads, j->worker->id);
 
         if (!t || ARRAY_RESERVE(s->finishing, s->finishing_cap, s->finishing_count + 1) < 0)
             return -ENOMEM;
         last = &s->finishing[s->finishing_count++];
-        *last = (struct finishing){.index = index, .entry = t};
+        *last = (struct finishing){.index = index, .entry = t, .http = http};
     }
     last->count++;
     last->entry->finishing++;
+    last->entry->http_finishing += http;
     return 1;
 }
 
 void sched_applied(struct sched *s, uint64_t index) {
     size_t n = 0;
 
-    for (; n < s->finishing_count && s->finishing[n].index <= index; n++)
-        s->finishing[n].entry->finishing -= s->finishing[n].count;
+    for (; n < s->finishing_count && s->finishing[n].index <= index; n++) {
+        const struct finishing *x = &s->finishing[n];
+
+        x->entry->finishing -= x->count;
+        x->entry->http_finishing -= x->http ? x->count : 0;
+    }
     if (n == 0)
         return;
     s->finishing_count -= n;
@@ -176,18 +187,21 @@ static void give_back(struct sched *s, struct fsm *f) {
     }
 }
 
-/* Gives job @seq to the worker of @t, as the next of @items. */
-static void place(struct sched *s, struct plan *p, uint64_t seq, struct worker_load *t,
+/* Gives job @seq to the worker in @c, as the next of @items. */
+static void place(struct sched *s, struct plan *p, uint64_t seq,
+                  const struct worker_loads_choice *c,
                   Chronos__Internal__V1__AssignJobItem *items) {
     Chronos__Internal__V1__AssignJobItem *item = &items[p->items_count];
+    struct worker_load *t = c->entry;
 
     chronos__internal__v1__assign_job_item__init(item);
     item->job_seq = seq;
     item->worker_id = t->worker->id;
     item->worker_incarnation = t->worker->incarnation;
-    p->items[p->items_count++] = (struct plan_item){.job_seq = seq, .entry = t};
+    p->items[p->items_count++] = (struct plan_item){.job_seq = seq, .entry = t, .http = c->http};
     s->in_flight++;
     t->in_flight++;
+    t->http_in_flight += c->http;
     if (seq > 0)
         worker_loads_count(&s->loads, t);
 }
@@ -328,16 +342,16 @@ static int64_t rival_of(const struct fsm *f, struct pool *p, const struct fsm_jo
     return FSM_NO_RIVAL;
 }
 
-/* Settles the turn that @winner has won for an older job, which went to @t. The turn is used up
- * only if @winner could have run there. Returns 0 or -ENOMEM. */
+/* Settles the turn that @winner has won for an older job, which got the slot @taken. The turn is
+ * used up only if @winner could have run there. Returns 0 or -ENOMEM. */
 static int settle_turn(struct sched *s, struct fsm *f, struct fsm_job *winner,
-                       const struct worker_load *t) {
+                       const struct worker_loads_choice *taken) {
     struct worker_loads_choice c;
     int r = examine(s, f, winner, &c);
 
     if (r < 0)
         return r;
-    if (worker_loads_is_member(&s->loads, c.pool, t))
+    if (worker_loads_is_member(&s->loads, c.pool, taken))
         fsm_turns_take(f, winner, FSM_NO_RIVAL);
     return c.entry ? 0 : set_aside(s, f, winner, &c);
 }
@@ -373,7 +387,7 @@ static int assign(struct sched *s, struct fsm *f, const struct sched_liveness *l
 
     if (r < 0)
         return r;
-    place(s, p, j->seq, c->entry, items);
+    place(s, p, j->seq, c, items);
     p->items[p->items_count - 1].schedule_seq = j->schedule_seq;
     p->items[p->items_count - 1].is_trial = j->losses > 0;
     if (j->losses > 0)
@@ -385,14 +399,20 @@ static int assign(struct sched *s, struct fsm *f, const struct sched_liveness *l
         return 0;
     fsm_turns_take(f, j, rival_of(f, c->pool, j, live->now_ms));
     if (x.winner != j)
-        r = settle_turn(s, f, x.winner, c->entry);
+        r = settle_turn(s, f, x.winner, c);
     return r < 0 || !fsm_turns_are_mixed(q) ? r : uncover(s, f, q, live);
+}
+
+/* Returns true if a slot is free that a waiting job might use. Without HTTP jobs, the idle HTTP
+ * slots do not count, so that the planner need not set a whole backlog of commands aside. */
+static bool any_free(struct sched *s, const struct fsm *f) {
+    return worker_loads_any_free(&s->loads, fsm_requirements_have_http(f));
 }
 
 /* Assigns jobs in order, and moves the ones that cannot start now out of the way. */
 static int fill(struct sched *s, struct fsm *f, const struct sched_liveness *live, struct plan *p,
                 Chronos__Internal__V1__AssignJobItem *items, size_t items_max) {
-    while (p->items_count < items_max && worker_loads_any_free(&s->loads)) {
+    while (p->items_count < items_max && any_free(s, f)) {
         const struct next x = next_job(s, f, live->now_ms);
         struct worker_loads_choice best;
         int r;
@@ -437,14 +457,15 @@ static int plan_fill(struct sched *s, struct fsm *f, const struct sched_liveness
         r = fill(s, f, live, p, items, items_max);
     if (left_parked) { /* the unparked groups may all have been at a limit of their queue */
         fsm_requirements_slot_freed(f);
-        s->more = s->more || worker_loads_any_free(&s->loads);
+        s->more = s->more || any_free(s, f);
     }
     return r;
 }
 
-/* Creates an empty plan for @most items. *ret is NULL if nothing can be placed. */
+/* Creates an empty plan for @most items. *ret is NULL if nothing can be placed. @with_http
+ * is true if the items may be HTTP jobs. */
 static int plan_begin(struct sched *s, struct fsm *f, const struct sched_liveness *live,
-                      size_t most, struct plan **ret) {
+                      size_t most, bool with_http, struct plan **ret) {
     struct fsm_work_pause pause;
     int r;
 
@@ -453,7 +474,7 @@ static int plan_begin(struct sched *s, struct fsm *f, const struct sched_livenes
     if (pause.paused || most == 0 || s->plans_count >= SCHED_PLANS_MAX)
         return 0;
     r = worker_loads_begin(&s->loads, f, live);
-    if (r < 0 || !worker_loads_any_free(&s->loads))
+    if (r < 0 || !worker_loads_any_free(&s->loads, with_http))
         return r;
     *ret = malloc(sizeof(**ret) + most * sizeof((*ret)->items[0]));
     if (!*ret)
@@ -491,7 +512,7 @@ int sched_plan(struct sched *s, struct fsm *f, const struct sched_liveness *live
     *ret_count = 0;
     s->more = false;
     s->wake_ms = INT64_MAX;
-    r = plan_begin(s, f, live, most, &p);
+    r = plan_begin(s, f, live, most, fsm_requirements_have_http(f), &p);
     if (!p)
         return r;
     r = plan_fill(s, f, live, p, items, most);
@@ -516,7 +537,7 @@ int sched_offer(struct sched *s, struct fsm *f, const struct sched_liveness *liv
     *ret_count = 0;
     if (live->jobs_above > 0) /* the newest job might be one that has to wait */
         return 0;
-    r = plan_begin(s, f, live, jobs, &p);
+    r = plan_begin(s, f, live, jobs, /* with_http= */ true, &p);
     if (!p)
         return r;
     give_back(s, f); /* while all offers are taken no other plan frees those that are done */
@@ -530,7 +551,7 @@ int sched_offer(struct sched *s, struct fsm *f, const struct sched_liveness *liv
         }
         if (!best.entry)
             break;
-        place(s, p, 0, best.entry, items);
+        place(s, p, 0, &best, items);
         items[i].newest = (uint32_t) (jobs - i);
     }
     plan_end(s, p, ret_count, ret_plan);

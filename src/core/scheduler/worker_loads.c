@@ -27,6 +27,7 @@ struct pool {
     uint64_t hash;       /* of the members */
     uint64_t round;      /* in which the heap was built */
     uint64_t urgent_seq; /* see rival_of() in sched.c */
+    bool http;           /* it is for HTTP jobs, and a member has separate slots for them */
     /* The first `heap_count` members are a heap. The others cannot take a job in this round. */
     size_t heap_count, count;
     struct candidate members[];
@@ -133,18 +134,21 @@ static uint64_t least_recent(const struct worker_loads *s) {
 
 /* Returns the number of slots that will be occupied when the whole log is applied. A repeated
  * report makes the result too low; the state machine then rejects the excess assignments. */
-static uint32_t load_of(const struct worker_load *t) {
-    const uint32_t used = fsm_worker_slots_used(t->worker);
+static uint32_t load_of(const struct worker_load *t, bool http) {
+    const uint32_t used = fsm_worker_slots_used(t->worker, http);
+    const uint32_t finishing = http ? t->http_finishing : t->finishing - t->http_finishing;
 
-    return used - MIN(t->finishing, used) + t->in_flight;
+    return used - MIN(finishing, used) +
+           (http ? t->http_in_flight : t->in_flight - t->http_in_flight);
 }
 
 static bool takes_work(const struct worker_loads *s, const struct fsm_worker *w) {
     return !w->draining && (!s->live->alive || s->live->alive(s->live->ctx, w));
 }
 
-static bool has_slot(struct worker_loads *s, struct worker_load *t) {
-    if (load_of(t) >= t->worker->slots || fsm_worker_is_spent(t->worker, t->in_flight))
+static bool has_slot(struct worker_loads *s, struct worker_load *t, bool http) {
+    if (load_of(t, http) >= fsm_worker_slots(t->worker, http) ||
+        fsm_worker_is_spent(t->worker, t->in_flight))
         return false;
     if (t->asked_in != s->round) {
         bool away = !takes_work(s, t->worker);
@@ -157,16 +161,27 @@ static bool has_slot(struct worker_loads *s, struct worker_load *t) {
     return !t->away;
 }
 
-static bool is_free(struct worker_loads *s, struct worker_load *t) {
-    return has_slot(s, t) && (t->closed_until_ms == 0 || !separation_close(s, t));
+static bool is_free(struct worker_loads *s, struct worker_load *t, bool http) {
+    return has_slot(s, t, http) && (t->closed_until_ms == 0 || !separation_close(s, t));
 }
 
-static void block(struct worker_loads *s, struct worker_load *t) {
-    if (t->blocked)
+static bool is_blocked(const struct worker_load *t) {
+    return t->blocked[false] || t->blocked[true];
+}
+
+static void block(struct worker_loads *s, struct worker_load *t, bool http) {
+    if (!is_blocked(t)) {
+        t->next_blocked = s->blocked;
+        s->blocked = t;
+    }
+    t->blocked[http] = true;
+}
+
+static void unblock_if_free(struct worker_loads *s, struct worker_load *t, bool http) {
+    if (!t->blocked[http] || !is_free(s, t, http))
         return;
-    t->blocked = true;
-    t->next_blocked = s->blocked;
-    s->blocked = t;
+    t->blocked[http] = false;
+    fsm_requirements_slot_freed(s->fsm);
 }
 
 /* Lists the connected workers again after they have changed. Returns 0 or -ENOMEM. */
@@ -180,7 +195,7 @@ static int connect_all(struct worker_loads *s) {
     s->queues_matter = false;
     for (struct worker_load *t = s->first; t; t = t->next) {
         t->worker = NULL;
-        t->blocked = false;
+        t->blocked[false] = t->blocked[true] = false;
     }
     for (const struct fsm_worker *w = fsm_worker_first(s->fsm); w; w = w->next, workers++) {
         struct worker_load *t = worker_loads_of(s, w->id);
@@ -232,20 +247,21 @@ int worker_loads_begin(struct worker_loads *s, struct fsm *f, const struct sched
     for (struct worker_load **at = &s->blocked; *at;) {
         struct worker_load *t = *at;
 
-        if (!is_free(s, t)) {
+        unblock_if_free(s, t, /* http= */ false);
+        unblock_if_free(s, t, /* http= */ true);
+        if (is_blocked(t))
             at = &t->next_blocked;
-            continue;
-        }
-        *at = t->next_blocked;
-        t->blocked = false;
-        fsm_requirements_slot_freed(f);
+        else
+            *at = t->next_blocked;
     }
     return 0;
 }
 
-bool worker_loads_any_free(struct worker_loads *s) {
+bool worker_loads_any_free(struct worker_loads *s, bool with_http) {
     for (size_t i = 0; i < s->connected_count; i++) {
-        if (has_slot(s, s->connected[s->free_at]))
+        struct worker_load *t = s->connected[s->free_at];
+
+        if (has_slot(s, t, /* http= */ false) || (with_http && has_slot(s, t, /* http= */ true)))
             return true;
         s->free_at = s->free_at + 1 < s->connected_count ? s->free_at + 1 : 0;
     }
@@ -281,6 +297,11 @@ struct wanted {
     struct slice spec;
 };
 
+/* Returns true if the jobs of @p use the HTTP slots of its member @t. */
+static bool uses_http(const struct pool *p, const struct worker_load *t) {
+    return p->http && t->worker->http_slots > 0;
+}
+
 /* Returns a new pool, or NULL if out of memory. */
 static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
     struct slice host = x->job ? fsm_job_host(x->job) : (struct slice){0};
@@ -289,6 +310,7 @@ static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
     size_t n = host.len > 0 ? only && only->worker : s->connected_count;
     struct pool *p = malloc(sizeof(*p) + n * sizeof(p->members[0]) + x->key.len), *smaller;
     enum fsm_suitability rule = x->job ? fsm_suitability_of(s->fsm, x->job) : FSM_SUITS_ANY;
+    const bool is_http = x->job ? fsm_job_is_http(x->job) : fsm_admission_is_http(x->key);
 
     if (!p)
         return NULL;
@@ -304,7 +326,10 @@ static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
                                .preferred = x->job && fsm_is_preferred(w, x->job)};
         p->hash =
             rng_mix(p->hash + 2 * (entries[i]->position + 1UL) + p->members[p->count++].preferred);
+        p->http = p->http || (is_http && w->http_slots > 0);
     }
+    if (p->http)
+        p->hash = rng_mix(p->hash + 1); /* a member adds at least 2 */
     s->work += n;
     if (u64map_get(&s->shared, p->hash))
         p->count = 0; /* a duplicate only refers to the shared pool */
@@ -318,9 +343,12 @@ static struct pool *pool_new(struct worker_loads *s, const struct wanted *x) {
     return p;
 }
 
-static struct candidate examined(const struct worker_loads *s, struct candidate c) {
-    c.load = load_of(c.entry);
-    c.slots = c.entry->worker->slots;
+static struct candidate examined(const struct worker_loads *s, const struct pool *p,
+                                 struct candidate c) {
+    const bool http = uses_http(p, c.entry);
+
+    c.load = load_of(c.entry, http);
+    c.slots = fsm_worker_slots(c.entry->worker, http);
     c.recent = recent_of(s, c.entry);
     return c;
 }
@@ -329,7 +357,7 @@ static struct candidate examined(const struct worker_loads *s, struct candidate 
 static void pass_over(struct worker_loads *s, struct pool *p, size_t i) {
     struct candidate c = p->members[i];
 
-    block(s, c.entry);
+    block(s, c.entry, uses_http(p, c.entry));
     p->members[i] = p->members[--p->heap_count];
     p->members[p->heap_count] = c;
 }
@@ -338,7 +366,7 @@ static void build_heap(struct worker_loads *s, struct pool *p) {
     p->round = s->round;
     p->heap_count = p->count;
     for (size_t i = p->count; i-- > 0;) {
-        p->members[i] = examined(s, p->members[i]);
+        p->members[i] = examined(s, p, p->members[i]);
         if (p->members[i].load >= p->members[i].slots)
             pass_over(s, p, i);
     }
@@ -354,11 +382,12 @@ static struct worker_load *best_of(struct worker_loads *s, struct pool *p) {
         build_heap(s, p);
     while (p->heap_count > 0) {
         struct candidate top = p->members[0];
+        const bool http = uses_http(p, top.entry);
 
-        if (!is_free(s, top.entry))
+        if (!is_free(s, top.entry, http))
             pass_over(s, p, 0);
-        else if (load_of(top.entry) != top.load || recent_of(s, top.entry) > top.recent)
-            p->members[0] = examined(s, top);
+        else if (load_of(top.entry, http) != top.load || recent_of(s, top.entry) > top.recent)
+            p->members[0] = examined(s, p, top);
         else
             return top.entry;
         if (p->heap_count > 0)
@@ -367,10 +396,10 @@ static struct worker_load *best_of(struct worker_loads *s, struct pool *p) {
     return NULL;
 }
 
-static bool is_at_limit(const struct worker_loads *s, const struct worker_load *t,
-                        uint64_t schedule_seq) {
+static bool is_at_limit(const struct worker_loads *s, const struct pool *p,
+                        const struct worker_load *t, uint64_t schedule_seq) {
     return schedule_seq > 0 &&
-           fsm_slot_limit_reached(s->fsm, t->worker, schedule_seq,
+           fsm_slot_limit_reached(s->fsm, t->worker, schedule_seq, uses_http(p, t),
                                   fsm_slot_use_count(&t->scheduled, schedule_seq));
 }
 
@@ -383,12 +412,12 @@ static struct worker_load *best_below_limit(struct worker_loads *s, struct pool 
     for (size_t i = 0; i < p->heap_count; i++) {
         struct candidate c = p->members[i];
 
-        if (!is_free(s, c.entry)) {
-            block(s, c.entry);
+        if (!is_free(s, c.entry, uses_http(p, c.entry))) {
+            block(s, c.entry, uses_http(p, c.entry));
             continue;
         }
-        c = examined(s, c);
-        if ((!best.entry || before(c, best)) && !is_at_limit(s, c.entry, schedule_seq))
+        c = examined(s, p, c);
+        if ((!best.entry || before(c, best)) && !is_at_limit(s, p, c.entry, schedule_seq))
             best = c;
     }
     return best.entry;
@@ -402,12 +431,12 @@ static struct worker_loads_choice choose_for_lost_task(struct worker_loads *s, c
 
     s->work += p->count / 4;
     for (size_t i = 0; i < p->count; i++) {
-        const struct candidate c = examined(s, p->members[i]);
+        const struct candidate c = examined(s, p, p->members[i]);
         enum separation_fit fit = SEPARATION_NO;
 
-        if (!has_slot(s, c.entry))
-            block(s, c.entry);
-        else if (!is_at_limit(s, c.entry, j->schedule_seq))
+        if (!has_slot(s, c.entry, /* http= */ false))
+            block(s, c.entry, /* http= */ false);
+        else if (!is_at_limit(s, p, c.entry, j->schedule_seq))
             fit = separation_fit(s, c.entry, c.load, j);
         if (fit > best_fit || (fit == best_fit && best.entry && before(c, best))) {
             best_fit = fit;
@@ -444,10 +473,11 @@ static int choose(struct worker_loads *s, const struct wanted *x, bool with_limi
     }
     *ret = (struct worker_loads_choice){
         .entry = best_of(s, p), .pool = p, .has_workers = p->count > 0};
-    if (ret->entry && is_at_limit(s, ret->entry, schedule_seq)) {
+    if (ret->entry && is_at_limit(s, p, ret->entry, schedule_seq)) {
         ret->limited = true;
         ret->entry = best_below_limit(s, p, schedule_seq);
     }
+    ret->http = ret->entry && uses_http(p, ret->entry);
     return 0;
 }
 
@@ -469,11 +499,11 @@ int worker_loads_choose_for_spec(struct worker_loads *s, struct slice spec,
 }
 
 bool worker_loads_is_member(struct worker_loads *s, const struct pool *p,
-                            const struct worker_load *t) {
+                            const struct worker_loads_choice *c) {
     s->work += p->count / 16;
     for (size_t i = 0; i < p->count; i++)
-        if (p->members[i].entry == t)
-            return true;
+        if (p->members[i].entry == c->entry)
+            return uses_http(p, c->entry) == c->http;
     return false;
 }
 

@@ -2,8 +2,8 @@
  *
  * The cost of a choice does not depend on the workers that cannot run the job. For each kind of
  * job, the suitable workers (a "pool") are found once and kept until the workers change. Kinds with
- * the same suitable workers share a pool. A round, which is the making of one plan, sorts only the
- * pools that it uses. Thread: the loop. */
+ * the same suitable workers share a pool, unless they use different slots there. A round, which is
+ * the making of one plan, sorts only the pools that it uses. Thread: the loop. */
 #pragma once
 
 #include "base/map.h"
@@ -18,11 +18,13 @@ struct worker_load {
     uint32_t in_flight;              /* assignments that are proposed and not yet applied */
     struct fsm_slot_use scheduled;   /* those jobs, counted by schedule */
     uint32_t finishing; /* running jobs whose reports are in the log, but not applied yet */
-    uint64_t recent;    /* recent assignments, as of window recent_at */
+    uint32_t http_in_flight, http_finishing; /* the parts of both counts that are in HTTP slots */
+    uint64_t recent;                         /* recent assignments, as of window recent_at */
     uint64_t recent_at;
     uint64_t asked_in; /* the round in which `away` was last determined */
     bool away;         /* the worker took no work then, or the entry is new */
-    bool blocked;      /* the entry is in worker_loads.blocked */
+    bool blocked[2];   /* for its ordinary and its HTTP slots; with either, it is in
+                          worker_loads.blocked */
     bool adopted;      /* separation_adopt() has been called */
     /* See separation.c. */
     uint64_t separated_seq;    /* the lost task that was placed here last, or 0 */
@@ -59,6 +61,7 @@ struct worker_loads {
 
 struct worker_loads_choice {
     struct worker_load *entry; /* the best free worker, or NULL */
+    bool http;                 /* the job would use one of that worker's HTTP slots */
     struct pool *pool;
     bool has_workers; /* a connected worker is suitable, whether it is free or not */
     bool limited; /* the cause is a slot limit or a separated attempt, so other jobs may still start
@@ -80,7 +83,8 @@ void worker_loads_count(struct worker_loads *s, struct worker_load *t);
  */
 int worker_loads_begin(struct worker_loads *s, struct fsm *f,
                        const struct sched_liveness *live) _must_check_;
-bool worker_loads_any_free(struct worker_loads *s);
+/* Returns true if a worker has a free slot. HTTP slots count only if @with_http is set. */
+bool worker_loads_any_free(struct worker_loads *s, bool with_http);
 /* Finds the best free worker for @j. Unless @with_limits is set, it ignores the slot limit of the
  * job's schedule and the job's losses. Returns 0 or -ENOMEM. */
 int worker_loads_choose(struct worker_loads *s, const struct fsm_job *j, bool with_limits,
@@ -88,9 +92,9 @@ int worker_loads_choose(struct worker_loads *s, const struct fsm_job *j, bool wi
 /* Finds the best free worker that admits a job with the encoded @spec. Returns 0 or -ENOMEM. */
 int worker_loads_choose_for_spec(struct worker_loads *s, struct slice spec,
                                  struct worker_loads_choice *ret) _must_check_;
-/* Returns true if @t is a member of @p. */
+/* Returns true if the jobs of @p could use the slot that @c has chosen. */
 bool worker_loads_is_member(struct worker_loads *s, const struct pool *p,
-                            const struct worker_load *t);
+                            const struct worker_loads_choice *c);
 /* Returns a hash that identifies the members of @p until the workers change. */
 uint64_t worker_loads_pool_hash(const struct pool *p);
 /* Returns where @p keeps the number of its waiting job with the greatest known head start. */

@@ -16,6 +16,9 @@
 #define IDLE_CONNECTIONS_MAX 256L
 #define IDLE_S_MAX 1L /* servers rarely close an idle connection this early */
 #define EVENTS_MAX 64
+/* A resumed TLS session skips the check of the certificate, and yields a new ticket. Without this
+ * limit, a busy receiver's certificate would never be checked again. */
+#define SESSIONS_MS 60000
 
 /* Setting an option fails only if memory is exhausted. */
 #define SET(t, option, value)                                                                      \
@@ -28,12 +31,17 @@ struct requests {
     int epoll_fd, watched_fd;
     struct mono timer;       /* when libcurl must be called, or MONO_NEVER */
     struct u64map transfers; /* by id; struct transfer, owned */
+    /* The TLS sessions for new transfers, or NULL. All transfers have the same CAs and no client
+     * certificate, and libcurl keeps a session to its host and port. */
+    CURLSH *sessions;
+    struct mono sessions_end; /* on CLOCK_BOOTTIME */
 };
 
 struct transfer {
     struct requests *all;
     uint64_t id;
     CURL *easy;
+    CURLSH *sessions;
     struct curl_slist *headers;
     size_t header_bytes;
     int32_t retry_after_s;
@@ -125,6 +133,28 @@ static int on_timer(CURLM *multi, long ms, void *arg) {
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
+/* Frees an outdated cache of TLS sessions. libcurl does nothing while a transfer still uses it. */
+static void release_sessions(const struct requests *all, CURLSH *sessions) {
+    if (sessions && sessions != all->sessions)
+        (void) all->curl.share_cleanup(sessions);
+}
+
+/* Returns the cache of TLS sessions for a new transfer, or NULL if out of memory. */
+static CURLSH *current_sessions(struct requests *all) {
+    const struct mono now = clock_boot();
+    CURLSH *old = all->sessions;
+
+    if (old && !mono_reached(now, all->sessions_end))
+        return old;
+    all->sessions = all->curl.share_init();
+    all->sessions_end = mono_add_ms(now, SESSIONS_MS);
+    release_sessions(all, old);
+    if (all->sessions && all->curl.share_setopt(all->sessions, CURLSHOPT_SHARE,
+                                                CURL_LOCK_DATA_SSL_SESSION) != CURLSHE_OK)
+        release_sessions(all, TAKE_PTR(all->sessions));
+    return all->sessions;
+}
+
 /* Frees @t, which may be incomplete, and reports @result. */
 static void finish(struct transfer *t, const struct request_result *result) {
     struct requests *all = t->all;
@@ -133,6 +163,7 @@ static void finish(struct transfer *t, const struct request_result *result) {
     if (t->easy)
         (void) all->curl.multi_remove_handle(all->multi, t->easy);
     all->curl.easy_cleanup(t->easy);
+    release_sessions(all, t->sessions);
     all->curl.slist_free_all(t->headers);
     all->o.on_end(all->o.arg, t->id, result);
     free(t);
@@ -205,6 +236,10 @@ static void set_transport(struct transfer *t, const struct request *r) {
     (void) curl->easy_setopt(t->easy, CURLOPT_PREREQDATA, t);
     /* From release 7.87 on, a cancellation does not wait for a stuck DNS lookup. */
     (void) curl->easy_setopt(t->easy, CURLOPT_QUICK_EXIT, 1L);
+    /* Early data could be replayed. libcurl sends it only with CURLSSLOPT_EARLYDATA. */
+    t->sessions = current_sessions(t->all);
+    t->broken |= !t->sessions;
+    SET(t, CURLOPT_SHARE, t->sessions);
     SET(t, CURLOPT_PRIVATE, t);
     SET(t, CURLOPT_ERRORBUFFER, t->error);
     SET(t, CURLOPT_PROTOCOLS, (long) (CURLPROTO_HTTP | CURLPROTO_HTTPS));

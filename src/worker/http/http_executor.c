@@ -487,9 +487,11 @@ static bool accepts(const Chronos__V1__JobSpec *spec) {
 }
 
 static int advertise(void *state, struct buf *words) {
-    const char *allow = ((const struct http_host *) state)->env->options->http_allow;
+    const struct worker_options *o = ((const struct http_host *) state)->env->options;
+    const int r = buf_printf(words, "http http_allow:%s ",
+                             o->http_allow && o->http_allow[0] ? o->http_allow : "none");
 
-    return buf_printf(words, "http http_allow:%s ", allow && allow[0] ? allow : "none");
+    return r < 0 || o->http_slots == 0 ? r : buf_printf(words, "http_slots:%u ", o->http_slots);
 }
 
 static int open_host(const struct executor_env *env, void **ret_state, struct errtext *reterr) {

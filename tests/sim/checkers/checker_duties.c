@@ -70,11 +70,11 @@ static bool neglected(struct sim_duty *d, uint64_t key, uint64_t now) {
 /* One that stops in good order is none, whether the leader knows it yet or not; nor is one that has
  * started anew and waits for its welcome, perhaps at a node that was cut off. A worker whose
  * deliveries keep failing may be suspended. */
-static bool has_room(const struct sim_node *n, const struct fsm_worker *k) {
+static bool has_room(const struct sim_node *n, const struct fsm_worker *k, bool http) {
     const struct sim_worker *wk = &n->world->workers[checker_worker_slot(k->id)];
 
     return !k->tasks && !k->lost && !k->apart && !k->draining && !fsm_worker_is_spent(k, 0) &&
-           fsm_worker_slots_used(k) < k->slots && !wk->stopping && wk->welcomed &&
+           !fsm_worker_is_full(k, http) && !wk->stopping && wk->welcomed &&
            (wk->lost_deliveries < SIM_DELIVERIES_LOST_MAX || !leases_trouble(n->replica, k));
 }
 
@@ -83,7 +83,8 @@ static bool any_has_room(const struct sim_node *n, const struct jm_job *j, uint6
     const struct job_model *m = n->world->checker.model->jobs;
     const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica));
 
-    while (k && (!has_room(n, k) || !(workers >> checker_worker_slot(k->id) & 1) ||
+    while (k && (!has_room(n, k, j->spec.wants.http && k->http_slots > 0) ||
+                 !(workers >> checker_worker_slot(k->id) & 1) ||
                  !jm_suits(m, job_model_worker(m, k->id), j)))
         k = k->next;
     return k != NULL;
@@ -92,7 +93,7 @@ static bool any_has_room(const struct sim_node *n, const struct jm_job *j, uint6
 static bool any_worker_has_room(const struct sim_node *n) {
     const struct fsm_worker *k = fsm_worker_first(replica_fsm(n->replica));
 
-    while (k && !has_room(n, k))
+    while (k && !has_room(n, k, /* http= */ false) && !has_room(n, k, /* http= */ true))
         k = k->next;
     return k != NULL;
 }

@@ -190,7 +190,8 @@ static void note_registration(struct sim_node *n, const struct fsm_worker *k) {
         return;
     n->registered_index[slot] = k->registered_index;
     n->registered_at[slot] = sim_clock_mono(n).ns;
-    n->registered_running[slot] = fsm_worker_slots_used(k);
+    for (int http = 0; http < 2; http++)
+        n->registered_running[slot][http] = fsm_worker_slots_used(k, http);
 }
 
 /* J18. What was set apart while its node was of an older level comes back to a worker that has been
@@ -201,11 +202,17 @@ static void check_slots(struct world *w, struct sim_node *n) {
         if (k->tasks) /* it changes its slots at any time; the model checks each assignment */
             continue;
         note_registration(n, k);
-        if (fsm_worker_slots_used(k) > k->slots &&
-            (k->apart ||
-             fsm_worker_slots_used(k) > n->registered_running[checker_worker_slot(k->id)]))
-            sim_fail(w, "node %u: worker %s runs %u on %u slots", n->slot + 1, k->id, k->running,
-                     k->slots);
+        for (int http = 0; http < 2; http++) {
+            uint32_t used = fsm_worker_slots_used(k, http);
+
+            /* A superseded record has no capabilities, and so has lost its HTTP slots. */
+            if (!http && k->apart && !k->abilities && sim_level(n) >= FSM_HTTP_SLOTS_LEVEL)
+                used -= k->http_running;
+            if (used > fsm_worker_slots(k, http) &&
+                (k->apart || used > n->registered_running[checker_worker_slot(k->id)][http]))
+                sim_fail(w, "node %u: worker %s runs %u on %u %sslots", n->slot + 1, k->id, used,
+                         fsm_worker_slots(k, http), http ? "HTTP " : "");
+        }
     }
 }
 

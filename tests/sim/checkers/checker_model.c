@@ -592,7 +592,8 @@ static void compare_workers(struct world *w, struct sim_node *n) {
             k->tells_gone != x->tells_gone || k->apart != x->old_process ||
             k->home_node_id != (strstr(x->abilities, "remote") ? x->host_node_id : 0) ||
             k->stopped != x->stopped || k->unslotted != x->unslotted ||
-            k->ephemeral != x->ephemeral || k->max_jobs - k->jobs_taken != x->jobs_left) {
+            (!k->apart && k->http_slots != jm_http_slots(m, x)) || k->ephemeral != x->ephemeral ||
+            k->max_jobs - k->jobs_taken != x->jobs_left) {
             sim_fail(w, "node %u at %llu: worker %s is not as it must be (runs %u on %u slots)",
                      n->slot + 1, (unsigned long long) m->index, x->id, x->running, x->slots);
             return;

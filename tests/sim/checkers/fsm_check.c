@@ -229,17 +229,18 @@ static void check_workers(const struct fsm *f) {
 
     for (const struct fsm_worker *w = f->workers_first; w; w = w->next, workers++) {
         const struct fsm_job *prev = NULL;
-        uint64_t n = 0;
+        uint64_t n = 0, http = 0;
 
         ASSERT(!w->next || strcmp(w->id, w->next->id) < 0);
         for (const struct fsm_job *j = w->first_job; j; prev = j, j = j->worker_next, n++) {
             ASSERT(j->state == S_RUNNING);
             ASSERT(j->worker == w);
             ASSERT(j->worker_prev == prev);
+            http += fsm_job_is_http(j) && !j->by_host;
             ASSERT(!prev || prev->seq < j->seq);
         }
         ASSERT(w->last_job == prev);
-        ASSERT(n == w->running);
+        ASSERT(n == w->running && http == w->http_running);
         ASSERT(!(w->apart || (w->tasks && w->lost)) || n > 0);
         running += n;
     }

@@ -128,15 +128,15 @@ COMPARER(requirement_groups, struct fsm_requirement) {
 
 #define SHAPE_TYPE struct fsm_requirement
 SHAPE(requirement_shape,
-    SAME(key_bytes), CUSTOM(key, requirement_key), CUSTOM(groups, requirement_groups),
-    CUSTOM(backlog, requirement_backlog),
+    SAME(is_http), SAME(key_bytes), CUSTOM(key, requirement_key),
+    CUSTOM(groups, requirement_groups), CUSTOM(backlog, requirement_backlog),
     LOCAL(node), LOCAL(tree), LOCAL(parked), LOCAL(parked_fair), LOCAL(ready),
     LOCAL(share)); /* the planner's */
 #undef SHAPE_TYPE
 
 #define SHAPE_TYPE struct requirements
 SHAPE(requirements_shape,
-    BYTESMAP(by_key, requirement_shape),
+    BYTESMAP(by_key, requirement_shape), SAME(http),
     LOCAL(limited), /* the planner's */
     LOCAL(busy), LOCAL(unmatched), LOCAL(waitlists), LOCAL(shares),
     LOCAL(generation), LOCAL(sweep), LOCAL(last_number), LOCAL(key));
@@ -482,6 +482,7 @@ SAME_NAME(worker_next, struct fsm_worker, next, id)
 #define SHAPE_TYPE struct fsm_worker
 SHAPE(worker_shape,
     TEXT(id), SAME(id_hash), SAME(incarnation), SAME(node_id), SAME(slots), SAME(running),
+    SAME(http_slots), SAME(http_running),
     SAME(unslotted), SAME(ephemeral), SAME(max_jobs), SAME(jobs_taken),
     SAME(lost), SAME(draining), SAME(own_draining), SAME(drain_until_ms), SAME(own_drain_until_ms),
     SAME(resumed_ms),

@@ -36,6 +36,9 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
         h->abilities =
             sim_format(wk->world, "secrets%s%s", h->abilities[0] ? " " : "", h->abilities);
     }
+    if (sim_has(wk->world, SIM_ABILITIES) && wk->slot == 0 &&
+        !strstr(h->abilities, "http")) /* likewise */
+        h->abilities = sim_format(wk->world, "http%s%s", h->abilities[0] ? " " : "", h->abilities);
     if (sim_has(wk->world, SIM_WORKFLOWS) && (wk->slot == 0 || wk->tells_gone)) { /* likewise */
         h->level = 4;
         h->abilities =
@@ -57,6 +60,9 @@ void sim_worker_describe(const struct sim_worker *wk, struct sim_labels *x,
                                   h->abilities[0] ? " " : "", h->abilities);
     if (strstr(h->abilities, "http"))
         h->level = 5;
+    if (strstr(h->abilities, "http") && (wk->slot + wk->starts) % 3 != 2)
+        h->abilities = sim_format(wk->world, "%s http_slots:%u", h->abilities,
+                                  (unsigned) (wk->slots + wk->starts % 2));
     h->version = sim_text(wk->tells_gone ? "sim" : "");
     h->boot_id = wk->tells_gone ? wk->boot_id + 1 : 0;
     h->uptime_ms = (int64_t) ((wk->world->now_ns - wk->booted_ns) / NS_PER_MS);

@@ -52,8 +52,9 @@
 #define JM_HISTORY_LEVEL 9     /* the lines of a history have no age limit */
 #define JM_ANY_SCOPE_LEVEL 9   /* an unscoped submit can ask to match a scoped key */
 #define JM_SMALL_RESULT_BYTES 65536
-#define JM_OPTIONS_LEVEL 10 /* workers declare task options and their concurrency */
-#define JM_HOSTS_LEVEL 5    /* interruptions, goodbyes and retired schedules */
+#define JM_OPTIONS_LEVEL 10    /* workers declare task options and their concurrency */
+#define JM_HTTP_SLOTS_LEVEL 10 /* workers can have separate slots for HTTP jobs */
+#define JM_HOSTS_LEVEL 5       /* interruptions, goodbyes and retired schedules */
 
 struct schedule_model;
 
@@ -386,7 +387,7 @@ struct jm_worker {
     bool stopped;     /* it is lost because it has sent a goodbye */
     bool old_process; /* of a host whose id another has now */
     char labels[128]; /* key, NUL, value, NUL, and so on; an empty key ends them */
-    char abilities[192];
+    char abilities[224];
     char tasks[32], queues[32]; /* separated by spaces */
     uint64_t work_index;        /* the last entry that changed them */
     uint8_t options[128];       /* RegisterWorkerItem.task_options */
@@ -711,9 +712,16 @@ void jm_queue_began(struct job_model *m, const struct jm_job *j);
 bool jm_key_rate_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
 void jm_key_rate_began(struct job_model *m, const struct jm_job *j);
 /* Of two that wait, @p has to start before @j, chosen by who knew all up to @known. */
-/* Returns true if the leader knew at the entry @known that @w can run the waiting job @p. */
-bool jm_was_startable(const struct job_model *m, const struct jm_job *p, const struct jm_worker *w,
-                      uint64_t known);
+/* Returns true if the leader knew at the entry @known that @w can run the waiting job @p in
+ * the slot that it has given to @j. */
+bool jm_was_startable(const struct job_model *m, const struct jm_job *p, const struct jm_job *j,
+                      const struct jm_worker *w, uint64_t known);
+/* Returns the number of separate slots that @w has for HTTP jobs. */
+uint32_t jm_http_slots(const struct job_model *m, const struct jm_worker *w);
+bool jm_uses_http_slot(const struct job_model *m, const struct jm_worker *w,
+                       const struct jm_job *j);
+/* Returns true if all HTTP slots of @w are in use, or with @http false, all its other slots. */
+bool jm_is_full(const struct job_model *m, const struct jm_worker *w, bool http);
 /* Notes that the leader has given the queue of @j a turn, even if the assignment is rejected. */
 void jm_turn_tried(struct job_model *m, const struct jm_job *j);
 /* Checks that @j takes the turn of no other queue. The leader had applied the entry @known. */

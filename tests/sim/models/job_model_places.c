@@ -6,6 +6,7 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <stdlib.h>
 #include <string.h>
 
 static char *trim(char *s) {
@@ -171,9 +172,31 @@ static uint64_t schedule_of(const struct job_model *m, const struct jm_job *j) {
     return j->repeated_run ? job_model_find(m, j->repeated_run)->schedule_seq : j->schedule_seq;
 }
 
+uint32_t jm_http_slots(const struct job_model *m, const struct jm_worker *w) {
+    const char *word = m->level >= JM_HTTP_SLOTS_LEVEL ? strstr(w->abilities, "http_slots:") : NULL;
+
+    return word ? (uint32_t) strtoul(strchr(word, ':') + 1, NULL, 10) : 0;
+}
+
+bool jm_uses_http_slot(const struct job_model *m, const struct jm_worker *w,
+                       const struct jm_job *j) {
+    return j->spec.wants.http && jm_http_slots(m, w) > 0;
+}
+
+bool jm_is_full(const struct job_model *m, const struct jm_worker *w, bool http) {
+    uint32_t separate = 0;
+
+    for (const struct jm_job *o = jm_http_slots(m, w) > 0 ? m->live : NULL; o; o = o->live_next)
+        separate +=
+            o->state == JM_STATE(RUNNING) && o->worker == w && !o->by_host && o->spec.wants.http;
+    return http ? separate >= jm_http_slots(m, w)
+                : w->running - w->unslotted - separate >= w->slots;
+}
+
 bool jm_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
                       const struct jm_job *j) {
     uint64_t schedule = schedule_of(m, j);
+    const uint32_t slots = jm_uses_http_slot(m, w, j) ? jm_http_slots(m, w) : w->slots;
     const struct jm_definition *d;
     uint32_t running = 0;
 
@@ -185,8 +208,8 @@ bool jm_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
     if (!d->dropped && d->max_per_worker > 0)
         return running >= d->max_per_worker;
     if (!d->dropped && d->has_steps && m->level >= JM_APPS_LEVEL)
-        return running >= w->slots;
-    return running > 0 && running + MAX(w->slots / 4, 1U) >= w->slots;
+        return running >= w->slots + jm_http_slots(m, w);
+    return running > 0 && running + MAX(slots / 4, 1U) >= slots;
 }
 
 bool jm_maybe_at_slot_limit(const struct job_model *m, const struct jm_worker *w,
@@ -195,7 +218,7 @@ bool jm_maybe_at_slot_limit(const struct job_model *m, const struct jm_worker *w
 
     return d && m->level >= JM_ISOLATION_LEVEL &&
            (MAX(MAX(w->limit_index, w->registered_index), d->changed_index) > known ||
-            jm_at_slot_limit(m, w, j));
+            (m->level_10_index > known && jm_http_slots(m, w) > 0) || jm_at_slot_limit(m, w, j));
 }
 
 /* Without a candidate, the job goes to any worker with its labels, which may then fail it. */

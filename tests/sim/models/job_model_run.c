@@ -245,11 +245,11 @@ static bool is_lost_task(const struct jm_job *j) {
     return j->spec.wants.task[0] && (j->lost > 0 || j->loss_excused);
 }
 
-bool jm_was_startable(const struct job_model *m, const struct jm_job *p, const struct jm_worker *w,
-                      uint64_t known) {
-    return p->updated_index <= known && p->last_try <= known && !jm_refused_by(p, w) &&
-           was_capable(w, &p->spec.wants, known) && !jm_maybe_at_slot_limit(m, w, p, known) &&
-           !is_lost_task(p);
+bool jm_was_startable(const struct job_model *m, const struct jm_job *p, const struct jm_job *j,
+                      const struct jm_worker *w, uint64_t known) {
+    return jm_uses_http_slot(m, w, p) == jm_uses_http_slot(m, w, j) && p->updated_index <= known &&
+           p->last_try <= known && !jm_refused_by(p, w) && was_capable(w, &p->spec.wants, known) &&
+           !jm_maybe_at_slot_limit(m, w, p, known) && !is_lost_task(p);
 }
 
 /* J20: who waits and comes first in its queue starts first. The leader has chosen @j when it knew
@@ -265,7 +265,8 @@ static void check_order(struct job_model *m, const struct jm_job *j, struct jm_w
     uint64_t known = MAX(MAX(waited, tried), m->term_began);
 
     for (const struct jm_job *p = m->waiting; p; p = p->next)
-        if (jm_goes_before(m, p, j, known) && jm_was_startable(m, p, w, known) && !is_lost_task(j))
+        if (jm_goes_before(m, p, j, known) && jm_was_startable(m, p, j, w, known) &&
+            !is_lost_task(j))
             jm_wrong(m, "job %llu starts before job %llu, which waits for longer",
                      (unsigned long long) j->seq, (unsigned long long) p->seq);
     if (m->workers_changed_index <= known && !jm_is_capable(w, &j->spec.wants) &&
@@ -335,7 +336,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     if (jm_queue_closed(m, j, m->now_ms))
         return result(FSM_QUEUE_CLOSED, j->seq);
     if (!w || w->lost || w->old_process || w->incarnation != x->worker_incarnation ||
-        w->running - w->unslotted >= w->slots)
+        jm_is_full(m, w, jm_uses_http_slot(m, w, j)))
         return result(FSM_WORKER_GONE, j->seq);
     if (job_model_drains(m, w, &until_ms) || (w->limited && w->jobs_left == 0))
         return result(FSM_WORKER_DRAINING, j->seq);
@@ -374,6 +375,11 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     m->stats[SIM_STAT_STEPS_FILL_WORKER] += j->spec.wants.step && w->slots > 1 &&
                                             w->running == w->slots && jm_at_slot_limit(m, w, j) &&
                                             m->level >= JM_APPS_LEVEL;
+    m->stats[SIM_STAT_HTTP_SLOTS_FILLED] +=
+        jm_uses_http_slot(m, w, j) && jm_is_full(m, w, /* http= */ true);
+    m->stats[SIM_STAT_HTTP_SLOTS_LIMITED] +=
+        jm_uses_http_slot(m, w, j) && jm_at_slot_limit(m, w, j);
+    m->stats[SIM_STAT_HTTP_SLOTS_ADDED] += w->running - w->unslotted > w->slots;
     m->stats[SIM_STAT_SLOT_LIMITS_REACHED] += w->running < w->slots && jm_at_slot_limit(m, w, j);
     return result(FSM_OK, j->seq);
 }

@@ -51,10 +51,12 @@ static bool has_plain_turn(const struct job_model *m, const struct jm_job *j) {
 
 /* Returns an entry that the leader had applied when it planned the next assignment to @w. It has at
  * most one assignment in flight for each slot. */
-static uint64_t known_by_slots(const struct jm_worker *w) {
-    return w->slots > 0 && w->slots <= ARRAY_LEN(w->assigned) &&
-                   w->assigned[w->slots - 1] > MAX(w->described_index, w->registered_index)
-               ? w->assigned[w->slots - 1]
+static uint64_t known_by_slots(const struct job_model *m, const struct jm_worker *w) {
+    const uint32_t slots = w->slots + jm_http_slots(m, w);
+
+    return slots > 0 && slots <= ARRAY_LEN(w->assigned) &&
+                   w->assigned[slots - 1] > MAX(w->described_index, w->registered_index)
+               ? w->assigned[slots - 1]
                : 0;
 }
 
@@ -68,13 +70,13 @@ void jm_check_turn(struct job_model *m, const struct jm_job *j, struct jm_worker
                    uint64_t known) {
     const bool is_plain = has_plain_turn(m, j);
 
-    known = MAX(known, known_by_slots(w));
+    known = MAX(known, known_by_slots(m, w));
     memmove(w->assigned + 1, w->assigned, sizeof(w->assigned) - sizeof(w->assigned[0]));
     w->assigned[0] = m->index;
     for (struct jm_job *p = m->waiting; p; p = p->next) {
         const bool could_start = p->queue_hash != j->queue_hash && !jm_is_held(p) &&
                                  m->workers_changed_index <= known && !is_limited(m, p, known) &&
-                                 jm_was_startable(m, p, w, known) && is_first(m, p);
+                                 jm_was_startable(m, p, j, w, known) && is_first(m, p);
 
         if (could_start && m->now_ms - m->steps_ms - p->spec.place.head_start_ms < j->line_ms)
             jm_wrong(m, "J169: job %llu starts before job %llu, in spite of their head starts",

@@ -419,6 +419,7 @@ static const struct {
     {SIM_CHILDREN, RUNS, 600, draw_task_of_run},
     {SIM_TASKS, SUBMITS, 20, draw_unknown_task},
     {SIM_ABILITIES, SUBMITS, 200, draw_http},
+    {SIM_ABILITIES, RUNS, 100, draw_http},
     {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_environment},
     {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_labels},
     {SIM_OPAQUE_FIELDS, NOT_BULK, 300, draw_ok_exit_codes},

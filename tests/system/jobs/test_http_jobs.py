@@ -3,6 +3,7 @@
 
 Method: real nodes and workers call receivers that run in this process on the loopback interface. Signatures are tested
 in webhooks_js."""
+import contextlib
 import email.utils
 import gzip
 import http.client
@@ -15,11 +16,12 @@ import ssl
 import subprocess
 import threading
 import time
+import urllib.request
 
 import grpc
 
 from tests.system.lib import certificates, checks, processes, rpc
-from tests.system.lib.cluster import BIN, Cluster, silent_address, temporary_directory
+from tests.system.lib.cluster import BIN, FEATURE_LEVEL, Cluster, silent_address, temporary_directory
 from tests.system.lib.fixture import Fixture
 from tests.system.lib.task_worker import post
 
@@ -30,10 +32,22 @@ TRACE = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
 
 class Server(http.server.ThreadingHTTPServer):
     daemon_threads = True
+    request_queue_size = 1024
     requests: list
     scripts: dict
     closed: list
     url: str
+    tls: ssl.SSLContext | None
+
+    def get_request(self):
+        connection, address = super().get_request()
+        return self.tls.wrap_socket(connection, server_side=True) if self.tls else connection, address
+
+    def shutdown_request(self, request):
+        if self.tls:  # OpenSSL forgets a session of TLS 1.2 whose connection it has not shut down
+            with contextlib.suppress(OSError):
+                request.unwrap()
+        super().shutdown_request(request)
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -44,7 +58,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def respond(self):
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.requests.append({"method": self.command, "path": self.path, "headers": self.headers,
-                                     "body": self.body, "at": time.monotonic(), "port": self.client_address[1]})
+                                     "body": self.body, "at": time.monotonic(), "port": self.client_address[1],
+                                     "resumed": getattr(self.connection, "session_reused", False)})
         script = self.server.scripts.get(self.path, [200])
         step = script.pop(0) if len(script) > 1 else script[0]
         try:
@@ -87,13 +102,16 @@ def endless_headers(handler):
         handler.wfile.write(b"X-Filler: " + b"x" * 1000 + b"\r\n")
 
 
+def tls_context(name, version=ssl.TLSVersion.TLSv1_3):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.maximum_version = version
+    context.load_cert_chain(certificates.path(f"{name}.pem"), certificates.path(f"{name}.key"))
+    return context
+
+
 def serve(tls=None):
     server = Server(("127.0.0.1", 0), Handler)
-    server.requests, server.scripts, server.closed = [], {}, []
-    if tls:
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(certificates.path(f"{tls}.pem"), certificates.path(f"{tls}.key"))
-        server.socket = context.wrap_socket(server.socket, server_side=True)
+    server.requests, server.scripts, server.closed, server.tls = [], {}, [], tls
     server.url = f"{'https' if tls else 'http'}://127.0.0.1:{server.server_address[1]}"
     threading.Thread(target=server.serve_forever, daemon=True).start()
     return server
@@ -380,10 +398,29 @@ def test_limits(c, w):
 
 
 def test_tls(c, w):
-    c.equal("worker.http_ca is trusted", w.run(serve("good").url).state, rpc.COMPLETED)
-    foreign = serve("foreign")
+    c.equal("worker.http_ca is trusted", w.run(serve(tls_context("good")).url).state, rpc.COMPLETED)
+    foreign = serve(tls_context("foreign"))
     job = w.run(foreign.url)
     c.check("another CA is not", "certificate" in job.failure_message and not foreign.requests, job.failure_message)
+
+
+def test_tls_sessions(c, w):
+    for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
+        server = serve(tls_context("good", version))
+        states = {w.run(server.url).state for _ in range(4)}
+        resumed = [r["resumed"] for r in server.requests]
+        # The worker discards its sessions once a minute, which may happen here.
+        c.check(f"{version.name}: jobs without retries resume a session on a new connection",
+                states == {rpc.COMPLETED} and not resumed[0] and resumed.count(True) >= 2
+                and all(r["headers"]["Connection"] == "close" for r in server.requests), resumed)
+        server.tls = tls_context("good", version)  # as after a restart of the receiver
+        job = w.run(server.url)
+        c.equal("a rejected session neither fails nor repeats the request",
+                (job.state, [r["resumed"] for r in server.requests[4:]]), (rpc.COMPLETED, [False]))
+        server.tls = tls_context("foreign", version)
+        job = w.run(server.url)
+        c.check("nor does it make another CA trusted",
+                "certificate" in job.failure_message and len(server.requests) == 5, job.failure_message)
 
 
 def test_helper(c, w):
@@ -557,8 +594,50 @@ def test_lease(c):
     cluster.stop()
 
 
+def check_slots(c, flags, separate):
+    """Submits more HTTP jobs than the worker can run, and then more commands."""
+    def counts():
+        worker = w.client.status().workers[0]
+        return len(server.requests), worker.running, worker.http_running
+
+    server, release = serve(), threading.Event()
+    server.scripts["/"] = [lambda h: release.wait(60 * checks.patience()) and h.send(200)]
+    w = Fixture(1, flags=(*flags, "--worker.http_allow", "127.0.0.1"))
+    worker = checks.wait_for(lambda: w.client.status().workers, 10)[0]
+    slots, http_slots = worker.slots, max(worker.slots, 100) if separate else 0
+    c.equal(f"{flags}: the worker has {http_slots} HTTP slots", worker.http_slots, http_slots)
+    requests = [w.submit(PB.JobSpec(http={"url": server.url + "/"})) for _ in range((http_slots or slots) + 1)]
+    commands = [w.submit(rpc.shell("exec sleep 600")) for _ in range(slots + 1)]
+    expected = (http_slots or slots, slots + http_slots, http_slots)
+    checks.wait_for(lambda: counts() == expected, 20)
+    c.equal("all slots are filled", counts(), expected)
+    for job_id, count in ((requests[-1], http_slots or slots), (commands[-1], slots)):
+        why = w.cluster.cli("why", job_id)[1]
+        c.check("why counts the slots of the job's kind", f"All slots are in use ({count} slots" in why, why)
+    listed = w.cli("worker", "list").split()
+    c.check("the list shows the slots", f"{slots}/{slots}" + f",http:{http_slots}/{http_slots}" * separate in listed,
+            listed)
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{w.node.address}/metrics",
+                                                                           timeout=30) as response:
+        metrics = response.read().decode().splitlines()
+    c.equal("so do the metrics", [line.split()[1] for line in metrics if line.startswith("chronos_worker_")
+                                  and "_slots{" in line], [str(slots), "0", str(http_slots), "0"])
+    release.set()
+    c.equal("each request is sent once, and none waits for the commands",
+            ({(job.state, job.attempt) for job in map(w.wait, requests)}, len(server.requests)),
+            ({(rpc.COMPLETED, 1)}, len(requests)))
+    c.equal("free HTTP slots admit no command", w.client.get(commands[-1]).state, rpc.PENDING)
+    w.node.lose_host()
+
+
+def test_slots(c):
+    check_slots(c, (), separate=FEATURE_LEVEL >= 10)
+    check_slots(c, ("--worker.slots", "3"), separate=False)
+
+
 if __name__ == "__main__":
     checks.run(*checks.bind(HttpJobs(), test_request, test_statuses, test_one_request, test_trace_context,
                             test_dependents, test_webhook_id,
-                            test_waiting, test_limits, test_tls, test_bad_input, test_schedules, test_helper),
-               test_guard, test_ids, test_lease)
+                            test_waiting, test_limits, test_tls, test_tls_sessions, test_bad_input, test_schedules,
+                            test_helper),
+               test_slots, test_guard, test_ids, test_lease)

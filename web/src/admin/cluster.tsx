@@ -146,8 +146,9 @@ function WorkerTable({ workers, isApplication, reload }: { workers: WorkerStatus
         </>,
         isApplication ? <TaskLinks tasks={w.tasks} /> : w.host || '-',
         <>
-          <Gauge part={w.running} of={w.slots} />
-          {w.running} of {w.slots}
+          <Gauge part={w.running - w.http_running} of={w.slots} />
+          {w.running - w.http_running} of {w.slots}
+          {w.http_running > 0 && `, HTTP ${w.http_running} of ${w.http_slots}`}
         </>,
         w.last_heartbeat_ms < 0 ? 'unknown' : `${elapsedText(w.last_heartbeat_ms)} ago`,
         w.queues.join(', ') || 'all',

@@ -626,6 +626,8 @@ static bool leases_describe_worker(struct replica *r, struct arena *a, const str
     st->remote = w->node_id != 0 && fsm_worker_home_node_id(replica_fsm(r), w) == 0;
     st->slots = w->slots;
     st->running = w->running;
+    st->http_slots = w->http_slots;
+    st->http_running = fsm_worker_slots_used(w, /* http= */ true);
     st->last_heartbeat_ms = age_ms(r, w->id);
     st->is_alive = leases_is_alive(r, w);
     st->state = (char *) (uintptr_t) leases_state(r, w);

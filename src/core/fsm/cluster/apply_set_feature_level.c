@@ -4,6 +4,7 @@
  * it must not go on as if it did, so that one stops here, loudly, with nothing applied; and it is
  * decided again, on what all know, that no present member is such a one. */
 #include "core/fsm/jobs/jobs_shared.h"
+#include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/workers/workers_shared.h"
 #include "core/fsm/workflows/workflows_shared.h"
 
@@ -46,10 +47,11 @@ int apply_set_feature_level(struct fsm *f, struct apply *a, const void *item,
             retention_begin(f);
     }
     f->feature_level = s->level;
-    fsm_requirements_limit_eased(f); /* the slot limits depend on the level */
+    requirements_workers_changed(f); /* the slots and their limits depend on the level */
     for (struct fsm_worker *w = f->workers_first; w; w = w->next) { /* see FSM_REMOTE_LEVEL */
         const bool was_draining = w->draining;
 
+        workers_refresh_http_slots(f, w);
         workers_refresh_drain(f, w);
         f->output.workers_changed = f->output.workers_changed || w->draining != was_draining;
     }

@@ -68,7 +68,7 @@ static bool confirms_receipt(const struct fsm *f, const struct fsm_worker *w) {
 
 /* Returns true if @w would prefetch @rec, and the job would pay for a loss before its start. */
 static bool is_costly_prefetch(const struct fsm_worker *w, const struct record_job *rec) {
-    return w->concurrency > 0 && fsm_worker_slots_used(w) >= w->concurrency &&
+    return w->concurrency > 0 && fsm_worker_slots_used(w, /* http= */ false) >= w->concurrency &&
            fsm_task_loss_counts(rec);
 }
 
@@ -81,6 +81,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     struct overlay_entry *e;
     struct record_job rec;
     int64_t until_ms;
+    bool http;
 
     if (r < 0)
         return r;
@@ -101,9 +102,10 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
         res->code = FSM_QUEUE_CLOSED;
         return 0;
     }
+    http = w && fsm_uses_http_slot(w, j);
     /* One that is known from an older state gets nothing before it has come to this cluster. */
     if (!w || w->lost || w->apart || w->incarnation != s->worker_incarnation ||
-        fsm_worker_slots_used(w) >= w->slots || w->registered_index < f->begun_index) {
+        fsm_worker_is_full(w, http) || w->registered_index < f->begun_index) {
         res->code = FSM_WORKER_GONE;
         return 0;
     }
@@ -115,7 +117,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
         res->code = FSM_WORKER_GONE;
         return 0;
     }
-    if (fsm_slot_limit_reached(f, w, j->schedule_seq, 0)) {
+    if (fsm_slot_limit_reached(f, w, j->schedule_seq, http, 0)) {
         res->code = FSM_WORKER_GONE;
         return 0;
     }
@@ -183,6 +185,7 @@ int jobs_start_by_host(struct fsm *f, struct apply *a, struct fsm_job *j, struct
     j->by_host = true;
     if (is_assigned) {
         w->unslotted++;
+        w->http_running -= fsm_job_is_http(j);
         j->lost_after_ms = rec.lost_after_ms;
         j->lost_not_before_ms = rec.lost_not_before_ms;
         f->output.jobs_released = true; /* its slot is free */

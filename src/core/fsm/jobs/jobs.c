@@ -60,6 +60,11 @@ void jobs_free_all(struct fsm *f) {
     seqmap_done(&f->jobs);
 }
 
+/* Returns true if @j counts in w->http_running. An application worker never has such a job. */
+static bool is_slotted_http(const struct fsm_worker *w, const struct fsm_job *j) {
+    return !w->tasks && !j->by_host && fsm_job_is_http(j);
+}
+
 static void worker_insert(struct fsm_worker *w, struct fsm_job *j) {
     struct fsm_job *before = w->last_job;
 
@@ -79,6 +84,7 @@ static void worker_insert(struct fsm_worker *w, struct fsm_job *j) {
         w->last_job = j;
     w->running++;
     w->unslotted += j->by_host;
+    w->http_running += is_slotted_http(w, j);
 }
 
 static void worker_remove(struct fsm *f, struct fsm_job *j) {
@@ -98,6 +104,8 @@ static void worker_remove(struct fsm *f, struct fsm_job *j) {
     j->worker = NULL;
     w->running--;
     w->unslotted -= j->by_host;
+    w->http_running -= is_slotted_http(w, j);
+    ASSERT(w->http_running <= w->running);
     fsm_slot_use_remove(&w->scheduled, j->schedule_seq);
     if (j->schedule_seq > 0 || j->losses > 0 || (w->tasks && w->running == 0))
         fsm_requirements_limit_eased(f);

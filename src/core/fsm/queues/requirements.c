@@ -63,6 +63,7 @@ static void drop_if_unused(struct fsm *f, struct fsm_requirement *q, bool limite
     ASSERT(!q->tree);
     (void) bytesmap_del(limited ? &f->requirements.limited : &f->requirements.by_key,
                         slice_of(q->key, q->key_bytes));
+    f->requirements.http -= q->is_http;
     turns_unbind(f, q->share);
     requirement_free(q);
 }
@@ -88,7 +89,11 @@ static int join(struct fsm *f, struct fsm_job *j, struct fsm_requirement *q, str
             return -ENOMEM;
         }
         *g = (struct fsm_group){.lane = l, .requirement = q, .home = home};
-        l->queue->turns.requirements += !home && q->groups.count == 1;
+        if (!home && q->groups.count == 1) {
+            l->queue->turns.requirements++;
+            q->is_http = fsm_job_is_http(j);
+            f->requirements.http += q->is_http;
+        }
     }
     g->jobs++;
     j->group = g;
@@ -169,6 +174,7 @@ static void free_all(struct bytesmap *all) {
 void requirements_free_all(struct fsm *f) {
     free_all(&f->requirements.by_key);
     free_all(&f->requirements.limited);
+    f->requirements.http = 0;
     buf_done(&f->requirements.key);
 }
 
@@ -183,6 +189,10 @@ struct slice fsm_requirement_key(const struct fsm_job *j) {
 
 size_t fsm_requirements_count(const struct fsm *f) {
     return f->requirements.by_key.count + f->queues.count;
+}
+
+bool fsm_requirements_have_http(const struct fsm *f) {
+    return f->requirements.http > 0;
 }
 
 uint64_t fsm_workers_generation(const struct fsm *f) {

@@ -38,6 +38,7 @@ struct fsm_requirement {
     uint64_t ready;              /* jobs in the ready trees of those groups */
     struct fsm_backlog *backlog; /* of its jobs; NULL for a limited group's requirement */
     struct fsm_share *share;     /* see turns.h; NULL if it is unbound */
+    bool is_http;                /* it counts in requirements.http */
     size_t key_bytes;
     uint8_t key[];
 };
@@ -46,6 +47,8 @@ struct fsm_requirement {
  * requirement or queue. */
 struct slice fsm_requirement_key(const struct fsm_job *j);
 size_t fsm_requirements_count(const struct fsm *f);
+/* Returns true if any HTTP job is unfinished. */
+bool fsm_requirements_have_http(const struct fsm *f);
 /* Returns a number, never 0, that changes whenever different workers may suit a requirement. */
 uint64_t fsm_workers_generation(const struct fsm *f);
 

@@ -227,7 +227,7 @@ static int take_directory(const struct fsm *f, struct fsm_worker *w,
     w->directory = s->directory;
     w->start = s->start;
     w->tells_gone = s->tells_gone;
-    return workers_set_abilities(w, s->abilities);
+    return workers_set_abilities(f, w, s->abilities);
 }
 
 static bool is_ephemeral(const struct fsm *f, const struct item_register *s) {

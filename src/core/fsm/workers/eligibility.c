@@ -156,10 +156,20 @@ struct slice fsm_job_task(const struct fsm_job *j) {
     return is_task(needs) ? slice_of(needs.data + TASK_LEN, needs.len - TASK_LEN) : slice_of("", 0);
 }
 
-bool fsm_job_is_http(const struct fsm_job *j) {
-    struct slice needs = fsm_job_eligibility(j);
-
+static bool is_http(struct slice needs) {
     return needs.len > 0 && slice_is(text_take_word(&needs), "http");
+}
+
+bool fsm_job_is_http(const struct fsm_job *j) {
+    return is_http(fsm_job_eligibility(j));
+}
+
+bool fsm_admission_is_http(struct slice key) {
+    return is_http(slice_of_text((const char *) key.data + 2));
+}
+
+bool fsm_uses_http_slot(const struct fsm_worker *w, const struct fsm_job *j) {
+    return w->http_slots > 0 && fsm_job_is_http(j);
 }
 
 const char *fsm_needed_worker(const struct fsm_job *j, char *out, size_t out_bytes) {

@@ -30,18 +30,21 @@ void fsm_slot_use_remove(struct fsm_slot_use *u, uint64_t schedule_seq) {
 }
 
 /* The jobs of a deleted schedule have the default limit. */
-static uint32_t limit_of(const struct fsm *f, const struct fsm_worker *w, uint64_t schedule_seq) {
+static uint32_t limit_of(const struct fsm *f, const struct fsm_worker *w, uint64_t schedule_seq,
+                         bool http) {
     const struct fsm_schedule *s = u64map_get(&f->schedules, schedule_seq);
+    const uint32_t slots = fsm_worker_slots(w, http);
 
     if (s && s->max_per_worker > 0)
         return s->max_per_worker;
     if (s && s->workflow && f->feature_level >= FSM_APPS_LEVEL)
-        return w->slots;
-    return w->slots == 1 ? 1 : w->slots - MAX(w->slots / RESERVED_FRACTION, 1U);
+        return w->slots + w->http_slots;
+    return slots == 1 ? 1 : slots - MAX(slots / RESERVED_FRACTION, 1U);
 }
 
 bool fsm_slot_limit_reached(const struct fsm *f, const struct fsm_worker *w, uint64_t schedule_seq,
-                            uint32_t more) {
+                            bool http, uint32_t more) {
     return schedule_seq > 0 && f->feature_level >= FSM_ISOLATION_LEVEL &&
-           fsm_slot_use_count(&w->scheduled, schedule_seq) + more >= limit_of(f, w, schedule_seq);
+           fsm_slot_use_count(&w->scheduled, schedule_seq) + more >=
+               limit_of(f, w, schedule_seq, http);
 }

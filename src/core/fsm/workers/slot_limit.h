@@ -19,6 +19,6 @@ void fsm_slot_use_remove(struct fsm_slot_use *u, uint64_t schedule_seq);
 uint32_t fsm_slot_use_count(const struct fsm_slot_use *u, uint64_t schedule_seq);
 
 /* Returns true if @w may not start another job of the schedule, assuming @more such jobs in
- * addition to the running ones. Takes constant time. */
+ * addition to the running ones. @http is fsm_uses_http_slot() of the job. Takes constant time. */
 bool fsm_slot_limit_reached(const struct fsm *f, const struct fsm_worker *w, uint64_t schedule_seq,
-                            uint32_t more);
+                            bool http, uint32_t more);

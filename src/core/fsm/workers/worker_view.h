@@ -18,8 +18,10 @@ struct fsm_worker {
     uint64_t incarnation;
     uint64_t node_id;
     uint32_t slots;
-    uint32_t running;   /* live assignments */
-    uint32_t unslotted; /* those of them that have fsm_job.by_host */
+    uint32_t http_slots;   /* if nonzero, HTTP jobs use these instead of `slots` (ADR-0175) */
+    uint32_t running;      /* live assignments */
+    uint32_t unslotted;    /* those of them that have fsm_job.by_host */
+    uint32_t http_running; /* the HTTP jobs among the others, whichever slots they use */
     bool lost;
     bool stopped; /* it is lost because its host was shut down cleanly */
     bool ephemeral;
@@ -52,8 +54,20 @@ struct fsm_worker {
     struct fsm_worker *next;               /* all workers, sorted by id */
 };
 
-static inline uint32_t fsm_worker_slots_used(const struct fsm_worker *w) {
-    return w->running - w->unslotted;
+/* Returns true if @j would use one of the separate slots that @w has for HTTP jobs. */
+bool fsm_uses_http_slot(const struct fsm_worker *w, const struct fsm_job *j);
+/* These return the number of separate slots for HTTP jobs if @http is true, and otherwise the
+ * number of ordinary slots: all of them, and the occupied ones. */
+static inline uint32_t fsm_worker_slots(const struct fsm_worker *w, bool http) {
+    return http ? w->http_slots : w->slots;
+}
+static inline uint32_t fsm_worker_slots_used(const struct fsm_worker *w, bool http) {
+    const uint32_t separate = w->http_slots > 0 ? w->http_running : 0;
+
+    return http ? separate : w->running - w->unslotted - separate;
+}
+static inline bool fsm_worker_is_full(const struct fsm_worker *w, bool http) {
+    return fsm_worker_slots_used(w, http) >= fsm_worker_slots(w, http);
 }
 /* Returns true if @w would reach its limit on jobs with @more further assignments. */
 static inline bool fsm_worker_is_spent(const struct fsm_worker *w, uint32_t more) {
@@ -124,6 +138,8 @@ bool fsm_admits_spec(const struct fsm_worker *w, struct slice spec);
  * every fsm_requirement_key(). */
 #define FSM_ADMISSION_KEY_BYTES_MAX 640
 struct slice fsm_admission_key(struct slice spec, char out[FSM_ADMISSION_KEY_BYTES_MAX]);
+/* Returns true if the fsm_admission_key() @key belongs to an HTTP job. */
+bool fsm_admission_is_http(struct slice key);
 /* Returns true if @w has registered with this cluster, and is neither lost nor superseded. */
 bool fsm_worker_is_connected(const struct fsm *f, const struct fsm_worker *w);
 /* Returns what a worker must offer to be given @j, as words such as "task:NAME" or "http" that are

@@ -2,6 +2,7 @@
  * Thread: the loop. */
 #include "base/words.h"
 #include "base/chain.h"
+#include "base/units.h"
 #include "core/fsm/cluster/cluster_shared.h"
 #include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/store.h"
@@ -89,8 +90,23 @@ static int set_words(char **field, struct slice text) {
     return 0;
 }
 
-int workers_set_abilities(struct fsm_worker *w, struct slice abilities) {
-    return set_words(&w->abilities, abilities);
+void workers_refresh_http_slots(const struct fsm *f, struct fsm_worker *w) {
+    char text[24];
+    uint64_t n = 0;
+
+    /* An invalid word is ignored like any unknown one, so HTTP jobs use the ordinary slots. */
+    if (f->feature_level < FSM_HTTP_SLOTS_LEVEL ||
+        !words_value(w->abilities, "http_slots:", text, sizeof(text)) ||
+        units_parse_uint(text, &n, NULL) != 0 || n > FSM_WORKER_SLOTS_MAX)
+        n = 0;
+    w->http_slots = (uint32_t) n;
+}
+
+int workers_set_abilities(const struct fsm *f, struct fsm_worker *w, struct slice abilities) {
+    const int r = set_words(&w->abilities, abilities);
+
+    workers_refresh_http_slots(f, w);
+    return r;
 }
 
 int workers_set_work(struct fsm_worker *w, struct slice tasks, struct slice queues,

@@ -24,7 +24,8 @@ int workers_set_apart(struct fsm *f, struct apply *a, const struct fsm_worker *w
 int workers_sweep(struct fsm *f) _must_check_;
 
 /* Stores the capabilities from a registration or a record. Returns 0 or -ENOMEM. */
-int workers_set_abilities(struct fsm_worker *w, struct slice abilities) _must_check_;
+int workers_set_abilities(const struct fsm *f, struct fsm_worker *w,
+                          struct slice abilities) _must_check_;
 
 /* Stores the task names and queues that @w takes. Returns 0 or -ENOMEM. */
 int workers_set_work(struct fsm_worker *w, struct slice tasks, struct slice queues,

@@ -17,6 +17,8 @@ bool workers_start_entries(struct slice abilities);
 bool workers_is_disposable(const struct fsm_worker *w);
 /* Returns the node whose drain applies to @w, or NULL. */
 const struct fsm_node *workers_home_node(const struct fsm *f, const struct fsm_worker *w);
+/* Recomputes w->http_slots from the worker's capabilities and the feature level. */
+void workers_refresh_http_slots(const struct fsm *f, struct fsm_worker *w);
 /* Recomputes the drain state of @w from its own drain and its node's drain. */
 void workers_refresh_drain(const struct fsm *f, struct fsm_worker *w);
 /* Does the same, and notes the end of a drain. @w must have a record. Returns 0 or a negative

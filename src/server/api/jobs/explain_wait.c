@@ -395,13 +395,15 @@ static struct fleet fleet_of(const struct waiting *w) {
         if (k->draining || fsm_worker_is_spent(k, 0)) {
             fleet.draining++;
         } else if (!leases_trouble(w->replica, k)) {
-            fleet.slots += k->slots;
-            fleet.running += fsm_worker_slots_used(k);
-            fleet.with_room += fsm_worker_slots_used(k) < k->slots;
+            const bool http = fsm_uses_http_slot(k, j);
+
+            fleet.slots += fsm_worker_slots(k, http);
+            fleet.running += fsm_worker_slots_used(k, http);
+            fleet.with_room += !fsm_worker_is_full(k, http);
             fleet.alone +=
                 k->running == 1 && k->slots > 1 && k->first_job->losses == FSM_LOSSES_ALONE;
-            fleet.limited += fsm_worker_slots_used(k) < k->slots &&
-                             fsm_slot_limit_reached(w->fsm, k, j->schedule_seq, 0);
+            fleet.limited += !fsm_worker_is_full(k, http) &&
+                             fsm_slot_limit_reached(w->fsm, k, j->schedule_seq, http, 0);
         } else if (fleet.unhealthy++ == 0) {
             fleet.worker = k->id;
             fleet.trouble = leases_trouble(w->replica, k);

@@ -118,31 +118,41 @@ static void put_troubles(const struct api *a, const struct metrics_schedules *al
     free(found);
 }
 
+/* Writes the metric @name for the HTTP slots if @http is true, and otherwise for the others. */
+static void put_slots(const struct api *a, struct metrics_text *t, const char *name, bool http) {
+    uint64_t busy = 0, free_slots = 0;
+
+    for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(a->replica)); w; w = w->next) {
+        busy += fsm_worker_slots_used(w, http);
+        if (!fsm_worker_is_full(w, http) && strcmp(leases_state(a->replica, w), "live") == 0)
+            free_slots += fsm_worker_slots(w, http) - fsm_worker_slots_used(w, http);
+    }
+    metrics_begin(t, name);
+    metrics_value(t, METRICS_LABELS("state", "busy"), busy);
+    metrics_value(t, METRICS_LABELS("state", "free"), free_slots);
+}
+
 /* Writes the numbers of workers and slots by state. Scanning all workers is acceptable, because
  * there are at most FSM_WORKERS_MAX, and usually only a few. */
 static void put_workers(const struct api *a, struct metrics_text *t) {
     static const char *const states[] = {"live",    "draining",    "held_off",
                                          "awaited", "unreachable", "lost"};
-    uint64_t counts[ARRAY_LEN(states)] = {0}, busy = 0, free_slots = 0, waiting = 0, lost = 0;
+    uint64_t counts[ARRAY_LEN(states)] = {0}, waiting = 0, lost = 0;
 
     for (const struct fsm_worker *w = fsm_worker_first(replica_fsm(a->replica)); w; w = w->next) {
         const char *state = leases_state(a->replica, w);
-        const uint32_t used = fsm_worker_slots_used(w);
         size_t i = 0;
 
         while (i + 1 < ARRAY_LEN(states) && strcmp(states[i], state) != 0)
             i++;
         counts[i]++;
-        busy += used;
         leases_add_unforwarded(a->replica, w, &waiting, &lost);
-        free_slots += i == 0 && w->slots > used ? w->slots - used : 0;
     }
     metrics_begin(t, "chronos_workers");
     for (size_t i = 0; i < ARRAY_LEN(states); i++)
         metrics_value(t, METRICS_LABELS("state", states[i]), counts[i]);
-    metrics_begin(t, "chronos_worker_slots");
-    metrics_value(t, METRICS_LABELS("state", "busy"), busy);
-    metrics_value(t, METRICS_LABELS("state", "free"), free_slots);
+    put_slots(a, t, "chronos_worker_slots", /* http= */ false);
+    put_slots(a, t, "chronos_worker_http_slots", /* http= */ true);
     metrics_begin(t, "chronos_unforwarded_attempts");
     metrics_value(t, METRICS_LABELS("state", "waiting"), waiting);
     metrics_value(t, METRICS_LABELS("state", "lost"), lost);

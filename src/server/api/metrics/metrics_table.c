@@ -154,6 +154,8 @@ const struct metric metrics_table[] = {
      "Workers, by the states that \"chronos status\" shows."},
     {"chronos_worker_slots", "state", "gauge", METRIC_LEADER,
      "Slots that are in use (busy), and unused slots of live workers (free)."},
+    {"chronos_worker_http_slots", "state", "gauge", METRIC_LEADER,
+     "The same for the separate slots of HTTP jobs, which chronos_worker_slots does not count."},
     {"chronos_unforwarded_attempts", "state", "gauge", METRIC_LEADER,
      "Finished attempts whose output has not been forwarded yet (waiting), or was deleted first "
      "(lost). A restart of a worker resets its count of losses."},

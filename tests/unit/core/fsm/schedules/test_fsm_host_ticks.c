@@ -81,7 +81,7 @@ static void test_runs_take_no_slot_and_are_recorded_once(_unused_ void **state) 
     assert_int_equal(record(first), FSM_OK);
     fixture_restart(&x);
     assert_int_equal(fsm_jobs_count(x.f, S(RUNNING)), 2);
-    assert_int_equal(fsm_worker_slots_used(fsm_worker_find(x.f, "w1")), 0);
+    assert_int_equal(fsm_worker_slots_used(fsm_worker_find(x.f, "w1"), false), 0);
 }
 
 static void test_withdrawal_does_not_cancel_a_reported_run(_unused_ void **state) {

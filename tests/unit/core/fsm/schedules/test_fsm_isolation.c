@@ -282,10 +282,12 @@ static void test_default_limit(void **state) {
 
     (void) state;
     for (size_t i = 0; i < ARRAY_LEN(limits); i++) {
-        const struct fsm_worker w = {.slots = limits[i][0]};
+        const struct fsm_worker w = {.slots = limits[i][0], .http_slots = 100};
 
-        assert_false(fsm_slot_limit_reached(x.f, &w, s, limits[i][1] - 1));
-        assert_true(fsm_slot_limit_reached(x.f, &w, s, limits[i][1]));
+        assert_false(fsm_slot_limit_reached(x.f, &w, s, /* http= */ false, limits[i][1] - 1));
+        assert_true(fsm_slot_limit_reached(x.f, &w, s, /* http= */ false, limits[i][1]));
+        assert_false(fsm_slot_limit_reached(x.f, &w, s, /* http= */ true, 74));
+        assert_true(fsm_slot_limit_reached(x.f, &w, s, /* http= */ true, 75));
     }
 }
 
