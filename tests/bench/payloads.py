@@ -138,7 +138,7 @@ def main() -> None:
     parser.add_argument("--old")
     parser.add_argument("--old-sdk", type=pathlib.Path, default=ROOT / "sdk")
     parser.add_argument("--rounds", type=int, default=1)
-    parser.add_argument("--megabytes", type=int, default=100, help="the total size of the inputs of a measurement")
+    parser.add_argument("--megabytes", type=int, default=50, help="the total size of the inputs of a measurement")
     parser.add_argument("--kilobytes", type=int, nargs="+", default=[10, 60])
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3])
     parser.add_argument("--languages", nargs="+", choices=["TypeScript", "Python"], default=["TypeScript", "Python"])

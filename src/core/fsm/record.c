@@ -15,8 +15,10 @@
 
 enum { MAP_KEY = 1, MAP_VALUE = 2 }; /* the field numbers of a map entry */
 
-/* Every node reads and writes a job's record at each transition, and reads its specification, so
- * the loops over their tables are unrolled. A table is indexed by field number. */
+/* Every node decodes three command items for each job, reads and writes its record at each
+ * transition, and reads its specification. The loops over these tables are therefore unrolled. A
+ * table is indexed by field number. */
+#define TABLE(name) name##_fields, ARRAY_LEN(name##_fields)
 static_assert(ARRAY_LEN(record_job_fields) <= 512 && ARRAY_LEN(record_job_spec_fields) <= 512,
               "raise the unroll counts below");
 
@@ -64,11 +66,20 @@ int record_decode(const struct record_shape *shape, struct slice bytes, void *ou
     ASSERT(shape);
     ASSERT(out);
     memset(out, 0, shape->struct_bytes);
-    if (bytes.len > 0 && shape == &record_shape_job)
-        done = decode_ascending(record_job_fields, ARRAY_LEN(record_job_fields), bytes, out);
-    else if (bytes.len > 0 && shape == &record_shape_job_spec)
-        done =
-            decode_ascending(record_job_spec_fields, ARRAY_LEN(record_job_spec_fields), bytes, out);
+    if (bytes.len == 0)
+        return 0;
+    if (shape == &record_shape_job_spec)
+        done = decode_ascending(TABLE(record_job_spec), bytes, out);
+    else if (shape == &record_shape_job)
+        done = decode_ascending(TABLE(record_job), bytes, out);
+    else if (shape == &record_shape_task)
+        done = decode_ascending(TABLE(record_task), bytes, out);
+    else if (shape == &record_shape_submit)
+        done = decode_ascending(TABLE(item_submit), bytes, out);
+    else if (shape == &record_shape_assign)
+        done = decode_ascending(TABLE(item_assign), bytes, out);
+    else if (shape == &record_shape_update)
+        done = decode_ascending(TABLE(item_update), bytes, out);
     if (done == bytes.len)
         return 0;
     r = wire_decode(slice_of(bytes.data + done, bytes.len - done), shape->table, shape->len, out,
@@ -78,25 +89,35 @@ int record_decode(const struct record_shape *shape, struct slice bytes, void *ou
     return r;
 }
 
-static size_t job_bytes_max(const void *in) {
+/* Does the same as wire_encode_bytes_max(). */
+WIRE_INLINE size_t unrolled_bytes_max(const struct wire_desc *table, size_t table_len,
+                                      const void *in) {
     size_t n = 0;
 
+#ifndef __clang__
 #pragma GCC unroll 512
-    for (size_t i = 1; i < ARRAY_LEN(record_job_fields); i++)
-        n += wire_field_bytes_max(record_job_fields[i], in);
+#endif
+    for (size_t i = 1; i < table_len; i++)
+        n += wire_field_bytes_max(table[i], in);
     return n;
 }
 
-static uint8_t *job_put(const void *in, uint8_t *p) {
+/* Does the same as wire_encode(). */
+WIRE_INLINE uint8_t *unrolled_encode(const struct wire_desc *table, size_t table_len,
+                                     const void *in, uint8_t *p) {
+#ifndef __clang__
 #pragma GCC unroll 512
-    for (size_t i = 1; i < ARRAY_LEN(record_job_fields); i++)
-        p = wire_field_put(record_job_fields[i], (uint32_t) i, in, p);
+#endif
+    for (size_t i = 1; i < table_len; i++)
+        p = wire_field_put(table[i], (uint32_t) i, in, p);
     return p;
 }
 
 int record_encode(const struct record_shape *shape, const void *in, struct buf *b) {
-    bool is_job = shape == &record_shape_job;
-    size_t room = is_job ? job_bytes_max(in) : wire_encode_bytes_max(shape->table, shape->len, in);
+    const bool is_job = shape == &record_shape_job, is_key = shape == &record_shape_key;
+    const size_t room = is_job   ? unrolled_bytes_max(TABLE(record_job), in)
+                        : is_key ? unrolled_bytes_max(TABLE(record_key), in)
+                                 : wire_encode_bytes_max(shape->table, shape->len, in);
     uint8_t *end;
     int r;
 
@@ -106,7 +127,9 @@ int record_encode(const struct record_shape *shape, const void *in, struct buf *
     r = buf_reserve(b, room);
     if (r < 0)
         return r;
-    end = is_job ? job_put(in, b->data) : wire_encode(shape->table, shape->len, in, b->data);
+    end = is_job   ? unrolled_encode(TABLE(record_job), in, b->data)
+          : is_key ? unrolled_encode(TABLE(record_key), in, b->data)
+                   : wire_encode(shape->table, shape->len, in, b->data);
     b->len = (size_t) (end - b->data);
     ASSERT(b->len <= room);
     return 0;

@@ -384,15 +384,18 @@ static uint8_t *put_random_fields(struct rng *rng, const struct record_shape *sh
     return p;
 }
 
-/* Goal: the unrolled decoders of jobs and their specifications agree with wire_decode(). Method:
- * random fields, of which some are unknown, repeated, corrupt or truncated. */
+/* Goal: the unrolled decoders agree with wire_decode(). Method: random fields, of which some are
+ * unknown, repeated, corrupt or truncated. */
 static void test_unrolled_decoders(void **state) {
     struct rng rng = rng_seed(1);
+    const struct record_shape *const shapes[] = {&record_shape_job,    &record_shape_job_spec,
+                                                 &record_shape_task,   &record_shape_submit,
+                                                 &record_shape_assign, &record_shape_update};
     unsigned rejected = 0;
 
     (void) state;
-    for (unsigned i = 0; i < 20000; i++) {
-        const struct record_shape *shape = i % 2 ? &record_shape_job : &record_shape_job_spec;
+    for (unsigned i = 0; i < 60000; i++) {
+        const struct record_shape *shape = shapes[i % ARRAY_LEN(shapes)];
         uint8_t bytes[8192], *end = put_random_fields(&rng, shape, bytes), *exact;
         uint64_t got[512], expected[512] = {0};
         size_t len, got_at = 0, expected_at = 0;
@@ -413,7 +416,7 @@ static void test_unrolled_decoders(void **state) {
         rejected += r < 0;
         free(exact);
     }
-    assert_in_range(rejected, 2000, 10000);
+    assert_in_range(rejected, 6000, 30000);
 }
 
 int main(void) {
