@@ -97,6 +97,7 @@ static const char *const names[] = {
     [SIM_STAT_ORDER_REJECTED] = "ordered jobs rejected",
     [SIM_STAT_KEY_RATES_REACHED] = "starts that used up the rate of their key",
     [SIM_STAT_KEY_RATES_FULL] = "starts that filled the table of key rates",
+    [SIM_STAT_KEY_RATES_PREFETCHED] = "prefetched starts of a key with a rate",
     [SIM_STAT_SCOPED_KEYS] = "scoped idempotency keys",
     [SIM_STAT_AUTOMATIC_KEYS_EXPIRED] = "automatic keys used again after they expired",
     [SIM_STAT_BATCH_KEYS_FOUND] = "keys found in the record of a batch",

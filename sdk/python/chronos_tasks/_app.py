@@ -516,7 +516,7 @@ class App:
 
     def run(self, *, processes: int | None = None, async_concurrency: int = 100,
             queues: Sequence[str] | Mapping[str, int | None] = (),
-            labels: Mapping[str, str] | None = None, name: str = "python", prefetch: int = 256,
+            labels: Mapping[str, str] | None = None, name: str = "python", prefetch: int = 1024,
             drain_timeout: float = 20, token: str | None = None, token_file: Path | None = None,
             max_jobs: int | None = None, max_memory: float | None = None, capture_logs: bool = True,
             kill_leftovers: bool | None = None, complete_after_stop: bool = False, reload: bool = False,

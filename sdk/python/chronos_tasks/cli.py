@@ -42,7 +42,7 @@ def add_worker_arguments(parser: argparse.ArgumentParser, *, async_concurrency: 
     add("-l", "--label", dest="labels", action="append", type=_label, metavar="KEY=VALUE", help="add a worker label")
     add("--name", help="prefix of the worker's id (default: python)")
     add("--prefetch", type=int, metavar="N",
-        help="maximum short jobs for each process; 1 disables prefetching (default: 256)")
+        help="maximum short jobs for each process; 1 disables prefetching (default: 1024)")
     add("--drain-timeout", type=float, metavar="SECONDS", help="time for handlers to finish at shutdown (default: 20)")
     add("--exit-when-idle", type=float, metavar="SECONDS", help="exit after this long without a job")
     add("--token-file", metavar="FILE",

@@ -19,6 +19,7 @@ struct candidate {
     struct worker_load *entry;
     uint64_t recent;
     uint32_t load, slots, position;
+    uint32_t handlers; /* the slots that are not for prefetching */
     bool preferred;
 };
 
@@ -270,10 +271,10 @@ bool worker_loads_any_free(struct worker_loads *s, bool with_http) {
 
 /* ---- pools ----------------------------------------------------------------------------------- */
 
-/* Preferred first, then fewest running per slot, then fewest running, then fewest recent, then id.
+/* Preferred first, then fewest running per handler, then fewest running, then fewest recent, then id.
  */
 static inline bool before(struct candidate a, struct candidate b) {
-    uint64_t x = (uint64_t) a.load * b.slots, y = (uint64_t) b.load * a.slots;
+    uint64_t x = (uint64_t) a.load * b.handlers, y = (uint64_t) b.load * a.handlers;
 
     if (a.preferred != b.preferred)
         return a.preferred;
@@ -349,6 +350,7 @@ static struct candidate examined(const struct worker_loads *s, const struct pool
 
     c.load = load_of(c.entry, http);
     c.slots = fsm_worker_slots(c.entry->worker, http);
+    c.handlers = c.entry->worker->concurrency > 0 ? MIN(c.entry->worker->concurrency, c.slots) : c.slots;
     c.recent = recent_of(s, c.entry);
     return c;
 }

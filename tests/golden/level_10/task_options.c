@@ -32,10 +32,13 @@ static void write_declaring_poller(struct writer *w) {
     write_worker(w, item);
 }
 
-/* The first job inherits all options. The second one rejects the retries, and is prefetched. */
+/* The first job inherits all options. The second one rejects the retries, and is prefetched.
+ * The start of that job and of the third one counts late against the rate of their key, and only
+ * the third job is still running at the end. */
 void write_level_10_task_options(struct writer *w) {
     Chronos__V1__JobSpec spec = CHRONOS__V1__JOB_SPEC__INIT;
     Chronos__V1__Task task = CHRONOS__V1__TASK__INIT;
+    Chronos__Internal__V1__UpdateJobStatus end;
     uint64_t first, second;
 
     write_declaring_poller(w);
@@ -45,11 +48,16 @@ void write_level_10_task_options(struct writer *w) {
     spec.inherits_options = true;
     first = put_spec(w, "submit_by_name", spec);
     spec.no_retry = true;
+    spec.limit_key = pb_text("prefetched");
     second = put_spec(w, "submit_without_retries", spec);
     (void) write_start(w, first, POLLER);
-    (void) write_start(w, second, POLLER);
+    end = write_start(w, second, POLLER);
     assert_int_equal(job(w, first)->max_attempts, 1);
     assert_false(job(w, first)->awaits_receipt);
     assert_true(job(w, second)->awaits_receipt);
     assert_true(job(w, second)->inherited_options.len < job(w, first)->inherited_options.len);
+    assert_true(fsm_queue_find(w->x.f, QUEUE)->limits.key_rate_starts > 0);
+    w->now_ms += 200;
+    write_end(w, end, "");
+    (void) write_start(w, put_spec(w, "submit_limited", spec), POLLER);
 }

@@ -710,7 +710,8 @@ void jm_queue_began(struct job_model *m, const struct jm_job *j);
 
 /* Returns true if the rate of its limit key prevents @j from starting at @now_ms. */
 bool jm_key_rate_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
-void jm_key_rate_began(struct job_model *m, const struct jm_job *j);
+void jm_key_rate_began(struct job_model *m, const struct jm_job *j, bool is_prefetched);
+void jm_key_rate_ended(struct job_model *m, const struct jm_job *j);
 /* Of two that wait, @p has to start before @j, chosen by who knew all up to @known. */
 /* Returns true if the leader knew at the entry @known that @w can run the waiting job @p in
  * the slot that it has given to @j. */

@@ -5,6 +5,8 @@
 
 #include "base/array.h"
 
+#define PREFETCH_WAIT_MS 1000
+
 static bool is_of(const struct jm_key_start *s, uint64_t queue_hash, uint64_t key_hash) {
     return s->queue_hash == queue_hash && s->key_hash == key_hash;
 }
@@ -14,12 +16,24 @@ static int64_t end_ms(const struct job_model *m, const struct jm_key_start *s) {
     return s->at_ms + m->steps_ms + jm_find_queue(m, s->queue_hash)->key_rate_ms;
 }
 
+/* Returns the key's latest start before the time @end_ms, or NULL. */
+static struct jm_key_start *last_before(const struct job_model *m, uint64_t queue_hash,
+                                        uint64_t key_hash, int64_t end_ms) {
+    struct jm_key_start *last = NULL;
+
+    for (size_t i = 0; i < m->key_starts_count; i++) {
+        struct jm_key_start *s = &m->key_starts[i];
+
+        if (is_of(s, queue_hash, key_hash) && s->at_ms < end_ms &&
+            (!last || s->at_ms >= last->at_ms))
+            last = s;
+    }
+    return last;
+}
+
 static struct jm_key_start *last_start(const struct job_model *m, uint64_t queue_hash,
                                        uint64_t key_hash) {
-    for (size_t i = m->key_starts_count; i > 0; i--)
-        if (is_of(&m->key_starts[i - 1], queue_hash, key_hash))
-            return &m->key_starts[i - 1];
-    return NULL;
+    return last_before(m, queue_hash, key_hash, INT64_MAX);
 }
 
 /* Returns the last start of the key that expires first, or NULL. *ret_keys counts the keys. */
@@ -79,26 +93,37 @@ static void drop_expired(struct job_model *m, uint64_t queue_hash, uint64_t key_
     m->key_starts_count = kept;
 }
 
-/* The earlier starts in the slot of @start count for as long as @start does. */
-static void extend_slot(struct job_model *m, struct jm_key_start *start, int64_t slot_ms) {
-    const struct jm_key_start *last = last_start(m, start->queue_hash, start->key_hash);
-    const int64_t last_ms = last ? last->at_ms : 0;
+/* Records @start. The earlier starts in its slot count for as long as it does. */
+static void add_start(struct job_model *m, const struct jm_queue *q, struct jm_key_start start) {
+    const int64_t slot_ms = (q->key_rate_ms + 30) / 31, slot = start.at_ms / slot_ms;
+    const struct jm_key_start *last =
+        last_before(m, start.queue_hash, start.key_hash,
+                    m->level >= JM_OPTIONS_LEVEL ? (slot + 1) * slot_ms : INT64_MAX);
+    const int64_t last_ms = last && last->at_ms / slot_ms >= slot ? last->at_ms : INT64_MIN;
 
-    if (!last || last_ms / slot_ms < start->at_ms / slot_ms)
-        return;
-    start->at_ms = MAX(start->at_ms, last_ms);
-    for (size_t i = 0; i < m->key_starts_count; i++)
-        if (is_of(&m->key_starts[i], start->queue_hash, start->key_hash) &&
-            m->key_starts[i].at_ms == last_ms)
-            m->key_starts[i].at_ms = start->at_ms;
+    start.at_ms = MAX(start.at_ms, last_ms);
+    for (size_t i = 0; i < m->key_starts_count; i++) {
+        struct jm_key_start *s = &m->key_starts[i];
+
+        if (!is_of(s, start.queue_hash, start.key_hash))
+            continue;
+        s->seq = start.seq;
+        if (s->at_ms == last_ms)
+            s->at_ms = start.at_ms;
+    }
+    if (ARRAY_RESERVE(m->key_starts, m->key_starts_cap, m->key_starts_count + 1) < 0)
+        m->no_memory = true;
+    else
+        m->key_starts[m->key_starts_count++] = start;
 }
 
-void jm_key_rate_began(struct job_model *m, const struct jm_job *j) {
+void jm_key_rate_began(struct job_model *m, const struct jm_job *j, bool is_prefetched) {
     const struct jm_queue *q = limiting_queue(m, j);
-    struct jm_key_start start = {.queue_hash = j->queue_hash,
-                                 .key_hash = j->spec.place.key_hash,
-                                 .seq = j->seq,
-                                 .at_ms = m->now_ms - m->steps_ms};
+    const struct jm_key_start start = {.queue_hash = j->queue_hash,
+                                       .key_hash = j->spec.place.key_hash,
+                                       .seq = j->seq,
+                                       .at_ms = m->now_ms - m->steps_ms +
+                                                (is_prefetched ? PREFETCH_WAIT_MS : 0)};
 
     for (int i = 0; i < 2; i++) { /* any start forgets two idle keys */
         size_t keys;
@@ -110,12 +135,44 @@ void jm_key_rate_began(struct job_model *m, const struct jm_job *j) {
     if (!q)
         return;
     drop_expired(m, start.queue_hash, start.key_hash);
-    extend_slot(m, &start, (q->key_rate_ms + 30) / 31);
-    if (ARRAY_RESERVE(m->key_starts, m->key_starts_cap, m->key_starts_count + 1) < 0) {
-        m->no_memory = true;
-        return;
-    }
-    m->key_starts[m->key_starts_count++] = start;
+    add_start(m, q, start);
+    m->stats[SIM_STAT_KEY_RATES_PREFETCHED] += is_prefetched;
     m->stats[SIM_STAT_KEY_RATES_REACHED] += jm_key_rate_holds(m, j, m->now_ms);
     m->stats[SIM_STAT_KEY_RATES_FULL] += is_table_full(m, m->now_ms);
+}
+
+/* A key has no more starts in the future than it has running attempts. */
+void jm_key_rate_ended(struct job_model *m, const struct jm_job *j) {
+    const struct jm_queue *q = limiting_queue(m, j);
+    const uint64_t key_hash = j->spec.place.key_hash;
+    const int64_t now_ms = m->now_ms - m->steps_ms;
+    struct jm_key_start moved = {0};
+    size_t running = 0, count = 0;
+
+    if (!q || m->level < JM_OPTIONS_LEVEL)
+        return;
+    for (const struct jm_job *o = m->live; o; o = o->live_next)
+        running += o->state == JM_STATE(RUNNING) && o->queue_hash == j->queue_hash &&
+                   o->spec.place.key_hash == key_hash;
+    for (;; count++) {
+        struct jm_key_start *first = NULL;
+        size_t future = 0;
+
+        for (size_t i = 0; i < m->key_starts_count; i++) {
+            struct jm_key_start *s = &m->key_starts[i];
+
+            if (!is_of(s, j->queue_hash, key_hash) || s->at_ms <= now_ms)
+                continue;
+            future++;
+            first = first && first->at_ms <= s->at_ms ? first : s;
+        }
+        if (future <= running)
+            break;
+        moved = *first;
+        *first = m->key_starts[--m->key_starts_count];
+    }
+    if (count > 0)
+        drop_expired(m, j->queue_hash, key_hash);
+    for (moved.at_ms = now_ms; count > 0; count--)
+        add_start(m, q, moved);
 }

@@ -142,6 +142,8 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
         m->counts[from]--;
     j->state = to;
     j->updated_index = m->index;
+    if (from == JM_STATE(RUNNING) && to != from)
+        jm_key_rate_ended(m, j);
     if (from != to) {
         jm_time_moved(m, j, from);
         jm_follow_moved(m, j);
@@ -314,6 +316,10 @@ static uint64_t offered(struct job_model *m, uint32_t newest, const struct jm_wo
     return ready == newest ? j->seq : 0;
 }
 
+static bool prefetches(const struct jm_worker *w) {
+    return w->concurrency > 0 && w->running >= w->concurrency;
+}
+
 static struct jm_result assign(struct job_model *m, struct jm_worker *w,
                                const Chronos__Internal__V1__AssignJobItem *x) {
     uint64_t seq = x->newest > 0 ? offered(m, x->newest, w) : jm_replace_redirect(m, x->job_seq, w);
@@ -360,8 +366,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     j->start_recorded = false;
     j->unconfirmed = m->level >= JM_RECEIPT_LEVEL && strstr(w->abilities, "confirms_receipt");
     /* J154: only the first loss of a task with several attempts is free. */
-    if (w->concurrency > 0 && w->running >= w->concurrency &&
-        (j->max_attempts == 1 || j->lost > 0 || j->loss_excused)) {
+    if (prefetches(w) && (j->max_attempts == 1 || j->lost > 0 || j->loss_excused)) {
         j->unconfirmed = true;
         m->stats[SIM_STAT_PREFETCHES_UNCONFIRMED]++;
     }
@@ -370,7 +375,7 @@ static struct jm_result assign(struct job_model *m, struct jm_worker *w,
     j->started_ms = m->now_ms;
     jm_bear(m, j, x);
     jm_queue_began(m, j);
-    jm_key_rate_began(m, j);
+    jm_key_rate_began(m, j, prefetches(w));
     jm_move(m, j, JM_STATE(RUNNING), false);
     m->stats[SIM_STAT_STEPS_FILL_WORKER] += j->spec.wants.step && w->slots > 1 &&
                                             w->running == w->slots && jm_at_slot_limit(m, w, j) &&

@@ -175,13 +175,16 @@ def test_many_short_jobs(c):
 
 
 def test_rate_per_key(c):
-    cluster.must("queue", "set", "rated", "--rate-per-key", "1000/1m")
+    cluster.must("queue", "set", "rated", "--rate-per-key", "1000/1h")
     jobs = client.submit_many(sdk.JobRequest.task("echo", {"value": 1}, queue="rated", limit_key="k")
-                              for _ in range(50))
+                              for _ in range(1100))
     worker = start("--queue", "rated")
-    spans = sorted((raw["started_at_ms"], raw["finished_at_ms"]) for raw in (job.wait(WAIT_S).raw for job in jobs))
-    c.check("jobs with a rate for their key are not prefetched",
-            all(end <= later for (_, end), (later, _) in zip(spans, spans[1:])), spans)
+    poll_for(lambda: client.demand("rated") == 0, WAIT_S)
+    completed = [info.raw for info in (job.info() for job in jobs) if info.state == "completed"]
+    spans = sorted((raw["started_at_ms"], raw["finished_at_ms"]) for raw in completed)
+    c.check("jobs with a rate for their key are prefetched",
+            any(later < end for (_, end), (later, _) in zip(spans, spans[1:])), spans)
+    c.check("no more of them start than the rate allows", 0 < len(completed) <= 1000, len(completed))
     stop(worker)
 
 

@@ -45,8 +45,10 @@ from .system import lease_time, restoring_terminal
 
 # All times are in seconds.
 TICK = 0.02  # The interval of the timer checks while the worker has attempts.
-PREFETCH_WINDOW = 0.02  # Each process prefetches at most this much work.
-STALL = 0.2  # An attempt that has waited this long is released, and prefetching pauses.
+PREFETCH_WINDOW = 0.02  # Each process prefetches at most this much work, and that of the time to refill a slot.
+REFILL_ROUND_TRIPS = 2  # A report waits for the request in progress, and then for its own.
+REFILL_MAX = 0.18
+STALL = 0.2  # An attempt that has waited this much longer than a refill is released, and prefetching pauses.
 PREFETCH_PAUSE = 1.0
 STALE_GRACE = 1.0  # A stale handler may overlap the next attempt, so it gets little time to clean up.
 LOST_STOP = 0.9  # Without contact, a handler is asked to stop after this fraction of lost_after.
@@ -155,6 +157,7 @@ class Session:
                               "task_options": _task_options(pool.program), "reads_results": True}
         self._depth = 1  # The worker has this many slots for each unit of capacity.
         self._no_prefetch_until = 0.0
+        self._refill = 0.0  # A moving average of the time from the end of a handler to the next job for its slot.
         self._attempts: dict[Key, Attempt] = {}  # The attempts that the pool owns.
         self._stale: set[Key] = set()  # Those of them that must not be reported.
         self._with_success_hooks = {name for name, task in pool.program.tasks.items() if success_hooks(task)}
@@ -395,7 +398,7 @@ class Session:
         """Sends a request with reports. Returns None after a temporary error, and raises ApiError after others."""
         reports = b",".join([self._reports[key][1] for key in keys])
         body = b'%b,"reports":[%b]}' % (to_json({**request, "cursor": self._cursor})[:-1], reports)
-        node, credentials = self._endpoints.current, self._endpoints.credentials()
+        node, credentials, sent = self._endpoints.current, self._endpoints.credentials(), time.monotonic()
         minimal = self._slots >= MINIMAL_SLOTS or self._had_large_response
         try:
             response = await self._send(Request(node, "POST", path, body, self._timeout, minimal))
@@ -420,6 +423,8 @@ class Session:
             self._active_at = time.monotonic()  # An outage is not idle time.
             self._failures = 0
             self._explanations.clear()
+        if keys and "report_wait_ms" not in request:
+            self._refill += (min(REFILL_ROUND_TRIPS * (time.monotonic() - sent), REFILL_MAX) - self._refill) / 4
         self._suspects = max(self._suspects - len(keys), 0)
         # A minimal response has no results unless a report was stale.
         for key, result in zip(keys, response.get("results") or itertools.repeat(None)):
@@ -592,9 +597,13 @@ class Session:
 
     def _grow_prefetch(self, now: float) -> None:
         """Adds slots if all are in use and handlers are short. The steps are large, because each costs a log entry."""
-        depth = min(self._depth * 4, self._settings.prefetch)
-        if self._is_full() and now >= self._no_prefetch_until and depth * self.pool.duration < PREFETCH_WINDOW:
-            self._depth = depth
+        if not self._is_full() or now < self._no_prefetch_until:
+            return
+        for factor in (4, 2):
+            depth = min(self._depth * factor, self._settings.prefetch)
+            if depth * self.pool.duration < PREFETCH_WINDOW + self._refill:
+                self._depth = depth
+                return
 
     def _release(self, keep: int) -> None:
         """Releases unstarted attempts until the worker has at most `keep` attempts."""
@@ -619,7 +628,7 @@ class Session:
         now = time.monotonic()
         for child in self.pool.children:
             child.receive()  # If this process was delayed, a handler may have finished in time.
-        if now - self.pool.waiting_since() > STALL:
+        if now - self.pool.waiting_since() > STALL + self._refill:
             self._depth = 1
             self._no_prefetch_until = max(self._no_prefetch_until, now + PREFETCH_PAUSE)
             self._release(keep=self._slots)

@@ -89,12 +89,19 @@ export interface SaveEvent {
   checkpoint: string;
 }
 
+/** The function of a stage has started or ended. */
+export interface StageEvent {
+  type: 'stage';
+  serial: number;
+  name: string;
+  isRunning: boolean;
+}
+
 export type AttemptEvent =
   | SaveEvent
+  | StageEvent
   | { type: 'progress'; serial: number; progress: Progress }
   | { type: 'output'; serial: number; text: string }
-  /** The function of a stage has started or ended. */
-  | { type: 'stage'; serial: number; name: string; isRunning: boolean }
   /** The attempt has asked its handler to stop between two stages, because the worker is draining. */
   | { type: 'returning'; serial: number }
   /** This outcome stands, even if a request to stop follows. The failure hooks start, or the handler's process exits. */

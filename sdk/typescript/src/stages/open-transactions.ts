@@ -3,6 +3,7 @@
 // The clients of the package pg report each statement here, so a transaction is attributed to the stages that have run a
 // statement in it, and not to another job or a concurrent stage. Only changes that are certain count: if the server cannot be
 // asked, only the statements that the client has seen decide.
+import { subscribe } from 'node:diagnostics_channel';
 import Module from 'node:module';
 import { sharedByCopies } from '../common/copies';
 import { current } from '../common/current';
@@ -155,11 +156,27 @@ function wrapClient(prototype: PgClient): void {
   };
 }
 
+/** This is false if no module has been loaded since the last search for drivers, whose time grows with their number. */
+let mayHaveLoaded = true;
+let reportsLoads: boolean | undefined;
+
+/** Subscribes to the loads of modules. Returns false if the loader does not report them, like those of Bun and Jest. */
+function followLoads(load: (name: string) => unknown): boolean {
+  let isReported = false;
+  subscribe('tracing:module.require:end', () => (isReported = mayHaveLoaded = true));
+  load('node:module');
+  return isReported;
+}
+
 /** @internal Wraps each copy of pg that has been loaded. It is a CommonJS package, so the cache of `require` has it even after an import. */
 export function watchDrivers(): void {
+  if (!mayHaveLoaded) return;
   // A bundler would replace require.cache, and webpack also replaces a named import of createRequire(). Every require function has
   // the same cache, so the path does not matter.
-  const cache: NodeJS.Dict<{ exports: unknown }> = Module.createRequire('/chronos-tasks').cache;
+  const load = Module.createRequire('/chronos-tasks');
+  const cache: NodeJS.Dict<{ exports: unknown }> = load.cache;
+  reportsLoads ??= followLoads(load);
+  mayHaveLoaded = !reportsLoads;
   state.hasSearched = true;
   for (const file in cache) {
     const wrap = file.endsWith('client.js') ? CLIENT_FILE.test(file) && wrapClient : file.endsWith('index.js') && POOL_FILE.test(file) && wrapPool;

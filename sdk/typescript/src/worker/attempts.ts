@@ -122,7 +122,7 @@ export class Attempts {
     private readonly shared: Shared,
     private readonly toMain: (message: ToMain) => void,
     private readonly requestStop: (request: StopRequest) => void,
-    private readonly onFinish: () => void,
+    private readonly onFinish: (durationMs: number) => void,
     private readonly options: Pick<PollerOptions, 'isIsolated' | 'hasSiblings' | 'finalTimeouts' | 'successTasks'>,
   ) {}
 
@@ -203,7 +203,7 @@ export class Attempts {
   finish(serial: number, outcome: Outcome<string>): void {
     const held = this.held.get(serial);
     if (!held) return;
-    this.onFinish();
+    this.onFinish(held.startedAt && performance.now() - held.startedAt);
     if (held.stop) this.removeStopped(held, held.stop, outcome);
     else this.removeEnded(held, held.failure ?? outcome);
   }

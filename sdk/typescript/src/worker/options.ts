@@ -26,13 +26,9 @@ export interface WorkerOptions {
   name?: string | undefined;
   /** A job's `require` and `prefer` select workers by these labels. */
   labels?: Readonly<Record<string, string>> | undefined;
-  /** While handlers are short, the worker fetches up to this many jobs in advance: 1,024 by default, or 0 for none. */
+  /** While handlers are short, the worker fetches jobs in advance. This option limits their number, and 0 turns it off. */
   prefetch?: number | undefined;
-  /**
-   * The worker prefetches the jobs that it completes in this time: 30 by default, and at most 250. A larger value keeps it
-   * busy if the cluster's commits are slow. If you set it, `prefetch` has no default limit. If the worker is
-   * killed, the prefetched jobs that have one attempt fail.
-   */
+  /** The prefetched jobs that wait for a handler are the work of this time: 30 by default, and at most 250. */
   prefetchMs?: number | undefined;
   /** When the worker stops, running handlers have this long to finish. The default is 25 seconds. */
   drainTimeoutMs?: number | undefined;
@@ -155,7 +151,6 @@ export function resolveWorkerOptions(options: SessionOptions, registry: Registry
   const pool: PoolOptions | undefined = isolate
     ? { argv: argvOf(isolate, isEmbedded), size: concurrency, opensInspectors: inspects && isInspectable(), ...limits }
     : undefined;
-  const isLimitedByTime = options.prefetchMs !== undefined && options.prefetch === undefined;
   return {
     ...options,
     labels: appName && hasRoom ? { [APP_LABEL]: appName, ...options.labels } : options.labels,
@@ -164,7 +159,7 @@ export function resolveWorkerOptions(options: SessionOptions, registry: Registry
     drainTimeoutMs,
     capturesLogs,
     pool,
-    prefetch: Math.min(isLimitedByTime ? Infinity : wholeNumber('prefetch', options.prefetch ?? 1024, 0), SLOTS_MAX - concurrency),
+    prefetch: Math.min(wholeNumber('prefetch', options.prefetch ?? SLOTS_MAX, 0), SLOTS_MAX - concurrency),
     prefetchMs: wholeNumber('prefetchMs', options.prefetchMs ?? 30, 1, PREFETCH_MS_MAX),
     name: options.name ?? os.hostname().replace(/[^\w.-]/g, '-').slice(0, 48),
   };

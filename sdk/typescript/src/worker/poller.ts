@@ -163,7 +163,7 @@ class Poller {
       this.shared,
       this.post.bind(this),
       options.stops.postMessage.bind(options.stops),
-      () => this.window.completions++,
+      this.window.finished.bind(this.window),
       options,
     );
   }
@@ -201,7 +201,10 @@ class Poller {
         this.attempts.record(message, performance.now());
         return;
       case 'saves':
-        for (const save of message.saves) this.attempts.addSave(save);
+        for (const event of message.events) {
+          if (event.type === 'save') this.attempts.addSave(event);
+          else this.attempts.record(event, performance.now());
+        }
         this.savesStep ??= setImmediate(() => {
           this.savesStep = undefined;
           this.step();
@@ -267,7 +270,8 @@ class Poller {
     const isBusy = attempts.running >= concurrency || (!isStarting && window.busyMs > BLOCKED_MS);
     // The capacity also excludes the processes that run success hooks.
     const startingMs = STARTING_MS + (isIsolated && this.options.successTasks.length > 0 ? SUCCESS_HOOKS_MS : 0);
-    if (now - attempts.waitingSince() > (isBusy ? window.busyMs : isStarting ? startingMs : BLOCKED_MS)) {
+    const hasPrefetched = attempts.count > concurrency; // Such a job must start within a second.
+    if (now - attempts.waitingSince() > (isBusy ? window.busyMs : isStarting && !hasPrefetched ? startingMs : BLOCKED_MS)) {
       const cause = isStarting ? 'a handler process is starting' : "the worker's event loop is blocked";
       attempts.releaseUnstarted(isBusy ? 'the worker is busy with other jobs' : cause);
       window.shrink(attempts.running);
@@ -474,6 +478,7 @@ class Poller {
       const parts = await this.transport.sendForParts('POST', '/v1/workers/poll', `${body}}`, timeoutMs, waits ? signal : undefined);
       const response = leaves ? undefined : readResponse(parts);
       if (response) checkLevel(response.level);
+      if (reports.length > 0 && !lingers) this.window.measure(performance.now() - sentAt);
       this.announceStored(reports, ...parts);
       if (response) this.accept(response, sentAt, slots);
       else this.left();
@@ -521,8 +526,9 @@ class Poller {
         this.attempts.decline(assignments, 'the assignment arrived too late in the lease');
       } else {
         if (response.no_prefetch) assignments = this.declinePrefetched(assignments);
+        const unfinished = this.attempts.count;
         this.attempts.add(assignments, this.level, now, validMs);
-        this.window.wasFull ||= this.attempts.count + this.attempts.reports.length >= slots;
+        this.window.filled(unfinished, this.attempts.count + this.attempts.reports.length, slots);
         this.linger = setTimeout(() => {
           this.linger = undefined;
           this.step();
@@ -552,9 +558,11 @@ class Poller {
 
   private async report(): Promise<void> {
     const reports = this.takeReports();
+    const sentAt = performance.now();
     this.reporting = true;
     try {
       this.announceStored(reports, await this.sendReport(reportsField(reports)));
+      this.window.measure(performance.now() - sentAt);
       this.succeeded();
     } catch (error) {
       this.failed(error, reports);

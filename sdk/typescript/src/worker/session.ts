@@ -3,7 +3,7 @@
 import { setImmediate as nextIteration } from 'node:timers/promises';
 import { MessageChannel, receiveMessageOnPort, Worker as Thread } from 'node:worker_threads';
 import type { Client } from '../client/client';
-import type { Assignment, SaveEvent } from '../common/assignment';
+import type { Assignment, SaveEvent, StageEvent } from '../common/assignment';
 import type { Outcome } from '../common/context';
 import { tokenSource } from '../common/credentials';
 import { current } from '../common/current';
@@ -74,8 +74,8 @@ export class Session {
   #needsExitListener: boolean;
   /** This is true during an operator's drain. */
   #isDrained = false;
-  /** The poller receives these saves when the current promise callbacks have run, or before any other message. */
-  readonly #saves: SaveEvent[] = [];
+  /** The poller receives these saves and ends of stages when the current promise callbacks have run, or before any other message. */
+  readonly #saves: (SaveEvent | StageEvent)[] = [];
   #starting = false;
   readonly #settings: Settings;
   /** The first cursor of the worker's current registration. */
@@ -218,7 +218,8 @@ export class Session {
   }
 
   #post(message: ToPoller | SaveEvent): void {
-    if (message.type !== 'save') {
+    // The start of a stage cannot wait, because its function may block the thread.
+    if (message.type !== 'save' && (message.type !== 'stage' || message.isRunning)) {
       this.#postSaves();
       this.#thread.postMessage(message);
       return;
@@ -229,7 +230,7 @@ export class Session {
   }
 
   readonly #postSaves = (): void => {
-    if (this.#saves.length > 0) this.#thread.postMessage({ type: 'saves', saves: this.#saves.splice(0) } satisfies ToPoller);
+    if (this.#saves.length > 0) this.#thread.postMessage({ type: 'saves', events: this.#saves.splice(0) } satisfies ToPoller);
   };
 
   /** Logs outside of any attempt, so that the message does not become a job's output. It never throws. */

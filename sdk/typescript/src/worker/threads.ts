@@ -4,7 +4,7 @@
 // Two things are in shared memory, because the poller needs them while a handler blocks the main thread: which attempts
 // have started, and the results of those that have finished.
 import type { MessagePort } from 'node:worker_threads';
-import type { AttemptEvent, SaveEvent, SaveReply } from '../common/assignment';
+import type { AttemptEvent, SaveEvent, SaveReply, StageEvent } from '../common/assignment';
 import type { Outcome } from '../common/context';
 import type { StopCause } from '../common/errors';
 import type { Settings } from '../common/transport';
@@ -77,8 +77,8 @@ export type ToMain =
 
 export type ToPoller =
   | Exclude<AttemptEvent, SaveEvent>
-  /** Saves travel in groups, because a message costs more than the rest of a save. */
-  | { type: 'saves'; saves: SaveEvent[] }
+  /** Saves and the ends of stages travel in groups, because a message costs more than the rest of a save. */
+  | { type: 'saves'; events: (SaveEvent | StageEvent)[] }
   /** This many handlers can run at a time. It is 0 at first, and below the concurrency while processes start. */
   | { type: 'capacity'; capacity: number }
   /** The main thread has added results to the shared memory. */

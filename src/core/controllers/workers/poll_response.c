@@ -193,8 +193,10 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
     if (r < 0)
         return r;
     a->run_id = run.run_id;
+    /* The rate of a key allows for a late start only if apply knows that the job is prefetched. */
     p->response.no_prefetch |=
-        (j->lane->key && j->lane->queue->limits.key_rate_starts > 0) || fsm_task_loss_counts(&rec);
+        (j->lane->key && j->lane->queue->limits.key_rate_starts > 0 && !j->worker->concurrency) ||
+        fsm_task_loss_counts(&rec);
     p->response.assignments[p->response.n_assignments++] = a;
     *bytes += 2 * rec.item.len + task.input.len + strlen(inputs.json) + strlen(inputs.failures) +
               rec.params.len + inputs.cost_bytes;

@@ -66,10 +66,9 @@ static bool confirms_receipt(const struct fsm *f, const struct fsm_worker *w) {
            words_have(w->abilities, ' ', FSM_RECEIPT_WORD, strlen(FSM_RECEIPT_WORD));
 }
 
-/* Returns true if @w would prefetch @rec, and the job would pay for a loss before its start. */
-static bool is_costly_prefetch(const struct fsm_worker *w, const struct record_job *rec) {
-    return w->concurrency > 0 && fsm_worker_slots_used(w, /* http= */ false) >= w->concurrency &&
-           fsm_task_loss_counts(rec);
+/* Returns true if @w may have no free handler for a further attempt. */
+static bool prefetches(const struct fsm_worker *w) {
+    return w->concurrency > 0 && fsm_worker_slots_used(w, /* http= */ false) >= w->concurrency;
 }
 
 int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fsm_result *res) {
@@ -126,7 +125,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     if (r == 0 && w->max_jobs > 0)
         r = workers_put_again(f, a, w);
     if (r == 0)
-        r = key_rates_started(f, a, j);
+        r = key_rates_started(f, a, j, prefetches(w));
     if (r == 0)
         r = fsm_slot_use_add(&w->scheduled, j->schedule_seq);
     if (r == 0)
@@ -144,7 +143,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     rec.worker_id = slice_of(w->id, s->worker_id.len);
     rec.started_at_ms = a->now_ms;
     rec.start_recorded = false;
-    rec.awaits_receipt = confirms_receipt(f, w) || is_costly_prefetch(w, &rec);
+    rec.awaits_receipt = confirms_receipt(f, w) || (prefetches(w) && fsm_task_loss_counts(&rec));
     jobs_began(f, &rec);
     unique_started(f, a, j, &rec);
     lost_timeout_set(f, a, s, w, &rec);

@@ -1,9 +1,12 @@
 /* The rate limit for each limit key (QueueSettings.rate_per_key).
  *
- * A key that has started a job recently has a "window": a record with its starts, in at most
- * FSM_QUEUE_RATE_SLOTS buckets. The starts within one slot of the period share a bucket, which has
- * the time of the last of them. A start therefore counts for at least one period, and at most about
- * 3% longer. The buckets stay valid when the period changes. All times are steady times.
+ * A key that has started a job recently has a "window": a record with its starts, in buckets. The
+ * starts within one slot of the period share a bucket, which has the time of the last of them. A
+ * start therefore counts for at least one period, and at most about 3% longer. The buckets stay
+ * valid when the period changes. All times are steady times.
+ *
+ * A prefetched attempt starts up to PREFETCH_WAIT_MS after its assignment, so its start is recorded
+ * at that future time. If the attempt ends earlier, the start moves to the time of that end.
  *
  * Every start removes up to two expired windows. A window is never removed earlier, because its key
  * could then exceed the rate. If the table is full, keys without a window wait.
@@ -20,7 +23,10 @@
  * oldest first. A bucket is a time (i64) and a count (u32). All numbers are little-endian. */
 #define HEADER_BYTES 8UL
 #define BUCKET_BYTES 12UL
-#define VALUE_BYTES_MAX (HEADER_BYTES + FSM_QUEUE_RATE_SLOTS * BUCKET_BYTES)
+#define WINDOW_BUCKETS_MAX                                                                         \
+    (2UL * FSM_QUEUE_RATE_SLOTS) /* no period is shorter than PREFETCH_WAIT_MS */
+#define VALUE_BYTES_MAX (HEADER_BYTES + WINDOW_BUCKETS_MAX * BUCKET_BYTES)
+#define PREFETCH_WAIT_MS 1000 /* see PollTasksRequest.concurrency */
 #define REMOVALS_PER_START 2
 /* The lanes that one call reopens when the table has capacity. All of them would compete for it. */
 #define ADMITTED_MAX 16
@@ -29,6 +35,12 @@ struct key_window {
     struct order_node by_expiry; /* at: when no start counts any more; tie: the last job */
     struct slice key, value;     /* of the record; they point into `bytes` */
     uint8_t bytes[];
+};
+
+/* The next value of a window. */
+struct draft {
+    uint8_t *end;
+    uint8_t bytes[VALUE_BYTES_MAX + BUCKET_BYTES];
 };
 
 #define WINDOW_OF(n) CONTAINER_OF(n, struct key_window, by_expiry)
@@ -170,30 +182,63 @@ uint32_t key_rates_left(const struct fsm *f, const struct fsm_lane *l, int64_t a
     return left;
 }
 
-/* Writes the buckets of @w that still count and one more start to @out, and returns their end. @w
- * may be NULL. */
-static uint8_t *add_start(const struct key_window *w, int64_t at_ms, int64_t period_ms,
-                          uint8_t *out) {
-    const int64_t width_ms = queue_rate_slot_ms(period_ms);
-    uint8_t *end = out;
-    uint32_t starts = 1;
-
+/* Starts @d with the buckets of @w that still count at @at_ms. @w may be NULL. */
+static void draft_open(struct draft *d, const struct key_window *w, int64_t at_ms,
+                       int64_t period_ms) {
+    d->end = d->bytes + HEADER_BYTES;
     for (size_t at = HEADER_BYTES; w && at < w->value.len; at += BUCKET_BYTES)
         if (expiry_ms(w->value.data + at, period_ms) > at_ms)
-            end = mempcpy(end, w->value.data + at, BUCKET_BYTES);
-    if (end > out && bucket_ms(end - BUCKET_BYTES) / width_ms >= at_ms / width_ms) {
-        end -= BUCKET_BYTES;
-        starts += bucket_starts(end);
-        at_ms = MAX(at_ms, bucket_ms(end));
-    } else if (end == out + FSM_QUEUE_RATE_SLOTS * BUCKET_BYTES) { /* the period has grown */
-        const uint32_t oldest = bucket_starts(out);
+            d->end = mempcpy(d->end, w->value.data + at, BUCKET_BYTES);
+}
 
-        end -= BUCKET_BYTES;
-        memmove(out, out + BUCKET_BYTES, (size_t) (end - out));
-        put_bucket(out, bucket_ms(out), bucket_starts(out) + oldest);
+static void draft_remove(struct draft *d, uint8_t *bucket) {
+    d->end -= BUCKET_BYTES;
+    memmove(bucket, bucket + BUCKET_BYTES, (size_t) (d->end - bucket));
+}
+
+/* Adds @starts at the time @at_ms to @d. */
+static void draft_add(const struct fsm *f, struct draft *d, int64_t at_ms, uint32_t starts,
+                      int64_t period_ms) {
+    const bool has_future = f->feature_level >= FSM_TASK_OPTIONS_LEVEL;
+    const size_t buckets_max = has_future ? WINDOW_BUCKETS_MAX : FSM_QUEUE_RATE_SLOTS;
+    const int64_t width_ms = queue_rate_slot_ms(period_ms);
+    uint8_t *const first = d->bytes + HEADER_BYTES;
+    uint8_t *next = d->end;
+
+    while (has_future && next > first &&
+           bucket_ms(next - BUCKET_BYTES) / width_ms > at_ms / width_ms)
+        next -= BUCKET_BYTES;
+    if (next > first && bucket_ms(next - BUCKET_BYTES) / width_ms >= at_ms / width_ms) {
+        next -= BUCKET_BYTES;
+        put_bucket(next, MAX(at_ms, bucket_ms(next)), starts + bucket_starts(next));
+        return;
     }
-    put_bucket(end, at_ms, starts);
-    return end + BUCKET_BYTES;
+    memmove(next + BUCKET_BYTES, next, (size_t) (d->end - next));
+    put_bucket(next, at_ms, starts);
+    d->end += BUCKET_BYTES;
+    if (d->end > first + buckets_max * BUCKET_BYTES) { /* the period has changed */
+        const uint32_t oldest = bucket_starts(first);
+
+        draft_remove(d, first);
+        put_bucket(first, bucket_ms(first), bucket_starts(first) + oldest);
+    }
+}
+
+/* Replaces @w, which may be NULL, with @d as the window of @l. */
+static int draft_store(struct fsm *f, const struct draft *d, struct fsm_lane *l, struct slice key,
+                       struct key_window *w, int64_t at_ms) {
+    const struct slice value = slice_of(d->bytes, (size_t) (d->end - d->bytes));
+    struct overlay_entry *e;
+    int r;
+
+    if (w && slice_equal(w->value, value))
+        return 0;
+    if (w)
+        forget(f, w);
+    if ((r = remember(f, key, value)) < 0 || (r = store_open(f, key, &e)) < 0)
+        return r;
+    key_rates_refresh(f, l, at_ms);
+    return store_put(f, e, value);
 }
 
 static int remove_expired(struct fsm *f, int64_t at_ms) {
@@ -211,29 +256,60 @@ static int remove_expired(struct fsm *f, int64_t at_ms) {
     return 0;
 }
 
-int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j) {
+int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
+                      bool is_prefetched) {
     const int64_t at_ms = a->now_ms - f->clock_steps_ms;
-    uint8_t key_bytes[RECORD_KEY_BYTES_MAX], bytes[VALUE_BYTES_MAX];
-    struct fsm_lane *l = j->lane;
-    struct overlay_entry *e;
-    struct slice key, value;
+    const int64_t period_ms = j->lane->queue->limits.key_rate_period_ms;
+    uint8_t key_bytes[RECORD_KEY_BYTES_MAX];
     struct key_window *w;
-    const uint8_t *end;
-    int r = remove_expired(f, at_ms);
+    struct slice key;
+    struct draft d;
+    const int r = remove_expired(f, at_ms);
 
-    if (r < 0 || !is_limited(l))
+    if (r < 0 || !is_limited(j->lane))
         return r;
+    ASSERT(!is_prefetched || f->feature_level >= FSM_TASK_OPTIONS_LEVEL);
+    key = key_of(j->lane, key_bytes);
+    w = bytesmap_get(&f->key_rates.by_key, key);
+    put_le64(d.bytes, j->seq);
+    draft_open(&d, w, at_ms, period_ms);
+    draft_add(f, &d, is_prefetched ? at_ms + PREFETCH_WAIT_MS : at_ms, 1, period_ms);
+    return draft_store(f, &d, j->lane, key, w, at_ms);
+}
+
+int key_rates_ended(struct fsm *f, const struct apply *a, struct fsm_lane *l) {
+    const int64_t at_ms = a->now_ms - f->clock_steps_ms;
+    const int64_t period_ms = l->queue->limits.key_rate_period_ms;
+    uint8_t key_bytes[RECORD_KEY_BYTES_MAX];
+    uint32_t unstarted = l->running, moved = 0;
+    struct key_window *w;
+    struct slice key;
+    struct draft d;
+
+    if (!is_limited(l) || f->feature_level < FSM_TASK_OPTIONS_LEVEL)
+        return 0;
     key = key_of(l, key_bytes);
     w = bytesmap_get(&f->key_rates.by_key, key);
-    put_le64(bytes, j->seq);
-    end = add_start(w, at_ms, l->queue->limits.key_rate_period_ms, bytes + HEADER_BYTES);
-    value = slice_of(bytes, (size_t) (end - bytes));
-    if (w)
-        forget(f, w);
-    if ((r = remember(f, key, value)) < 0 || (r = store_open(f, key, &e)) < 0)
-        return r;
-    key_rates_refresh(f, l, at_ms);
-    return store_put(f, e, value);
+    if (!w)
+        return 0;
+    memcpy(d.bytes, w->value.data, HEADER_BYTES);
+    draft_open(&d, w, at_ms, period_ms);
+    /* Only running attempts can still start. They keep the latest of the future starts. */
+    for (uint8_t *next = d.end;
+         next > d.bytes + HEADER_BYTES && bucket_ms(next - BUCKET_BYTES) > at_ms;) {
+        uint8_t *bucket = next -= BUCKET_BYTES;
+        const uint32_t kept = MIN(bucket_starts(bucket), unstarted);
+
+        unstarted -= kept;
+        moved += bucket_starts(bucket) - kept;
+        put_bucket(bucket, bucket_ms(bucket), kept);
+        if (kept == 0)
+            draft_remove(&d, bucket);
+    }
+    if (moved == 0)
+        return 0;
+    draft_add(f, &d, at_ms, moved, period_ms);
+    return draft_store(f, &d, l, key, w, at_ms);
 }
 
 /* ---- lanes ----------------------------------------------------------------------------------- */

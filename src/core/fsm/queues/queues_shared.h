@@ -25,7 +25,11 @@ int circuits_note(struct fsm *f, struct apply *a, struct fsm_job *j,
 
 /* Counts the start of an attempt of @j against the rate limit of its key. Returns 0 or a negative
  * error. */
-int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j) _must_check_;
+int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
+                      bool is_prefetched) _must_check_;
+/* Records that an attempt of @l has ended, and that @l->running no longer counts it. Returns 0 or a
+ * negative error. */
+int key_rates_ended(struct fsm *f, const struct apply *a, struct fsm_lane *l) _must_check_;
 
 /* ---- queue_record.c -------------------- */
 

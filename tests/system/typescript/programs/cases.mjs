@@ -261,15 +261,15 @@ withApp('prefetchMs enlarges the window, up to the option prefetch', async ({ ta
   await Promise.allSettled(jobs.map((job) => job.cancel()));
 });
 
-withApp('jobs with a rate for their key are not prefetched', async ({ app, queue, task, start }) => {
-  cli('queue', 'set', queue, '--rate-per-key', '1000/1m');
+withApp('jobs with a rate for their key are prefetched', async ({ app, queue, task, start }) => {
+  cli('queue', 'set', queue, '--rate-per-key', '10000/1m');
   const one = task('one', () => 1);
-  const jobs = await Promise.all(Array.from({ length: 100 }, () => one.submit(undefined, { limitKey: 'k' })));
+  const jobs = await Promise.all(Array.from({ length: 1000 }, () => one.submit(undefined, { limitKey: 'k' })));
   start({ concurrency: 1 });
   await Promise.all(jobs.map((job) => job.result()));
   const infos = await Promise.all(jobs.map((job) => app.client.info(job.id)));
   const spans = infos.map((info) => [info.startedAtMs, info.finishedAtMs]).sort((a, b) => a[0] - b[0] || a[1] - b[1]);
-  assert.deepEqual(spans.filter(([began], i) => !(began >= (spans[i - 1]?.[1] ?? 1))), []);
+  assert.ok(spans.some(([began], i) => began < spans[i - 1]?.[1]));
 });
 
 withApp('unusual results and exceptions affect only their own jobs', async ({ task, start }) => {

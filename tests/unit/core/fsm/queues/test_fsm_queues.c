@@ -681,6 +681,71 @@ static void test_key_rate(void **state) {
     }
 }
 
+/* Registers the worker "w1" again, so that all but one of its slots are for prefetching. */
+static void declare_one_handler(struct fixture *x) {
+    Chronos__Internal__V1__RegisterWorkerItem item =
+        CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
+
+    item.worker_id = pb_text("w1");
+    item.incarnation = 7;
+    item.slots = SLOTS;
+    item.concurrency = 1;
+    fixture_ok(x, COMMAND_OF(REGISTER_WORKER, RegisterWorker, item, x->now_ms));
+}
+
+/* Goal: if prefetched attempts start up to a second late, no period has more actual starts than the
+ * rate allows. If they are short, the key still nearly reaches its rate. */
+static void test_key_rate_with_prefetching(void **state) {
+    enum { JOBS = 300, STEP_MS = 5 };
+    struct rng rng = rng_seed(29);
+
+    (void) state;
+    print_message("seed 29\n");
+    for (int round = 0; round < 12; round++) {
+        const bool is_short = round % 3 == 0;
+        const int64_t period_ms = (int64_t) rng_range(&rng, 1000, 3000);
+        const uint32_t starts = (uint32_t) rng_range(&rng, 20, 60);
+        int64_t started_ms[JOBS + 1], ends_ms[JOBS + 1], began_ms;
+        uint64_t seq, assigned = 0, running = 0;
+        struct fixture x;
+
+        fixture_begin(&x, (struct fixture_setup){.queue = "q", .level = 10, .slots = SLOTS});
+        declare_one_handler(&x);
+        began_ms = x.now_ms += 1000000;
+        limit_keys(&x, starts, period_ms);
+        for (int i = 0; i < JOBS; i++)
+            (void) fixture_add_job(&x, JOB(.limit_key = "flood"));
+        for (; assigned < JOBS || running > 0; x.now_ms += STEP_MS) {
+            for (seq = 1; seq <= assigned; seq++)
+                if (ends_ms[seq] <= x.now_ms && ends_ms[seq] > x.now_ms - STEP_MS) {
+                    end(&x, seq);
+                    running--;
+                }
+            while ((seq = start(&x)) > 0) {
+                const uint64_t wait_ms = running == 0 ? 0 : is_short ? 20 : 1000;
+
+                assert_int_equal(seq, ++assigned);
+                running++;
+                started_ms[seq] = x.now_ms + (int64_t) rng_below(&rng, wait_ms + 1);
+                ends_ms[seq] = started_ms[seq] + (int64_t) rng_range(&rng, 1, is_short ? 5 : 4000);
+            }
+            if (rng_chance(&rng, 3))
+                fixture_restart(&x);
+        }
+        for (size_t i = 1; i <= JOBS; i++) {
+            uint32_t count = 0;
+
+            for (size_t k = 1; k <= JOBS; k++)
+                count +=
+                    started_ms[k] >= started_ms[i] && started_ms[k] <= started_ms[i] + period_ms;
+            assert_true(count <= starts);
+        }
+        assert_true(!is_short ||
+                    x.now_ms - began_ms <= JOBS / starts * (period_ms + period_ms / 16) + 100);
+        restart_and_end(&x);
+    }
+}
+
 /* Goal: starts that count when the rate changes keep counting, even if they fill all buckets. */
 static void test_key_rate_change(void **state) {
     struct fixture x;
@@ -807,6 +872,7 @@ int main(void) {
         cmocka_unit_test(test_excuses_are_bounded),
         cmocka_unit_test(test_circuits_are_bounded),
         cmocka_unit_test(test_key_rate),
+        cmocka_unit_test(test_key_rate_with_prefetching),
         cmocka_unit_test(test_key_rate_change),
         cmocka_unit_test(test_rate_keys_are_bounded),
         cmocka_unit_test(test_key_order),
