@@ -271,7 +271,8 @@ bool worker_loads_any_free(struct worker_loads *s, bool with_http) {
 
 /* ---- pools ----------------------------------------------------------------------------------- */
 
-/* Preferred first, then fewest running per handler, then fewest running, then fewest recent, then id.
+/* Preferred first, then fewest running per handler, then fewest running, then fewest recent, then
+ * id.
  */
 static inline bool before(struct candidate a, struct candidate b) {
     uint64_t x = (uint64_t) a.load * b.handlers, y = (uint64_t) b.load * a.handlers;
@@ -350,7 +351,8 @@ static struct candidate examined(const struct worker_loads *s, const struct pool
 
     c.load = load_of(c.entry, http);
     c.slots = fsm_worker_slots(c.entry->worker, http);
-    c.handlers = c.entry->worker->concurrency > 0 ? MIN(c.entry->worker->concurrency, c.slots) : c.slots;
+    c.handlers =
+        c.entry->worker->concurrency > 0 ? MIN(c.entry->worker->concurrency, c.slots) : c.slots;
     c.recent = recent_of(s, c.entry);
     return c;
 }

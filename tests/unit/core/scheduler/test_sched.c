@@ -87,6 +87,27 @@ static void test_least_loaded_order(void **state) {
     assert_int_equal(sched_in_flight(s), 7);
 }
 
+/* Goal: a worker receives no job to prefetch while another one has a free handler. */
+static void test_free_handlers_come_first(void **state) {
+    static const char *const want[] = {"a", "b", "a", "b", "a", "a"};
+    Chronos__Internal__V1__RegisterWorkerItem item =
+        CHRONOS__INTERNAL__V1__REGISTER_WORKER_ITEM__INIT;
+    uint64_t p = 0;
+
+    (void) state;
+    fixture_set_level(&x, FSM_TASK_OPTIONS_LEVEL);
+    item.worker_id = pb_text("a");
+    item.incarnation = 1;
+    item.slots = 1000;
+    item.concurrency = 2;
+    fixture_ok(&x, COMMAND_OF(REGISTER_WORKER, RegisterWorker, item, x.now_ms));
+    add_worker("b", 2);
+    add_jobs(ARRAY_LEN(want));
+    assert_int_equal(plan(ITEMS, &p), ARRAY_LEN(want));
+    for (size_t i = 0; i < ARRAY_LEN(want); i++)
+        assert_string_equal(items[i].worker_id, want[i]);
+}
+
 /* One quick job after the other; @hits counts those of workers a, b and c. */
 static void run_one_by_one(unsigned jobs, unsigned hits[3]) {
     memset(hits, 0, 3 * sizeof(hits[0]));
@@ -629,6 +650,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(test_offers, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_least_loaded_order, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_free_handlers_come_first, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_recent, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_newcomer, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_draining, set_up, tear_down),
