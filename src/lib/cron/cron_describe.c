@@ -89,17 +89,15 @@ static void put_clock_list(struct out *o, const struct cron_times *t) {
     uint32_t all = left;
 
     put(o, "at ");
-    for (uint32_t h = 0; h < 24; h++)
-        for (uint32_t m = 0; m < 60; m++)
-            for (uint32_t s = 0; s < 60; s++) {
-                if (!(t->hours >> h & 1) || !(t->minutes >> m & 1) || !(t->seconds >> s & 1))
-                    continue;
+    for (uint64_t h = t->hours; h; h &= h - 1)
+        for (uint64_t m = t->minutes; m; m &= m - 1)
+            for (uint64_t s = t->seconds; s; s &= s - 1) {
                 if (left < all)
                     put(o, left == 1 ? " and " : ", ");
                 left--;
-                put(o, "%02u:%02u", h, m);
+                put(o, "%02d:%02d", __builtin_ctzll(h), __builtin_ctzll(m));
                 if (t->seconds != 1)
-                    put(o, ":%02u", s);
+                    put(o, ":%02d", __builtin_ctzll(s));
             }
 }
 
