@@ -81,6 +81,35 @@ bool patterns_skip(const char *list, struct slice name, struct slice *ret) {
     return next.len > 0;
 }
 
+size_t patterns_name_keys(struct slice name, struct slice ret[PATTERNS_NAME_KEYS_MAX]) {
+    size_t count = 0;
+
+    for (size_t len = 1; len < name.len && count < PATTERNS_NAME_KEYS_MAX - 1; len++)
+        if (name.data[len - 1] == '.' || name.data[len - 1] == '-' || name.data[len - 1] == '_')
+            ret[count++] = slice_of(name.data, len);
+    if (name.len > 0)
+        ret[count++] = name;
+    return count;
+}
+
+struct pattern_keys patterns_list_keys(const char *list) {
+    struct pattern_keys keys = {0};
+
+    for (struct slice rest = slice_of_text(list); rest.len > 0;) {
+        const struct slice pattern = take(&rest, ' ');
+        const uint8_t *star = memchr(pattern.data, '*', pattern.len);
+        const size_t len = star ? (size_t) (star - pattern.data) + 1 : pattern.len;
+        struct slice own[PATTERNS_NAME_KEYS_MAX];
+        /* The last key includes the "*", so only the prefixes before it are of use. */
+        const size_t count = patterns_name_keys(slice_of(pattern.data, len), own) - (star != NULL);
+
+        if (count == 0 || keys.count == PATTERNS_LIST_KEYS_MAX)
+            return (struct pattern_keys){0};
+        keys.items[keys.count++] = own[count - 1];
+    }
+    return keys;
+}
+
 bool patterns_within(const char *inner, const char *outer) {
     struct slice rest = slice_of_text(inner && inner[0] != '\0' ? inner : "*");
 

@@ -21,6 +21,22 @@ struct slice patterns_longest(const char *list, struct slice name, struct slice 
  * the next name may match. */
 bool patterns_skip(const char *list, struct slice name, struct slice *ret);
 
+#define PATTERNS_NAME_KEYS_MAX 3
+#define PATTERNS_LIST_KEYS_MAX 16
+
+/* Keys let an index of hashes find the names that match a pattern. The keys of a name are the name
+ * itself, and its prefixes that end with its first and its second ".", "-" or "_". */
+struct pattern_keys {
+    size_t count;
+    struct slice items[PATTERNS_LIST_KEYS_MAX]; /* parts of the argument */
+};
+
+/* Stores the keys of @name in @ret, and returns their number. An empty name has none. */
+size_t patterns_name_keys(struct slice name, struct slice ret[PATTERNS_NAME_KEYS_MAX]);
+/* Returns keys of which each name that matches the space-separated @list has at least one. Returns
+ * none if the list is empty or too long, or if a pattern such as "a*" has no key. */
+struct pattern_keys patterns_list_keys(const char *list);
+
 /* Calls patterns_cover() for the space-separated string @list. */
 static inline bool patterns_have(const char *list, struct slice name) {
     return patterns_cover(slice_of_text(list), ' ', name);

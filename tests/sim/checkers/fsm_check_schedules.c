@@ -76,6 +76,7 @@ static void check_view(const struct fsm_schedule *s, const struct record_schedul
     ASSERT(want.generation == s->generation && want.watermark_s == s->watermark_s);
     ASSERT(want.paused == s->paused && want.paused_until_ms == s->paused_until_ms);
     ASSERT(want.runs_left == s->runs_left);
+    ASSERT(want.names == s->names && want.has_after == s->has_after);
     ASSERT(want.open_runs == s->open_runs && want.buffered == s->buffered);
     ASSERT(want.job_bytes == s->job_bytes && want.alarmed == s->alarmed);
     ASSERT(want.broken == s->broken && want.promised == s->promised);

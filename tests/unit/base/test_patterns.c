@@ -90,10 +90,59 @@ static void test_longest(void **state) {
     assert_true(slice_is(patterns_longest("a.*", name, slice_of_text("*.x")), "a.*"));
 }
 
+/* Writes the string number @n over the first @base characters of "a.*" to @out. */
+static void nth_dotted(unsigned n, unsigned base, char *out) {
+    for (; n > 0; n = (n - 1) / base)
+        *out++ = "a.*"[(n - 1) % base];
+    *out = '\0';
+}
+
+static bool has_key(const char *name, struct slice key) {
+    struct slice keys[PATTERNS_NAME_KEYS_MAX];
+
+    for (size_t i = patterns_name_keys(slice_of_text(name), keys); i > 0; i--)
+        if (slice_equal(keys[i - 1], key))
+            return true;
+    return false;
+}
+
+/* A search by the keys of a pattern misses no name that matches. */
+static void test_keys_cover(void **state) {
+    char pattern[8], name[8];
+
+    (void) state;
+    for (unsigned p = 1; p < 1093; p++) { /* all with up to 6 characters */
+        nth_dotted(p, 3, pattern);
+        const struct pattern_keys keys = patterns_list_keys(pattern);
+
+        for (unsigned n = 1; keys.count > 0 && n < 255; n++) { /* up to 7 characters */
+            nth_dotted(n, 2, name);
+            assert_true(fnmatch(pattern, name, 0) != 0 || has_key(name, keys.items[0]));
+        }
+    }
+}
+
+static void test_keys(void **state) {
+    const struct pattern_keys keys = patterns_list_keys("mail shop.* team-a_b-* eu.x*y");
+    const char *const expected[] = {"mail", "shop.", "team-a_", "eu."};
+
+    (void) state;
+    assert_int_equal(keys.count, ARRAY_LEN(expected));
+    for (size_t i = 0; i < keys.count; i++)
+        assert_true(slice_is(keys.items[i], expected[i]));
+    assert_int_equal(patterns_list_keys("").count, 0);
+    assert_int_equal(patterns_list_keys("shop.* mail*").count, 0);
+    assert_int_equal(patterns_list_keys("a b c d e f g h i j k l m n o p").count, 16);
+    assert_int_equal(patterns_list_keys("a b c d e f g h i j k l m n o p q").count, 0);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_against_fnmatch),
-                                       cmocka_unit_test(test_lists), cmocka_unit_test(test_skip),
-                                       cmocka_unit_test(test_longest)};
+                                       cmocka_unit_test(test_lists),
+                                       cmocka_unit_test(test_skip),
+                                       cmocka_unit_test(test_longest),
+                                       cmocka_unit_test(test_keys_cover),
+                                       cmocka_unit_test(test_keys)};
 
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -9,8 +9,10 @@
  * yet are scanned. Thread: the loop. */
 #include "core/fsm/store.h"
 
-#define CLAUSES_MAX (8 + FIND_LABELS_MAX)
-#define CURSORS_MAX (2 * JOB_STATE_COUNT + 7 + 2 * FIND_LABELS_MAX)
+#include "base/patterns.h"
+
+#define CLAUSES_MAX (9 + FIND_LABELS_MAX)
+#define CURSORS_MAX (2 * JOB_STATE_COUNT + 7 + 2 * FIND_LABELS_MAX + PATTERNS_LIST_KEYS_MAX)
 #define PIECE_NONE UINT64_MAX
 /* A record at most this far from the previous one is reached by stepping an iterator. A step costs
  * about a quarter of a separate read. */
@@ -57,6 +59,15 @@ static void add_text(struct search *s, enum index_kind kind, const char *text) {
     end_clause(s);
 }
 
+static void add_queue_patterns(struct search *s, const char *patterns) {
+    const struct pattern_keys keys = patterns_list_keys(patterns ? patterns : "");
+
+    for (size_t i = 0; i < keys.count; i++)
+        add_term(s, index_term(INDEX_QUEUE, keys.items[i].data, keys.items[i].len));
+    if (keys.count > 0)
+        end_clause(s);
+}
+
 static void add_query(struct search *s, const struct fsm_query *q) {
     const bool only_held = q->waiting != 0 && !(q->waiting >> WAIT_REASON(QUEUED) & 1);
 
@@ -80,6 +91,7 @@ static void add_query(struct search *s, const struct fsm_query *q) {
         end_clause(s);
     }
     add_text(s, INDEX_QUEUE, q->queue);
+    add_queue_patterns(s, q->queue_patterns);
     add_text(s, INDEX_TASK, q->task);
     add_text(s, INDEX_SCHEDULE, q->schedule);
     add_text(s, INDEX_WORKER, q->worker_id);

@@ -33,6 +33,7 @@ struct fsm_query {
     const char *queue;
     const char *task;
     const char *schedule;
+    const char *queue_patterns; /* space-separated; NULL or "" matches any queue */
     const struct fsm_label *labels;
     size_t labels_count; /* at most FIND_LABELS_MAX */
     bool open_failures;

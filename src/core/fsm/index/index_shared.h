@@ -17,8 +17,8 @@
 #define INDEX_LABELS_MAX 8
 /* A job's terms are its state, queue, task, schedule, worker, labels and INDEX_MANY_LABELS. An open
  * failure has two more, and a held job and a run that its host has started each have one more.
- * So has a child. */
-#define INDEX_TERMS_MAX (5 + INDEX_LABELS_MAX + 1 + 2 + 1 + 1)
+ * So has a child. Two prefixes of the queue's name count as queues (patterns_name_keys()). */
+#define INDEX_TERMS_MAX (5 + INDEX_LABELS_MAX + 1 + 2 + 1 + 1 + 2)
 #define INDEX_READS_MAX 2048 /* a write-back is due when it would read this many sets */
 #define INDEX_PREFIX "lx"
 #define INDEX_PREFIX_BYTES 2

@@ -1,6 +1,7 @@
 /* Computes the hashed terms under which a job is indexed. Pure. */
 #include "core/fsm/index/index_shared.h"
 
+#include "base/patterns.h"
 #include "core/fsm/jobs/batch_view.h"
 #include "core/fsm/jobs/family_view.h"
 #include "core/fsm/jobs/job_state.h"
@@ -145,7 +146,7 @@ bool index_is_unfinished(const struct record_job *rec) {
 
 void index_terms(struct slice record, struct index_terms *ret) {
     struct record_job rec;
-    struct slice task;
+    struct slice task, queue_keys[PATTERNS_NAME_KEYS_MAX];
     uint8_t state, waiting;
 
     ret->count = 0;
@@ -159,7 +160,8 @@ void index_terms(struct slice record, struct index_terms *ret) {
     waiting = (uint8_t) fsm_wait_reason(&rec);
     if (waiting > WAIT_REASON(QUEUED))
         add(ret, index_term(INDEX_WAITING, &waiting, 1));
-    add_text(ret, INDEX_QUEUE, rec.queue);
+    for (size_t i = patterns_name_keys(rec.queue, queue_keys); i > 0; i--)
+        add_text(ret, INDEX_QUEUE, queue_keys[i - 1]);
     task = add_labels(ret, rec.spec);
     add_text(ret, INDEX_TASK, task);
     add_text(ret, INDEX_SCHEDULE, rec.schedule);

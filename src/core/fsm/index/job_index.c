@@ -16,7 +16,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
-#define HEAD_VERSION 6
+#define HEAD_VERSION 7
 /* Limits for one build step. The step ends after the record that reaches any of them. */
 #define STEP_RECORDS 128
 #define STEP_BYTES (256UL * 1024)

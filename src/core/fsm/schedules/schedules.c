@@ -3,6 +3,7 @@
  * A million idle schedules must fit beside everything else, so neither name nor definition is kept
  * here. Thread: the loop. */
 #include "core/fsm/schedules/schedule_internal.h"
+#include "core/fsm/schedules/schedule_names.h"
 #include "core/fsm/workflows/workflows_shared.h"
 
 #include "core/fsm/secrets/secrets_shared.h"
@@ -216,6 +217,7 @@ void schedules_view(struct fsm_schedule *s, const struct record_schedule *rec, s
     s->host_next_s = rec->host_next_s;
     s->secrets = secrets_filter_of(rec);
     s->skips_days = rec->skips_days;
+    schedule_names_view(s, rec);
     s->mixed = workflow_has_mixed_step(rec);
     s->postponed = rec->postponed_s != 0;
     s->boot_deferred = rec->deferred_boot_s != 0;

@@ -42,6 +42,7 @@ struct fsm_schedule {
     int64_t paused_until_ms; /* with paused; 0 = until resumed */
     int64_t host_next_s;     /* as in ScheduleRecord */
     uint64_t runs_left; /* before max_runs; waiting ticks are taken off; UINT64_MAX = no bound */
+    uint64_t names;     /* a Bloom filter; see schedule_names.h */
     uint32_t open_runs; /* jobs that have not ended */
     uint32_t buffered;  /* ticks that wait for an open run to end */
     uint32_t job_bytes; /* what each run copies */
@@ -52,6 +53,7 @@ struct fsm_schedule {
     uint32_t secrets;     /* a Bloom filter of the secrets that its job uses */
     bool workflow;        /* it has steps */
     bool skips_days;      /* it names calendars */
+    bool has_after;       /* its definition names upstream schedules */
     bool mixed;           /* it has a mixed step (step_graph_is_mixed)  */
     bool postponed;       /* it has ScheduleRecord.postponed_s */
     bool boot_deferred;   /* it has ScheduleRecord.deferred_boot_s */

@@ -5,6 +5,7 @@
 #include "server/api/deployments/plan.h"
 
 #include "base/chain.h"
+#include "core/fsm/schedules/schedule_names.h"
 #include "lib/codec/pack.h"
 
 #include <errno.h>
@@ -251,14 +252,23 @@ static int on_stored(void *arg, const struct fsm_schedule *s,
     return 1;
 }
 
+/* Returns false if on_stored() would ignore the schedule @seq. */
+static bool may_matter(void *arg, uint64_t seq) {
+    const struct plan *p = arg;
+    const struct fsm_schedule *s = fsm_schedule_by_seq(replica_fsm(p->api->replica), seq);
+
+    return p->deployment->kind != OWNER_KIND(APP) || !s || s->has_after ||
+           schedule_may_name(s, schedule_name_bits(slice_of_text(p->deployment->app)));
+}
+
 /* Visits the next stored schedules. on_stored() returns to this phase if some remain. */
 static void scan(struct plan *p) {
     char from[sizeof(p->scan_from)];
 
     memcpy(from, p->scan_from, sizeof(from));
     p->phase = PLAN_LINKING;
-    (void) plan_check(p, fsm_scan_schedules(replica_fsm(p->api->replica), slice_of_text(from),
-                                            &p->api->scratch, on_stored, p));
+    (void) plan_check(p, fsm_scan_wanted(replica_fsm(p->api->replica), slice_of_text(from),
+                                         &p->api->scratch, may_matter, on_stored, p));
     p->cursor = p->first;
 }
 

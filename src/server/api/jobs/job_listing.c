@@ -181,6 +181,7 @@ int job_listing_scan(struct listing *base) {
         return r;
     l->token = access_token(base->call);
     job_filter_query(&l->filter, &q);
+    q.queue_patterns = l->token ? l->token->queues : NULL;
     r = fsm_find_jobs(replica_fsm(a->replica), &q, &at, l->filter.ascending, &a->scratch, on_record,
                       l);
     if (r == FSM_FIND_MORE) {

@@ -2,6 +2,7 @@
 #include "server/api/schedules/schedule_rpc.h"
 
 #include "lib/cron/civil.h"
+#include "core/fsm/schedules/schedule_names.h"
 #include "server/api/access/access.h"
 #include "server/api/omitted.h"
 #include "core/fsm/versions/versions.h"
@@ -181,12 +182,14 @@ static bool may_change(struct api_call *call, const struct calendar *c, bool rem
 
     if (!c || c->users == 0 || (!removing && !is_limited(t)))
         return true;
+    const uint64_t bits = schedule_name_bits(slice_of_text(c->name));
+
     for (const struct fsm_schedule *s = fsm_schedule_first(fsm_of(call)); s && !call->ended;
          s = s->next) {
         Chronos__Internal__V1__ScheduleRecord *rec;
         int r;
 
-        if (!s->skips_days)
+        if (!s->skips_days || !schedule_may_name(s, bits))
             continue;
         arena_clear(&arena);
         r = fsm_read_schedule(fsm_of(call), s->seq, &arena, &rec);

@@ -3,6 +3,8 @@
 #include "server/api/listing.h"
 #include "server/api/schedules/schedule_rpc.h"
 
+#include "base/patterns.h"
+#include "core/fsm/schedules/schedule_names.h"
 #include "server/api/access/access.h"
 #include "server/api/schedules/schedule_page.h"
 #include "lib/job/job_payload.h"
@@ -39,6 +41,9 @@ struct schedule_rpc_list {
     int64_t tie_ms;
     size_t hint;          /* for ticks_earliest_ms() */
     struct u64map causes; /* with brief_repeats: the hashes of the causes on the page */
+    /* Each schedule in the caller's scope has one of these name bits, unless there are none. */
+    uint64_t scope_bits[PATTERNS_LIST_KEYS_MAX];
+    size_t scope_bits_count;
 };
 
 static_assert(SCHEDULE_PAGE_TEXT_BYTES <= LISTING_TOKEN_TEXT_BYTES, "a token fits into the answer");
@@ -225,6 +230,29 @@ static void list_begin(struct listing *l) {
     l->index = replica_applied(l->api->replica);
 }
 
+static void take_scope(struct schedule_rpc_list *l) {
+    const struct fsm_token *t = access_token(l->l.call);
+    const struct pattern_keys keys = patterns_list_keys(t ? t->queues : "");
+
+    l->scope_bits_count = keys.count;
+    for (size_t i = 0; i < keys.count; i++)
+        l->scope_bits[i] = schedule_name_bits(keys.items[i]);
+}
+
+static bool may_be_in_scope(const struct schedule_rpc_list *l, const struct fsm_schedule *s) {
+    for (size_t i = 0; i < l->scope_bits_count; i++)
+        if (schedule_may_name(s, l->scope_bits[i]))
+            return true;
+    return l->scope_bits_count == 0;
+}
+
+static bool may_see(void *arg, uint64_t seq) {
+    const struct schedule_rpc_list *l = arg;
+    const struct fsm_schedule *s = fsm_schedule_by_seq(replica_fsm(l->l.api->replica), seq);
+
+    return !s || may_be_in_scope(l, s);
+}
+
 static int list_scan(struct listing *base) {
     struct schedule_rpc_list *l = CONTAINER_OF(base, struct schedule_rpc_list, l);
     char from[SCHEDULE_PAGE_NAME_BYTES_MAX + 1];
@@ -237,8 +265,8 @@ static int list_scan(struct listing *base) {
     if ((l->req->only_broken || l->req->only_unwell) && !overdue_is_possible(&l->overdue))
         return fsm_scan_unwell(replica_fsm(base->api->replica), slice_of(from, strlen(from)),
                                &base->api->scratch, on_record, l);
-    return fsm_scan_schedules(replica_fsm(base->api->replica), slice_of(from, strlen(from)),
-                              &base->api->scratch, on_record, l);
+    return fsm_scan_wanted(replica_fsm(base->api->replica), slice_of(from, strlen(from)),
+                           &base->api->scratch, may_see, on_record, l);
 }
 
 /* Returns the last of the schedules that run next, or NULL if the page is not full. */
@@ -254,7 +282,7 @@ static bool may_rank(struct schedule_rpc_list *l, const struct fsm_schedule *s) 
     const int64_t earliest_ms = ticks_earliest_ms(r, s, &l->hint), now_ms = l->overdue.now_ms;
     const struct soonest *last = last_place(l);
 
-    if (earliest_ms == INT64_MAX || (last && earliest_ms > last->at_ms) ||
+    if (earliest_ms == INT64_MAX || (last && earliest_ms > last->at_ms) || !may_be_in_scope(l, s) ||
         (fsm_schedule_paused(replica_fsm(r), s, now_ms) &&
          schedule_rpc_pause_end_ms(replica_fsm(r), s, now_ms) == 0))
         return false;
@@ -330,8 +358,10 @@ static int rank_all(struct schedule_rpc_list *l) {
 static int scan(struct listing *base) {
     struct schedule_rpc_list *l = CONTAINER_OF(base, struct schedule_rpc_list, l);
     struct fsm *f = replica_fsm(base->api->replica);
-    int r = l->req->soonest_first && !l->req->name_prefix[0] ? rank_all(l) : list_scan(base);
+    int r;
 
+    take_scope(l);
+    r = l->req->soonest_first && !l->req->name_prefix[0] ? rank_all(l) : list_scan(base);
     base->cursor_is_hidden = base->cursor_is_hidden || l->req->soonest_first;
     for (size_t i = 0; r == 0 && base->outcome == LISTING_END && i < l->soonest_count; i++) {
         const struct fsm_schedule *s = fsm_schedule_by_seq(f, l->soonest[i].seq);

@@ -5,6 +5,7 @@
  * comparison of their times (ADR-0163). Thread: the loop. */
 #include "base/patterns.h"
 #include "core/controllers/workers/missing_schedules.h"
+#include "core/fsm/schedules/schedule_names.h"
 #include "server/api/access/access.h"
 #include "server/api/schedules/schedule_rpc.h"
 
@@ -74,6 +75,13 @@ static int compare(struct check *c, const Chronos__V1__DeclaredSchedule *d) {
     if (!has_times(spec, d))
         c->outdated[c->response.n_outdated++] = d->name;
     return 0;
+}
+
+static bool may_be_own(void *arg, uint64_t seq) {
+    const struct check *c = arg;
+    const struct fsm_schedule *s = fsm_schedule_by_seq(replica_fsm(c->call->api->replica), seq);
+
+    return !s || schedule_may_name(s, schedule_name_bits(slice_of_text(c->req->app)));
 }
 
 /* Ends the scan at a schedule of the app, or at the end of the slice. */
@@ -148,8 +156,8 @@ static void run_slice(struct api_call *call, void *state) {
         if (api_await_store(call, c, run_slice))
             return;
         memcpy(from, c->next_name, sizeof(from));
-        r = fsm_scan_schedules(replica_fsm(call->api->replica), slice_of_text(from), &records,
-                               find_own, c);
+        r = fsm_scan_wanted(replica_fsm(call->api->replica), slice_of_text(from), &records,
+                            may_be_own, find_own, c);
     }
     if (r < 0)
         schedule_rpc_fail_read(call, "a schedule", r);

@@ -7,6 +7,7 @@
 #include "unit/core/fsm/schedule_fixture.h"
 
 #include "base/rand.h"
+#include "base/patterns.h"
 #include "core/fsm/index/find.h"
 
 #include <setjmp.h>
@@ -40,7 +41,10 @@ struct world {
     struct arena arena;
 };
 
-static const char *const queues[] = {"default", "ceph", "mail"};
+static const char *const queues[] = {"default", "ceph", "ceph.eu-west.1", "ceph.us", "mail-"};
+/* The index finds the queues of these scopes without reading other jobs. */
+static const char *const scopes[] = {"ceph", "ceph.*", "ceph.eu-*", "mail-* default ceph.us",
+                                     "none.*"};
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
@@ -152,6 +156,8 @@ struct question {
 static bool matches(const struct question *t, const struct known *k) {
     return (t->q.states == 0 || t->q.states >> k->state & 1) &&
            (t->queue < 0 || (unsigned) t->queue == k->queue) &&
+           (!t->q.queue_patterns ||
+            patterns_have(t->q.queue_patterns, slice_of_text(queues[k->queue]))) &&
            (!t->q.worker_id || strcmp(t->q.worker_id, k->worker) == 0) &&
            (k->labels & t->wanted) == t->wanted;
 }
@@ -164,6 +170,8 @@ static void ask(struct world *w, struct question *t) {
         t->queue = (int) rng_below(&w->rng, ARRAY_LEN(queues));
         t->q.queue = queues[t->queue];
     }
+    if (rng_chance(&w->rng, 300))
+        t->q.queue_patterns = scopes[rng_below(&w->rng, ARRAY_LEN(scopes))];
     if (rng_chance(&w->rng, 300))
         t->q.worker_id = worker_name(rng_below(&w->rng, WORKERS));
     while (rng_chance(&w->rng, 400) && t->q.labels_count < FIND_LABELS_MAX) {
