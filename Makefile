@@ -27,8 +27,9 @@
 #   make test-image builds the image with a private Docker engine, and tests it with Docker and Podman
 #   make test-kubernetes  runs the manifests under a real kubelet
 #   make test-portable builds and tests on Debian 13, and for arm64 under emulation (ONLY=arm64)
-#   make bench      the benchmark (ARGS='--quick'; ARGS=steady: a lasting load; ARGS=release: compare
-#                   with the previous release; PEERS=1: compare with other systems)
+#   make bench      the benchmark (ARGS='--quick'; ARGS=features: each feature against a baseline;
+#                   ARGS=steady: a lasting load; ARGS=release: compare with the previous release;
+#                   PEERS=1: compare with other systems)
 #
 # Finding rare faults:
 #   make sim        the simulator: build/release/chronos-sim
