@@ -56,6 +56,11 @@ class Open(pydantic.BaseModel, extra="allow"):
     number: int
 
 
+class Partial(pydantic.BaseModel):
+    number: int = pydantic.Field(alias="N")
+    hidden: int = pydantic.Field(0, exclude=True)
+
+
 def task_of(hint: Any, strict: bool = True) -> Any:
     def echo(items: Any) -> Any:
         return items
@@ -103,6 +108,7 @@ def test_changes(c: Checks) -> None:
         (Plain(1), Plain(1, "2026-01-01"), "items[7].day would arrive as date"),  # type: ignore[arg-type]
         (Model(number=1), Model(number=1, secret=pydantic.SecretStr("key")), "items[7].secret would"),
         (Model(number=1), Model(number=1, anything=date.min), "items[7].anything would arrive as str"),
+        (Partial(N=1, hidden=0), Partial(N=1, hidden=1), "items[7].hidden would arrive as another value"),
         *((Open(number=1, **{name: [1]}), Open(number=1, **{name: (1,)}), f"items[7].{name} would arrive as list")
           for name in ("extra", "_extra")),
         *[(Model(number=1), private, "items[7] would arrive without its private")] * IS_CURRENT]

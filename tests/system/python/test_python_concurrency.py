@@ -85,8 +85,15 @@ async def test_many(c, client, proxy):
     await client.cancel_many(each.id for each in jobs[:200])
     c.equal("all waits end", [info.input for info in await asyncio.gather(*waits)], list(range(300)))
     c.check("the connections are bounded", proxy.connections <= CONNECTIONS_MAX + 1, proxy.connections)
-    late = await outcomes(each.wait(0.01) for each in jobs[300:])
+    _, released = proxy.hold(f'"{jobs[300].id}"')
+    blocked = [asyncio.ensure_future(call) for _ in range(CONNECTIONS_MAX)
+               for call in (jobs[300].info(), jobs[300].wait())]
+    late = await outcomes(each.wait(0.01) for each in jobs[301:311])
     c.equal("a wait that finds no free connection times out", {type(error) for error in late}, {sdk.WaitTimeout})
+    for task in blocked:
+        task.cancel()
+    await outcomes(blocked)
+    released.set()
 
 
 @with_client()

@@ -23,7 +23,7 @@ T = TypeVar("T")
 SENDERS_MAX = 16  # While this many groups are being sent, further submits collect in the next ones.
 # From Python 3.12 on, a task can start at once. A group of this size is then sent without waiting for the loop's next
 # iteration, so that the cluster stores it while the other callers encode their jobs.
-EARLY_JOBS = 200 if sys.version_info >= (3, 12) else 0
+EARLY_JOBS = 100 if sys.version_info >= (3, 12) else 0
 DEADLINE_SPREAD = 0.1  # Callers whose deadlines are at most this many seconds apart give up together.
 
 Outcome = Union[dict[str, Any], ApiError, None]  # None means that the caller must send its job alone.

@@ -244,17 +244,43 @@ def _unset_of_models(kind: Any, models: Sequence[Any], form: _Form) -> dict[int,
     return found
 
 
+def _is_usual_legacy_model(kind: Any) -> bool:
+    """Returns True for a model of pydantic 1 whose JSON is that of its dict(), and is parsed by parse_obj()."""
+    return not (hasattr(kind, "model_dump_json") or any(_has_own(kind, name) for name in ("json", "dict", "parse_raw"))
+                or "__root__" in kind.__fields__
+                or (kind.__config__.json_dumps, kind.__config__.json_loads) != (json.dumps, json.loads))
+
+
+def _legacy_encoder(kind: Any) -> Callable[[Any], Any]:
+    """Returns the encoder for a model of pydantic 1, whose own would round a Decimal to a float."""
+    return lambda value: str(value) if isinstance(value, Decimal) else kind.__json_encoder__(value)
+
+
+def _dump_models(kind: Any, models: list[Any], unset: dict[int, dict[Any, Any]]) -> str | bytes | None:
+    """Returns the JSON text of a list of models, or None if they must be encoded one by one."""
+    if _is_usual_legacy_model(kind):
+        omits = unset or getattr(kind, "__exclude_fields__", None) or getattr(kind, "__include_fields__", None)
+        columns = None if omits else _columns(list(map(vars, models)))
+        if columns and columns.keys() == kind.__fields__.keys() and all(
+                JSON_SCALARS.issuperset(map(type, column)) for column in columns.values()):
+            rows = _rows({kind.__fields__[name].alias: column for name, column in columns.items()}, len(models))
+        else:
+            rows = [model.dict(by_alias=True, exclude=unset.get(i)) for i, model in enumerate(models)]
+        return json.dumps(rows, default=_legacy_encoder(kind))
+    # Some of the options for JSON apply only if the model is the outermost value.
+    if _has_own(kind, "model_dump_json") or any(name.startswith("ser_json") for name in kind.model_config):
+        return None
+    return bytes(_list_adapter(kind).dump_json(models, by_alias=True, exclude=unset or None, round_trip=True))
+
+
 def _encode_all(values: list[Any], form: _Form) -> list[Any]:
     """Returns the JSON form of each value."""
     if JSON_SCALARS.issuperset(map(type, values)):
         return list(values)
     kind = len(values) >= _COLUMN_MIN and _record_class(values)
     if kind and _is_model(kind):
-        # Some of the options for JSON apply only if the model is the outermost value.
-        if not (_has_own(kind, "model_dump_json") or any(name.startswith("ser_json") for name in kind.model_config)):
-            exclude = None if form.unset else _unset(values, form) or None
-            return list(json.loads(_list_adapter(kind).dump_json(values, by_alias=True, exclude=exclude,
-                                                                 round_trip=True)))
+        if text := _dump_models(kind, values, {} if form.unset else _unset(values, form)):
+            return list(json.loads(text))
     elif kind and (columns := _field_columns(kind, values, form.derived)) is not None:
         return _rows({name: _encode_all(column, form) for name, column in columns.items()}, len(values))
     return [encode(value, form) for value in values]
@@ -282,8 +308,7 @@ def encode(value: Any, form: _Form = _USUAL) -> Any:
         options = {"by_alias": True, "exclude": None if form.unset else _unset([value], form).get(0)}
         if hasattr(value, "model_dump_json"):
             return json.loads(value.model_dump_json(round_trip=True, **options))
-        return json.loads(value.json(  # This is pydantic 1, which would round a Decimal to a float.
-            encoder=lambda v: str(v) if isinstance(v, Decimal) else value.__json_encoder__(v), **options))
+        return json.loads(value.json(encoder=_legacy_encoder(type(value)), **options))
     if dataclasses.is_dataclass(type(value)):
         return {name: encode(item, form) for name, item in _fields(value, form.derived).items()}
     return value
@@ -510,10 +535,12 @@ def _decode_records(kind: Any, rows: list[dict[str, Any]]) -> list[Any] | None:
     if issubclass(kind, (*_SCALARS, abc.Collection)):
         return None
     if _is_model(kind):
-        if _has_own(kind, "model_validate_json") or not kind.__pydantic_complete__:
+        is_legacy = _is_usual_legacy_model(kind)
+        if not is_legacy and (_has_own(kind, "model_validate_json") or not kind.__pydantic_complete__):
             return None
         try:
-            return list(_list_adapter(kind).validate_json(json.dumps(rows)))
+            text = json.dumps(rows)  # A validator may change its input, so it gets a copy.
+            return list(map(kind.parse_obj, json.loads(text)) if is_legacy else _list_adapter(kind).validate_json(text))
         except ValueError:  # The model itself reports the error, because it may be configured to hide its input.
             return None
     if not dataclasses.is_dataclass(kind) or (columns := _columns(rows)) is None:
