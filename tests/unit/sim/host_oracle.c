@@ -8,8 +8,8 @@
  * Honest: the history has one outcome for each tick, a deferred entry is reported, and all
  *     schedules are healthy in the end.
  *
- * Each exception is stated in docs/reference (mirrored-hosts.md, reboot-entries.md and
- * known-limits.md), or is explained beside its check. */
+ * Each exception is explained beside its check, or in docs/reference/mirrored-hosts.md,
+ * docs/reference/reboot-entries.md or docs/reference/known-limits.md. */
 #include "unit/sim/host_world.h"
 
 #define REPORT_MS 10000 /* a connected host reports a result within this time */
