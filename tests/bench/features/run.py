@@ -34,6 +34,7 @@ SCRIPTS = {"http-receivers": ("http_jobs.py", {}, ()),
            "python-client": ("python_client.py", {"ROUNDS": "3"}, ()),
            "outbox": ("outbox.py", {"ROUNDS": "1", "COUNT": "10000"}, ()),
            "failed-tasks": ("failed_tasks.py", {}, ()),
+           "prefetching": ("prefetching.py", {"ROUNDS": "3"}, ()),
            "payloads": ("payloads.py", {}, ("--nodes", "3", "--megabytes", "30"))}
 RATIO_MAX = 3
 # Without --rounds, a case has rounds for at least SHORT_S. It has ROUNDS rounds, unless these take longer than LONG_S.
