@@ -58,6 +58,12 @@ static int check_mount(const char *dir, const char *line) {
     return 1;
 }
 
+/* Returns the mount point of a missing file system on which @line names a path, or NULL. @line is
+ * NULL if file systems may be missing. */
+static const char *missing_mount(const char *line, char buffer[PATH_MAX]) {
+    return line ? find_mount("/etc/fstab", check_mount, line, buffer) : NULL;
+}
+
 /* A test ignores the exit code of a command substitution. If that is one simple command whose
  * failure is an error, *io_test gets a variable in its place, and the result is the text that sets
  * the variable. Otherwise the result is "", or NULL if memory runs out. */
@@ -130,11 +136,11 @@ static const char *marked_lock(const struct shell_command *c, const char *lock, 
 }
 
 /* Returns the start of the cause to report if the false guard @c ends @line with an error. @line is
- * NULL if file systems may be missing. */
+ * as for missing_mount(). */
 static const char *subject_of(const struct shell_command *c, const char *line,
                               struct arena *arena) {
     char buffer[PATH_MAX];
-    const char *dir = line ? find_mount("/etc/fstab", check_mount, line, buffer) : NULL;
+    const char *dir = missing_mount(line, buffer);
 
     if (!dir)
         return line && idiom_needs_mount(c) ? NO_MOUNT "check" : "the guard";
@@ -176,9 +182,11 @@ static const char *marked_guard(const struct shell_command *c, const char *line,
                               idiom_false_codes(c), check, subject, name, code, after);
 }
 
-/* Returns @line followed by the values of the variables of @envp that it uses, or NULL. */
-static const char *with_values(const char *line, char *const *envp, struct arena *arena) {
-    const char *text = line;
+/* Returns the text from @start to @end and the values of the variables of @envp that it uses, or
+ * NULL. */
+static const char *with_values(const char *start, const char *end, char *const *envp,
+                               struct arena *arena) {
+    const char *line = arena_printf(arena, "%.*s", (int) (end - start), start), *text = line;
 
     for (char *const *e = envp; text && *e; e++) {
         const size_t len = strcspn(*e, "=");
@@ -212,7 +220,7 @@ int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct a
         !argv[1] || strcmp(argv[1], "-c") != 0 || !argv[2] || argv[3])
         return 0;
     copied = argv[2];
-    paths = with_values(copied, envp, arena);
+    paths = with_values(copied, strchr(copied, '\0'), envp, arena);
     if (!paths)
         return -ENOMEM;
     if (has_optional_mounts(envp))
@@ -226,16 +234,23 @@ int launch_guards_mark(char **argv, char *const *envp, bool was_packed, struct a
         /* The shell runs nothing else if the first operator short-circuits. */
         const bool decides =
             c->next & (SHELL_AND | SHELL_OR) && (c->later & ~(unsigned) SHELL_PIPE) == c->next;
+        const char *named = paths;
+        char buffer[PATH_MAX];
+        bool succeeds;
 
         only_tests = only_tests && idiom_is_test(c) && c->next == SHELL_AND;
+        /* Only the paths of a leading test count, because the command may mount its own disk. */
+        if (only_tests && paths && !(named = with_values(c->start, c->end, envp, arena)))
+            return -ENOMEM;
+        succeeds = only_tests && !missing_mount(named, buffer);
         /* `TEST || exit 1` is a check, and has done its work if the test is true. */
         if (codes && decides && (c->next == SHELL_AND || strncmp(c[1].start, "exit ", 5) != 0))
-            text = marked_guard(c, paths, only_tests, accepts_tests, arena);
+            text = marked_guard(c, named, succeeds, accepts_tests, arena);
         else if (lock &&
                  ((decides && c->next == SHELL_AND) || c->later == 0 || c->later == SHELL_PIPE) &&
                  resolves_to("flock", "/usr/bin/flock")) /* that of BusyBox lacks -E */
             text = marked_lock(c, lock, conflict_code, arena);
-        if (text && !text[0] && codes && only_tests && accepts_tests &&
+        if (text && !text[0] && codes && succeeds && accepts_tests &&
             shell_ends_after(c, commands + n))
             text = arena_printf(arena, ACCEPTED_TEST, (int) (c->end - c->start), c->start, codes);
         if (text && text[0]) {

@@ -4,8 +4,8 @@
  * The exit code of the shell cannot distinguish these from a failure. The line is therefore
  * extended, so that the shell writes the reason to $CHRONOS_RESULT at the point where it has
  * nothing left to run. It keeps its exit code, except that a false test at the start of the line
- * exits with 0, as in release 0.5.0. A guard whose outcome could be an error is not reported.
- * Thread: any. */
+ * exits with 0, as in release 0.5.0, unless it names a path on a missing file system. A guard whose
+ * outcome could be an error is not reported. Thread: any. */
 #pragma once
 
 #include "base/arena.h"

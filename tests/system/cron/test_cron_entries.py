@@ -85,6 +85,9 @@ def test_privacy(c, w):
     err = w.cron("enable", "--dry-run")[2]
     c.check("the warning allows for a variable", "the command or a variable seems to contain a password" in err, err)
     for name in names:
+        code, _, err = w.cluster.cli("schedule", "update", name, "--image", "busybox")
+        c.check(f"{name}: a container, whose arguments would have the input, is rejected",
+                code != 0 and "container image" in err, err)
         arguments, given, variables = ((OUT / name / x).read_bytes() for x in ("arguments", "input", "environment"))
         c.check(f"{name}: the shell gets the command",
                 f"sh\0-c\0/var/spool/record {name}; true\0".encode() in arguments)
@@ -157,9 +160,9 @@ def test_late_report(c, w):
 
 
 def test_mounts(c, w):
-    def run(line):
+    def run(line, *options):
         job_id = w.cluster.must("job", "submit", "--like-cron", "--user", "root", "--env", "DEST=/run/disk",
-                                "--shell", line).strip()
+                                *options, "--shell", line).strip()
         w.cluster.cli("job", "wait", job_id, seconds=90)
         job = json.loads(w.cluster.must("job", "get", job_id, "-o", "json"))
         return job["state"].removeprefix("JOB_STATE_"), job["failure_message"].partition(", and the guard `")[0]
@@ -175,14 +178,21 @@ def test_mounts(c, w):
              "grep -q /run/disk /proc/self/mounts && grep -q a /dev/null && true": "/run/disk",
              "cd ${DEST} && test -f .disk && true": "/run/disk",
              "grep -q a /dev/null && true --to=/run/link/a": "/run/link"}
-    for line, point in lines.items():
+    tests = ["[ -d /run/disk/daily ] && true", '[ -d / ] && test -f "$DEST/.disk" && true',
+             '[ -n "$(ls /run/disk)" ] && true']
+    ambiguous = '[ -n "$(ls /run/disk | cat)" ] && true'
+    for line, point in (lines | dict.fromkeys(tests, "/run/disk")).items():
         c.equal(line, run(line), ("FAILED", f"the mount point {point} is not mounted"))
-    for line, state in (("[ -d /run/disk/daily ] && true", "COMPLETED"), ("cd /run/disk && true", "COMPLETED"),
+    for line, state in ((ambiguous, "FAILED"), ("cd /run/disk && true", "COMPLETED"),
+                        ("[ ! -d /run/disk/daily ] && true", "COMPLETED"),
+                        ("[ 1 = 7 ] && ls /run/disk $DEST", "COMPLETED"),
                         ("cd /run/disk2 && test -f none && true /old/run/disk b:/run/disk /", "CANCELLED")):
         c.equal(line, run(line)[0], state)
+    c.equal("a test may miss an optional disk", run(tests[0], "--env", "CRON_MOUNTS=optional")[0], "COMPLETED")
     for path in "/run/disk", "/run/my disk":
         cron_host.mount("-t", "tmpfs", "tmpfs", path)
     c.equal("with the disks, those lines are skipped", [run(line)[0] for line in lines], ["CANCELLED"] * len(lines))
+    c.equal("and a false test at the start succeeds", {run(line)[0] for line in (*tests, ambiguous)}, {"COMPLETED"})
 
 
 def days(w, name):
