@@ -139,9 +139,11 @@ static ssize_t read_file(struct keeper *k) {
 static bool has_secret(struct keeper *k, struct slice text) {
     if (!k->output.mask || !mask_finds(k->output.mask, text))
         return false;
-    errtext_set(&k->result_problem,
-                "the result in $CHRONOS_RESULT contains the value of a secret, and results are not "
-                "encrypted; remove the value, and give the secret to the job that needs it");
+    errtext_set(
+        &k->result_problem,
+        "the result in $CHRONOS_RESULT contains the value of a secret%s, and results are not "
+        "encrypted; remove the value, and give the secret to the job that needs it",
+        k->plan.env_file[0] ? " or a password of the env_file" : "");
     return true;
 }
 

@@ -385,10 +385,12 @@ int mask_add(struct mask **mask, struct slice value) {
     return r;
 }
 
-int mask_add_password(struct mask **mask, struct slice value) {
+int mask_add_password(struct mask **mask, struct slice value, bool is_certain) {
     const size_t before = *mask ? (*mask)->count : 0;
     const int r = mask_add(mask, value);
 
+    if (is_certain && !is_plain_word(value))
+        return r;
     for (size_t i = before; *mask && i < (*mask)->count; i++)
         (*mask)->pieces[i].ordinary = true;
     return r;

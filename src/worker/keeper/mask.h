@@ -22,8 +22,9 @@ typedef int mask_sink_fn(void *arg, const void *data, size_t len);
 /* Adds a copy of @value to *mask, which is created if it is NULL. Call it before the first
  * mask_write(). Returns 0 or -ENOMEM. */
 int mask_add(struct mask **mask, struct slice value) _must_check_;
-/* Like mask_add(), for a value that only resembles a password. mask_finds() ignores it. */
-int mask_add_password(struct mask **mask, struct slice value) _must_check_;
+/* Like mask_add(), for a password that is not a secret. mask_finds() ignores it if it is a plain
+ * word, or unless @is_certain is true. */
+int mask_add_password(struct mask **mask, struct slice value, bool is_certain) _must_check_;
 struct mask *mask_free(struct mask *m); /* NULL allowed; returns NULL */
 
 /* Returns true if a part of @text would be masked, unless that part is only an ordinary line of a

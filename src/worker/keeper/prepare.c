@@ -111,6 +111,7 @@ static int merge(struct keeper *k) {
 struct hiding {
     struct mask **mask;
     const char *value;
+    bool is_certain; /* the value does not merely resemble a key */
     int error;
 };
 
@@ -118,19 +119,24 @@ static void hide_password(void *arg, size_t start, size_t end) {
     struct hiding *h = arg;
 
     if (h->error == 0)
-        h->error = mask_add_password(h->mask, slice_of(h->value + start, end - start));
+        h->error =
+            mask_add_password(h->mask, slice_of(h->value + start, end - start), h->is_certain);
 }
 
-/* Masks the file's passwords in the output. The nodes cannot do that, because they never learn the
- * values. Returns 0 or -ENOMEM. */
+/* Masks the file's passwords in the output, and keeps them out of the result. The nodes cannot do
+ * that, because they never learn the values. Returns 0 or -ENOMEM. */
 static int hide_passwords(struct keeper *k) {
     struct hiding h = {.mask = &k->output.mask};
     const char *var = k->env_file.memory;
 
     for (size_t i = 0; i < k->env_file.count; i++, var += strlen(var) + 1) {
-        h.value = strchr(var, '=') + 1;
-        (void) credentials_find_in_setting(slice_of(var, (size_t) (h.value - 1 - var)),
-                                           slice_of_text(h.value), hide_password, &h);
+        const struct slice name = slice_of(var, strcspn(var, "="));
+        const struct slice value = slice_of_text(var + name.len + 1);
+
+        h.value = var + name.len + 1;
+        h.is_certain = credentials_is_password_label(name, value) ||
+                       credentials_find(value, CREDENTIALS_ALL, MASK_BYTES_MIN, NULL, NULL) > 0;
+        (void) credentials_find_in_setting(name, value, hide_password, &h);
     }
     return h.error;
 }

@@ -401,11 +401,17 @@ def test_parameters(c: Checks, w: World) -> None:
 
 
 def test_env_file(c: Checks, w: World) -> None:
-    path = w.env_file("API_TOKEN=value-of-the-token\nSTAGE=production\n")
-    job = w.cli("job", "submit", "--env-file", path, "--shell",
-                'echo "$STAGE $API_TOKEN"; echo "\\"$API_TOKEN\\"" > "$CHRONOS_RESULT"').strip()
-    c.equal("only the passwords of a file are masked", w.cli("job", "logs", "--follow", job).strip(), "production ***")
-    c.equal("the result stays exact", w.call("GET", f"jobs/{job}")["job"].get("result"), "value-of-the-token")
+    passwords = {"API_TOKEN": "value-of-the-token", "DATABASE_URL": "postgres://shop:value-in-the-url@db/shop"}
+    others = {"STAGE": "production", "DB_PASSWORD": "postgres", "BUILD": "Zx81Qw72Er63Ty54Ui45Op"}
+    path = w.env_file("".join(f"{name}={value}\n" for name, value in (passwords | others).items()))
+    for name in passwords | others:
+        job = w.cli("job", "submit", "--env-file", path, "--shell",
+                    f'echo "$STAGE $API_TOKEN"; echo "\\"${name}\\"" > "$CHRONOS_RESULT"').strip()
+        w.cluster.cli("job", "wait", job, env={"CHRONOS_TOKEN": w.cluster.token})
+        c.equal("only the passwords of a file are masked", w.cli("job", "logs", job).strip(), "production ***")
+        ended = w.call("GET", f"jobs/{job}")["job"]
+        c.equal(f"a result with {name}", (ended.get("result"), "password of the env_file" in json.dumps(ended)),
+                (others.get(name), name in passwords))
 
 
 def test_replaced_secret(c: Checks, w: World) -> None:
