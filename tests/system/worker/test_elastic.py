@@ -137,8 +137,13 @@ def test_signals(c: checks.Checks, w: World) -> None:
     c.equal("an ephemeral worker runs a job", w.wait(job, rpc.RUNNING, seconds=WAIT_S).worker_id, "stopped")
     code, _, err = w.cluster.cli("job", "submit", "-q", "signals", "--host", "stopped", "--", "true")
     c.check("but no pinned one", code != 0 and "is ephemeral" in err, err)
-    each = w.cli("job", "submit", "-q", "signals", "--on", "each", "--delay", "1h", "--", "true").strip()
-    c.equal("--on each pins no job to it", w.client.get(each).spec.host, "")
+    _, each, err = w.cluster.cli("job", "submit", "-q", "signals", "--on", "each", "--delay", "1h", "--", "true")
+    c.equal("--on each pins no job to it", w.client.get(each.strip()).spec.host, "")
+    c.check("and says so", "omits ephemeral workers" in err, err)
+    err = w.cluster.cli("schedule", "create", "each", "--cron", "0 0 1 1 *", "-q", "signals", "--on", "each",
+                        "--", "true")[2]
+    c.check("also for a schedule", "omits ephemeral workers" in err, err)
+    w.cli("schedule", "delete", "each")
     worker.terminate()
     (w.dir / "go").touch()
     c.equal("after SIGTERM, it delivers its result and leaves",
@@ -171,8 +176,13 @@ def test_each(c: checks.Checks, w: World) -> None:
              w.client.get(each).attempt, w.client.get(plain).attempt), (0, 0, 1))
     worker = w.cluster.start_worker("permanent", "--queues", "each")
     c.equal("the first permanent worker runs it", w.wait(each, seconds=WAIT_S).worker_id, "permanent")
-    worker.terminate()
-    worker.wait(WAIT_S)
+    other = w.cluster.start_worker("other", "--ephemeral", "--queues", "elsewhere")
+    w.wait(w.submit(rpc.noop(queue="elsewhere")), seconds=WAIT_S)
+    err = w.cluster.cli("job", "submit", "-q", "each", "--on", "each", "--", "true")[2]
+    c.check("with a permanent worker, there is no warning", "ephemeral" not in err, err)
+    for process in worker, other:
+        process.terminate()
+        process.wait(WAIT_S)
 
 
 if __name__ == "__main__":

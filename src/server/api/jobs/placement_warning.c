@@ -135,6 +135,25 @@ const char *placement_nearest_task(struct api_call *call, const char *task) {
     return args_suggest(task, n.items, n.count);
 }
 
+/* Returns a warning if there are ephemeral workers, but RUN_ON_EACH finds none for @job. */
+static char *only_ephemeral(const struct fsm *f, const Chronos__V1__JobSpec *job,
+                            struct arena *arena) {
+    const struct fsm_worker *w = fsm_worker_first(f);
+    struct each_survey s;
+    struct slice spec;
+
+    while (w && !w->ephemeral)
+        w = w->next;
+    if (!w)
+        return NULL;
+    spec = pack_slice(&job->base, arena);
+    if (!spec.data || each_survey(f, spec, NULL, &s) < 0 || s.able > 0)
+        return NULL;
+    return arena_strdup(arena,
+                        "--on each omits ephemeral workers, and no known permanent worker "
+                        "can run the job; start one, or omit --on each");
+}
+
 char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) {
     const struct fsm *f = replica_fsm(call->api->replica);
     struct arena *arena = &call->api->scratch;
@@ -147,6 +166,8 @@ char *placement_warning(struct api_call *call, const Chronos__V1__JobSpec *job) 
                          ? private_address(f, job->http->url, arena)
                          : NULL;
 
+    if (!rejected && job->run_on == CHRONOS__V1__RUN_ON__RUN_ON_EACH)
+        rejected = only_ephemeral(f, job, arena);
     if (rejected)
         return rejected;
     if (job->host[0] && !host)
