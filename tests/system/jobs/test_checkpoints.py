@@ -264,12 +264,35 @@ def test_batch(c: Checks, w: Cluster) -> None:
         w.must("job", "close", batch)
         for flags, expected in ((), 2), (("--from-start",), None):
             w.cli("job", "wait", batch)
-            batch = w.must("job", "reopen", batch, *flags).split()[-1]
+            old, batch = batch, w.must("job", "reopen", batch, *flags).split()[-1]
+            code, out, err = w.cli("job", "retry", old, "--from-start")
+            c.equal("--from-start returns only a batch that has started over", (code == 0, batch in out + err),
+                    (bool(flags), True))
             c.equal(f"the member of a batch that is reopened with {flags}", fail_after(worker, 3), expected)
 
 
 def retry(w: Cluster, job_id: str) -> str:
     return w.must("job", "retry", job_id).split()[-1]
+
+
+def test_existing_retry(c: Checks, w: Cluster) -> None:
+    first = submit(w, "existing")
+    with worker_of(w, "existing") as worker:
+        fail_after(worker, 1)
+        second = retry(w, first)
+        code, _, err = w.cli("job", "retry", first, "--from-start")
+        c.check("--from-start does not return a retry that resumes", code != 0 and f"retried as {second}" in err, err)
+        c.equal("a plain retry returns it", retry(w, first), second)
+        c.equal("that retry resumes", fail_after(worker, 2), 1)
+        third = w.must("job", "retry", second, "--from-start").split()[-1]
+        c.equal("the remedy starts over", fail_after(worker, 3), None)
+        c.equal("and can be repeated", w.must("job", "retry", second, "--from-start").split()[-1], third)
+    plain = submit(w, "nobody")
+    w.must("job", "cancel", plain)
+    again = retry(w, plain)
+    c.equal("a job without earlier work has only one kind of retry",
+            w.must("job", "retry", plain, "--from-start").split()[-1], again)
+    w.must("job", "cancel", again)
 
 
 def test_upstream_retry(c: Checks, w: Cluster) -> None:
@@ -443,9 +466,9 @@ def test_scopes(c: Checks, w: Cluster) -> None:
 
 def main() -> None:
     w = Cluster(flags=FLAGS, workers=False)
-    checks.run(*checks.bind(w, test_saves, test_stage_times, test_errors, test_drain, test_retries, test_batch,
-                            test_upstream_retry, test_callback, test_late_upstream, test_changed_rerun, test_workflow,
-                            test_faults, test_scopes),
+    checks.run(*checks.bind(w, test_saves, test_stage_times, test_errors, test_drain, test_retries, test_existing_retry,
+                            test_batch, test_upstream_retry, test_callback, test_late_upstream, test_changed_rerun,
+                            test_workflow, test_faults, test_scopes),
                test_operator_drain, test_restore, on_failure=w.print_logs)
 
 

@@ -9,6 +9,8 @@
  * the client may safely repeat the request. Thread: the event loop. */
 #include "server/api/jobs/retry_internal.h"
 
+#include "core/fsm/jobs/batch_view.h"
+#include "core/fsm/jobs/family_view.h"
 #include "lib/job/job_id.h"
 #include "server/api/access/access.h"
 #include "server/api/jobs/convert.h"
@@ -335,6 +337,32 @@ static int read_item(struct api_call *call, struct retry_item *item, struct aren
     return r == 0 ? retry_reject(x, item, RPC_PERMISSION_DENIED, why.s) : MIN(r, 0);
 }
 
+/* Rejects @item, whose record is @old, if its existing retry may use earlier work. The state
+ * machine would return that retry as if it had started over. */
+static int check_start_over(struct api_call *call, struct retry_item *item,
+                            const struct record_job *old, struct arena *arena) {
+    const bool is_batch = old->batch.len > 0;
+    char id[JOB_ID_BYTES_MAX];
+    struct record_job retry;
+    struct errtext why;
+    int r;
+
+    if (!is_batch && !fsm_job_can_resume(old) && !fsm_family_of(old).has_children)
+        return 0;
+    r = fsm_read_job_flat(replica_fsm(call->api->replica), old->retried_as, arena, &retry);
+    if (r != 0)
+        return MIN(r, 0);
+    if (is_batch ? fsm_batch_of(&retry).from_start
+                 : fsm_family_of(&retry).start_index == retry.created_index)
+        return 0;
+    job_id_format(old->retried_as, id);
+    errtext_set(&why,
+                "it was already retried as %s, which may have resumed; to start over, cancel that "
+                "job if it has not finished, and retry it with --from-start",
+                id);
+    return retry_reject(call->data, item, RPC_FAILED_PRECONDITION, why.s);
+}
+
 static int check_named(struct api_call *call, struct retry_item *item) {
     /* This arena is separate, because the scratch arena holds the request. */
     _cleanup_(arena_done) struct arena arena = {.max_bytes = RETRY_RECORD_BYTES_MAX};
@@ -343,6 +371,8 @@ static int check_named(struct api_call *call, struct retry_item *item) {
     struct record_job rec;
     int r = read_item(call, item, &arena, &rec);
 
+    if (r == 0 && item->code == RPC_OK && x->from_start && rec.retried_as > 0)
+        r = check_start_over(call, item, &rec, &arena);
     if (r == 0 && item->code == RPC_OK && x->only_current_runs)
         r = retry_find_outdated(call, &rec, &arena, &outdated);
     if (r < 0 || item->code != RPC_OK)
