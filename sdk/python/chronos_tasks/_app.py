@@ -26,7 +26,6 @@ from ._common.errors import ChronosError
 from ._common.http import Endpoints
 from ._common.jobs import Child, JobRequest, Options, inherit, qualified, strings, without_conflicts
 from ._common.jobs import convert as _convert_options
-from ._common.log import WarnOnce
 from ._common.modules import running_module
 from ._common.naming import naming
 from ._common.runs import Step
@@ -302,7 +301,6 @@ class App:
         self._namespace = Namespace(name if namespaced else "", self._has_task, "" if namespaced else name, self._queue)
         self._convert, self._strict = convert or strict, strict
         self._results = ResultTypes(self._prefix)
-        self._warn_once = WarnOnce()  # The client's own is not used, because a test can replace the client.
         self._hooks = Hooks(failure=[_hook(on_failure, "on_failure")] if on_failure else [],
                             success=[_hook(on_success, "on_success")] if on_success else [])
         self.client._middleware = self.async_client._middleware = self._hooks.around_submit
@@ -351,7 +349,6 @@ class App:
         isolate = options.pop("isolate", self._default_isolate)
         resumable = _flag(options.pop("resumable", self._default_resumable), "resumable")
         supplied = _names(options.pop("supplied", self._default_supplied), "supplied")
-        has_own_retry_on = "retry_on" in options
         options.pop("check_policy", None)
         retry_on = _predicate(options.pop("retry_on", self._default_retry_on))
         on_failure = _hook(options.pop("on_failure", self._default_on_failure), "on_failure")
@@ -374,9 +371,8 @@ class App:
             if supplied:
                 task._set_parameters(Parameters(key, function, supplied))
             if retry_on and "retry" not in task._spec:
-                self._warn_once(
-                    key if has_own_retry_on else "", "retry_on", f"task {key} has retry_on but no retry policy, so it "
-                    "is not retried; add an option such as retry=3, or retry=0 if its submits set the policy")
+                raise ValueError(f"task {key} has retry_on but no retry policy, so it would not be retried; add an "
+                                 "option such as retry=3 to the task or the app's defaults, or retry=0 for no retries")
             if cron:
                 try:
                     request = task.request()

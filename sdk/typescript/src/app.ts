@@ -9,7 +9,7 @@ import { declaredByTask } from './client/parents';
 import type { ScheduleOptions } from './client/schedule-calls';
 import { type Declaration, synchronize, type SyncOptions } from './client/schedules';
 import { taskRequests } from './common/children';
-import { warnOfIdleRetryOn } from './common/advice';
+import { checkDayFields } from './common/advice';
 import type { Context, TaskHandler } from './common/context';
 import { checkSchema, type Schema } from './common/conversion';
 import { Stopped } from './common/errors';
@@ -279,11 +279,14 @@ export class App {
     const timeouts = { retriesTimeouts: !filterTimeouts || !predicate || retriesTimeouts(predicate, name) };
     const policy = { retryOn: predicate, ...timeouts, failureHooks, successHooks };
     const task = this.remoteTask(fullName, options);
+    const request = task.request(null);
+    if (retryOn && request.retry === undefined) {
+      const remedy = "add an option such as retry: 3 to the task or the app's defaults, or retry: 0 for no retries";
+      throw new TypeError(`task ${name} has retryOn but no retry policy, so it would not be retried; ${remedy}`);
+    }
     if (cron !== undefined) {
       this.schedule(`${this.#name}.${name.replace(/[:/]/g, '-')}`, cron, task.request(null), { timeZone });
     }
-    const request = task.request(null);
-    if (retryOn && request.retry === undefined) warnOfIdleRetryOn(fullName, given.retryOn !== undefined);
     const declared = { queue: request.queue ?? '', options: declaredOptions(request) };
     this.registry.tasks.set(fullName, { handler, isResumable: resumable, ...declared, ...policy });
     return task;
@@ -321,6 +324,7 @@ export class App {
     this.client.namespace.checkTarget(name, isSteps(job) ? { steps: job } : { job });
     const key = this.client.namespace.resolve(name);
     if (this.#schedules.has(key)) throw new Error(`schedule ${name} is already declared; choose another name`);
+    checkDayFields(key, cron, options);
     this.#schedules.set(key, { given: name, cron, job, options });
   }
 

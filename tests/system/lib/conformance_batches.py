@@ -5,7 +5,7 @@ from tests.system.lib import rpc
 from tests.system.lib.checks import Checks, patience, poll_for
 from tests.system.lib.cluster import Cluster
 from tests.system.lib.http_proxy import HttpProxy
-from tests.system.lib.sdk_scenario import WAIT_S, Client, Scenario
+from tests.system.lib.sdk_scenario import WAIT_S, Client, Rejected, Scenario
 
 UNFINISHED = [rpc.PENDING, rpc.RUNNING]
 
@@ -57,13 +57,17 @@ def batch_callbacks(c: Checks, s: Scenario) -> None:
     def submit(key: str, members: list[Any], callback: Any) -> Any:
         return s.client.call("submit_batch", members=members, callback=callback, idempotency_key=key)
 
-    first = submit("arguments", s.sums(1), s.job("echo", {"value": 1}))
-    c.equal("a repeated call with other arguments returns the first callback",
-            submit("arguments", s.sums(2), s.job("echo", {"value": 2})), {**first, "existing": True})
-    first = submit("queue", s.sums(1), None)
-    c.equal("a repeated call without a callback can have another queue, or no members",
-            [submit("queue", members, None) for members in ([s.job("pid", queue="elsewhere")], [])],
-            2 * [{**first, "existing": True}])
+    echo, other_echo = (s.job("echo", {"value": value}) for value in (1, 2))
+    firsts = {key: submit(key, s.sums(1), callback) for key, callback in (("arguments", echo), ("queue", None))}
+    count = len(s.jobs())
+    for key, members, callback, difference in (
+            ("arguments", s.sums(2), echo, "other members"), ("arguments", s.sums(1), other_echo, "another callback"),
+            ("queue", [s.job("pid", queue="elsewhere")], None, "other members"), ("queue", [], None, "other members")):
+        code, message = s.client.error("submit_batch", members=members, callback=callback, idempotency_key=key)
+        c.check(f"a repeated call with {difference} is rejected, and names the batch",
+                code == "ALREADY_EXISTS" and f"batch {firsts[key]['id']} with {difference}" in message, message)
+    c.equal("an equal call still returns the batch, and no job was added",
+            (submit("arguments", s.sums(1), echo), len(s.jobs())), ({**firsts["arguments"], "existing": True}, count))
 
     unclosed = s.world.cli("job", "submit", "--batch", "--queue", s.queue, "--close-timeout", "1s")
     code, message = s.client.error("batch_results", id=unclosed)
@@ -96,7 +100,10 @@ def overlapping_batches(c: Checks, s: Scenario) -> None:
     one, two, three = s.sums(3)
 
     def race(key: str, callback: Any, winner: Client) -> list[Any]:
-        """Lets `old` close its batch after `new` has decided to replace it. Returns their results and a third one."""
+        """Lets `old` close its batch after `new` has decided to replace it.
+
+        Returns the results of the winner, the loser and a third call, or the error's code and message for each.
+        """
         request = {"callback": callback, "idempotency_key": key}
         closing, replacing = proxies[0].hold("/v1/CloseBatch"), proxies[1].hold("replaces-batch")
         finishing = proxies[0].hold('"after"')
@@ -106,16 +113,22 @@ def overlapping_batches(c: Checks, s: Scenario) -> None:
         c.require("the new call is about to replace", poll_for(replacing[0].is_set, WAIT_S))
         closing[1].set()
         c.require("the old call closes", not callback or poll_for(finishing[0].is_set, WAIT_S))
-        results, order = [], [(old, finishing), (new, replacing)]
+        results: list[Any] = []
+        order = [(old, finishing), (new, replacing)]
         for client, (_, released) in order if winner is old else reversed(order):
             released.set()
-            results.append(client.receive())
-        results.append(s.client.call("submit_batch", members=[], **request))
-        return [(result["id"], result["callback"]) for result in results]
+            try:
+                results.append(client.receive())
+            except Rejected as error:
+                results.append(error.args)
+        members = [one] if callback and winner is old else [two, three]
+        results.append(s.client.call("submit_batch", members=members, **request))
+        return [(result["id"], result["callback"]) if isinstance(result, dict) else result for result in results]
 
     for key, winner, total in (("old", old, 1), ("new", new, 2)):
-        first, *others = race(key, s.job(key, when="all_done"), winner)
-        c.equal(f"if the {key} call wins, all calls return its batch and callback", others, [first, first])
+        first, (code, message), third = race(key, s.job(key, when="all_done"), winner)
+        c.equal(f"if the {key} call wins, its repetition returns its batch and callback", third, first)
+        c.check("the other call is rejected", code == "ALREADY_EXISTS" and f"batch {first[0]} " in message, message)
         c.equal("there is one callback", [(job.id, *job.spec.after) for job in s.jobs(task=key)], [first[::-1]])
         batch = s.get(first[0])
         c.equal("its batch has only the winner's members, and is not cancelled",

@@ -305,8 +305,8 @@ def succeeded(result, attempt):
     note("on_success", f"{result},{app.client.job(attempt.job_id).info().state}", attempt)
 
 
-POLICIES = {"any": {}, "listed": {"retry_on": Unreachable},
-            "filtered": {"retry_on": Unreachable, "filter_timeouts": True}}
+POLICIES = {"any": {}, "listed": {"retry": 0, "retry_on": Unreachable},
+            "filtered": {"retry": 0, "retry_on": Unreachable, "filter_timeouts": True}}
 app.on_success(succeeded)
 for policy, options in POLICIES.items():
     options |= {"isolate": True} if CONFIG["kind"] == "isolate" else {}

@@ -1,6 +1,6 @@
 #!/usr/bin/env tools/python
-"""Goal: both SDKs warn where a literal port from Celery goes wrong, and stay silent for a program that has chosen.
-Retry policies have a jitter, and a Python decorator can supply an argument.
+"""Goal: both SDKs fail or warn where a literal port from Celery or BullMQ goes wrong, and stay silent for a program
+that has chosen. Retry policies have a jitter, and a Python decorator can supply an argument.
 
 Method: the same program runs in each language against a real node, and its warnings are compared with a list.
 """
@@ -48,11 +48,6 @@ def check_warnings(c, sdk, command):
         sorted(re.findall(r"\.(\w+): .* either the day.*day_?[mM]atch", errors)),
         ["either", "seconds"],
     )
-    c.equal(
-        "retry_on without a policy is reported",
-        re.findall(r":(\w+) has retry_?[oO]n but no retry policy.*retry.{1,2}3", errors),
-        ["idle"],
-    )
     specs = [job.info().raw["spec"] for job in jobs]
     c.equal(
         "jobs that are submitted by name have the options of their tasks",
@@ -83,6 +78,32 @@ def test_python_warnings(c):
         "a policy without a jitter leaves it to the cluster",
         "jitter_milli" not in JobRequest.task("t", retry=Retry(1)).spec["retry"],
     )
+
+
+def test_python_rejections(c):
+    """tasks.mjs makes the same checks."""
+
+    def declare(defaults, **options):
+        return error_of(App("other", defaults=defaults).task("idle", **options), lambda: None)
+
+    for error in declare({}, retry_on=OSError), declare({"retry_on": OSError}):
+        c.check("retry_on needs a policy", re.search("idle has retry_on but no retry policy.*retry=3", error), error)
+    c.equal(
+        "either option can be a default",
+        [declare({"retry_on": OSError}, retry=1), declare({"retry": 1}, retry_on=OSError)],
+        ["", ""],
+    )
+    errors = [declare({}, cron="0 9 */2 * tue")]
+    for cron, spec in (
+        ("0 9 */2 * tue", None),
+        ("0 9 */2 * tue", {"day_match": "DAY_MATCH_OR"}),
+        (["@daily", "0 0 9 1-7 * */2"], None),
+        ("0 9 */2 * */2", None),
+    ):
+        for owner in App("other"), client:
+            errors.append(error_of(owner.schedule, "ambiguous", cron, JobRequest.task("t"), spec=spec))
+    for error in errors:
+        c.check("a day field with a step needs the rule", re.search("only if both the day.*MATCH_AND", error), error)
 
 
 def test_subclasses_of_retry(c):
@@ -207,6 +228,7 @@ def test_decorators(c):
 if __name__ == "__main__":
     checks.run(
         test_python_warnings,
+        test_python_rejections,
         test_subclasses_of_retry,
         test_limits_of_the_option,
         test_typescript_warnings,

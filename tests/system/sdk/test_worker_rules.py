@@ -164,7 +164,7 @@ def test_python_options(c):
     c.check("its retry_on must accept a timeout",
             "must accept Stopped" in error_of(filter_timeouts=True, retry_on=lambda error: error.status))
     c.equal("only Stopped, and not OSError or TimeoutError, stands for the time limit",
-            [sdk.App("shop").task("work", filter_timeouts=True, retry_on=kind)(lambda: None)._retries_timeouts
+            [sdk.App("shop").task("work", retry=1, filter_timeouts=True, retry_on=kind)(lambda: None)._retries_timeouts
              for kind in (sdk.Stopped, OSError, TimeoutError)], [True, False, False])
     c.check("on_success must be a function", "on_success must be a function" in error_of(on_success=1))
 

@@ -237,6 +237,13 @@ def _has_content(calls: Calls, batch_id: str, content: str) -> Call[bool]:
     return without_order(labels.get(CONTENT_LABEL, "")) == without_order(content)
 
 
+def _key_conflict(batch_id: str, difference: str) -> ApiError:
+    error = ApiError("ALREADY_EXISTS", f"the idempotency key was used for batch {batch_id} with {difference}; for new "
+                                       "work, pass another idempotency_key")
+    error.existing_job_id = batch_id
+    return error
+
+
 def _report_difference(calls: Calls, batch_id: str, difference: str, is_planner: bool, strict: bool) -> Call[None]:
     """Raises Final in a planner that is strict or has snoozed. One that was only interrupted keeps its first batch."""
     event = (yield from planners.event_since(calls, batch_id)) if is_planner else ""
@@ -316,8 +323,12 @@ def _recorded(subject: object, submitted: Submitted) -> Submitted:
 
 
 def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool, name: str, key: str | None,
-           planner_id: str | None, strict: bool, parent: dict[str, Any] | None) -> Call[Submitted]:
-    """Submits a batch. If `has_callback` is true, the last request is the callback."""
+           planner_id: str | None, strict: bool, parent: dict[str, Any] | None, *,
+           is_key_derived: bool = False) -> Call[Submitted]:
+    """Submits a batch. If `has_callback` is true, the last request is the callback.
+
+    `is_key_derived` is true if `key` comes from the SDK, and not from the user.
+    """
     members, callback = (requests[:-1], requests[-1]) if has_callback else (requests, None)
     _check(members, callback)
     subject = ("batch", name, len(members))
@@ -333,6 +344,8 @@ def submit(calls: Calls, requests: Sequence[JobRequest[Any]], has_callback: bool
             break
         key = f"{key} {batch_id}"
     if difference:  # This comes last, so that the members of the earlier call have their callback in any case.
+        if not (planner_id or is_key_derived):
+            raise _key_conflict(submitted.batch_id, difference)
         yield from _report_difference(calls, batch_id, difference, bool(planner_id), strict)
     return _recorded(subject, submitted)
 

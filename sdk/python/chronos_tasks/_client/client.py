@@ -134,10 +134,11 @@ class Client:
 
         For 24 hours, a call with the same `idempotency_key` continues or returns the same batch. In a task, the key
         defaults to one that all retries of the job share for `name`. A batch that was left incomplete with other
-        members is cancelled and replaced. A complete one with other members or another callback is returned with a
-        warning. With the default key, the call raises Final instead if the app is strict, or if the task has snoozed
-        and the members differ, but never after a mere deployment or lost worker. If a queue is full, the call waits
-        until the client's timeout passes without progress.
+        members is cancelled and replaced. If a complete one has other members or another callback, the call raises
+        ApiError with ALREADY_EXISTS. With the default key, it raises Final instead if the app is strict, or if the task
+        has snoozed and the members differ. Otherwise, and always after a mere deployment or lost worker, it returns the
+        earlier batch with a warning. If a queue is full, the call waits until the client's timeout passes without
+        progress.
         """
         key = qualified(self._prefix, idempotency_key)
         with _batches.planner(key, name) as planner_id, \

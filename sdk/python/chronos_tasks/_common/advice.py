@@ -4,25 +4,45 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Container, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from .jobs import strings
-from .schedules import Namespace
+
+if TYPE_CHECKING:
+    from .schedules import Namespace
 
 DEFAULT_TIMEOUT_MS = 300_000
 _log = logging.getLogger("chronos_tasks")
 
 
-def _restricts_both_days(expression: object) -> bool:
+def _day_rule(expression: object) -> str:
+    """Returns the rule that combines the day fields by default, or "" unless the expression restricts both."""
     fields = expression.split() if isinstance(expression, str) and not expression.lstrip().startswith("@") else []
     days = fields[2:5:2] if len(fields) == 5 else fields[3:6:2]
-    return len(days) == 2 and not any(day.startswith(("*", "?")) for day in days)
+    if len(days) < 2 or any(day in ("*", "?", "*/1", "?/1") for day in days):
+        return ""
+    return "and" if any(day.startswith(("*", "?")) for day in days) else "or"
+
+
+def check_day_fields(spec: Mapping[str, Any]) -> None:
+    """Raises ValueError if a ScheduleSpec requires both day fields to match without asking for that.
+
+    Other libraries require only one of them to match.
+    """
+    if spec.get("day_match", spec.get("dayMatch")) != "DAY_MATCH_AND":
+        for expression in strings(spec["cron"] or ()):
+            if _day_rule(expression) == "and":
+                raise ValueError(
+                    f'schedule {spec["name"]}: "{expression}" would run only if both the day of the month and the '
+                    "weekday match, because one of them starts with *; to confirm that, declare it with app.schedule() "
+                    'and spec={"day_match": "DAY_MATCH_AND"}; to run if either matches, use one expression for each of '
+                    "the two fields")
 
 
 def warn_of_day_fields(spec: Mapping[str, Any]) -> None:
     """Logs each expression of a ScheduleSpec whose two day fields are combined by a rule that was not chosen."""
     if "day_match" not in spec and "dayMatch" not in spec:
-        for expression in filter(_restricts_both_days, strings(spec["cron"] or ())):
+        for expression in (each for each in strings(spec["cron"] or ()) if _day_rule(each) == "or"):
             warn_once(
                 f'schedule {spec["name"]}: "{expression}" runs if either the day of the month or the weekday matches; '
                 'to require both, as Celery does, declare it with app.schedule() and spec={"day_match": '

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from datetime import datetime, tzinfo
 from typing import Any, Literal, NamedTuple
 
+from .advice import check_day_fields
 from .errors import ApiError
 from .jobs import JobRequest, check_request, optional_time, snapshot, strings, task_name
 from .release import required
@@ -195,6 +196,7 @@ def schedule_spec(namespace: Namespace, name: str, cron: str | Sequence[str], jo
     spec = {"name": namespace.resolve(name), "cron": strings(cron), **work, "time_zone": time_zone,
             "overlap": f"OVERLAP_POLICY_{overlap.upper()}", **(extra or {})}
     namespace.check_target(name, spec)
+    check_day_fields(spec)
     if isinstance(spec.get("after"), (list, tuple)):
         spec["after"] = list(map(namespace.resolve, spec["after"]))
     return spec

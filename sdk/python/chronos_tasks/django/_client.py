@@ -169,7 +169,8 @@ def _store_batch(app: App, transactions: Sequence[Any], members: Iterable[JobReq
                       else hashlib.sha256(to_json([job["spec"] for job in jobs])).hexdigest())
             key = f"job {context().origin_id} {name} {digest}"
         return Deferred(app, transactions, [({"call": "submit_batch", "jobs": jobs, "has_callback": bool(callback),
-                                              "name": name, "key": key, "parent": _parent(app)}, "")])
+                                              "name": name, "key": key, "has_own_key": bool(key) and not planner_id,
+                                              "parent": _parent(app)}, "")])
 
 
 def _store_trigger(app: App, transactions: Sequence[Any], name: str, params: Params | None, ignore_overlap: bool,

@@ -107,7 +107,7 @@ def perform(calls: Calls, text: str, row_key: str | None) -> Call[Outcome]:
     if content["call"] != "submit_batch":
         raise ValueError(f"the call {content['call']!r} is unknown")
     batch = yield from batches.submit(calls, requests, content["has_callback"], content["name"], key, None, False,
-                                      content.get("parent"))
+                                      content.get("parent"), is_key_derived=not content.get("has_own_key"))
     return {"job_id": batch.batch_id, "existing": batch.existing, "batch": batch}
 
 

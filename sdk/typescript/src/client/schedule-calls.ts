@@ -1,5 +1,5 @@
 // Reads, stores, pauses, deletes and triggers schedules.
-import { warnOfDayFields } from '../common/advice';
+import { checkDayFields, warnOfDayFields } from '../common/advice';
 import { ChronosError, hasCode } from '../common/errors';
 import { encode } from '../common/json';
 import { LABELS_MAX, type Namespace, NAMESPACE_LABEL } from '../common/namespace';
@@ -157,6 +157,7 @@ export class ScheduleCalls {
     const steps = isSteps(job) ? job.map((step) => stepOf(step, namespace.queue)).map((step) => ({ ...step, job: snapshot(step.job) })) : undefined;
     const only = isSteps(job) ? undefined : snapshot(specOf(job));
     namespace.checkTarget(name, { steps, job: only });
+    checkDayFields(namespace.resolve(name), cron, options);
     warnOfDayFields(namespace.resolve(name), cron, options);
     const after = Array.isArray(options.after) ? { after: options.after.map(namespace.resolve.bind(namespace)) } : undefined;
     const spec = wireForm({ ...snapshot(options), ...after, name: namespace.resolve(name), cron: [cron].flat(), steps, job: only });

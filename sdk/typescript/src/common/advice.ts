@@ -2,25 +2,30 @@
 import type { Namespace } from './namespace';
 import { warnOnce } from './warnings';
 
-function restrictsBothDays(expression: unknown): boolean {
+/** Returns the rule that combines the day fields by default, or undefined unless the expression restricts both. */
+function dayRule(expression: unknown): 'and' | 'or' | undefined {
   const fields = typeof expression === 'string' ? expression.trim().split(/\s+/) : [];
   const days = fields.length === 5 ? [fields[2], fields[4]] : [fields[3], fields[5]];
-  return !fields[0]?.startsWith('@') && days.every((day) => day && !/^[*?]/.test(day));
+  if (fields[0]?.startsWith('@') || days.some((day) => !day || /^[*?](\/1)?$/.test(day))) return undefined;
+  return days.some((day) => day && /^[*?]/.test(day)) ? 'and' : 'or';
+}
+
+/** Throws if an expression requires both day fields to match, unless the options ask for that. Other libraries require only one. */
+export function checkDayFields(name: string, cron: string | readonly string[], options?: { dayMatch?: unknown }): void {
+  const expression = [cron].flat().find((each) => dayRule(each) === 'and');
+  if (expression === undefined || options?.dayMatch === 'and' || options?.dayMatch === 'DAY_MATCH_AND') return;
+  const problem = `"${expression}" would run only if both the day of the month and the weekday match, because one of them starts with *`;
+  const remedy = "to confirm that, declare it with app.schedule() and dayMatch: 'and'; to run if either matches, use one expression for each of the two fields";
+  throw new TypeError(`schedule ${name}: ${problem}; ${remedy}`);
 }
 
 /** Warns of each expression whose two day fields are combined by a rule that the options do not choose. */
 export function warnOfDayFields(name: string, cron: string | readonly string[], options?: { dayMatch?: unknown }): void {
   if (options?.dayMatch !== undefined) return;
   const remedy = "to require both, declare it with app.schedule() and dayMatch: 'and'; to keep the rule, use 'or', or one expression for each of the two fields";
-  for (const expression of [cron].flat().filter(restrictsBothDays)) {
+  for (const expression of [cron].flat().filter((each) => dayRule(each) === 'or')) {
     warnOnce(`schedule ${name}: "${expression}" runs if either the day of the month or the weekday matches; ${remedy}`);
   }
-}
-
-/** Warns of a task with `retryOn` and without `retry`. If the option is not its own, only the first task is named. */
-export function warnOfIdleRetryOn(task: string, isOwn: boolean): void {
-  const remedy = 'add an option such as retry: 3, or retry: 0 if its submits set the policy';
-  warnOnce(`task ${task} has retryOn but no retry policy, so it is not retried; ${remedy}`, `retryOn ${isOwn ? task : ''}`);
 }
 
 /** Throws if a list of jobs names one of the app's tasks without its namespace. */

@@ -10,7 +10,6 @@ tasks = {
         "long": {"timeout": None},
         "complete": {"retry": 1, "timeout": 900},
         "unchecked": {"retry": 1, "check_policy": False},
-        "idle": {"retry_on": OSError},
         "confirmed": {"retry_on": OSError, "retry": 0},
         "filtered": {"retry_on": OSError, "retry": 1},
     }.items()
@@ -20,7 +19,8 @@ for name, cron, rule in (
     ("seconds", ["@daily", "0 0 9 1-7 * tue"], ""),
     ("both", "0 9 1-7 * tue", "AND"),
     ("chosen", "0 9 1-7 * tue", "OR"),
-    ("plain", ["0 9 */2 * tue", "0 9 1 * ?", "0 0 9 * 1 tue"], ""),
+    ("stepped", "0 9 */2 * tue", "AND"),
+    ("plain", ["0 9 */2 * *", "0 9 */1 * tue", "0 9 1 * ?", "0 0 9 * 1 tue"], ""),
 ):
     app.schedule(name, cron, tasks["confirmed"].request(), spec={"day_match": f"DAY_MATCH_{rule}"} if rule else None)
 

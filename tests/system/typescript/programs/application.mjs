@@ -79,13 +79,14 @@ withApp('an app whose namespace has changed cannot leave a schedule under both n
   assert.deepEqual(names(), ['a.0', 'a.1', 'b.0', 'b.1']);
 });
 
-withApp('a repeated batch with another callback causes a warning, or fails a strict task', async ({ app, queue, task }) => {
+withApp('a repeated batch with another callback fails', async ({ app, queue, task }) => {
   const report = task('report', () => {});
   const plan = task('plan', async (n) => (await app.client.submitBatch([report.request()], report.request(n), { name: queue })).id);
   assert.equal(await run(app, plan.request(1)), await run(app, plan.request(1)));
   await assert.rejects(run(app, plan.request(2)), /another callback.*generated values/);
-  for (const name of ['a', 'b']) await new Client().submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
-  await warned(/another callback/);
+  const submit = (name) => new Client().submitBatch([], { noop: {}, name }, { idempotencyKey: queue });
+  const { id } = await submit('a');
+  await assert.rejects(submit('b'), { code: 'ALREADY_EXISTS', existingJobId: id, message: /another callback/ });
 });
 
 withApp('a submit fails if a job of another task holds its key', async ({ queue, remote }) => {

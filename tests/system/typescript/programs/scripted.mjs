@@ -158,7 +158,7 @@ const hooks = {
     note('on_success', `${result},${state.replace('JOB_STATE_', '').toLowerCase()}`, context);
   },
 };
-const policies = { any: {}, listed: { retryOn: Unreachable }, filtered: { retryOn: Unreachable, filterTimeouts: true } };
+const policies = { any: {}, listed: { retry: 0, retryOn: Unreachable }, filtered: { retry: 0, retryOn: Unreachable, filterTimeouts: true } };
 for (const [name, options] of Object.entries(policies)) app.task(name, { ...options, ...hooks }, play);
 app.onProcessStart(noteProcesses);
 // With a slow exit, an early report or an early replacement would overlap the process.

@@ -122,6 +122,18 @@ class Submits(TransactionTestCase):
             relay()
         self.assertEqual([request.spec["task"]["input"] for request in submitted], [{"value": "conflicting"}])
 
+    def test_batch_with_a_used_key(self):
+        def submit(value):
+            with transaction.atomic():
+                return app.client.submit_batch([self.request(value)], idempotency_key="import-1")
+
+        self.assertEqual(submit("first").id, submit("first").id)
+        with self.assertLogs("chronos_tasks", "ERROR"):
+            submit("conflicting")
+        row = OutboxJob.objects.get()
+        self.assertRegex(row.error, "^ALREADY_EXISTS.*other members")
+        self.assertIsNone(row.retry_at)
+
     def replacement(self, value, key="a", **options):
         return self.request(value, unique=f"{self._testMethodName}:{key}", unique_conflict="replace", delay=3600,
                             **options)
