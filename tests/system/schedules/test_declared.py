@@ -1,7 +1,7 @@
 #!/usr/bin/env tools/python
 """The workers of both SDKs check their declared schedules.
 
-Goal: "The check of declared schedules" in docs/reference/python-workers.md holds in the cases that
+Goal: "The check of declared schedules" in docs/reference/sdks.md holds in the cases that
 test_deploy_generated.py does not draw: limited tokens, an outage, a held upgrade, many schedules and later checks.
 Method: real workers on real nodes. test_node_missing_schedules.c and test_alarm_advice.py test the times of the alarm.
 """
