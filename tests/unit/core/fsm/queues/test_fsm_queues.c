@@ -705,7 +705,7 @@ static void test_key_rate_with_prefetching(void **state) {
         const bool is_short = round % 3 == 0;
         const int64_t period_ms = (int64_t) rng_range(&rng, 1000, 3000);
         const uint32_t starts = (uint32_t) rng_range(&rng, 20, 60);
-        int64_t started_ms[JOBS + 1], ends_ms[JOBS + 1], began_ms;
+        int64_t started_ms[JOBS + 1] = {0}, ends_ms[JOBS + 1] = {0}, began_ms;
         uint64_t seq, assigned = 0, running = 0;
         struct fixture x;
 
