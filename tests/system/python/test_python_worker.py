@@ -179,7 +179,7 @@ def test_rate_per_key(c):
     jobs = client.submit_many(sdk.JobRequest.task("echo", {"value": 1}, queue="rated", limit_key="k")
                               for _ in range(1100))
     worker = start("--queue", "rated")
-    poll_for(lambda: client.demand("rated") == 0, WAIT_S)
+    c.check("the worker runs all jobs that may start", poll_for(lambda: client.demand("rated") == 0, WAIT_S))
     completed = [info.raw for info in (job.info() for job in jobs) if info.state == "completed"]
     spans = sorted((raw["started_at_ms"], raw["finished_at_ms"]) for raw in completed)
     c.check("jobs with a rate for their key are prefetched",
