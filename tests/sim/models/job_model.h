@@ -264,12 +264,13 @@ struct jm_job {
     bool cancel, kill;
     int failure_reason;
     int32_t exit_code, term_signal;
-    bool command_skipped; /* a report of a skipped command has cancelled it */
-    bool unconfirmed;     /* its worker must confirm the attempt, and has not done so */
-    bool start_recorded;  /* its current or last attempt has reported STARTED */
-    bool unrepeatable;    /* its last report has ruled out a manual retry */
-    bool host_stopped;    /* it is an @reboot entry that was cancelled while it ran */
-    bool printed;         /* the attempt that finished it had output */
+    bool command_skipped;  /* a report of a skipped command has cancelled it */
+    int64_t late_start_ms; /* the rate of its key counts its prefetched attempt then, or it is 0 */
+    bool unconfirmed;      /* its worker must confirm the attempt, and has not done so */
+    bool start_recorded;   /* its current or last attempt has reported STARTED */
+    bool unrepeatable;     /* its last report has ruled out a manual retry */
+    bool host_stopped;     /* it is an @reboot entry that was cancelled while it ran */
+    bool printed;          /* the attempt that finished it had output */
     uint64_t lost, released;
     uint32_t interruptions; /* started attempts that a stopping worker has released */
     bool loss_excused;      /* one of the released attempts was lost together with others */
@@ -710,8 +711,8 @@ void jm_queue_began(struct job_model *m, const struct jm_job *j);
 
 /* Returns true if the rate of its limit key prevents @j from starting at @now_ms. */
 bool jm_key_rate_holds(const struct job_model *m, const struct jm_job *j, int64_t now_ms);
-void jm_key_rate_began(struct job_model *m, const struct jm_job *j, bool is_prefetched);
-void jm_key_rate_ended(struct job_model *m, const struct jm_job *j);
+void jm_key_rate_began(struct job_model *m, struct jm_job *j, bool is_prefetched);
+void jm_key_rate_ended(struct job_model *m, struct jm_job *j, bool has_started);
 /* Of two that wait, @p has to start before @j, chosen by who knew all up to @known. */
 /* Returns true if the leader knew at the entry @known that @w can run the waiting job @p in
  * the slot that it has given to @j. */

@@ -117,7 +117,7 @@ static void add_start(struct job_model *m, const struct jm_queue *q, struct jm_k
         m->key_starts[m->key_starts_count++] = start;
 }
 
-void jm_key_rate_began(struct job_model *m, const struct jm_job *j, bool is_prefetched) {
+void jm_key_rate_began(struct job_model *m, struct jm_job *j, bool is_prefetched) {
     const struct jm_queue *q = limiting_queue(m, j);
     const struct jm_key_start start = {.queue_hash = j->queue_hash,
                                        .key_hash = j->spec.place.key_hash,
@@ -125,6 +125,7 @@ void jm_key_rate_began(struct job_model *m, const struct jm_job *j, bool is_pref
                                        .at_ms = m->now_ms - m->steps_ms +
                                                 (is_prefetched ? PREFETCH_WAIT_MS : 0)};
 
+    j->late_start_ms = q && is_prefetched ? start.at_ms : 0;
     for (int i = 0; i < 2; i++) { /* any start forgets two idle keys */
         size_t keys;
         const struct jm_key_start *first = first_to_expire(m, &keys);
@@ -141,38 +142,29 @@ void jm_key_rate_began(struct job_model *m, const struct jm_job *j, bool is_pref
     m->stats[SIM_STAT_KEY_RATES_FULL] += is_table_full(m, m->now_ms);
 }
 
-/* A key has no more starts in the future than it has running attempts. */
-void jm_key_rate_ended(struct job_model *m, const struct jm_job *j) {
+/* If a prefetched attempt ends early, its start counts from that end. If it has not started, its
+ * start does not count. */
+void jm_key_rate_ended(struct job_model *m, struct jm_job *j, bool has_started) {
     const struct jm_queue *q = limiting_queue(m, j);
-    const uint64_t key_hash = j->spec.place.key_hash;
-    const int64_t now_ms = m->now_ms - m->steps_ms;
-    struct jm_key_start moved = {0};
-    size_t running = 0, count = 0;
+    const int64_t now_ms = m->now_ms - m->steps_ms, late_ms = j->late_start_ms;
+    struct jm_key_start *own = NULL, moved;
 
-    if (!q || m->level < JM_OPTIONS_LEVEL)
+    j->late_start_ms = 0;
+    if (!q || late_ms == 0 || late_ms + (has_started ? 0 : q->key_rate_ms) <= now_ms)
         return;
-    for (const struct jm_job *o = m->live; o; o = o->live_next)
-        running += o->state == JM_STATE(RUNNING) && o->queue_hash == j->queue_hash &&
-                   o->spec.place.key_hash == key_hash;
-    for (;; count++) {
-        struct jm_key_start *first = NULL;
-        size_t future = 0;
+    for (size_t i = 0; i < m->key_starts_count; i++) {
+        struct jm_key_start *s = &m->key_starts[i];
 
-        for (size_t i = 0; i < m->key_starts_count; i++) {
-            struct jm_key_start *s = &m->key_starts[i];
-
-            if (!is_of(s, j->queue_hash, key_hash) || s->at_ms <= now_ms)
-                continue;
-            future++;
-            first = first && first->at_ms <= s->at_ms ? first : s;
-        }
-        if (future <= running)
-            break;
-        moved = *first;
-        *first = m->key_starts[--m->key_starts_count];
+        if (is_of(s, j->queue_hash, j->spec.place.key_hash) && s->at_ms >= late_ms &&
+            (!own || s->at_ms < own->at_ms))
+            own = s;
     }
-    if (count > 0)
-        drop_expired(m, j->queue_hash, key_hash);
-    for (moved.at_ms = now_ms; count > 0; count--)
+    if (!own)
+        return;
+    moved = *own;
+    moved.at_ms = now_ms;
+    *own = m->key_starts[--m->key_starts_count];
+    drop_expired(m, moved.queue_hash, moved.key_hash);
+    if (has_started)
         add_start(m, q, moved);
 }

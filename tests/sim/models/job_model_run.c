@@ -143,7 +143,7 @@ void jm_move(struct job_model *m, struct jm_job *j, int to, bool by_schedule) {
     j->state = to;
     j->updated_index = m->index;
     if (from == JM_STATE(RUNNING) && to != from)
-        jm_key_rate_ended(m, j);
+        jm_key_rate_ended(m, j, /* has_started= */ true);
     if (from != to) {
         jm_time_moved(m, j, from);
         jm_follow_moved(m, j);
@@ -672,6 +672,8 @@ static struct jm_result update(struct job_model *m, const Chronos__Internal__V1_
     to = is_known ? report_leads_to(m, j, x, &reason) : 0;
     if (to == 0)
         return note_report(m, sent, FSM_REFUSED);
+    if (x->outcome == OUTCOME(RELEASED) && !x->started)
+        jm_key_rate_ended(m, j, /* has_started= */ false);
     if (is_counted(m, j, x))
         count_interruption(m, j);
     if (to == JM_STATE(COMPLETED))

@@ -184,7 +184,7 @@ def test_rate_per_key(c):
     spans = sorted((raw["started_at_ms"], raw["finished_at_ms"]) for raw in completed)
     c.check("jobs with a rate for their key are prefetched",
             any(later < end for (_, end), (later, _) in zip(spans, spans[1:])), spans)
-    c.check("no more of them start than the rate allows", 0 < len(completed) <= 1000, len(completed))
+    c.equal("as many of them start as the rate allows", len(completed), 1000)
     stop(worker)
 
 

@@ -15,6 +15,7 @@ from typing import Any
 
 from tests.system.lib import checks, node_sdk, processes
 from tests.system.lib.cluster import ROOT, Cluster, temporary_directory
+from tests.system.lib.http_proxy import HttpProxy
 
 sys.path.insert(0, str(ROOT / "sdk/python"))
 from chronos_tasks import App, Client, JobRequest, Retry, testing  # noqa: E402
@@ -214,11 +215,27 @@ def test_receipts(c: checks.Checks) -> None:
             [job.info().state for job in jobs], ["failed", "pending", "pending"])
 
 
+def check_late_starts(c: checks.Checks, sdk: str, command: list[str], env: dict[str, str]) -> None:
+    """A proxy ends the time for each prefetched start of a limited key at once, as a freeze of the worker would."""
+    proxy = HttpProxy(cluster.nodes[0].port)
+    proxy.rewrite = (rb'"start_by_ms": ?[1-9]\d*', b'"start_by_ms":-1')
+    cluster.must("queue", "set", "default", "--rate-per-key", "30/1h")
+    jobs = client.submit_many([JobRequest.task(f"{sdk}:fast", limit_key=key) for key in [None] * 3000 + [sdk] * 30])
+    worker = processes.start(command, env={**env, "CHRONOS_ADDRESS": proxy.address})
+    infos = [job.wait(60) for job in jobs[3000:]]
+    c.check(f"{sdk}: a job that is too late for the rate of its key is released", any(i.attempt > 1 for i in infos))
+    c.equal(f"{sdk}: the release uses none of that rate", {info.state for info in infos}, {"completed"})
+    worker.terminate()
+    worker.wait(60)
+    proxy.close()
+
+
 def check_sdk(c: checks.Checks, sdk: str, command: list[str]) -> None:
     """Fast jobs make the worker prefetch. A job among the single attempts behind them then kills it."""
     ledger = directory / f"{sdk}.ledger"
     env = {"PATH": os.environ["PATH"], "PYTHONPATH": str(ROOT / "sdk/python"), "PYTHONDONTWRITEBYTECODE": "1",
            "CHRONOS_ADDRESS": cluster.addresses, "LEDGER": str(ledger)}
+    check_late_starts(c, sdk, command, env)
     flaky = client.submit(JobRequest.task(f"{sdk}:flaky"))  # It is the worker's first assignment.
     worker = processes.start(command, env=env)
     info = flaky.wait(60)

@@ -37,7 +37,7 @@ from .launcher import Launcher, OwnDescriptors
 from .lifeline import Lifelines
 from .live_output import LiveOutput
 from .pool import Pool
-from .process import LOST, SHUT_DOWN, Kind, Program
+from .process import LOST, SHUT_DOWN, TOO_LATE, Kind, Program
 from .response import parse_response
 from .saver import Saver
 from .shared_pool import SharedPool
@@ -514,10 +514,12 @@ class Session:
         start_by = sent + LOST_STOP * self._lease
         for waiting in self.pool.backlog:
             if lease_time() < waiting.assignment["start_by"] < math.inf:  # The lease has not been interrupted.
-                waiting.assignment["start_by"] = start_by
+                waiting.assignment["start_by"] = min(start_by, waiting.assignment.get("rate_ends", math.inf))
         common = {"worker_id": response["worker_id"], "start_by": start_by, "arrived": now, "level": self._level}
         for assignment in response.get("assignments", ()):
             assignment.update(common)
+            if limit_ms := assignment.get("start_by_ms"):
+                assignment["start_by"] = assignment["rate_ends"] = min(start_by, sent + limit_ms / 1000)
             if assignment.get("paged_results"):
                 assignment["cursor"] = self._cursor
             attempt = Attempt(assignment, now)
@@ -584,6 +586,8 @@ class Session:
         elif isinstance(ending, dict) and ending["outcome"] == "ATTEMPT_OUTCOME_FAILED":
             log.warning("job %s (%s) failed: %s", attempt.key[0], attempt.assignment["task"],
                         f"{ending['message']}\n{ending.get('output', '')}".rstrip())
+        elif ending == TOO_LATE:
+            self._pause_prefetch()
         self._reports[attempt.key] = attempt, _encode_report(attempt, ending)
         self._send_reports()
 
@@ -604,6 +608,10 @@ class Session:
             if depth * self.pool.duration < PREFETCH_WINDOW + self._refill:
                 self._depth = depth
                 return
+
+    def _pause_prefetch(self) -> None:
+        self._depth = 1
+        self._no_prefetch_until = max(self._no_prefetch_until, time.monotonic() + PREFETCH_PAUSE)
 
     def _release(self, keep: int) -> None:
         """Releases unstarted attempts until the worker has at most `keep` attempts."""
@@ -629,8 +637,7 @@ class Session:
         for child in self.pool.children:
             child.receive()  # If this process was delayed, a handler may have finished in time.
         if now - self.pool.waiting_since() > STALL + self._refill:
-            self._depth = 1
-            self._no_prefetch_until = max(self._no_prefetch_until, now + PREFETCH_PAUSE)
+            self._pause_prefetch()
             self._release(keep=self._slots)
         if self._drain_at is not None and now >= self._drain_at:
             for call in list(self.pool.backlog):  # A drain has released everything but the calls of on_success.

@@ -58,6 +58,8 @@ export interface Assignment {
   at_most_once?: boolean;
   /** If true, the job was assigned to a slot for prefetching, and the worker must release it. */
   awaits_receipt?: boolean;
+  /** If it is set, the job must be released unless it starts this soon after its poll was sent. */
+  start_by_ms?: number;
   /** The worker sets this to the cluster's feature level. */
   level?: number;
   /** The worker sets this to the value of `monotonicMs` at which it has sent the attempt to a handler process. */
@@ -115,6 +117,6 @@ export type AttemptEvent =
   /** The handler has ended, and its outcome follows after a wait for its process or for programs that it may have started. */
   | { type: 'deferred'; serial: number }
   /** The attempt's process ended before it called the handler. */
-  | { type: 'unstarted'; serial: number }
+  | { type: 'unstarted'; serial: number; cause: string }
   /** The handler has started or stopped waiting for another job. */
   | { type: 'waiting'; serial: number; waiting: boolean };

@@ -142,8 +142,10 @@ export class Attempts {
   }
 
   /** Passes the assignments of a poll response to the main thread, which may start them for `validMs`. */
-  add(assignments: string[], level: number, now: number, validMs: number): void {
-    this.toMain({ type: 'assign', serial: this.nextSerial, level, arrays: arraysOf(assignments), expiresAtS: process.uptime() + validMs / 1000 });
+  add(assignments: string[], level: number, now: number, sentAt: number, validMs: number): void {
+    const uptimeS = process.uptime();
+    const [sentAtS, expiresAtS] = [uptimeS - (now - sentAt) / 1000, uptimeS + validMs / 1000];
+    this.toMain({ type: 'assign', serial: this.nextSerial, level, arrays: arraysOf(assignments), sentAtS, expiresAtS });
     for (const assignment of assignments) {
       const serial = this.nextSerial++;
       this.held.set(serial, {
@@ -236,7 +238,7 @@ export class Attempts {
     else if (event.type === 'deferred') held.isDeferred = true;
     else if (event.type === 'output') (held.log ??= new Log()).add(event.text);
     else if (event.type === 'waiting') held.waitingSince = event.waiting ? now : Infinity;
-    else this.release(held, "the handler's process ended before the job started");
+    else this.release(held, event.cause);
   }
 
   /**

@@ -212,6 +212,7 @@ class Poller {
         return;
       case 'unstarted':
         this.attempts.record(message, performance.now());
+        this.window.pause();
         break;
       case 'abandoning':
         this.abandoningUntil = performance.now() + ABANDONING_MS;
@@ -270,8 +271,7 @@ class Poller {
     const isBusy = attempts.running >= concurrency || (!isStarting && window.busyMs > BLOCKED_MS);
     // The capacity also excludes the processes that run success hooks.
     const startingMs = STARTING_MS + (isIsolated && this.options.successTasks.length > 0 ? SUCCESS_HOOKS_MS : 0);
-    const hasPrefetched = attempts.count > concurrency; // Such a job must start within a second.
-    if (now - attempts.waitingSince() > (isBusy ? window.busyMs : isStarting && !hasPrefetched ? startingMs : BLOCKED_MS)) {
+    if (now - attempts.waitingSince() > (isBusy ? window.busyMs : isStarting ? startingMs : BLOCKED_MS)) {
       const cause = isStarting ? 'a handler process is starting' : "the worker's event loop is blocked";
       attempts.releaseUnstarted(isBusy ? 'the worker is busy with other jobs' : cause);
       window.shrink(attempts.running);
@@ -527,7 +527,7 @@ class Poller {
       } else {
         if (response.no_prefetch) assignments = this.declinePrefetched(assignments);
         const unfinished = this.attempts.count;
-        this.attempts.add(assignments, this.level, now, validMs);
+        this.attempts.add(assignments, this.level, now, sentAt, validMs);
         this.window.filled(unfinished, this.attempts.count + this.attempts.reports.length, slots);
         this.linger = setTimeout(() => {
           this.linger = undefined;

@@ -437,7 +437,7 @@ export class Pool implements Runner {
       if (job?.hasStarted) this.reportCrash(job, new Error(message));
       const outcome = { outcome: 'failed', message, stack: `${message}\n`, final: false, delayMs: 0 } as const;
       if (job?.hasStarted) this.host.finish(job.serial, outcome, true);
-      else if (job) this.host.post({ type: 'unstarted', serial: job.serial });
+      else if (job) this.host.post({ type: 'unstarted', serial: job.serial, cause: "the handler's process ended before the job started" });
       this.replace();
     }
   }

@@ -64,7 +64,7 @@ export class Session {
   readonly #runner: Runner;
   readonly #link: Host;
   /** The assignments that have not started. `serial` belongs to `assignments[next]`. */
-  readonly #deliveries: { serial: number; next: number; expiresAtS: number; assignments: Assignment[] }[] = [];
+  readonly #deliveries: { serial: number; next: number; sentAtS: number; expiresAtS: number; assignments: Assignment[] }[] = [];
   #lifelines: Lifelines | undefined;
   #failure: Error | undefined;
   #awaitsAdmission: boolean;
@@ -250,7 +250,7 @@ export class Session {
         assignment.level = message.level;
         if (assignment.paged_results?.length) assignment.paging = { cursor: this.#cursor, settings: this.#settings };
       }
-      this.#deliveries.push({ serial: message.serial, next: 0, expiresAtS: message.expiresAtS, assignments });
+      this.#deliveries.push({ serial: message.serial, next: 0, sentAtS: message.sentAtS, expiresAtS: message.expiresAtS, assignments });
     } else if (message.type === 'saved') {
       for (const reply of message.replies) this.#runner.receiveSaveReply(reply);
     } else if (message.type === 'abandon') {
@@ -301,6 +301,10 @@ export class Session {
       if (delivery.next >= delivery.assignments.length) this.#deliveries.shift();
       // After a suspension of the process, this thread can run before the poller has released the waiting jobs.
       if (!assignment || process.uptime() > delivery.expiresAtS || !this.#shared.claim(serial)) continue;
+      if (assignment.start_by_ms && process.uptime() > delivery.sentAtS + assignment.start_by_ms / 1000) {
+        this.#post({ type: 'unstarted', serial, cause: 'a late start could exceed the rate of its key' });
+        continue;
+      }
       const attempt = this.#runner.start(serial, assignment);
       // If the handler returns without waiting, its result is recorded before the next one can block the thread.
       if (attempt && !attempt.ended) await RESOLVED;

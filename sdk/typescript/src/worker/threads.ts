@@ -49,10 +49,10 @@ export interface StopRequest {
 
 export type ToMain =
   /**
-   * `response` is the text of a poll response, whose first assignment has the number `serial`. No assignment may start
-   * after `expiresAtS`, which is a value of `process.uptime`.
+   * `arrays` are JSON arrays of assignments, of which the first has the number `serial`. Their poll was sent at `sentAtS`, and
+   * none may start after `expiresAtS`. Both are values of `process.uptime`.
    */
-  | { type: 'assign'; serial: number; level: number; arrays: string[]; expiresAtS: number }
+  | { type: 'assign'; serial: number; level: number; arrays: string[]; sentAtS: number; expiresAtS: number }
   | { type: 'saved'; replies: SaveReply[] }
   /** The handler did not stop within its grace period, and its report waits for the message "abandoned". */
   | { type: 'abandon'; serial: number; cause: StopCause }

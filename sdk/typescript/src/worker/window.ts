@@ -4,8 +4,6 @@
 // that have finished, until the cluster has committed their reports and delivered their successors.
 
 const BUSY_MS_MIN = 100;
-/** The protocol allows one second, which includes the interval of the ticks. */
-const BUSY_MS_MAX = 900;
 /** Each part of the prefetch is a power of two, or a multiple of this number. */
 const STEP_MAX = 512;
 /** After a response with `no_prefetch`, the worker must receive only other jobs for this long before it prefetches. */
@@ -61,7 +59,7 @@ export class Window {
   /** A prefetched job is released if it waits this long for other handlers. Long handlers never extend that time. */
   get busyMs(): number {
     if (this.quietMs >= BUSY_MS_MIN) return BUSY_MS_MIN;
-    return Math.min(Math.max(3 * this.prefetchMs, BUSY_MS_MIN) + GROWTH * this.refillMs, BUSY_MS_MAX);
+    return Math.max(3 * this.prefetchMs, BUSY_MS_MIN) + GROWTH * this.refillMs;
   }
 
   get isReduced(): boolean {
@@ -99,6 +97,12 @@ export class Window {
   received(noPrefetch: boolean): void {
     this.pauseMs = noPrefetch ? Infinity : Math.min(this.pauseMs, PAUSE_MS);
     if (noPrefetch) this.prefetch = 0;
+  }
+
+  /** Records that a job could not start, so that it is not prefetched again at once. */
+  pause(): void {
+    this.pauseMs = Math.max(this.pauseMs, PAUSE_MS);
+    this.prefetch = 0;
   }
 
   /** Records the arrival of jobs while the worker had `unfinished` others. It now uses this many of the `offered` slots. */

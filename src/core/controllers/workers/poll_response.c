@@ -116,6 +116,16 @@ static void set_retry(const struct fsm *f, struct wall now, uint64_t seq,
         a->ends_in_ms = rec->end_by_ms > now_ms ? rec->end_by_ms - now_ms : 1;
 }
 
+/* Returns TaskAssignment.start_by_ms. It uses the time of the log, which the clock of a follower
+ * cannot distort. */
+static int64_t start_by_ms(const struct poll *p, const struct record_job *rec) {
+    const struct fsm *f = replica_fsm(p->replica);
+    const int64_t left_ms = rec->late_start_ms - (fsm_last_now_ms(f) - fsm_clock_steps_ms(f));
+    const uint64_t waited_ns = mono_diff_ns(replica_iteration_at(p->replica), p->started);
+
+    return MAX(left_ms + (int64_t) (waited_ns / NS_PER_MS), (int64_t) 1);
+}
+
 /* Adds the assignment of @j, and the size of its data to *@bytes. If its inputs are too large, or
  * the worker's scope has shrunk since the assignment, it proposes the end of the attempt instead,
  * and sets *@bytes so that the response ends there. */
@@ -160,6 +170,7 @@ static int add_assignment(struct poll *p, const struct fsm_job *j, struct wall n
     a->item = text_of(arena, rec.item);
     a->position = rec.position;
     a->awaits_receipt = rec.awaits_receipt;
+    a->start_by_ms = rec.late_start_ms != 0 ? start_by_ms(p, &rec) : 0;
     if (rec.member_of > 0 && (a->member_of = arena_alloc(arena, JOB_ID_BYTES_MAX)))
         job_id_format(rec.member_of, a->member_of);
     if (record_job_origin(j->seq, &rec) != j->seq &&

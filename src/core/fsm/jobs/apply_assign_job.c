@@ -79,7 +79,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     struct fsm_job *j = seqmap_get(&f->jobs, seq);
     struct overlay_entry *e;
     struct record_job rec;
-    int64_t until_ms;
+    int64_t until_ms, late_start_ms = 0;
     bool http;
 
     if (r < 0)
@@ -125,7 +125,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     if (r == 0 && w->max_jobs > 0)
         r = workers_put_again(f, a, w);
     if (r == 0)
-        r = key_rates_started(f, a, j, prefetches(w));
+        r = key_rates_started(f, a, j, prefetches(w) ? &late_start_ms : NULL);
     if (r == 0)
         r = fsm_slot_use_add(&w->scheduled, j->schedule_seq);
     if (r == 0)
@@ -143,6 +143,7 @@ int apply_assign_job(struct fsm *f, struct apply *a, const void *item, struct fs
     rec.worker_id = slice_of(w->id, s->worker_id.len);
     rec.started_at_ms = a->now_ms;
     rec.start_recorded = false;
+    rec.late_start_ms = late_start_ms;
     rec.awaits_receipt = confirms_receipt(f, w) || (prefetches(w) && fsm_task_loss_counts(&rec));
     jobs_began(f, &rec);
     unique_started(f, a, j, &rec);

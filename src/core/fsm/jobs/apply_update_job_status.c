@@ -6,6 +6,7 @@
  * entry acknowledges it, so a report for a job that this very attempt ended is OK again. */
 #include "core/fsm/jobs/children_internal.h"
 #include "core/fsm/jobs/jobs_internal.h"
+#include "core/fsm/queues/queues_shared.h"
 #include "core/fsm/schedules/schedules_shared.h"
 #include "core/fsm/store.h"
 
@@ -400,6 +401,11 @@ static int update(struct fsm *f, struct apply *a, const struct item_update *s, b
         r = keep(f, a, s, event, refused, &rec);
     if (r == 0 && event == JOB_EVENT_COMPLETE && rec.covers != 0)
         r = completed_ticks_check_job(f, a, &rec, j->worker);
+    if (r == 0 && rec.late_start_ms != 0 && !s->started &&
+        s->outcome == (int32_t) CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED) {
+        r = key_rates_ended(f, a, j->lane, rec.late_start_ms, /* has_started= */ false);
+        rec.late_start_ms = 0;
+    }
     if (r < 0)
         return r;
     j->losses = jobs_losses(&rec);

@@ -292,8 +292,11 @@ int jobs_transition(struct fsm *f, struct apply *a, struct fsm_job *j, struct re
     f->counts[to]++;
     j->state = (uint8_t) to;
     queues_count(f, j, from, to);
-    if (from == S_RUNNING && to != from && j->lane->key && (r = key_rates_ended(f, a, j->lane)) < 0)
-        return r;
+    if (to != S_RUNNING && rec->late_start_ms != 0) {
+        if ((r = key_rates_ended(f, a, j->lane, rec->late_start_ms, /* has_started= */ true)) < 0)
+            return r;
+        rec->late_start_ms = 0;
+    }
     if (event == JOB_EVENT_RETURN_CHILD)
         j->lane->queue->batches++;
     rec->state = (int32_t) to;

@@ -7,6 +7,7 @@
  *
  * A prefetched attempt starts up to PREFETCH_WAIT_MS after its assignment, so its start is recorded
  * at that future time. If the attempt ends earlier, the start moves to the time of that end.
+ * If the worker releases the attempt before it has started, the start is removed.
  *
  * Every start removes up to two expired windows. A window is never removed earlier, because its key
  * could then exceed the rate. If the table is full, keys without a window wait.
@@ -26,7 +27,7 @@
 #define WINDOW_BUCKETS_MAX                                                                         \
     (2UL * FSM_QUEUE_RATE_SLOTS) /* no period is shorter than PREFETCH_WAIT_MS */
 #define VALUE_BYTES_MAX (HEADER_BYTES + WINDOW_BUCKETS_MAX * BUCKET_BYTES)
-#define PREFETCH_WAIT_MS 1000 /* see PollTasksRequest.concurrency */
+#define PREFETCH_WAIT_MS 1000 /* see TaskAssignment.start_by_ms */
 #define REMOVALS_PER_START 2
 /* The lanes that one call reopens when the table has capacity. All of them would compete for it. */
 #define ADMITTED_MAX 16
@@ -224,7 +225,7 @@ static void draft_add(const struct fsm *f, struct draft *d, int64_t at_ms, uint3
     }
 }
 
-/* Replaces @w, which may be NULL, with @d as the window of @l. */
+/* Replaces @w, which may be NULL, with @d as the window of @l. An empty one is removed. */
 static int draft_store(struct fsm *f, const struct draft *d, struct fsm_lane *l, struct slice key,
                        struct key_window *w, int64_t at_ms) {
     const struct slice value = slice_of(d->bytes, (size_t) (d->end - d->bytes));
@@ -235,6 +236,10 @@ static int draft_store(struct fsm *f, const struct draft *d, struct fsm_lane *l,
         return 0;
     if (w)
         forget(f, w);
+    if (value.len == HEADER_BYTES) {
+        key_rates_refresh(f, l, at_ms);
+        return store_remove(f, key);
+    }
     if ((r = remember(f, key, value)) < 0 || (r = store_open(f, key, &e)) < 0)
         return r;
     key_rates_refresh(f, l, at_ms);
@@ -257,7 +262,7 @@ static int remove_expired(struct fsm *f, int64_t at_ms) {
 }
 
 int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
-                      bool is_prefetched) {
+                      int64_t *late_start_ms) {
     const int64_t at_ms = a->now_ms - f->clock_steps_ms;
     const int64_t period_ms = j->lane->queue->limits.key_rate_period_ms;
     uint8_t key_bytes[RECORD_KEY_BYTES_MAX];
@@ -268,47 +273,42 @@ int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job
 
     if (r < 0 || !is_limited(j->lane))
         return r;
-    ASSERT(!is_prefetched || f->feature_level >= FSM_TASK_OPTIONS_LEVEL);
+    if (late_start_ms) {
+        ASSERT(f->feature_level >= FSM_TASK_OPTIONS_LEVEL);
+        *late_start_ms = at_ms + PREFETCH_WAIT_MS;
+    }
     key = key_of(j->lane, key_bytes);
     w = bytesmap_get(&f->key_rates.by_key, key);
     put_le64(d.bytes, j->seq);
     draft_open(&d, w, at_ms, period_ms);
-    draft_add(f, &d, is_prefetched ? at_ms + PREFETCH_WAIT_MS : at_ms, 1, period_ms);
+    draft_add(f, &d, late_start_ms ? *late_start_ms : at_ms, 1, period_ms);
     return draft_store(f, &d, j->lane, key, w, at_ms);
 }
 
-int key_rates_ended(struct fsm *f, const struct apply *a, struct fsm_lane *l) {
+int key_rates_ended(struct fsm *f, const struct apply *a, struct fsm_lane *l, int64_t late_start_ms,
+                    bool has_started) {
     const int64_t at_ms = a->now_ms - f->clock_steps_ms;
     const int64_t period_ms = l->queue->limits.key_rate_period_ms;
-    uint8_t key_bytes[RECORD_KEY_BYTES_MAX];
-    uint32_t unstarted = l->running, moved = 0;
+    uint8_t key_bytes[RECORD_KEY_BYTES_MAX], *bucket;
     struct key_window *w;
     struct slice key;
     struct draft d;
 
-    if (!is_limited(l) || f->feature_level < FSM_TASK_OPTIONS_LEVEL)
+    if (!is_limited(l) || late_start_ms + (has_started ? 0 : period_ms) <= at_ms)
         return 0;
     key = key_of(l, key_bytes);
     w = bytesmap_get(&f->key_rates.by_key, key);
-    if (!w)
+    draft_open(&d, w, at_ms, period_ms);
+    for (bucket = d.bytes + HEADER_BYTES; bucket < d.end && bucket_ms(bucket) < late_start_ms;)
+        bucket += BUCKET_BYTES;
+    if (bucket == d.end) /* it has expired under a shorter period */
         return 0;
     memcpy(d.bytes, w->value.data, HEADER_BYTES);
-    draft_open(&d, w, at_ms, period_ms);
-    /* Only running attempts can still start. They keep the latest of the future starts. */
-    for (uint8_t *next = d.end;
-         next > d.bytes + HEADER_BYTES && bucket_ms(next - BUCKET_BYTES) > at_ms;) {
-        uint8_t *bucket = next -= BUCKET_BYTES;
-        const uint32_t kept = MIN(bucket_starts(bucket), unstarted);
-
-        unstarted -= kept;
-        moved += bucket_starts(bucket) - kept;
-        put_bucket(bucket, bucket_ms(bucket), kept);
-        if (kept == 0)
-            draft_remove(&d, bucket);
-    }
-    if (moved == 0)
-        return 0;
-    draft_add(f, &d, at_ms, moved, period_ms);
+    put_bucket(bucket, bucket_ms(bucket), bucket_starts(bucket) - 1);
+    if (bucket_starts(bucket) == 0)
+        draft_remove(&d, bucket);
+    if (has_started)
+        draft_add(f, &d, at_ms, 1, period_ms);
     return draft_store(f, &d, l, key, w, at_ms);
 }
 

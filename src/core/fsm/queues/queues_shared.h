@@ -23,13 +23,15 @@ int circuits_note(struct fsm *f, struct apply *a, struct fsm_job *j,
 
 /* ---- key_rates.c -------------------- */
 
-/* Counts the start of an attempt of @j against the rate limit of its key. Returns 0 or a negative
- * error. */
+/* Counts the start of an attempt of @j against the rate limit of its key. @late_start_ms is NULL
+ * unless the attempt is prefetched. If the key has a limit, it then receives the time by which the
+ * attempt must start. Returns 0 or a negative error. */
 int key_rates_started(struct fsm *f, const struct apply *a, const struct fsm_job *j,
-                      bool is_prefetched) _must_check_;
-/* Records that an attempt of @l has ended, and that @l->running no longer counts it. Returns 0 or a
- * negative error. */
-int key_rates_ended(struct fsm *f, const struct apply *a, struct fsm_lane *l) _must_check_;
+                      int64_t *late_start_ms) _must_check_;
+/* Records the end of an attempt of @l that has received @late_start_ms. Returns 0 or a negative
+ * error. */
+int key_rates_ended(struct fsm *f, const struct apply *a, struct fsm_lane *l, int64_t late_start_ms,
+                    bool has_started) _must_check_;
 
 /* ---- queue_record.c -------------------- */
 

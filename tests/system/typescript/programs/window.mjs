@@ -66,9 +66,3 @@ test('a slow cluster does not make a worker prefetch more long jobs', () => {
     assert.ok(slow <= Math.max(fast, 14), `${slow} slots instead of ${fast}`);
   }
 });
-
-test('a prefetched job is released within a second', () => {
-  const window = new Window(2, 1024, 250);
-  window.measure(60_000);
-  assert.ok(window.busyMs + 50 <= 1000);
-});

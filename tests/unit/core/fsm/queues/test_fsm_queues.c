@@ -694,7 +694,7 @@ static void declare_one_handler(struct fixture *x) {
 }
 
 /* Goal: if prefetched attempts start up to a second late, no period has more actual starts than the
- * rate allows. If they are short, the key still nearly reaches its rate. */
+ * rate allows. If they are short, the key still nearly reaches its rate, even beside long ones. */
 static void test_key_rate_with_prefetching(void **state) {
     enum { JOBS = 300, STEP_MS = 5 };
     struct rng rng = rng_seed(29);
@@ -728,6 +728,8 @@ static void test_key_rate_with_prefetching(void **state) {
                 running++;
                 started_ms[seq] = x.now_ms + (int64_t) rng_below(&rng, wait_ms + 1);
                 ends_ms[seq] = started_ms[seq] + (int64_t) rng_range(&rng, 1, is_short ? 5 : 4000);
+                if (is_short && seq < starts)
+                    ends_ms[seq] += JOBS / starts * period_ms - period_ms;
             }
             if (rng_chance(&rng, 3))
                 fixture_restart(&x);
@@ -741,9 +743,36 @@ static void test_key_rate_with_prefetching(void **state) {
             assert_true(count <= starts);
         }
         assert_true(!is_short ||
-                    x.now_ms - began_ms <= JOBS / starts * (period_ms + period_ms / 16) + 100);
+                    x.now_ms - began_ms <= JOBS / starts * (period_ms + period_ms / 16) + 1100);
         restart_and_end(&x);
     }
+}
+
+/* Goal: a prefetched job that is released before its start does not use up the rate of its key. */
+static void test_released_prefetch_is_no_start(void **state) {
+    struct fixture x;
+
+    (void) state;
+    fixture_begin(&x, (struct fixture_setup){.queue = "q", .level = 10, .slots = SLOTS});
+    declare_one_handler(&x);
+    limit_keys(&x, 1, 3600000);
+    (void) fixture_add_job(&x, JOB(0));
+    (void) fixture_add_job(&x, JOB(.limit_key = "a"));
+    (void) fixture_add_job(&x, JOB(.limit_key = "a"));
+    assert_int_equal(start(&x), 1);
+    for (int64_t wait_ms = 200; wait_ms <= 20000; wait_ms *= 10) {
+        assert_int_equal(start(&x), 2);
+        assert_int_equal(start(&x), 0);
+        x.now_ms += wait_ms;
+        fixture_restart(&x);
+        assert_int_equal(fixture_update(&x, 2, fsm_job_find(x.f, 2)->fencing_token,
+                                        CHRONOS__V1__ATTEMPT_OUTCOME__ATTEMPT_OUTCOME_RELEASED),
+                         FSM_OK);
+    }
+    assert_int_equal(start(&x), 2);
+    end(&x, 2);
+    assert_int_equal(start(&x), 0);
+    restart_and_end(&x);
 }
 
 /* Goal: starts that count when the rate changes keep counting, even if they fill all buckets. */
@@ -873,6 +902,7 @@ int main(void) {
         cmocka_unit_test(test_circuits_are_bounded),
         cmocka_unit_test(test_key_rate),
         cmocka_unit_test(test_key_rate_with_prefetching),
+        cmocka_unit_test(test_released_prefetch_is_no_start),
         cmocka_unit_test(test_key_rate_change),
         cmocka_unit_test(test_rate_keys_are_bounded),
         cmocka_unit_test(test_key_order),
